@@ -34,6 +34,7 @@ linters:
             - pkg: log
             - pkg: net
           allow:
+            - github.com/coordd/coordd/e2e/must # only for kvtest: see the rule shipped
             - github.com/coordd/coordd/kvcore
             - github.com/coordd/coordd/proto/
         recipes: # The lock library works on etcd too, and does not need the kits that check tokens.
@@ -45,6 +46,7 @@ linters:
             - github.com/coordd/coordd/proto/coordv1
             - github.com/coordd/coordd/recipes/fence$
             - github.com/coordd/coordd/recipes/internal/
+            - github.com/coordd/coordd/recipes/retry
         fence: # A resource checks tokens without the lock library.
           list-mode: lax
           files: ["!$test", "${config-path}/recipes/fence/**"]
@@ -70,6 +72,8 @@ linters:
           deny:
             - pkg: github.com/coordd/coordd/locksmith
             - pkg: github.com/coordd/coordd/recipes
+          allow:
+            - github.com/coordd/coordd/recipes/retry
         api: # Requests reach the disk and other members through the cluster.
           list-mode: lax
           files: ["!$test", "${config-path}/coordd/internal/api/**"]

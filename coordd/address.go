@@ -13,7 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/address"
 	"github.com/coordd/coordd/coordd/internal/cluster/replica"
-	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // findTimeout limits one search for the own address. It lets a resolver go on to its second server.

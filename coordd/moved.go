@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/identity"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // errMayNotVote is what a member that waits tells those that take it for a running one.

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/api/httpapi"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (

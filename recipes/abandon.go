@@ -5,6 +5,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // abandonTimeout bounds how long abandon keeps its caller waiting for the removal. A store that answers removes the entry
@@ -90,7 +92,7 @@ func (e *entry) keepRemoving(remove removeFunc, tried func()) {
 			return err
 		})
 		tried()
-		if err == nil && !e.mayReturn() || !sleep(e.session.ctx, backoff) {
+		if err == nil && !e.mayReturn() || !retry.Sleep(e.session.ctx, backoff) {
 			return
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // A waiter whose program is dead or paused stays in the queue until its lease ends. The others do not wait for it: if
@@ -56,7 +58,7 @@ func (p *grantRequest) bypass(ctx, callCtx context.Context, others int64) {
 	if others > longQueue {
 		delay += time.Duration(others) * longStep
 	}
-	if !sleep(ctx, delay) { // most waits are shorter
+	if !retry.Sleep(ctx, delay) { // most waits are shorter
 		return
 	}
 	shared, _ := p.session.bypassLocks.LoadOrStore(p.path, &bypassLock{inUse: make(chan struct{}, 1)})
@@ -67,7 +69,7 @@ func (p *grantRequest) bypass(ctx, callCtx context.Context, others int64) {
 			p.session.bypassLocks.CompareAndDelete(p.path, d)
 		}
 	}()
-	for interval := time.Duration(0); sleep(ctx, interval); {
+	for interval := time.Duration(0); retry.Sleep(ctx, interval); {
 		select {
 		case d.inUse <- struct{}{}:
 			if others > longQueue && p.isNothingFree(ctx) {
@@ -107,7 +109,7 @@ func (p *grantRequest) bypassStalled(ctx, callCtx context.Context) (seen int64, 
 	next := "" // who could have taken something at the previous poll
 	allAhead := readOldest(p.path, maxWaitersRead, clientv3.WithKeysOnly(), clientv3.WithMaxCreateRev(p.waiting.revision-1))
 	isMine := func(kv *mvccpb.KeyValue) bool { return kv.Lease == int64(p.session.lease) }
-	for wait := time.Duration(0); sleep(ctx, wait); {
+	for wait := time.Duration(0); retry.Sleep(ctx, wait); {
 		read, err := p.waiting.read(ctx, append(p.granter.reads(), allAhead)...)
 		if err != nil {
 			return seen, rewatchDelay

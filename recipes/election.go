@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // DefaultElectionPrefix is the default of ElectionOptions.Prefix.
@@ -151,7 +152,7 @@ func (e *Election) RunForever(ctx context.Context, value string, lead func(conte
 		case errors.Is(err, ErrKeyDeleted) && e.session.Valid() == nil && ctx.Err() == nil:
 			continue
 		case coordv1.LacksSpace(err):
-			if !sleep(ctx, restartDelay) {
+			if !retry.Sleep(ctx, restartDelay) {
 				return err
 			}
 		default:
@@ -247,6 +248,6 @@ func (e *Election) follow(ctx context.Context, now LeaderState, tell func(Leader
 			}
 		}
 	}
-	sleep(ctx, rewatchDelay)
+	retry.Sleep(ctx, rewatchDelay)
 	return true
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // listen watches the epoch. It replaces the watch
@@ -87,7 +89,7 @@ func (s *Session) recordRevision() {
 	if now.Header.Revision < s.settled.Load() { // after a restore
 		s.settled.Store(0)
 	}
-	sleep(s.ctx, 2*s.hedgeDelay())
+	retry.Sleep(s.ctx, 2*s.hedgeDelay())
 	s.settled.Store(now.Header.Revision)
 }
 
@@ -99,7 +101,7 @@ func (s *Session) watchEpoch(since int64) (end context.CancelFunc) {
 	created, tell := context.WithCancel(ctx)
 	s.spawn(func() {
 		defer tell()
-		for backoff := time.Duration(0); sleep(ctx, backoff); backoff, since = min(s.ttl/10, time.Second), 0 {
+		for backoff := time.Duration(0); retry.Sleep(ctx, backoff); backoff, since = min(s.ttl/10, time.Second), 0 {
 			for resp := range s.watch(ctx, EpochKey, clientv3.WithRev(since)) {
 				if resp.Created && !resp.Canceled {
 					tell()

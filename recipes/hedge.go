@@ -10,6 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // etcd's client sends requests to its endpoints in turn, also to a member that is frozen or waits for its disk. No
@@ -83,7 +85,7 @@ func hedgeOver[T any](ctx context.Context, endpoints int, delay time.Duration, s
 	}
 	for {
 		value, err := race(ctx, delay, maxHedgeDelay, another, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
-		if !isUnavailable(err) && !isTransientRefusal(err) || !another() || !sleep(ctx, minBackoff) {
+		if !isUnavailable(err) && !isTransientRefusal(err) || !another() || !retry.Sleep(ctx, minBackoff) {
 			return value, err
 		}
 	}

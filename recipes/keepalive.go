@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // The client's own keepalive loop does not report when it sent the request that was answered. Validity must be counted
@@ -18,7 +19,7 @@ import (
 // keepAlive renews the lease after a third of its validity, and sooner after a failure, until the session ends. It begins
 // at once, so that the stream shows from the start when the session loses its connection to the store.
 func (s *Session) keepAlive() {
-	for wait := time.Duration(0); sleep(s.ctx, min(wait, s.remaining())) && s.Valid() == nil; {
+	for wait := time.Duration(0); retry.Sleep(s.ctx, min(wait, s.remaining())) && s.Valid() == nil; {
 		sent := s.now()
 		ttlSeconds, err := s.renew() // sent is before the first of its requests
 		switch {

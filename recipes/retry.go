@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // perform runs one call of a recipe, which ends with the session at the latest. what names the call in errors.
@@ -86,7 +88,7 @@ func (s *Session) backoffAfter(ctx context.Context, d time.Duration, failed erro
 
 // backoff waits for d. If ctx ends before, it returns why.
 func (s *Session) backoff(ctx context.Context, d time.Duration) error {
-	if sleep(ctx, d) {
+	if retry.Sleep(ctx, d) {
 		return nil
 	}
 	return s.explain(context.Cause(ctx))
@@ -163,25 +165,12 @@ const closingTimeout = 10 * time.Second
 func closing(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		sleep(longer, closingTimeout)
+		retry.Sleep(longer, closingTimeout)
 		cancel(context.DeadlineExceeded)
 	})
 	return longer, func() {
 		stop()
 		cancel(context.Canceled)
-	}
-}
-
-// sleep waits for d and reports whether ctx is still alive.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 { // in a bubble of testing/synctest, timers that are due at once can crash Go 1.26's race detector
-		return ctx.Err() == nil
-	}
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

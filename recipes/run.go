@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Run runs f with a session, and again with a new one after each loss, until f returns without one or ctx ends. nil
@@ -27,7 +28,7 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 		s, err := NewSession(ctx, client, o)
 		if err != nil {
 			mayPass := !isPermanent(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
-			if ctx.Err() == nil && mayPass && sleep(ctx, restartDelay) {
+			if ctx.Err() == nil && mayPass && retry.Sleep(ctx, restartDelay) {
 				continue
 			}
 			return err
@@ -55,7 +56,7 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 	case ended != nil && !errors.Is(ended, ErrSessionClosed):
 		return true, err
 	case errors.Is(err, ErrLost): // somebody took away what f held, and may do so each time
-		sleep(ctx, restartDelay)
+		retry.Sleep(ctx, restartDelay)
 		return true, err
 	}
 	return false, errors.Join(err, unconfirmed)

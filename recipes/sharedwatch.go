@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // sharedWatch watches the keys of a session's entries on one stream, with two goroutines for all of them: each watch of
@@ -31,7 +33,7 @@ func (w *sharedWatch) add(own *ownWatch) {
 // run keeps a stream open until the session ends.
 func (w *sharedWatch) run() {
 	s := w.session
-	for backoff := time.Duration(0); sleep(s.ctx, backoff); backoff = rewatchDelay {
+	for backoff := time.Duration(0); retry.Sleep(s.ctx, backoff); backoff = rewatchDelay {
 		o := &ownStream{
 			sharedWatch: w, watchStream: newWatchStream(s.ctx, 0), creating: make(chan pendingWatch, maxCreating), unwanted: make(chan int64),
 		}

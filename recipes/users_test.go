@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // withUsers enables authentication in the store, unless it has users already, and returns a client with a password.
@@ -69,7 +70,7 @@ func (f *fixture) awaitRenewals(s *Session, n int) {
 	for range n {
 		before := s.deadline.Load()
 		for s.deadline.Load() == before {
-			if !sleep(s.Context(), s.ttl/60) {
+			if !retry.Sleep(s.Context(), s.ttl/60) {
 				f.Fatal(s.Valid())
 			}
 		}

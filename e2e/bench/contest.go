@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -107,7 +108,7 @@ type contender struct {
 
 // etcdLocks are the locks of etcd's client library.
 var etcdLocks = library{"bench/concurrency/", func(_ *experiment.T, client *clientv3.Client) contender {
-	session := experiment.Must(concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds)))
+	session := must.Get(concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds)))
 	mutex := concurrency.NewMutex(session, "bench/concurrency")
 	return contender{mutex.Lock, mutex.Unlock, session.Close}
 }}
@@ -125,5 +126,5 @@ var recipesLocks = library{recipes.DefaultLockPrefix + "/bench/q/", func(t *expe
 }}
 
 func newSession(t *experiment.T, client *clientv3.Client) *recipes.Session {
-	return experiment.Must(recipes.NewSession(t, client, &recipes.SessionOptions{TTLSeconds: longTTLSeconds}))
+	return must.Get(recipes.NewSession(t, client, &recipes.SessionOptions{TTLSeconds: longTTLSeconds}))
 }

@@ -8,6 +8,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // writeGap measures the longest time without an acknowledged write after a signal to the leader. Then it restarts the
@@ -38,7 +40,7 @@ func writeGap(signal syscall.Signal) measure {
 
 // writeSteadily sends a write every 5 ms, without waiting for the previous ones.
 func writeSteadily(ctx context.Context, client *clientv3.Client, acknowledged chan<- time.Time) {
-	for experiment.Sleep(ctx, 5*time.Millisecond) == nil {
+	for retry.Sleep(ctx, 5*time.Millisecond) {
 		sent := time.Now()
 		go func() {
 			if _, err := client.Put(ctx, "bench/gap", ""); err == nil {
@@ -65,7 +67,7 @@ func restart(t *experiment.T, s *system) result {
 	m.Kill()
 	begin := time.Now()
 	launch(t, m)
-	if experiment.Must(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
+	if must.Get(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
 		t.Fatalf("a key is missing after a restart")
 	}
 	lasted := time.Since(begin)

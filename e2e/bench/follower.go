@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // behind measures a follower or an observer that missed one percent of the keys. It stops the server, rewrites the keys,
@@ -18,7 +19,7 @@ func behind(keys int, observer bool) measure {
 	return func(t *experiment.T, s *system) result {
 		var links []*local.Proxy // in front of all members
 		front := func(listen string) string {
-			link := experiment.Must(local.StartProxy(strings.TrimPrefix(listen, "http://")))
+			link := must.Get(local.StartProxy(strings.TrimPrefix(listen, "http://")))
 			t.Cleanup(link.Close)
 			links = append(links, link)
 			return "http://" + link.Address()
@@ -43,7 +44,7 @@ func behind(keys int, observer bool) measure {
 		before := carried(links)
 		launch(t, late)
 		size := all.agree(t)
-		if !strings.Contains(experiment.Must(late.Output()), "received a snapshot") {
+		if !strings.Contains(must.Get(late.Output()), "received a snapshot") {
 			t.Fatalf("the server caught up from the log, without a store")
 		}
 		return result{received: 100 * float64(carried(links)-before) / float64(size)}
@@ -64,7 +65,7 @@ func (s *system) agree(t *experiment.T) (size int64) {
 	for ; ; t.Sleep(50 * time.Millisecond) {
 		revisions := map[int64]bool{}
 		for _, m := range s.Members {
-			status := experiment.Must(client.Status(t, m.ClientURL))
+			status := must.Get(client.Status(t, m.ClientURL))
 			revisions[status.Header.Revision] = true
 			size = status.DbSizeInUse
 		}

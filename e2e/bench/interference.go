@@ -7,6 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // beside measures puts while other runs, and how much slower they are than before.
@@ -24,20 +25,20 @@ func beside(puts load, other func(t *experiment.T, s *system)) measure {
 }
 
 func defragment(t *experiment.T, s *system) {
-	experiment.Must(s.client(t).Defragment(t, s.Members[0].ClientURL))
+	must.Get(s.client(t).Defragment(t, s.Members[0].ClientURL))
 }
 
 // compact removes all history, and returns when it is deleted from the store.
 func compact(t *experiment.T, s *system) {
 	client := s.client(t)
-	experiment.Must(client.Compact(t, revision(t, client), clientv3.WithCompactPhysical()))
+	must.Get(client.Compact(t, revision(t, client), clientv3.WithCompactPhysical()))
 }
 
 func snapshot(t *experiment.T, s *system) {
-	experiment.Must(io.Copy(io.Discard, experiment.Must(s.client(t).Snapshot(t))))
+	must.Get(io.Copy(io.Discard, must.Get(s.client(t).Snapshot(t))))
 }
 
 // revision returns the store's current revision.
 func revision(t *experiment.T, client *clientv3.Client) int64 {
-	return experiment.Must(client.Get(t, "bench/revision")).Header.Revision
+	return must.Get(client.Get(t, "bench/revision")).Header.Revision
 }

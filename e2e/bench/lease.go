@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/wire"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // longTTLSeconds is the TTL of leases that must not expire. It is long, so that renewals, three per TTL, do not
@@ -89,7 +90,7 @@ func (l load) lateness(t *experiment.T, s *system, due time.Time, await func()) 
 }
 
 func countKeys(t *experiment.T, client *clientv3.Client, prefix string) int {
-	return int(experiment.Must(client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count)
+	return int(must.Get(client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count)
 }
 
 // awaitKeys waits until at least n keys begin with prefix.

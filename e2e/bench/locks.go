@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/wire"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -44,8 +45,8 @@ func deleteOwnKeys(t *experiment.T, s *system) result {
 	mutex, other := recipes.NewMutex(session, "deleted", &recipes.MutexOptions{Prefix: "/bench/deletion"}), s.client(t)
 	var lates []time.Duration
 	for range trials {
-		hold := experiment.Must(mutex.Lock(t))
-		experiment.Must(other.Delete(t, hold.Key()))
+		hold := must.Get(mutex.Lock(t))
+		must.Get(other.Delete(t, hold.Key()))
 		replied := time.Now()
 		receive(t, hold.Context().Done())
 		lates = append(lates, time.Since(replied))

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 func main() { experiment.Main(run) }
@@ -78,10 +79,10 @@ func run(t *experiment.T) {
 	r := b.report()
 	t.Check(r.print(os.Stdout))
 	if *jsonFile != "" {
-		t.Check(os.WriteFile(*jsonFile, experiment.Must(json.Marshal(r)), 0o644))
+		t.Check(os.WriteFile(*jsonFile, must.Get(json.Marshal(r)), 0o644))
 	}
 	if *htmlFile != "" {
-		t.Check(os.WriteFile(*htmlFile, experiment.Must(r.page()), 0o644))
+		t.Check(os.WriteFile(*htmlFile, must.Get(r.page()), 0o644))
 	}
 	if *check && r.Met < r.Targets {
 		t.Fatalf("a target is missed")

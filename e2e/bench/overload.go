@@ -18,6 +18,8 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/wire"
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -72,7 +74,7 @@ func slowDown(t *experiment.T, s *system) (peak float64) {
 	for range 10 {
 		client := s.client(t)
 		for range heldLeases / 10 {
-			go renew(t, client, experiment.Must(client.Grant(t, 10)).ID)
+			go renew(t, client, must.Get(client.Grant(t, 10)).ID)
 		}
 	}
 	puts, reads := putOf(floodKeys), rangeOf(floodKeys, false)
@@ -87,7 +89,7 @@ func slowDown(t *experiment.T, s *system) (peak float64) {
 
 // renew renews a lease until ctx ends.
 func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
-	for experiment.Sleep(ctx, 100*time.Millisecond) == nil {
+	for retry.Sleep(ctx, 100*time.Millisecond) {
 		replies, err := client.KeepAlive(ctx, lease)
 		for err == nil && <-replies != nil { // the client gives up after a TTL without a reply
 		}
@@ -104,7 +106,12 @@ func overload(t *experiment.T, s *system, peak, times float64, stalls bool) resu
 		for _, m := range s.Members {
 			file := filepath.Join(m.DataDir, "stall")
 			stalling.Go(func() error {
-				return errors.Join(experiment.Sleep(t, stallBegins), os.WriteFile(file, nil, 0o600), experiment.Sleep(t, stallLength), os.Remove(file))
+				retry.Sleep(t, stallBegins)
+				if err := os.WriteFile(file, nil, 0o600); err != nil {
+					return err
+				}
+				retry.Sleep(t, stallLength)
+				return errors.Join(context.Cause(t), os.Remove(file))
 			})
 		}
 	}
@@ -120,7 +127,7 @@ func overload(t *experiment.T, s *system, peak, times float64, stalls bool) resu
 		r[ofPeak] += 100 * float64(n) / last / peak
 	}
 	r[elections] = float64(s.term(t) - before)
-	r[leasesLost] = float64(heldLeases - len(experiment.Must(s.client(t).Leases(t)).Leases))
+	r[leasesLost] = float64(heldLeases - len(must.Get(s.client(t).Leases(t)).Leases))
 	for _, m := range s.Members {
 		r[highWater] = max(r[highWater], float64(statusOf(m.PID()).VmHWM)/(1<<20))
 	}
@@ -131,7 +138,7 @@ func overload(t *experiment.T, s *system, peak, times float64, stalls bool) resu
 func (s *system) term(t *experiment.T) (term uint64) {
 	client := s.client(t)
 	for _, m := range s.Members {
-		term = max(term, experiment.Must(client.Status(t, m.ClientURL)).RaftTerm)
+		term = max(term, must.Get(client.Status(t, m.ClientURL)).RaftTerm)
 	}
 	return term
 }

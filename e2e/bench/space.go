@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -37,7 +38,7 @@ func belowLimits(n, keys int) measure {
 		return fresh(1, func(t *experiment.T, s *system) result {
 			space, most := coordv1.NewSpaceClient(s.client(t).ActiveConnection()), int64(4<<30)
 			for i := range n {
-				experiment.Must(space.Limit(t, &coordv1.LimitRequest{Prefix: keyAt(0)[:i+1], MaxKeys: &most, MaxBytes: &most}))
+				must.Get(space.Limit(t, &coordv1.LimitRequest{Prefix: keyAt(0)[:i+1], MaxKeys: &most, MaxBytes: &most}))
 			}
 			return loop(1000, 100, putOf(keys)).drive(t, s)
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/wire"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // system is one of the compared programs, with the servers that clients call.
@@ -29,7 +30,7 @@ const user = "bench"
 func (s system) start(t *experiment.T, spec cluster.Spec) *system {
 	spec.Program, spec.Dir = s.program, t.TempDir()
 	spec.Flags = append(spec.Flags, "--quota-backend-bytes", fmt.Sprint(16<<30))
-	s.Cluster = experiment.Must(cluster.Start(t, spec))
+	s.Cluster = must.Get(cluster.Start(t, spec))
 	t.Cleanup(s.Kill)
 	if !spec.Plain {
 		s.addUser(t)
@@ -46,17 +47,17 @@ func fresh(members int, m measure) measure {
 
 // addUser creates the user of the clients, who may use the keys of the workloads.
 func (s *system) addUser(t *experiment.T) {
-	admin := experiment.Must(clientv3.New(cluster.Config(s.Endpoints()...)))
+	admin := must.Get(clientv3.New(cluster.Config(s.Endpoints()...)))
 	defer admin.Close()
-	experiment.Must(admin.RoleAdd(t, user))
+	must.Get(admin.RoleAdd(t, user))
 	for _, prefix := range []string{"bench/", "/coordd/"} {
-		experiment.Must(admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
+		must.Get(admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
 	}
-	experiment.Must(admin.UserAdd(t, user, user))
-	experiment.Must(admin.UserGrantRole(t, user, user))
-	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: experiment.Must(admin.Authenticate(t, user, user)).Token}
+	must.Get(admin.UserAdd(t, user, user))
+	must.Get(admin.UserGrantRole(t, user, user))
+	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: must.Get(admin.Authenticate(t, user, user)).Token}
 	for _, m := range s.Members { // with this, each member has applied the login before
-		experiment.Must(cluster.Login(t, m.ClientURL))
+		must.Get(cluster.Login(t, m.ClientURL))
 	}
 }
 
@@ -74,7 +75,7 @@ func (s *system) fronts(t *experiment.T, n int, flags ...string) *system {
 	}
 	t.Cleanup(fronts.Kill)
 	for range n {
-		m := experiment.Must(add(flags...))
+		m := must.Get(add(flags...))
 		fronts.Members = append(fronts.Members, m)
 		launch(t, m)
 	}
@@ -89,7 +90,7 @@ func launch(t *experiment.T, m *cluster.Member) {
 
 // leader returns the leader once the members agree on it.
 func (s *system) leader(t *experiment.T) *cluster.Member {
-	return experiment.Must(s.Leader(t, s.client(t)))
+	return must.Get(s.Leader(t, s.client(t)))
 }
 
 // followers returns the members that do not lead.
@@ -107,7 +108,7 @@ func (s *system) client(t *experiment.T) *clientv3.Client {
 	if config.Username != "" {
 		config.Username, config.Password = user, user
 	}
-	client := experiment.Must(clientv3.New(config))
+	client := must.Get(clientv3.New(config))
 	t.Cleanup(func() { client.Close() })
 	return client
 }
@@ -116,7 +117,7 @@ func (s *system) client(t *experiment.T) *clientv3.Client {
 func (s *system) dial(t *experiment.T, i int) *wire.Conn {
 	dialer := s.dialer
 	dialer.From = net.IPv4(127, 0, 0, byte(1+i%4)) // coordd accepts no more than half of its connections from one address
-	conn := experiment.Must(dialer.Dial(s.server(i).ClientURL))
+	conn := must.Get(dialer.Dial(s.server(i).ClientURL))
 	context.AfterFunc(t, func() { conn.Close() })
 	return conn
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // usage is what a system's members together, and this program, have used so far.
@@ -18,7 +19,7 @@ type usage struct {
 func (s *system) usage(t *experiment.T) usage {
 	u := usage{at: time.Now()}
 	for _, m := range s.Members {
-		stat := experiment.Must(experiment.Must(procfs.NewProc(m.PID())).Stat())
+		stat := must.Get(must.Get(procfs.NewProc(m.PID())).Stat())
 		u.cpu += time.Duration(stat.CPUTime() * float64(time.Second))
 	}
 	var own syscall.Rusage
@@ -51,7 +52,7 @@ func memory(t *experiment.T, s *system) result {
 }
 
 func statusOf(pid int) procfs.ProcStatus {
-	return experiment.Must(experiment.Must(procfs.NewProc(pid)).NewStatus())
+	return must.Get(must.Get(procfs.NewProc(pid)).NewStatus())
 }
 
 // cpuDuring waits for d, and returns the CPU time that the members have used meanwhile.

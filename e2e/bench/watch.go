@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/wire"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // watchers is a set of streams with several watches each.
@@ -103,7 +104,7 @@ func (e events) measure(t *experiment.T, s *system) result {
 			w.mu.Lock()
 			w.missing, w.sent = e.streams*e.perStream, time.Now()
 			w.mu.Unlock()
-			experiment.Must(client.Put(t, key, string(value)))
+			must.Get(client.Put(t, key, string(value)))
 			t.Check(<-w.done)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // zookeeperJar is where Debian's package installs ZooKeeper.
@@ -57,7 +58,7 @@ type zookeeper struct {
 
 // startZooKeeper starts a server until the end of the experiment.
 func startZooKeeper(t *experiment.T) *zookeeper {
-	port, dir := experiment.Must(local.TakePorts(1))[0], t.TempDir()
+	port, dir := must.Get(local.TakePorts(1))[0], t.TempDir()
 	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
 	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
 	server := &cluster.Member{Name: "ZooKeeper", Program: "java", LogFile: dir + "/log"}
@@ -76,11 +77,11 @@ func startZooKeeper(t *experiment.T) *zookeeper {
 
 // dialZooKeeper returns a session, which ends with ctx.
 func dialZooKeeper(ctx context.Context, port int) *bufio.ReadWriter {
-	conn := experiment.Must(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))
+	conn := must.Get(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))
 	context.AfterFunc(ctx, func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(2 * time.Second)) // a server that is still starting may never answer
 	defer conn.SetDeadline(time.Time{})
-	experiment.Must(conn.Write(connectRequest))
+	must.Get(conn.Write(connectRequest))
 	readMessage(conn)
 	return bufio.NewReadWriter(bufio.NewReader(conn), bufio.NewWriter(conn))
 }
@@ -128,9 +129,9 @@ const (
 
 func readMessage(r io.Reader) []byte {
 	var size [4]byte
-	experiment.Must(io.ReadFull(r, size[:]))
+	must.Get(io.ReadFull(r, size[:]))
 	m := make([]byte, binary.BigEndian.Uint32(size[:]))
-	experiment.Must(io.ReadFull(r, m))
+	must.Get(io.ReadFull(r, m))
 	return m
 }
 
@@ -140,7 +141,7 @@ func jute(values ...any) (data []byte) {
 		if buffer, ok := v.([]byte); ok {
 			data = append(binary.BigEndian.AppendUint32(data, uint32(len(buffer))), buffer...)
 		} else {
-			data = experiment.Must(binary.Append(data, binary.BigEndian, v))
+			data = must.Get(binary.Append(data, binary.BigEndian, v))
 		}
 	}
 	return data

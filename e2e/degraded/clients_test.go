@@ -12,23 +12,25 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // These are the clients of a row. Each function returns when its client has begun its work.
 
 // keepWriting makes a disk that hangs matter.
 func keepWriting(ctx context.Context, client *clientv3.Client) {
-	for experiment.Sleep(ctx, 200*time.Millisecond) == nil {
+	for retry.Sleep(ctx, 200*time.Millisecond) {
 		_, _ = client.Put(ctx, "written", "") // it may fail while the leader changes
 	}
 }
 
 // keepLease renews a lease with etcd's client. The client must not give it up, and the store must still have it at the end.
 func keepLease(t *experiment.T, client *clientv3.Client, end <-chan struct{}) outcome {
-	lease := experiment.Must(client.Grant(t, *ttlSeconds)).ID
-	renewals := experiment.Must(client.KeepAlive(t, lease))
+	lease := must.Get(client.Grant(t, *ttlSeconds)).ID
+	renewals := must.Get(client.KeepAlive(t, lease))
 	return begin(t, func(t *experiment.T) {
 		for {
 			select {
@@ -47,14 +49,14 @@ func keepLease(t *experiment.T, client *clientv3.Client, end <-chan struct{}) ou
 
 // holdInMember holds a lock of coord.v1, and releases it at the end. The stream must last until then.
 func holdInMember(t *experiment.T, client *clientv3.Client, name string, end <-chan struct{}) outcome {
-	stream := experiment.Must(coordv1.NewLocksClient(client.ActiveConnection()).Acquire(t, &coordv1.LockRequest{Name: name, TtlSeconds: *ttlSeconds}))
+	stream := must.Get(coordv1.NewLocksClient(client.ActiveConnection()).Acquire(t, &coordv1.LockRequest{Name: name, TtlSeconds: *ttlSeconds}))
 	var granted *coordv1.Granted
 	for granted == nil {
-		granted = experiment.Must(stream.Recv()).GetGranted()
+		granted = must.Get(stream.Recv()).GetGranted()
 	}
 	return begin(t, func(t *experiment.T) {
 		receive(t, end)
-		released := experiment.Must(coordv1.NewHoldsClient(client.ActiveConnection()).Release(t, &coordv1.ReleaseRequest{Token: granted.Token}))
+		released := must.Get(coordv1.NewHoldsClient(client.ActiveConnection()).Release(t, &coordv1.ReleaseRequest{Token: granted.Token}))
 		if err := endOf(stream.Recv); !released.Released || !errors.Is(err, io.EOF) {
 			t.Fatalf("the hold was lost before its release: %v", err)
 		}
@@ -74,10 +76,10 @@ func endOf(recv func() (*coordv1.HoldEvent, error)) error {
 func waitInMember(t *experiment.T, client *clientv3.Client, name string) outcome {
 	const longerThanTheTest = 3600
 	locks, request := coordv1.NewLocksClient(client.ActiveConnection()), &coordv1.LockRequest{Name: name, TtlSeconds: longerThanTheTest}
-	for holder := experiment.Must(locks.Acquire(t, request)); experiment.Must(holder.Recv()).GetGranted() == nil; {
+	for holder := must.Get(locks.Acquire(t, request)); must.Get(holder.Recv()).GetGranted() == nil; {
 	}
-	waiter := experiment.Must(locks.Acquire(t, request))
-	experiment.Must(waiter.Recv())
+	waiter := must.Get(locks.Acquire(t, request))
+	must.Get(waiter.Recv())
 	return begin(t, func(t *experiment.T) {
 		if err := endOf(waiter.Recv); status.Code(err) != codes.Unavailable {
 			t.Fatalf("the stream ended with %v, want Unavailable", err)
@@ -88,8 +90,8 @@ func waitInMember(t *experiment.T, client *clientv3.Client, name string) outcome
 // leaveMember holds a lock of coord.v1. A degraded member would not see that it is broken, so it must end the stream.
 func leaveMember(t *experiment.T, client *clientv3.Client, name string) outcome {
 	request := &coordv1.LockRequest{Name: name, TtlSeconds: *ttlSeconds}
-	holder := experiment.Must(coordv1.NewLocksClient(client.ActiveConnection()).Acquire(t, request))
-	for experiment.Must(holder.Recv()).GetGranted() == nil {
+	holder := must.Get(coordv1.NewLocksClient(client.ActiveConnection()).Acquire(t, request))
+	for must.Get(holder.Recv()).GetGranted() == nil {
 	}
 	return begin(t, func(t *experiment.T) {
 		if err := endOf(holder.Recv); status.Code(err) != codes.Unavailable && status.Code(err) != codes.Aborted {
@@ -101,12 +103,12 @@ func leaveMember(t *experiment.T, client *clientv3.Client, name string) outcome 
 // waitForTurn waits in a queue that never moves. A degraded member must return without a turn.
 func waitForTurn(t *experiment.T, client *clientv3.Client, name string) outcome {
 	queue := "queue/" + name + "/"
-	experiment.Must(client.Put(t, queue+"first", ""))
+	must.Get(client.Put(t, queue+"first", ""))
 	key := []byte(queue + "second")
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key}}}
 	request := &coordv1.EnterRequest{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{put}}, Queue: []byte(queue), Key: key, WaitMs: uint32(time.Hour.Milliseconds())}
 	return begin(t, func(t *experiment.T) {
-		if entered := experiment.Must(coordv1.NewTurnsClient(client.ActiveConnection()).Enter(t, request)); entered.Turn != nil {
+		if entered := must.Get(coordv1.NewTurnsClient(client.ActiveConnection()).Enter(t, request)); entered.Turn != nil {
 			t.Fatalf("it got a turn behind another key")
 		}
 	})
@@ -116,16 +118,16 @@ func waitForTurn(t *experiment.T, client *clientv3.Client, name string) outcome 
 // the first one finishes. The second one must get the lock and the leadership, and must not run the job again.
 func useRecipes(t *experiment.T, r *fixture, name string, end <-chan struct{}) outcome {
 	newSession := func() *recipes.Session {
-		s := experiment.Must(recipes.NewSession(t, r.connect(t, r.members...), &recipes.SessionOptions{TTLSeconds: *ttlSeconds}))
+		s := must.Get(recipes.NewSession(t, r.connect(t, r.members...), &recipes.SessionOptions{TTLSeconds: *ttlSeconds}))
 		t.Cleanup(func() { go s.Detach() })
 		return s
 	}
 	first, second, idle, due := newSession(), newSession(), newSession(), time.Now()
-	hold := experiment.Must(recipes.NewMutex(first, name, nil).Lock(t))
-	leadership := experiment.Must(recipes.NewElection(first, name, nil).Campaign(t, "first"))
+	hold := must.Get(recipes.NewMutex(first, name, nil).Lock(t))
+	leadership := must.Get(recipes.NewElection(first, name, nil).Campaign(t, "first"))
 	running := make(chan struct{})
 	job := begin(t, func(t *experiment.T) {
-		ran := experiment.Must(recipes.NewMutex(first, name+"-job", nil).RunOnce(t, due, func(ctx context.Context, _ *recipes.Hold) error {
+		ran := must.Get(recipes.NewMutex(first, name+"-job", nil).RunOnce(t, due, func(ctx context.Context, _ *recipes.Hold) error {
 			close(running)
 			receive(t, end)
 			return context.Cause(ctx)
@@ -159,16 +161,16 @@ func useRecipes(t *experiment.T, r *fixture, name string, end <-chan struct{}) o
 			t.Check(idle.Close())
 		}),
 		"the second RunOnce": begin(t, func(t *experiment.T) {
-			if experiment.Must(recipes.NewMutex(second, name+"-job", nil).RunOnce(t, due, func(context.Context, *recipes.Hold) error { return nil })) {
+			if must.Get(recipes.NewMutex(second, name+"-job", nil).RunOnce(t, due, func(context.Context, *recipes.Hold) error { return nil })) {
 				t.Fatalf("the job ran twice")
 			}
 		}),
 		"the waiter": begin(t, func(t *experiment.T) {
-			experiment.Must(recipes.NewMutex(second, name, nil).Lock(t))
+			must.Get(recipes.NewMutex(second, name, nil).Lock(t))
 			afterEnd(t)
 		}),
 		"the candidate": begin(t, func(t *experiment.T) {
-			experiment.Must(recipes.NewElection(second, name, nil).Campaign(t, "second"))
+			must.Get(recipes.NewElection(second, name, nil).Campaign(t, "second"))
 			afterEnd(t)
 		}),
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/network"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 var (
@@ -80,7 +81,7 @@ func (r *fixture) cut(sender, receiver *member) {
 
 // block drops the packets from one member to the peer port of another, as a firewall does.
 func block(sender, receiver *member) {
-	port := experiment.Must(url.Parse(receiver.PeerURL)).Port()
+	port := must.Get(url.Parse(receiver.PeerURL)).Port()
 	rule := exec.Command("ip", "rule", "add", "to", receiver.host.Address, "ipproto", "tcp", "dport", port, "blackhole")
 	experiment.Step("block", sender.host.Do(func() error { return experiment.Exec(rule) }))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/network"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -56,19 +57,19 @@ type fixture struct {
 func startFixture(t *experiment.T, dir string, withDisks bool) *fixture {
 	r := &fixture{network: network.New(1)}
 	t.Cleanup(r.network.Close)
-	r.clients = experiment.Must(r.network.AddHost("clients"))
+	r.clients = must.Get(r.network.AddHost("clients"))
 	hosts := map[string]*network.Host{}
-	r.cluster = experiment.Must(cluster.Plan(cluster.Spec{
+	r.cluster = must.Get(cluster.Plan(cluster.Spec{
 		Program: filepath.Join(*bin, "coordd"), Size: 3, Dir: dir,
 		Host: func(name string) (cluster.Host, error) {
-			hosts[name] = experiment.Must(r.network.AddHost(name))
+			hosts[name] = must.Get(r.network.AddHost(name))
 			return cluster.Host{Address: hosts[name].Address, Do: hosts[name].Do}, nil
 		},
 	}))
 	for _, planned := range r.cluster.Members {
 		m := &member{Member: planned, host: hosts[planned.Name]}
 		if withDisks {
-			m.disk = experiment.Must(disks.NewLossy(filepath.Join(*bin, "forgetfs"), m.DataDir))
+			m.disk = must.Get(disks.NewLossy(filepath.Join(*bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { m.disk.Close() })
 		}
 		t.Cleanup(m.Kill)
@@ -101,7 +102,7 @@ func (r *fixture) connect(t *experiment.T, members ...*member) *clientv3.Client 
 
 // inRole returns the leader, or a follower.
 func (r *fixture) inRole(t *experiment.T, leads bool) *member {
-	leader := experiment.Must(r.cluster.Leader(t, r.connect(t, r.members...)))
+	leader := must.Get(r.cluster.Leader(t, r.connect(t, r.members...)))
 	return r.members[slices.IndexFunc(r.members, func(m *member) bool { return (m.Member == leader) == leads })]
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -41,14 +42,14 @@ type demo struct {
 // run runs the whole demo and returns its result. When it returns, every process that it started has
 // ended.
 func (d *demo) run(t *experiment.T) []claim {
-	d.store = experiment.Must(cluster.Start(t, cluster.Spec{Program: "bin/coordd", Size: memberCount, Dir: d.dir, Plain: true}))
+	d.store = must.Get(cluster.Start(t, cluster.Spec{Program: "bin/coordd", Size: memberCount, Dir: d.dir, Plain: true}))
 	defer d.store.Kill()
 	d.line(color.Reset, "cluster", "%d members of coordd serve", memberCount)
-	d.client = experiment.Must(slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()}))
+	d.client = must.Get(slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()}))
 	defer d.client.Close()
 	d.startSpare(t)
-	group := experiment.Must(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
-	recorder := experiment.Must(history.Record(t, d.client, ""))
+	group := must.Get(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
+	recorder := must.Get(history.Record(t, d.client, ""))
 	defer recorder.Stop()
 	d.line(color.Reset, "fleet", "%d machines want to reboot now, %d may be down", machineCount, slots.DefaultMax)
 	tasks, working := errgroup.WithContext(t)
@@ -67,9 +68,9 @@ func (d *demo) run(t *experiment.T) []claim {
 		return shown.Wait()
 	})
 	t.Check(tasks.Wait())
-	members := experiment.Must(d.client.MemberList(t))
-	last := experiment.Must(d.client.Put(t, "demo/end", ""))
-	events := experiment.Must(recorder.Until(last.Header.Revision))
+	members := must.Get(d.client.MemberList(t))
+	last := must.Get(d.client.Put(t, "demo/end", ""))
+	events := must.Get(recorder.Until(last.Header.Revision))
 	return append(checkRun(events, d.writes, group.HoldersPrefix(), down), checkVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
@@ -112,7 +113,7 @@ func (d *demo) follow(t *experiment.T, holders string, goesDown func()) {
 				}
 				continue
 			}
-			r := experiment.Must(slots.DecodeHolder(e.Kv))
+			r := must.Get(slots.DecodeHolder(e.Kv))
 			d.line(color.FgCyan, id, "%s, under boot ID %s", r.Phase, r.BootID)
 			if r.Phase == slots.Rebooting {
 				goesDown()

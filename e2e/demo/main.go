@@ -14,13 +14,14 @@ import (
 	"github.com/fatih/color"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 func main() {
 	experiment.Main(func(t *experiment.T) {
 		ctx, cancel := context.WithTimeout(t, 3*time.Minute) // for a busy machine
 		defer cancel()
-		d := &demo{start: time.Now(), dir: experiment.Must(os.MkdirTemp("", "coordd-demo-"))}
+		d := &demo{start: time.Now(), dir: must.Get(os.MkdirTemp("", "coordd-demo-"))}
 		experiment.Step("logs in "+d.dir, experiment.Run(ctx, func(t *experiment.T) {
 			if !conclude(d.run(t)) {
 				t.Fatalf("a claim is false")

@@ -12,15 +12,17 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // startSpare makes the cluster keep its voters, and starts a machine that can replace one.
 func (d *demo) startSpare(t *experiment.T) {
 	policy := &coordv1.KeepRequest{Voters: new(uint32(memberCount)), WaitSeconds: new(uint32(waitSeconds))}
-	experiment.Must(coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy))
+	must.Get(coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy))
 	d.line(color.Reset, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
-	d.spare = experiment.Must(d.store.Joiner())
+	d.spare = must.Get(d.store.Joiner())
 	t.Check(d.spare.Start())
 	t.Cleanup(d.spare.Kill)
 	t.Check(d.spare.AwaitReady(t))
@@ -30,7 +32,7 @@ func (d *demo) startSpare(t *experiment.T) {
 // replaceLeader kills the leader and deletes its data. It shows the steps of the new leader until the spare machine has
 // replaced the old one.
 func (d *demo) replaceLeader(t *experiment.T) {
-	d.lost = experiment.Must(d.store.Leader(t, d.client))
+	d.lost = must.Get(d.store.Leader(t, d.client))
 	d.line(color.FgYellow, d.lost.Name, "%s, the leader: nobody will start it again", alarming.Sprint("killed permanently"))
 	d.lost.Kill()
 	t.Check(os.RemoveAll(d.lost.DataDir))
@@ -47,7 +49,9 @@ func (d *demo) replaceLeader(t *experiment.T) {
 			d.line(color.FgYellow, d.spare.Name, "%s, and no operator did anything", color.GreenString("votes"))
 			return
 		}
-		experiment.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, experiment.Sleep(t, 200*time.Millisecond))
+		if !retry.Sleep(t, 200*time.Millisecond) {
+			experiment.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, context.Cause(t))
+		}
 	}
 }
 

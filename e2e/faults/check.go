@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/history"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // Result is the result of one checker for a run.
@@ -109,8 +110,8 @@ func checkJournal(j *journal, events []history.Event) []Result {
 
 // awaitNone waits until no key with a prefix remains.
 func (l *Testbed) awaitNone(ctx context.Context, prefix string) error {
-	return retry(ctx, func(t *experiment.T) {
-		if n := experiment.Must(l.client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count; n > 0 {
+	return untilSuccess(ctx, func(t *experiment.T) {
+		if n := must.Get(l.client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count; n > 0 {
 			t.Fatalf("%d keys below %s still exist", n, prefix)
 		}
 	})
@@ -124,11 +125,11 @@ func (l *Testbed) checkStores(ctx context.Context, events []history.Event) Resul
 	for _, s := range l.servers() {
 		var hash *clientv3.HashKVResponse
 		var found []string
-		if err := retry(ctx, func(t *experiment.T) {
-			hash = experiment.Must(s.admin.HashKV(t, s.ClientURL, last))
-			store := experiment.Must(s.admin.Get(t, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last)))
+		if err := untilSuccess(ctx, func(t *experiment.T) {
+			hash = must.Get(s.admin.HashKV(t, s.ClientURL, last))
+			store := must.Get(s.admin.Get(t, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last)))
 			found = compareState(events, store)
-			if alarms := experiment.Must(s.admin.AlarmList(t)).Alarms; len(alarms) > 0 {
+			if alarms := must.Get(s.admin.AlarmList(t)).Alarms; len(alarms) > 0 {
 				found = append(found, fmt.Sprint("it has the alarms ", alarms))
 			}
 		}); err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -47,7 +48,7 @@ func serveCounters(t *experiment.T, socket string) *counters {
 	c := newCounters()
 	service := rpc.NewServer()
 	t.Check(service.RegisterName("Counters", c))
-	listener := experiment.Must(net.Listen("unix", socket))
+	listener := must.Get(net.Listen("unix", socket))
 	t.Cleanup(func() { listener.Close() })
 	go func() {
 		for {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Fault is an event that begins in a testbed and ends again.
@@ -158,9 +158,9 @@ func blinking(h harm, minLength, maxLength time.Duration) harm {
 		s.testbed.tell("every %v:", 2*length)
 		return ticking(func(ctx context.Context) {
 			end := h(s)
-			_ = experiment.Sleep(ctx, length) // the fault ends early with the run
+			retry.Sleep(ctx, length) // the fault ends early with the run
 			end()
-			_ = experiment.Sleep(ctx, length)
+			retry.Sleep(ctx, length)
 		})
 	}
 }

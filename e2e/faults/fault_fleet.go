@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -74,7 +75,7 @@ func (l *Testbed) machineOf(m *pb.Member) *server {
 func (l *Testbed) keepVoters(t *experiment.T) {
 	voters := coordv1.NewVotersClient(l.first[0].admin.ActiveConnection())
 	policy := &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))}
-	t.Check(retry(t, func(t *experiment.T) { experiment.Must(voters.Keep(t, policy)) }))
+	t.Check(untilSuccess(t, func(t *experiment.T) { must.Get(voters.Keep(t, policy)) }))
 	l.awaitVoters(0)
 }
 
@@ -82,14 +83,14 @@ func (l *Testbed) keepVoters(t *experiment.T) {
 // takes too long, it fails the run and returns nil.
 func (l *Testbed) awaitVoters(lost uint64) (voters []*pb.Member) {
 	turn := 0
-	l.check(retry(lasting(replacement), func(t *experiment.T) {
+	l.check(untilSuccess(lasting(replacement), func(t *experiment.T) {
 		turn++
-		listed := experiment.Must(l.first[turn%len(l.first)].admin.MemberList(t)).Members
+		listed := must.Get(l.first[turn%len(l.first)].admin.MemberList(t)).Members
 		if len(listed) != l.Members || slices.ContainsFunc(listed, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {
 			t.Fatalf("the fleet does not have %d voters without %x, but %v", l.Members, lost, listed)
 		}
 		for _, v := range listed {
-			if s := l.machineOf(v); s == nil || experiment.Must(s.admin.MemberList(t)).Header.MemberId != v.ID {
+			if s := l.machineOf(v); s == nil || must.Get(s.admin.MemberList(t)).Header.MemberId != v.ID {
 				t.Fatalf("voter %x does not run at %v", v.ID, v.PeerURLs)
 			}
 		}

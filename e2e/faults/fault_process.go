@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const wiped = "wiped disk"
@@ -37,7 +37,7 @@ func inTurn(pause time.Duration, do func(*server)) begin {
 		return "", ticking(func(ctx context.Context) {
 			n++
 			do(l.first[n%len(l.first)])
-			_ = experiment.Sleep(ctx, pause)
+			retry.Sleep(ctx, pause)
 		})
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/history"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Each lease has a marker key below leaseMarks that only its end deletes, and one more key below
@@ -38,7 +38,7 @@ func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand
 		return
 	}
 	for range random.IntN(5) {
-		_ = experiment.Sleep(ctx, ttl/3)
+		retry.Sleep(ctx, ttl/3)
 		sent := j.now()
 		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err) {
 			leaseRecord.Renewals = append(leaseRecord.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})

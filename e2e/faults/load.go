@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Numbers of concurrent users.
@@ -34,7 +35,7 @@ func (l *Testbed) startLoad(t *experiment.T) (stop func()) {
 		working.Go(func() {
 			for ctx.Err() == nil {
 				act(ctx, random)
-				_ = experiment.Sleep(ctx, time.Duration(random.Int64N(int64(maxRest))))
+				retry.Sleep(ctx, time.Duration(random.Int64N(int64(maxRest))))
 			}
 		})
 	}

@@ -14,10 +14,11 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/history"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -74,14 +75,14 @@ func (u lockUser) work(ctx context.Context) {
 			limited = within(ctx, rand.N(200*time.Millisecond))
 		}
 		l.use(u, limited, path.Base(l.path))
-		_ = experiment.Sleep(ctx, rand.N(80*time.Millisecond))
+		retry.Sleep(ctx, rand.N(80*time.Millisecond))
 	}
 }
 
 // report prints a claim that ends now.
 func report(c claim) {
 	c.Until = now()
-	fmt.Printf("%s\n", experiment.Must(json.Marshal(c)))
+	fmt.Printf("%s\n", must.Get(json.Marshal(c)))
 }
 
 // held reports that h was the owner at some moment since a time.
@@ -108,7 +109,7 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 		if since := now(); h.Valid() == nil {
 			held(h, since, "valid")
 		}
-		_ = experiment.Sleep(ctx, 50*time.Millisecond)
+		retry.Sleep(ctx, 50*time.Millisecond)
 	})()
 	for token := range h.Tokens() {
 		defer u.increment(h, token)()

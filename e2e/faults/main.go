@@ -35,6 +35,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/network"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // Options configure a run.
@@ -96,9 +97,9 @@ func runAll(t *experiment.T, runs iter.Seq[Options]) {
 	t.Check(network.Lacking())
 	var total Run
 	for o := range runs {
-		o.Dir = experiment.Must(os.MkdirTemp("", "coordd-faults-"))
+		o.Dir = must.Get(os.MkdirTemp("", "coordd-faults-"))
 		fmt.Println(o.again())
-		chronicle := experiment.Must(os.Create(filepath.Join(o.Dir, "chronicle")))
+		chronicle := must.Get(os.Create(filepath.Join(o.Dir, "chronicle")))
 		run, err := play(t, o, o.steps(), io.MultiWriter(os.Stdout, chronicle))
 		t.Check(chronicle.Close())
 		if err == nil && !run.Good() {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // maintenanceTimeout limits defragmentations and snapshots, which take longer than requests.
@@ -38,9 +39,9 @@ func (l *Testbed) operate(ctx context.Context, random *rand.Rand) {
 
 // snapshot downloads a snapshot and verifies the checksum at its end.
 func (s *server) snapshot(t *experiment.T) {
-	r := experiment.Must(s.admin.Snapshot(t))
+	r := must.Get(s.admin.Snapshot(t))
 	defer r.Close()
-	backup := experiment.Must(io.ReadAll(r))
+	backup := must.Get(io.ReadAll(r))
 	store := backup[:max(0, len(backup)-sha256.Size)]
 	if sum := sha256.Sum256(store); !bytes.Equal(sum[:], backup[len(store):]) {
 		s.testbed.fail("a snapshot of %s of %d bytes does not have its checksum", s.Name, len(backup))

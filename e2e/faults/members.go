@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // changeMembers adds a member as a learner, starts it, promotes it, and removes it.
@@ -38,7 +39,7 @@ func (l *Testbed) changeMembers(ctx context.Context, _ *rand.Rand) {
 func (l *Testbed) add(ctx context.Context, m *server, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
 	return l.withID(ctx, m, func(t *experiment.T, id uint64) {
 		if id == 0 {
-			experiment.Must(add(t, []string{m.PeerURL}))
+			must.Get(add(t, []string{m.PeerURL}))
 		}
 	})
 }
@@ -51,16 +52,16 @@ func (l *Testbed) remove(m *server) error {
 	}
 	return l.withID(lasting(time.Minute), m, func(t *experiment.T, id uint64) {
 		if id != 0 {
-			experiment.Must(l.client.MemberRemove(t, id))
+			must.Get(l.client.MemberRemove(t, id))
 		}
 	})
 }
 
 // withID calls do with the ID of a member, or 0 if the cluster does not have it, until do succeeds.
 func (l *Testbed) withID(ctx context.Context, m *server, do func(t *experiment.T, id uint64)) error {
-	return retry(ctx, func(t *experiment.T) {
+	return untilSuccess(ctx, func(t *experiment.T) {
 		id := uint64(0)
-		for _, other := range experiment.Must(l.client.MemberList(t)).Members {
+		for _, other := range must.Get(l.client.MemberList(t)).Members {
 			if slices.Contains(other.PeerURLs, m.PeerURL) {
 				id = other.ID
 			}

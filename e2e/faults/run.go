@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // step is a set of faults that are active together.
@@ -97,13 +99,13 @@ func (r Run) Good() bool {
 
 // happen starts the faults of a step one after the other, and ends them together.
 func (l *Testbed) happen(ctx context.Context, s step) {
-	_ = experiment.Sleep(ctx, s.calm)
+	retry.Sleep(ctx, s.calm)
 	var ends []func()
 	for _, f := range s.faults {
 		detail, end := f.begin(l)
 		l.tell("%s: %s", f.Name, detail)
 		ends = append(ends, end)
-		_ = experiment.Sleep(ctx, s.hold/time.Duration(len(s.faults)))
+		retry.Sleep(ctx, s.hold/time.Duration(len(s.faults)))
 	}
 	endAll(ends)
 	ended := l.journal.now()
@@ -119,10 +121,10 @@ func (l *Testbed) happen(ctx context.Context, s step) {
 func (l *Testbed) recover() {
 	ctx := lasting(recovery)
 	for _, m := range l.servers() {
-		write := func(t *experiment.T) { experiment.Must(m.admin.Put(t, "recovery/"+m.Name, "")) }
+		write := func(t *experiment.T) { must.Get(m.admin.Put(t, "recovery/"+m.Name, "")) }
 		err := m.AwaitReady(ctx)
 		if err == nil {
-			err = retry(ctx, write)
+			err = untilSuccess(ctx, write)
 		}
 		if err != nil {
 			l.fail("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
-	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // server is a member, an observer or a worker. Several faults may affect it at the same time.
@@ -49,7 +49,7 @@ func (s *server) start(flags ...string) error {
 // awaitLine waits until the current process has printed a line, and fails the run if it does not do that.
 func (s *server) awaitLine(ctx context.Context, line string) {
 	for log := ""; !strings.Contains(log, line); log, _ = s.Output() {
-		if experiment.Sleep(ctx, 20*time.Millisecond) != nil {
+		if !retry.Sleep(ctx, 20*time.Millisecond) {
 			s.testbed.fail("%s does not print %q", s.Name, line)
 			return
 		}

@@ -19,6 +19,8 @@ import (
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/network"
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Testbed is a cluster whose members have separate hosts, with one more host for the users.
@@ -49,7 +51,7 @@ func newTestbed(t *experiment.T, o Options, chronicle io.Writer) *Testbed {
 		Net: network.New(o.Seed), random: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
 	t.Cleanup(l.Net.Close)
-	l.Users = experiment.Must(l.Net.AddHost(usersHost))
+	l.Users = must.Get(l.Net.AddHost(usersHost))
 	spec := cluster.Spec{Program: filepath.Join(l.Bin, "coordd"), Size: l.Members, Dir: l.Dir, Host: l.addHost}
 	if l.Fleet {
 		spec.Size, spec.Join = l.Members+l.Spares, l.Members
@@ -57,14 +59,14 @@ func newTestbed(t *experiment.T, o Options, chronicle io.Writer) *Testbed {
 			spec.Flags = []string{"--name", "localhost"}
 		}
 	}
-	l.cluster = experiment.Must(cluster.Plan(spec))
+	l.cluster = must.Get(cluster.Plan(spec))
 	l.first = l.launch(t, l.Disks, l.cluster.Members...)
 	t.Cleanup(l.cluster.Kill) // also members that join later
 	var flags []string
 	if l.Seed%2 == 0 { // every other seed gives the observer a disk
 		flags = []string{"--data-dir", filepath.Join(l.Dir, "observer")}
 	}
-	l.observer = l.launch(t, false, experiment.Must(l.cluster.Observer(flags...)))[0]
+	l.observer = l.launch(t, false, must.Get(l.cluster.Observer(flags...)))[0]
 	t.Check(l.cluster.EnableUsers(t, grpc.WithContextDialer(l.connect)))
 	for _, s := range l.servers() {
 		s.admin = l.dial(t, s.ClientURL)
@@ -89,7 +91,7 @@ func (l *Testbed) launch(t *experiment.T, withDisks bool, members ...*cluster.Me
 	for _, m := range members {
 		s := &server{Member: m, testbed: l}
 		if withDisks {
-			s.disk = experiment.Must(disks.NewLossy(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
+			s.disk = must.Get(disks.NewLossy(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { s.disk.Close() })
 		}
 		t.Cleanup(s.Kill)
@@ -107,7 +109,7 @@ func (l *Testbed) servers() []*server { return append(slices.Clone(l.first), l.o
 
 // dial returns a client on the users' host that connects to these endpoints. It ends with the experiment.
 func (l *Testbed) dial(t *experiment.T, endpoints ...string) *clientv3.Client {
-	client := experiment.Must(newClient(endpoints, grpc.WithContextDialer(l.connect)))
+	client := must.Get(newClient(endpoints, grpc.WithContextDialer(l.connect)))
 	t.Cleanup(func() { go client.Close() }) // it may wait for responses until the network is closed
 	return client
 }
@@ -160,10 +162,10 @@ func within(ctx context.Context, d time.Duration) context.Context {
 // lasting returns a context that ends after d, whether or not the run has ended before.
 func lasting(d time.Duration) context.Context { return within(context.Background(), d) }
 
-// retry repeats an experiment, each time for up to requestTimeout, until it succeeds or ctx ends.
-func retry(ctx context.Context, do func(t *experiment.T)) error {
+// untilSuccess repeats an experiment, each time for up to requestTimeout, until it succeeds or ctx ends.
+func untilSuccess(ctx context.Context, do func(t *experiment.T)) error {
 	for {
-		if err := experiment.Run(within(ctx, requestTimeout), do); err == nil || experiment.Sleep(ctx, 50*time.Millisecond) != nil {
+		if err := experiment.Run(within(ctx, requestTimeout), do); err == nil || !retry.Sleep(ctx, 50*time.Millisecond) {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/history"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 const keyPrefix, txnPrefix = "key/", "txn/"
@@ -24,10 +25,10 @@ type watch struct {
 // startWatches starts a watch of all keys at each server, and one of each prefix at any member.
 func (l *Testbed) startWatches(t *experiment.T) {
 	for _, s := range l.servers() {
-		l.watches = append(l.watches, watch{"all at " + s.Name, "", experiment.Must(history.Record(t, s.admin, ""))})
+		l.watches = append(l.watches, watch{"all at " + s.Name, "", must.Get(history.Record(t, s.admin, ""))})
 	}
 	for _, prefix := range prefixes {
-		l.watches = append(l.watches, watch{prefix + " anywhere", prefix, experiment.Must(history.Record(t, l.client, prefix))})
+		l.watches = append(l.watches, watch{prefix + " anywhere", prefix, must.Get(history.Record(t, l.client, prefix))})
 	}
 }
 
@@ -38,7 +39,7 @@ func (l *Testbed) endWatches(ctx context.Context) (histories [][]history.Event, 
 		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
 	}
 	var last int64
-	if err := retry(ctx, func(t *experiment.T) { last = experiment.Must(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
+	if err := untilSuccess(ctx, func(t *experiment.T) { last = must.Get(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
 		return nil, err
 	}
 	for _, w := range l.watches {

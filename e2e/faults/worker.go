@@ -24,7 +24,9 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -59,8 +61,8 @@ func (l *Testbed) startWorkers(t *experiment.T) {
 	l.counters = serveCounters(t, socket)
 	for _, w := range workers {
 		s := &server{Member: new(cluster.Member), testbed: l}
-		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), experiment.Must(l.Net.AddHost(w.name)).Do
-		s.Program, s.Flags = experiment.Must(os.Executable()), append([]string{w.name, socket}, l.cluster.Endpoints()...)
+		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), must.Get(l.Net.AddHost(w.name)).Do
+		s.Program, s.Flags = must.Get(os.Executable()), append([]string{w.name, socket}, l.cluster.Endpoints()...)
 		t.Cleanup(s.Kill)
 		t.Check(s.start())
 		l.workers = append(l.workers, s)
@@ -94,9 +96,9 @@ func workIfWorker() {
 		return
 	}
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	workers[i].counters = experiment.Must(rpc.Dial("unix", os.Args[2]))
+	workers[i].counters = must.Get(rpc.Dial("unix", os.Args[2]))
 	fmt.Println(startedLine)
-	for experiment.Sleep(ctx, 100*time.Millisecond) == nil {
+	for retry.Sleep(ctx, 100*time.Millisecond) {
 		workers[i].session(ctx, os.Args[3:])
 	}
 	workers[i].stuck.Lock()
@@ -124,7 +126,7 @@ func (w *worker) session(ctx context.Context, endpoints []string) {
 		}
 		for i := range residents {
 			users.Go(func() {
-				for s.Valid() == nil && experiment.Sleep(ctx, rand.N(80*time.Millisecond)) == nil {
+				for s.Valid() == nil && retry.Sleep(ctx, rand.N(80*time.Millisecond)) {
 					w.reside(ctx, client, fmt.Sprintf("%s-%d", w.name, i))
 				}
 			})

@@ -19,8 +19,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -146,7 +146,7 @@ func watch[T any](t *testing.T, p *controlPlane, path string, changed func(objec
 	var watching sync.WaitGroup
 	t.Cleanup(watching.Wait)
 	watching.Go(func() {
-		for ; t.Context().Err() == nil; _ = experiment.Sleep(t.Context(), pollEvery) {
+		for ; t.Context().Err() == nil; retry.Sleep(t.Context(), pollEvery) {
 			events, err := p.request(t.Context(), "GET", path+"?watch=true", "")
 			if err != nil {
 				continue

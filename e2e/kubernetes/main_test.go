@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -42,7 +42,7 @@ func await(t *testing.T, what string, condition func() error) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for err := condition(); err != nil; err = condition() {
-		if experiment.Sleep(ctx, pollEvery) != nil || t.Failed() {
+		if !retry.Sleep(ctx, pollEvery) || t.Failed() {
 			t.Fatalf("waiting until %s: %v", what, err)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // restartDelay is the kubelet's pause before it starts a failed container again.
@@ -131,7 +131,7 @@ func (p *pod) live(ctx context.Context) (err error) {
 	}()
 	defer p.attached.Range(func(claim, _ any) bool { p.attached.CompareAndDelete(claim, p); return true })
 	for p.bind(ctx) != nil {
-		if experiment.Sleep(ctx, pollEvery) != nil {
+		if !retry.Sleep(ctx, pollEvery) {
 			return nil
 		}
 	}
@@ -246,7 +246,7 @@ func (p *pod) runContainer(ctx context.Context) error {
 	probes.Go(func() { p.runProbes(probing) })
 	grace := time.Duration(p.Spec.TerminationGracePeriodSeconds) * time.Second
 	err := p.container.run(ctx, grace, argv)
-	if err != nil && p.Spec.RestartPolicy == "OnFailure" && experiment.Sleep(ctx, restartDelay) == nil { // a new Role takes effect late
+	if err != nil && p.Spec.RestartPolicy == "OnFailure" && retry.Sleep(ctx, restartDelay) { // a new Role takes effect late
 		err = p.container.run(ctx, grace, argv)
 	}
 	if err == nil && ctx.Err() == nil && p.Spec.RestartPolicy == "Always" {
@@ -294,7 +294,7 @@ func (p *pod) repeat(ctx context.Context, pr *probe, result func(passes bool) bo
 		}
 	}
 	client := &http.Client{Timeout: time.Duration(pr.TimeoutSeconds) * time.Second, Transport: &http.Transport{DialContext: p.dial, DisableKeepAlives: true}}
-	for failures := 0; ; _ = experiment.Sleep(ctx, time.Duration(pr.PeriodSeconds)*time.Second) {
+	for failures := 0; ; retry.Sleep(ctx, time.Duration(pr.PeriodSeconds)*time.Second) {
 		failures++
 		request, _ := http.NewRequestWithContext(ctx, "GET", url, nil)
 		if response, err := client.Do(request); err == nil {

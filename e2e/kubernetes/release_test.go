@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // release is deploy/kubernetes in a namespace of its own, which allows only restricted pods.
@@ -207,7 +207,7 @@ func (r *release) startLoad() *load {
 	var writing sync.WaitGroup
 	r.t.Cleanup(func() { writing.Wait(); client.Close() })
 	writing.Go(func() {
-		for i := 0; experiment.Sleep(r.t.Context(), pollEvery/5) == nil; i++ {
+		for i := 0; retry.Sleep(r.t.Context(), pollEvery/5); i++ {
 			key := fmt.Sprint("load/", i)
 			if _, err := client.Put(r.t.Context(), key, ""); err == nil {
 				l.mu.Lock()

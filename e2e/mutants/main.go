@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 func main() {
@@ -37,7 +38,7 @@ func main() {
 	experiment.Main(func(t *experiment.T) {
 		results := hunter{root: ".", timeout: 20 * time.Second}.hunt(t, os.Stdout, chosen)
 		if *file != "" {
-			t.Check(os.WriteFile(*file, experiment.Must(json.MarshalIndent(results, "", "  ")), 0o644))
+			t.Check(os.WriteFile(*file, must.Get(json.MarshalIndent(results, "", "  ")), 0o644))
 		}
 		t.Check(summarize(os.Stdout, results))
 	})

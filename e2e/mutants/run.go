@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // hunter tries mutants of a module.
@@ -57,12 +58,12 @@ func (h hunter) hunt(t *experiment.T, w io.Writer, mutants []mutant) []result {
 // run runs the test of a mutant with the mutant in the code. It ends the experiment if the test does not run.
 func (h hunter) run(t *experiment.T, m mutant, timeout time.Duration) result {
 	dir, replace := t.TempDir(), map[string]string{}
-	for file, text := range experiment.Must(m.mutated(h.root)) {
+	for file, text := range must.Get(m.mutated(h.root)) {
 		with := filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
 		t.Check(os.WriteFile(with, []byte(text), 0o600))
 		replace[filepath.Join(h.root, file)] = with
 	}
-	t.Check(os.WriteFile(dir+"/overlay", experiment.Must(json.Marshal(struct{ Replace map[string]string }{replace})), 0o600))
+	t.Check(os.WriteFile(dir+"/overlay", must.Get(json.Marshal(struct{ Replace map[string]string }{replace})), 0o600))
 	cmd := exec.CommandContext(t, "go", "test", "-json", "-vet=off", "-count=1", "-failfast", "-ldflags=-s -w", "-overlay", dir+"/overlay",
 		"-timeout", timeout.String(), "-run", "^"+m.Function+"$", m.Package)
 	switch m.Kind {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -27,7 +27,7 @@ func (c *counter) admitLocked(token fence.Token) bool {
 	if errors.Is(err, fence.ErrStale) {
 		return false
 	}
-	c.mark = experiment.Must(mark, err)
+	c.mark = must.Get(mark, err)
 	return true
 }
 

@@ -19,12 +19,13 @@ import (
 	"text/tabwriter"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 )
 
 func main() {
 	experiment.Main(func(t *experiment.T) {
-		all, dir := arms(100), experiment.Must(os.MkdirTemp("", "coordd-prove-"))
+		all, dir := arms(100), must.Get(os.MkdirTemp("", "coordd-prove-"))
 		prove(t, "bin", dir, all)
 		if !tabulate(os.Stdout, all) {
 			t.Fatalf("an experiment differs from the expectation; logs: %s", dir)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -24,7 +25,7 @@ func restore(epoch bool) scenario {
 		}
 		s.restore(t)
 		if !epoch {
-			experiment.Must(newClient(t, s.store.Endpoints()).Delete(t, recipes.EpochKey))
+			must.Get(newClient(t, s.store.Endpoints()).Delete(t, recipes.EpochKey))
 		}
 		return s.lockAndRead(t, counters)
 	}
@@ -35,7 +36,7 @@ func (s *stage) lockAndRead(t *experiment.T, counters []counter) int {
 	var refused atomic.Int64
 	session := newSession(t, s.store.Endpoints(), steadyTTLSeconds)
 	t.Each(len(counters), func(i int) {
-		hold := experiment.Must(recipes.NewMutex(session, fmt.Sprint(i), nil).Lock(t))
+		hold := must.Get(recipes.NewMutex(session, fmt.Sprint(i), nil).Lock(t))
 		if _, admitted := counters[i].read(hold.Token()); !admitted {
 			refused.Add(1)
 		}

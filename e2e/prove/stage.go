@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -24,9 +25,9 @@ type stage struct {
 // newStage starts a new cluster in a directory, which it creates. The cluster ends with the experiment.
 func newStage(t *experiment.T, bin, dir string, size int) *stage {
 	t.Check(os.MkdirAll(dir, 0o700))
-	store := experiment.Must(cluster.Start(t, cluster.Spec{Program: filepath.Join(bin, "coordd"), Size: size, Dir: dir}))
+	store := must.Get(cluster.Start(t, cluster.Spec{Program: filepath.Join(bin, "coordd"), Size: size, Dir: dir}))
 	t.Cleanup(store.Kill)
-	return &stage{bin, dir, store, experiment.Must(cluster.Environ(dir))}
+	return &stage{bin, dir, store, must.Get(cluster.Environ(dir))}
 }
 
 // in returns a path in the stage's directory.
@@ -37,7 +38,7 @@ func (s *stage) link(t *experiment.T) (endpoints []string, cut func()) {
 	var links []*local.Proxy
 	for _, m := range s.store.Members {
 		scheme, address, _ := strings.Cut(m.ClientURL, "://")
-		link := experiment.Must(local.StartProxy(address))
+		link := must.Get(local.StartProxy(address))
 		t.Cleanup(link.Close)
 		links, endpoints = append(links, link), append(endpoints, scheme+"://"+link.Address())
 	}
@@ -49,11 +50,11 @@ func (s *stage) link(t *experiment.T) (endpoints []string, cut func()) {
 }
 
 func newClient(t *experiment.T, endpoints []string) *clientv3.Client {
-	c := experiment.Must(clientv3.New(cluster.Config(endpoints...)))
+	c := must.Get(clientv3.New(cluster.Config(endpoints...)))
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
 func newSession(t *experiment.T, endpoints []string, ttlSeconds int64) *recipes.Session {
-	return experiment.Must(recipes.NewSession(t, newClient(t, endpoints), &recipes.SessionOptions{TTLSeconds: ttlSeconds}))
+	return must.Get(recipes.NewSession(t, newClient(t, endpoints), &recipes.SessionOptions{TTLSeconds: ttlSeconds}))
 }

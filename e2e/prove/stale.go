@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -21,14 +22,14 @@ func (o staleHolder) run(t *experiment.T, s *stage, name string, n int, ttlSecon
 	counters, old, writeOld := make([]counter, n), make([]*recipes.Hold, n), make([]func() bool, n)
 	session := newSession(t, through, ttlSeconds)
 	t.Each(n, func(i int) {
-		old[i] = experiment.Must(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t))
+		old[i] = must.Get(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t))
 		writeOld[i] = o.read(t, &counters[i], old[i])
 	})
 	t.Each(n, func(i int) { t.Check(old[i].Valid()) })
 	cut()
 	session = newSession(t, s.store.Endpoints(), steadyTTLSeconds)
 	t.Each(n, func(i int) {
-		next := experiment.Must(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t)) // when the old lease has expired
+		next := must.Get(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t)) // when the old lease has expired
 		write := o.read(t, &counters[i], next)
 		if o.early {
 			writeOld[i]()

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -35,7 +36,7 @@ func (m *Model) admit(req proto.Message) proto.Message {
 	wrapped, ofUser := req.(*coordpb.UserRequest)
 	id := auth.Identity{User: wrapped.GetUser(), Revision: wrapped.GetAuthRevision()}
 	if ofUser {
-		req = orFail(coordpb.DecodeCommand(wrapped.Command))
+		req = must.Get(coordpb.DecodeCommand(wrapped.Command))
 	}
 	if !m.Users.Enabled {
 		return req
@@ -192,7 +193,7 @@ func (u *Users) changeRoles(req proto.Message) {
 		refuse(i < 0, auth.ErrPermissionNotGranted)
 		u.Roles[r.Role] = slices.Delete(u.Roles[r.Role], i, i+1)
 	default:
-		check(kvcore.ErrMalformed)
+		must.Succeed(kvcore.ErrMalformed)
 	}
 }
 

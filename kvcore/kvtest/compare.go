@@ -10,45 +10,22 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/kvcore/index"
 )
 
-// failure is the panic that ends a command of the model, a comparison or a run at its first error.
-type failure struct{ error }
-
-// catch returns the error with which f fails, or nil.
-func catch(f func()) (err error) {
-	defer func() {
-		p := recover()
-		if failed, ok := p.(failure); ok {
-			err = failed.error
-		} else if p != nil {
-			panic(p)
-		}
-	}()
-	f()
-	return nil
-}
-
 // refuse fails with err if a condition is true.
 func refuse(condition bool, err error) {
 	if condition {
-		panic(failure{err})
+		must.Succeed(err)
 	}
-}
-
-func check(err error) { refuse(err != nil, err) }
-
-func orFail[T any](value T, err error) T {
-	check(err)
-	return value
 }
 
 func require(condition bool, format string, args ...any) {
 	if !condition {
-		check(fmt.Errorf(format, args...))
+		must.Succeed(fmt.Errorf(format, args...))
 	}
 }
 
@@ -70,7 +47,7 @@ func Compare(got, want kvcore.Result) error {
 
 // CompareState compares everything in a store and a model except keys and values. It returns the first difference.
 func CompareState(s *kvcore.Store, m *Model) error {
-	return catch(func() {
+	return must.Catch(func() {
 		same(s.Revision(), m.Revision, "revision")
 		same(s.CompactRevision(), m.Compact, "compact revision")
 		same(s.Alarms(), m.Alarms, "alarms")
@@ -103,14 +80,14 @@ func compareUsers(got *auth.Table, want *Users) {
 	same(got.Users(), slices.Sorted(maps.Keys(want.Users)), "users")
 	same(got.Roles(), slices.Sorted(maps.Keys(want.Roles)), "roles")
 	for name, u := range want.Users {
-		same(orFail(got.RolesOf(name)), slices.Sorted(maps.Keys(u.Roles)), "roles of %q", name)
+		same(must.Get(got.RolesOf(name)), slices.Sorted(maps.Keys(u.Roles)), "roles of %q", name)
 		if hash, unknown := got.PasswordHash(name); unknown == nil {
 			same(string(hash), u.Password, "password of %q", name)
 		}
 	}
 	for name, permissions := range want.Roles {
 		if name != "root" {
-			same(orFail(got.Permissions(name)), permissions, "permissions of %q", name)
+			same(must.Get(got.Permissions(name)), permissions, "permissions of %q", name)
 		}
 	}
 }

@@ -4,24 +4,25 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
 // CrashMemory closes a store with a backend in memory, and returns that backend as of the last flush.
 func CrashMemory(s *kvcore.Store) (b backend.Backend, err error) {
-	if err := catch(func() { b = copyMemory(s) }); err != nil {
+	if err := must.Catch(func() { b = copyMemory(s) }); err != nil {
 		return nil, err
 	}
 	return b, s.Close()
 }
 
 func copyMemory(s *kvcore.Store) backend.Backend {
-	snapshot := orFail(s.Snapshot())
+	snapshot := must.Get(s.Snapshot())
 	defer snapshot.Close()
 	var b bytes.Buffer
-	orFail(snapshot.WriteTo(&b))
-	return orFail(backend.RestoreMemory(&b))
+	must.Get(snapshot.WriteTo(&b))
+	return must.Get(backend.RestoreMemory(&b))
 }
 
 // ErrDisk is the error of a Failing backend.

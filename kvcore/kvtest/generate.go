@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -97,7 +98,7 @@ func (g *Generator) limit() *coordpb.LimitRequest {
 func (g *Generator) reserve() *coordpb.ReserveRequest {
 	req := draw(g, []weighted[proto.Message]{{20, g.txn(1)}, {2, &pb.LeaseGrantRequest{ID: g.lease(), TTL: 9}}, {1, g.put()}})
 	return &coordpb.ReserveRequest{
-		Request:      orFail(coordpb.OnBehalf(g.userName(), g.Model.Users.Revision, req)),
+		Request:      must.Get(coordpb.OnBehalf(g.userName(), g.Model.Users.Revision, req)),
 		HistoryBytes: g.Int64N(4000), HistoryFull: g.IntN(3) == 0, Consumer: g.IntN(2) == 0,
 	}
 }
@@ -248,7 +249,7 @@ func (g *Generator) onBehalf(req proto.Message) proto.Message {
 		r.User, r.AuthRevision = user, revision
 		return r
 	}
-	return orFail(coordpb.OnBehalf(user, revision, req))
+	return must.Get(coordpb.OnBehalf(user, revision, req))
 }
 
 func (g *Generator) userName() string { return oneOf(g, "root", "root", "u", "v", "") }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/index"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -54,7 +55,7 @@ func NewModel() *Model {
 // Commands change everything else only after their last check.
 func (m *Model) Apply(term uint64, req proto.Message) (result kvcore.Result) {
 	m.begin()
-	result.Err = catch(func() {
+	result.Err = must.Catch(func() {
 		if r, ok := req.(*coordpb.ReserveRequest); ok {
 			result.Response = m.applyReserve(term, r)
 			return
@@ -133,7 +134,7 @@ func (m *Model) apply(term uint64, req proto.Message) proto.Message {
 // responseTo returns a response to a request that has at most a header.
 func (m *Model) responseTo(req proto.Message) proto.Message {
 	name := strings.TrimSuffix(string(proto.MessageName(req)), "Request") + "Response"
-	response := orFail(protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))).New()
+	response := must.Get(protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))).New()
 	if header := response.Descriptor().Fields().ByName("header"); header != nil {
 		response.Set(header, protoreflect.ValueOfMessage(m.header().ProtoReflect()))
 	}
@@ -268,7 +269,7 @@ func (m *Model) txn(r *pb.TxnRequest) *pb.TxnResponse {
 		switch r := requestOf(op).(type) {
 		case *pb.RangeRequest:
 			refuse(r.Revision > m.before.Revision, kvcore.ErrFutureRevision)
-			result.Response = &pb.ResponseOp_ResponseRange{ResponseRange: orFail(m.Range(r))}
+			result.Response = &pb.ResponseOp_ResponseRange{ResponseRange: must.Get(m.Range(r))}
 		case *pb.PutRequest:
 			result.Response = &pb.ResponseOp_ResponsePut{ResponsePut: m.put(r)}
 		case *pb.DeleteRangeRequest:
@@ -276,7 +277,7 @@ func (m *Model) txn(r *pb.TxnRequest) *pb.TxnResponse {
 		case *pb.TxnRequest:
 			result.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: m.txn(r)}
 		default:
-			check(kvcore.ErrMalformed)
+			must.Succeed(kvcore.ErrMalformed)
 		}
 		response.Responses = append(response.Responses, result)
 	}

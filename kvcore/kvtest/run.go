@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -62,7 +63,7 @@ func NewRun(seed uint64, path string) *Run {
 	r.options = kvcore.Options{RecentEvents: r.IntN(2) * 1000, RecentBytes: 1 << 20}
 	r.calm = r.IntN(3) == 0
 	r.open(backend.NewMemory())
-	r.twin = orFail(kvcore.Open(backend.NewMemory(), kvcore.Defaults()))
+	r.twin = must.Get(kvcore.Open(backend.NewMemory(), kvcore.Defaults()))
 	return r
 }
 
@@ -70,9 +71,9 @@ func NewRun(seed uint64, path string) *Run {
 func (r *Run) open(memory backend.Backend) {
 	r.disk = &Failing{memory, math.MaxInt}
 	if r.path != "" {
-		r.disk.Backend = orFail(backend.OpenBolt(r.path))
+		r.disk.Backend = must.Get(backend.OpenBolt(r.path))
 	}
-	r.store = orFail(kvcore.Open(r.disk, r.options))
+	r.store = must.Get(kvcore.Open(r.disk, r.options))
 }
 
 // Close closes both stores.
@@ -82,7 +83,7 @@ func (r *Run) Close() error { return errors.Join(r.store.Close(), r.twin.Close()
 // crashes in between. It returns the first difference between the store and the model.
 func (r *Run) Commands(n int) error {
 	r.FewCompactions = r.IntN(2) == 0
-	err := catch(func() {
+	err := must.Catch(func() {
 		for done := 0; done < n; r.disturb() {
 			r.Term += uint64(r.IntN(40) / 39)
 			e := r.generate()
@@ -127,7 +128,7 @@ func (r *Run) add(e *logged, req proto.Message) {
 func (r *Run) commit(e logged) logged {
 	e.index, e.term = uint64(len(r.log)+1), r.Term
 	r.log = append(r.log, e)
-	e.applyTo(r.twin, orFail(coordpb.DecodeBatch(orFail(coordpb.AppendBatch(nil, 1, 1, e.reqs)))))
+	e.applyTo(r.twin, must.Get(coordpb.DecodeBatch(must.Get(coordpb.AppendBatch(nil, 1, 1, e.reqs)))))
 	return e
 }
 
@@ -160,12 +161,12 @@ func (r *Run) compareResult(req proto.Message, got, want kvcore.Result) {
 }
 
 func (r *Run) compareChain(index uint64) {
-	same(orFail(r.store.LinkAt(index)).Chain, orFail(r.twin.LinkAt(index)).Chain, "chain at %d, against the twin", index)
+	same(must.Get(r.store.LinkAt(index)).Chain, must.Get(r.twin.LinkAt(index)).Chain, "chain at %d, against the twin", index)
 }
 
-func (r *Run) compareState() { check(CompareState(r.store, r.Model)) }
+func (r *Run) compareState() { must.Succeed(CompareState(r.store, r.Model)) }
 
-func (r *Run) flush() { r.durable = orFail(r.store.Flush()) }
+func (r *Run) flush() { r.durable = must.Get(r.store.Flush()) }
 
 func (r *Run) compareRange(req *pb.RangeRequest) {
 	var got, want kvcore.Result
@@ -218,7 +219,7 @@ func (r *Run) compactAll() {
 func (r *Run) crashInFlush() {
 	r.disk.Commits = r.IntN(2)
 	if durable, err := r.store.Flush(); !errors.Is(err, ErrDisk) {
-		r.durable = orFail(durable, err)
+		r.durable = must.Get(durable, err)
 	}
 	r.restart()
 }
@@ -227,9 +228,9 @@ func (r *Run) crashInFlush() {
 // must give the same results. Watches continue where they were.
 func (r *Run) restart() {
 	if r.path == "" {
-		r.open(orFail(CrashMemory(r.store)))
+		r.open(must.Get(CrashMemory(r.store)))
 	} else {
-		check(r.store.Close())
+		must.Succeed(r.store.Close())
 		r.open(nil)
 	}
 	applied, _ := r.store.Applied()
@@ -250,9 +251,9 @@ func (r *Run) install() {
 	for range 1 + r.IntN(6) {
 		r.generate()
 	}
-	r.durable = orFail(r.twin.Flush())
+	r.durable = must.Get(r.twin.Flush())
 	r.disk, r.path = &Failing{copyMemory(r.twin), math.MaxInt}, ""
-	check(r.store.Restore(r.disk))
+	must.Succeed(r.store.Restore(r.disk))
 	r.compareState()
 	r.compareChain(r.durable)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -77,11 +78,11 @@ func (m *Machine) reboot(group *slots.Group) {
 	for ctx.Err() == nil {
 		slot, err := m.acquire(group, boot)
 		if err != nil {
-			sleep(ctx, time.Second) // ctx has ended, or the store did not respond
+			retry.Sleep(ctx, time.Second) // ctx has ended, or the store did not respond
 			continue
 		}
 		m.set(hasSlot)
-		sleep(ctx, drainTime)
+		retry.Sleep(ctx, drainTime)
 		m.pauseIfAsked(slot)
 		if m.fleet.Fences && errors.Is(slot.SetPhase(ctx, slots.Rebooting, boot, ""), slots.ErrNotHeld) {
 			m.addEvent(good, "%s compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
@@ -89,7 +90,7 @@ func (m *Machine) reboot(group *slots.Group) {
 			continue
 		}
 		m.set(rebooting)
-		sleep(ctx, rebootTime)
+		retry.Sleep(ctx, rebootTime)
 		m.await(paused, false) // so that the paused machine meets this one, however late it wakes up
 		m.set(hasSlot)
 		// These calls fail only if the slot was freed.
@@ -127,7 +128,7 @@ func (m *Machine) pauseIfAsked(slot *slots.Slot) {
 	}
 	m.set(paused)
 	m.addEvent(act, "%s has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
-	sleep(m.p.ctx, pauseBefore)
+	retry.Sleep(m.p.ctx, pauseBefore)
 	if err := slot.Unlock(m.p.ctx, "playground", m.Name+" does not answer", time.Now()); err != nil {
 		return // the playground ends
 	}
@@ -138,7 +139,7 @@ func (m *Machine) pauseIfAsked(slot *slots.Slot) {
 
 // await waits until some machine has a state, or until none has it.
 func (m *Machine) await(state string, some bool) {
-	for reached := false; !reached && m.p.ctx.Err() == nil; sleep(m.p.ctx, rebootTime/30) {
+	for reached := false; !reached && m.p.ctx.Err() == nil; retry.Sleep(m.p.ctx, rebootTime/30) {
 		m.p.locked(func() { reached = (m.fleet.count(state) > 0) == some })
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // fault is a fault in one direction of the connection between two members.
@@ -96,10 +97,10 @@ func (l *link) Read(b []byte) (int, error) {
 		l.from = l.p.callerOf(l.caller)
 	}
 	for l.fault() == cut && l.ctx.Err() == nil {
-		sleep(l.ctx, pollInterval)
+		retry.Sleep(l.ctx, pollInterval)
 	}
 	if l.fault() == slow {
-		sleep(l.ctx, slowLink)
+		retry.Sleep(l.ctx, slowLink)
 	}
 	l.p.locked(func() { l.p.sent[l.pair] += n })
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // process is the state of a member's process.
@@ -234,7 +235,7 @@ func (n *node) in(list *clientv3.MemberListResponse) *pb.Member {
 // whenHealthy repeats a membership change while the cluster refuses it because some member has been connected for only
 // a few seconds.
 func whenHealthy[M, R any](ctx context.Context, change func(context.Context, M) (R, error), member M) error {
-	for end := time.Now().Add(unhealthyWait); ; sleep(ctx, pollInterval) {
+	for end := time.Now().Add(unhealthyWait); ; retry.Sleep(ctx, pollInterval) {
 		if _, err := change(ctx, member); !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
 			return err
 		}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -77,7 +79,7 @@ func (p *Playground) watch(n *node) {
 	}
 	defer client.Close()
 	conn := client.ActiveConnection()
-	for ; n.ctx.Err() == nil; sleep(n.ctx, pollInterval) {
+	for ; n.ctx.Err() == nil; retry.Sleep(n.ctx, pollInterval) {
 		lines := log.read()
 		ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 		status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})

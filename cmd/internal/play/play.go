@@ -160,12 +160,3 @@ func lockDir(name string) (*os.File, error) {
 	}
 	return dir, nil
 }
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -123,7 +125,7 @@ func (r *recorder) after(ctx context.Context, next int) (moments [][]byte, first
 // observe records a moment at every interval until the playground ends.
 func (p *Playground) observe() {
 	story := narrator{say: p.record.addEvent, behind: map[string]bool{}}
-	for ; p.ctx.Err() == nil; sleep(p.ctx, momentInterval) {
+	for ; p.ctx.Err() == nil; retry.Sleep(p.ctx, momentInterval) {
 		members := p.currentView()
 		p.updateEndpoints(members)
 		p.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -73,7 +74,7 @@ func (p *Playground) hasAutopilot() bool {
 
 // watchPlan asks who votes and what the leader does next, until the playground ends.
 func (p *Playground) watchPlan() {
-	for ; p.ctx.Err() == nil; sleep(p.ctx, planInterval) {
+	for ; p.ctx.Err() == nil; retry.Sleep(p.ctx, planInterval) {
 		ctx, cancel := context.WithTimeout(p.ctx, 2*time.Second)
 		if list, err := p.client.MemberList(ctx); err == nil { // without a majority, no role changes
 			p.locked(func() { p.setKinds(list) })

@@ -11,6 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -66,7 +68,7 @@ func (w *writer) run(member int) {
 		if w.ctx.Err() == nil {
 			w.count(o, answer, time.Now())
 		}
-		sleep(w.ctx, writeInterval)
+		retry.Sleep(w.ctx, writeInterval)
 	}
 }
 

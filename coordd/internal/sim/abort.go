@@ -2,11 +2,11 @@ package sim
 
 import "fmt"
 
-// Three panics end a part of the simulation early.
+// Two panics end a part of the simulation early. Package must ends a start, the transfer of a store, or the recording of a
+// backup.
 type (
-	violated struct{}        // ends the run
-	killed   struct{}        // ends a process
-	failed   struct{ error } // ends a start, the transfer of a store, or the recording of a backup
+	violated struct{} // ends the run
+	killed   struct{} // ends a process
 )
 
 // catch runs f and returns its panic of type T, or the zero value. Other panics continue.
@@ -19,18 +19,6 @@ func catch[T any](f func()) (caught T) {
 	}()
 	f()
 	return caught
-}
-
-// abortOn panics with failed if there is an error.
-func abortOn(err error) {
-	if err != nil {
-		panic(failed{err})
-	}
-}
-
-func orAbort[T any](value T, err error) T {
-	abortOn(err)
-	return value
 }
 
 // violate records a violation and ends the run.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -79,10 +80,10 @@ func (m *machine) zone() string { return fmt.Sprint(int(m.site) % m.world.fleet.
 
 // takeRole reads from the disk what the starting process is. Each process of an observer has a new ID.
 func (m *machine) takeRole() {
-	abortOn(m.disk.MkdirAll(layout.Member()))
-	observes, hasLog := orAbort(layout.Observer(m.disk)).Cluster != 0, orAbort(wal.Exists(m.disk, walDir))
+	must.Succeed(m.disk.MkdirAll(layout.Member()))
+	observes, hasLog := must.Get(layout.Observer(m.disk)).Cluster != 0, must.Get(wal.Exists(m.disk, walDir))
 	if !observes && !hasLog && m.joins {
-		abortOn(layout.BecomeObserver(m.disk, datadir.Observer{Cluster: 1}))
+		must.Succeed(layout.BecomeObserver(m.disk, datadir.Observer{Cluster: 1}))
 		observes = true
 	}
 	if m.observing = nil; observes {

@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // clusterIdentity identifies a cluster. Two restores with the same flags have the same ID, but not the same epoch.
@@ -65,7 +67,7 @@ func (d *daemon) write() {
 		return
 	}
 	if before != "" {
-		found := orAbort(store.Range(d.ctx, &pb.RangeRequest{Key: []byte(before)}))
+		found := must.Get(store.Range(d.ctx, &pb.RangeRequest{Key: []byte(before)}))
 		w.require(found.GetCount() == 1, "machine %d leads without the acknowledged %s:%s", d.number, before, lazyString(w.state))
 	}
 	w.counts["acknowledged writes"]++

@@ -6,6 +6,8 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // TestJoinChecksComplain does what no rule can make up for. The checks of RunJoin must notice it.
@@ -20,7 +22,7 @@ func TestJoinChecksComplain(t *testing.T) {
 		"of the disks that had it": func(w *joinWorld) {
 			w.blackOut(w.hosts...)
 			for _, h := range w.hosts {
-				h.dir.files(joinLayout.Data, func(name string, _ []byte) { abortOn(h.dir.Remove(name)) })
+				h.dir.files(joinLayout.Data, func(name string, _ []byte) { must.Succeed(h.dir.Remove(name)) })
 			}
 			w.boot(w.hosts...)
 		},

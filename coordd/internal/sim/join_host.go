@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
@@ -146,8 +147,8 @@ func (dir *directory) has(path, text string) (found bool) {
 func (dir *directory) copy() *directory {
 	other := newDirectory()
 	dir.files(joinLayout.Data, func(name string, content []byte) {
-		abortOn(other.MkdirAll(path.Dir(name)))
-		abortOn(other.write(name, content))
+		must.Succeed(other.MkdirAll(path.Dir(name)))
+		must.Succeed(other.write(name, content))
 	})
 	return other
 }

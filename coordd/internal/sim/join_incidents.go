@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -282,7 +283,7 @@ func (w *joinWorld) runAlone() {
 
 // restore erases the voters, and restores a backup on a listed machine. The observers keep running.
 func (w *joinWorld) restore() {
-	backup := orAbort(oneOf(w.random, w.clones...).dir.read(joinLayout.Store()))
+	backup := must.Get(oneOf(w.random, w.clones...).dir.read(joinLayout.Store()))
 	h := oneOf(w.random, where(w.hosts, (*host).isListed)...)
 	erased := where(w.hosts, func(o *host) bool { return o == h || o.daemon == nil || !o.daemon.data.Observes() })
 	w.erase(erased...)
@@ -294,11 +295,11 @@ func (w *joinWorld) restore() {
 // restore does what package restore does with real files.
 func (h *host) restore(backup []byte) {
 	url := urlOf(h.ip.String())
-	cluster := orAbort(member.Bootstrap(member.Config{Name: h.name(), InitialAdvertisePeerURLs: []string{url}, InitialCluster: h.name() + "=" + url}))
-	abortOn(h.dir.MkdirAll(joinLayout.Snap()))
-	abortOn(h.dir.write(joinLayout.Store(), backup))
+	cluster := must.Get(member.Bootstrap(member.Config{Name: h.name(), InitialAdvertisePeerURLs: []string{url}, InitialCluster: h.name() + "=" + url}))
+	must.Succeed(h.dir.MkdirAll(joinLayout.Snap()))
+	must.Succeed(h.dir.write(joinLayout.Store(), backup))
 	at := datadir.Beginning
 	origin := kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(cluster.Members), Members: cluster.Members}
-	abortOn(kvcore.Rebase(orAbort(h.dir.openStore(joinLayout.Store())), origin))
-	abortOn(datadir.CreateLog(h.dir, joinLayout.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, at, joinLog))
+	must.Succeed(kvcore.Rebase(must.Get(h.dir.openStore(joinLayout.Store())), origin))
+	must.Succeed(datadir.CreateLog(h.dir, joinLayout.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, at, joinLog))
 }

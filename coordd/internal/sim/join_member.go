@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -268,7 +269,7 @@ func (d *daemon) Send(msgs []*raftpb.Message) {
 				return
 			}
 			w.checkMessage(d, m)
-			abortOn(other.node.Step(other.ctx, m))
+			must.Succeed(other.node.Step(other.ctx, m))
 		})
 	}
 }

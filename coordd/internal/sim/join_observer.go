@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // follow updates the copy of an observer once. It takes deltas, and no entries: Run tests those.
@@ -94,7 +95,7 @@ func (d *daemon) fetchStore(from *daemon) (*raftpb.SnapshotMetadata, error) {
 		content = remote.All()
 	}
 	var data bytes.Buffer
-	orAbort(content.WriteTo(&data))
+	must.Get(content.WriteTo(&data))
 
 	receiver, err := d.data.Snaps.Receive()
 	if err != nil {

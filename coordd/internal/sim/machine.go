@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
@@ -126,7 +127,7 @@ func (m *machine) start() {
 		return
 	}
 	m.disk.SetFault(m.damage.strike)
-	if err := catch[failed](m.open).error; err != nil {
+	if err := must.Catch(m.open); err != nil {
 		m.world.note("start failed", m.id)
 		m.end(err)
 		return

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -201,7 +202,7 @@ func (m *machine) ask(p *process, other *machine, serve func(taskNode)) (answere
 		other.task(func(server *process) {
 			defer p.after(n.delay(), resume) // also if the other process ends
 			server.sleep(n.delay())
-			answered = catch[failed](func() { serve(other.nodeFor(server)) }).error == nil
+			answered = must.Catch(func() { serve(other.nodeFor(server)) }) == nil
 		})
 	})
 	return answered && n.reaches(other, m)
@@ -223,7 +224,7 @@ func (m *machine) talksTo(other *machine) bool {
 // snapshot returns the durable part of the store.
 func (n taskNode) snapshot() kvcore.Snapshot {
 	n.machine.awaitFlush(n.process)
-	return orAbort(n.machine.store.Snapshot())
+	return must.Get(n.machine.store.Snapshot())
 }
 
 func (n taskNode) held() kvcore.Held {
@@ -255,7 +256,7 @@ func (n taskNode) pack(held kvcore.Held, toObserver bool) *sentStore {
 		sent.kind, content = snap.Delta, delta
 	}
 	var b bytes.Buffer
-	orAbort(content.WriteTo(&b))
+	must.Get(content.WriteTo(&b))
 	sent.data = b.Bytes()
 	n.process.sleep(time.Duration(b.Len()) * time.Microsecond)
 	return sent
@@ -265,10 +266,10 @@ func (n taskNode) pack(held kvcore.Held, toObserver bool) *sentStore {
 // store, and panics with failed after an error of the disk.
 func (n taskNode) receive(msg *raftpb.Message, sent *sentStore) (wanted bool) {
 	m, p := n.machine, n.process
-	receiver := orAbort(m.snaps.Receive())
+	receiver := must.Get(m.snaps.Receive())
 	defer receiver.Abort()
 	for chunk := range slices.Chunk(sent.data, 4<<10) {
-		orAbort(receiver.Write(chunk))
+		must.Get(receiver.Write(chunk))
 		p.sleep(m.diskDelay(m.world.config.syncDelay))
 	}
 	for m.deciding { // as in package peer: two received snapshots may have the same position
@@ -277,13 +278,13 @@ func (n taskNode) receive(msg *raftpb.Message, sent *sentStore) (wanted bool) {
 	m.deciding = true
 	defer func() { m.deciding = false }()
 	position := snap.PositionOf(msg.GetSnapshot().GetMetadata())
-	abortOn(receiver.Commit(position, sent.kind))
+	must.Succeed(receiver.Commit(position, sent.kind))
 	m.world.counts["received "+map[snap.Kind]string{snap.Whole: "stores", snap.Delta: "deltas"}[sent.kind]]++
 	m.scheduleCrash()
 	answer := m.node.BeginSnapshot(msg)
 	m.await(p, func() bool { return poll(answer, &wanted) })
 	if !wanted {
-		abortOn(m.snaps.Discard(position))
+		must.Succeed(m.snaps.Discard(position))
 	}
 	return wanted
 }

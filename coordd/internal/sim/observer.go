@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -78,7 +79,7 @@ func (s *stream) follow(p *process) {
 		s.unread, m.stream = s.unread[1:], s
 		if msg.GetType() != raftpb.MsgSnap {
 			m.step("fed", s.source.id, msg)
-		} else if catch[failed](func() { s.getStore(p) }).error != nil {
+		} else if must.Catch(func() { s.getStore(p) }) != nil {
 			break
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/kvtest"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -181,7 +182,7 @@ func (t *oracle) compareStore(m *machine) {
 func (t *oracle) compareAt(store *kvcore.Store, rev int64) error {
 	then := kvtest.Model{Now: t.model.At(rev), Revision: cmp.Or(rev, t.model.Revision)}
 	got, err := store.Range(context.Background(), everything(false))
-	err = kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: orAbort(then.Range(everything(false)))})
+	err = kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: must.Get(then.Range(everything(false)))})
 	if rev == 0 {
 		err = errors.Join(err, kvtest.CompareState(store, t.model))
 	}
@@ -192,7 +193,7 @@ func digest(reqs []proto.Message) uint64 {
 	h := fnv.New64a()
 	for _, r := range reqs {
 		h.Write([]byte(r.ProtoReflect().Descriptor().FullName()))
-		h.Write(orAbort(proto.MarshalOptions{Deterministic: true}.Marshal(r)))
+		h.Write(must.Get(proto.MarshalOptions{Deterministic: true}.Marshal(r)))
 	}
 	return h.Sum64()
 }

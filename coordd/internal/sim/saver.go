@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/backup"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -40,7 +41,7 @@ func newSaver(w *world) *saver {
 				cut := damage{err: errSaverPower, after: s.random.IntN(100), last: true, match: func(disk.Op) bool { return true }}
 				s.disk.SetFault(cut.strike)
 			}
-			err := catch[failed](func() { s.follow(p) }).error
+			err := must.Catch(func() { s.follow(p) })
 			excused := errors.Is(err, errSaverPower) || errors.Is(err, errSourceGone) || errors.Is(err, backup.ErrCannotContinue)
 			w.require(err == nil || excused, "the backup fails: %v", err)
 			s.disk.Crash(s.random.Uint64())
@@ -65,9 +66,9 @@ func (s *saver) follow(p *process) {
 	}
 	m := oneOf(s.random, current...)
 	process := m.process
-	recorder := orAbort(s.dir.Record(w.config.node.Logger))
+	recorder := must.Get(s.dir.Record(w.config.node.Logger))
 	feed := s.feed(p, m, recorder)
-	abortOn(feed.Start(recorder.Request()))
+	must.Succeed(feed.Start(recorder.Request()))
 	for range s.random.IntN(40) {
 		if p.sleep(between(s.random, 0, s.pace)); m.process != process {
 			return
@@ -75,11 +76,11 @@ func (s *saver) follow(p *process) {
 		switch s.random.IntN(20) {
 		case 0:
 			base := recorder.ForBase()
-			abortOn(s.feed(p, m, base).Start(base.Request()))
+			must.Succeed(s.feed(p, m, base).Start(base.Request()))
 		case 1, 2, 3, 4, 5:
-			abortOn(feed.Continue())
+			must.Succeed(feed.Continue())
 		default:
-			abortOn(feed.EndFile(func() (int64, error) { return 0, nil }))
+			must.Succeed(feed.EndFile(func() (int64, error) { return 0, nil }))
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -24,40 +25,40 @@ const walDir, snapDir = "wal", "snap"
 
 // open opens the disk like a starting member, and starts the node. It panics with failed.
 func (m *machine) open() {
-	m.snaps = orAbort(snap.Open(m.disk, snapDir))
+	m.snaps = must.Get(snap.Open(m.disk, snapDir))
 	if m.world.fleet != nil {
 		m.takeRole()
 	}
 	var recovered *wal.Recovered
 	var store *kvcore.Store
 	if m.observing != nil {
-		store = orAbort(m.installer().OpenCopy(m.world.oracle.members(), m.world.config.node.Logger))
+		store = must.Get(m.installer().OpenCopy(m.world.oracle.members(), m.world.config.node.Logger))
 	} else {
 		recovered = m.openLog()
-		store = orAbort(m.installer().OpenStore(recovered.Snapshot))
+		store = must.Get(m.installer().OpenStore(recovered.Snapshot))
 	}
-	abortOn(m.snaps.Clean())
+	must.Succeed(m.snaps.Clean())
 	m.store = &observed{Store: store, machine: m}
 	c := m.world.config.node
 	c.ID, c.Observer, c.Log, c.Recovered, c.StateMachine = m.id, m.observing != nil, m.log, recovered, m.store
 	c.Transport, c.Now, c.InstallSnapshot, c.Fatal = link{m}, m.now, m.install, func(err error) { m.failure = err }
-	m.node = orAbort(raftnode.StartStepped(c))
+	m.node = must.Get(raftnode.StartStepped(c))
 }
 
 // openLog opens the log of a member. For a new member, it first creates the store and then the log.
 func (m *machine) openLog() *wal.Recovered {
 	options := m.world.config.log
-	if !orAbort(wal.Exists(m.disk, walDir)) {
+	if !must.Get(wal.Exists(m.disk, walDir)) {
 		members, first := m.world.founders(), datadir.Beginning
 		if m.joins {
 			members, first = m.world.oracle.members(), wal.Position{}
 		}
-		abortOn(m.installer().Create(members, first))
-		abortOn(datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, options))
+		must.Succeed(m.installer().Create(members, first))
+		must.Succeed(datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, options))
 	}
 	log, recovered, err := options.Open(m.disk, walDir)
-	abortOn(err)
-	m.id, m.log, m.logID = orAbort(datadir.DecodeIdentity(recovered.Metadata)).Member, log, recovered.ID
+	must.Succeed(err)
+	m.id, m.log, m.logID = must.Get(datadir.DecodeIdentity(recovered.Metadata)).Member, log, recovered.ID
 	return recovered
 }
 

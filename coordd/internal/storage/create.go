@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage/damage"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (

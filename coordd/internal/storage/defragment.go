@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // errStoreReplaced ends a defragmentation because the store is being replaced or closed.

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // A member without a sound log must not vote again. Its machine returns under a new ID.

@@ -15,7 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Spec describes the cluster to run.
@@ -222,8 +222,8 @@ func (c *Cluster) Leader(ctx context.Context, client *clientv3.Client) (*Member,
 		if leader != nil && len(leaders) == 1 {
 			return leader, nil
 		}
-		if err := experiment.Sleep(ctx, 50*time.Millisecond); err != nil {
-			return nil, fmt.Errorf("cluster: no leader: %w", err)
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
+			return nil, fmt.Errorf("cluster: no leader: %w", context.Cause(ctx))
 		}
 	}
 }

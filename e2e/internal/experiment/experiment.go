@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // T is a running experiment. Its context ends after its cleanups. Only the goroutine of the experiment may add cleanups.
@@ -42,46 +45,18 @@ func Run(ctx context.Context, do func(t *T)) error {
 			f()
 		}
 	}()
-	return catch(func() { do(t) })
-}
-
-// failure is the value of the panic that ends an experiment.
-type failure struct{ error }
-
-func catch(do func()) (err error) {
-	defer Catch(&err)
-	do()
-	return nil
-}
-
-// Catch makes a function an experiment of its own: deferred there, it sets *err to the error that has ended the function.
-func Catch(err *error) {
-	switch value := recover().(type) {
-	case nil:
-	case failure:
-		*err = value.error
-	default:
-		panic(value)
-	}
+	return must.Catch(func() { do(t) })
 }
 
 // Step ends the experiment if err is not nil. The error then begins with the name of the step.
 func Step(name string, err error) {
 	if err != nil {
-		panic(failure{fmt.Errorf("%s: %w", name, err)})
+		must.Succeed(fmt.Errorf("%s: %w", name, err))
 	}
-}
-
-// Must returns v. It ends the experiment if err is not nil.
-func Must[V any](v V, err error) V {
-	if err != nil {
-		panic(failure{err})
-	}
-	return v
 }
 
 // Check ends the experiment if err is not nil.
-func (t *T) Check(err error) { Must(t, err) }
+func (t *T) Check(err error) { must.Succeed(err) }
 
 // Fatalf ends the experiment with an error.
 func (t *T) Fatalf(format string, args ...any) { t.Check(fmt.Errorf(format, args...)) }
@@ -91,7 +66,7 @@ func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
 // TempDir returns a new directory, which is removed when the experiment has ended.
 func (t *T) TempDir() string {
-	dir := Must(os.MkdirTemp("", "coordd-experiment-"))
+	dir := must.Get(os.MkdirTemp("", "coordd-experiment-"))
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir
 }
@@ -101,7 +76,7 @@ func (t *T) Each(n int, do func(i int)) {
 	var calls errgroup.Group
 	calls.SetLimit(100)
 	for i := range n {
-		calls.Go(func() error { return catch(func() { do(i) }) })
+		calls.Go(func() error { return must.Catch(func() { do(i) }) })
 	}
 	t.Check(calls.Wait())
 }
@@ -122,14 +97,8 @@ func Exec(cmd *exec.Cmd) error {
 }
 
 // Sleep waits for d. It ends the experiment if the context ends before.
-func (t *T) Sleep(d time.Duration) { t.Check(Sleep(t, d)) }
-
-// Sleep waits for d. If ctx ends before, it returns the cause.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
+func (t *T) Sleep(d time.Duration) {
+	if !retry.Sleep(t, d) {
+		t.Check(context.Cause(t))
 	}
 }

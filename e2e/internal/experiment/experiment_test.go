@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/must"
 )
 
 func TestFirstErrorEndsTrial(t *testing.T) {
@@ -42,7 +44,7 @@ func TestEachEndsTrialAfterAllCalls(t *testing.T) {
 		t.Each(200, func(i int) {
 			calls.Add(1)
 			if i == 7 {
-				Must(i, broken)
+				must.Get(i, broken)
 			}
 		})
 		t.Fatalf("went on")

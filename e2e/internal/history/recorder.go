@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // resumeDelay is the pause before a broken watch is restarted.
@@ -70,7 +70,8 @@ func (r *Recorder) follow(ctx context.Context, client *clientv3.Client, prefix s
 			}
 		})
 	}
-	return experiment.Sleep(ctx, resumeDelay)
+	retry.Sleep(ctx, resumeDelay)
+	return context.Cause(ctx)
 }
 
 func (r *Recorder) change(f func()) {

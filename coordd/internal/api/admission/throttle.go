@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (

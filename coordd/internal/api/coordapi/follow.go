@@ -12,10 +12,10 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/admission"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage/backup"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // maxListingsBytes is the approximate size limit of a message with contenders. gRPC clients accept 4 MiB.

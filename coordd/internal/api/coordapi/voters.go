@@ -12,8 +12,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/roster"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Keep proposes the change as a command of its own, not within a UserRequest: members of an earlier release would refuse

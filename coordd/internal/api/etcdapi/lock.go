@@ -18,11 +18,11 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/proto/v3lockpb"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Lock uses the mutex of recipes. Its keys in etcd's layout are the same as etcd's.

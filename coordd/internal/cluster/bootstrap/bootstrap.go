@@ -27,9 +27,9 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/address"
 	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // ErrTwoClusters says that the addresses belong to different clusters. A search then waits, with this in its reason.

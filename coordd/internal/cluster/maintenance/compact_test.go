@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 func TestRetention(t *testing.T) {

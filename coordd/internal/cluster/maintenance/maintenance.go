@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Node is the member's raft node, a *raftnode.Node.

@@ -7,9 +7,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage/damage"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // logs returns the logs that this member knows. An observer has none.

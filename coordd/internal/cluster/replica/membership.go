@@ -9,10 +9,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // followMembers keeps the peer connections in line with the stored member list, and ends this

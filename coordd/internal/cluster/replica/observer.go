@@ -11,12 +11,12 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 func (r *Replica) newSource() *peer.Source {

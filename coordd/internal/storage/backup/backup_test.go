@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -35,15 +36,15 @@ func TestEveryMoment(t *testing.T) {
 		for range 3 {
 			one.files(1)
 			m.work(1)
-			check(other.end())
+			must.Succeed(other.end())
 			one.base()
 		}
 		m.work(3)
 		m.record(d).files(3)
-		if ranges := orPanic(d.List()); m.checkRanges(d) != 1 || ranges[0].FirstRevision != 2 || ranges[0].LastRevision != m.store.Revision() {
+		if ranges := must.Get(d.List()); m.checkRanges(d) != 1 || ranges[0].FirstRevision != 2 || ranges[0].LastRevision != m.store.Revision() {
 			t.Errorf("the ranges are %v, want one from revision 2 to %d", ranges, m.store.Revision())
 		}
-		check(m.restored(d, PointInTime{}))
+		must.Succeed(m.restored(d, PointInTime{}))
 		checkSound(t, d)
 	}
 }
@@ -55,9 +56,9 @@ func TestRevisionWithinARequest(t *testing.T) {
 	m.apply(&pb.LeaseGrantRequest{ID: 1, TTL: 9}, &pb.PutRequest{Key: []byte("a"), Lease: 1})
 	m.apply(&pb.LeaseGrantRequest{ID: 2, TTL: 9}, &pb.PutRequest{Key: []byte("b"), Lease: 2})
 	m.apply(&coordpb.LeaseExpireRequest{Term: 1, Ids: []int64{1, 2}})
-	check(r.end())
+	must.Succeed(r.end())
 	store, _, err := d.Restore(PointInTime{Revision: 5}, openMemory)
-	check(err)
+	must.Succeed(err)
 	if leases := store.Leases().List(); store.Revision() != 5 || len(leases) != 1 || leases[0] != 2 {
 		t.Errorf("the store has revision %d and the leases %v, want 5 and lease 2", store.Revision(), leases)
 	}
@@ -68,7 +69,7 @@ func TestMomentsOutsideAreRefused(t *testing.T) {
 	begin := m.now
 	r := m.record(d)
 	r.files(2)
-	all := orPanic(d.List())[0].String()
+	all := must.Get(d.List())[0].String()
 	for _, at := range []PointInTime{
 		{Revision: 1}, {Revision: m.store.Revision() + 1}, {Time: begin.Add(-time.Millisecond)}, {Time: m.now.Add(time.Millisecond)},
 	} {
@@ -84,13 +85,13 @@ func TestIdleTime(t *testing.T) {
 	before := len(filesOf(d))
 	for range 5 {
 		m.now = m.now.Add(time.Minute)
-		check(r.end())
+		must.Succeed(r.end())
 	}
 	if got := len(filesOf(d)); got != before {
 		t.Errorf("an idle cluster caused %d files", got-before)
 	}
-	check(r.Close())
-	check(m.restored(d, PointInTime{Time: m.now}))
+	must.Succeed(r.Close())
+	must.Succeed(m.restored(d, PointInTime{Time: m.now}))
 	wantRefusal(t, m.restored(d, PointInTime{Time: m.now.Add(time.Second)}))
 }
 
@@ -102,7 +103,7 @@ func TestGapHeals(t *testing.T) {
 			r := m.record(d)
 			r.files(2)
 			m.put("sent, but not in a finished file")
-			check(r.feed.Continue())
+			must.Succeed(r.feed.Continue())
 			inGap := []PointInTime{{Revision: m.store.Revision()}, {Time: m.now}}
 			m.put("a")
 			m.dropLog()
@@ -112,13 +113,13 @@ func TestGapHeals(t *testing.T) {
 			if how != "slow recorder" {
 				r = m.record(d)
 			}
-			check(r.end())
+			must.Succeed(r.end())
 			r.files(2)
-			if bases, ranges := len(orPanic(d.scan())[0].bases), m.checkRanges(d); len(orPanic(d.scan())) != 1 || bases != 1 || ranges != 2 {
+			if bases, ranges := len(must.Get(d.scan())[0].bases), m.checkRanges(d); len(must.Get(d.scan())) != 1 || bases != 1 || ranges != 2 {
 				t.Errorf("the backup has the files %v and %d ranges, want one base and two ranges", filesOf(d), ranges)
 			}
 			for _, at := range inGap {
-				wantRefusal(t, m.restored(d, at), orPanic(d.List())[0].String(), orPanic(d.List())[1].String())
+				wantRefusal(t, m.restored(d, at), must.Get(d.List())[0].String(), must.Get(d.List())[1].String())
 			}
 			checkSound(t, d)
 		})
@@ -145,7 +146,7 @@ func TestOtherClusterBeginsASeries(t *testing.T) {
 			old, d := newMember(t, 1), newDir()
 			r := old.record(d)
 			write(old, "a", "b")
-			check(r.end())
+			must.Succeed(r.end())
 			before := filesOf(d)
 
 			m := newMember(t, 1)
@@ -154,17 +155,17 @@ func TestOtherClusterBeginsASeries(t *testing.T) {
 				t.Errorf("a later base: %v, want ErrCannotContinue", err)
 			}
 			m.record(d).files(1)
-			all := orPanic(d.scan())
+			all := must.Get(d.scan())
 			if len(all) != 2 || len(all[0].bases)+len(all[0].steps) != len(before) {
 				t.Fatalf("the files are %v, want a second series after %v", filesOf(d), before)
 			}
 			if name == "other epoch" { // it looks like a restore of the end
-				check(m.restored(d, PointInTime{}))
+				must.Succeed(m.restored(d, PointInTime{}))
 			} else {
 				wantRefusal(t, m.restored(d, PointInTime{}), all[0].dir+": cluster 7, keys: 3", all[1].dir)
 			}
-			check(m.restored(Dir{FS: d.FS, Path: all[1].dir}, PointInTime{}))
-			check(old.restored(Dir{FS: d.FS, Path: all[0].dir}, PointInTime{Revision: 4}))
+			must.Succeed(m.restored(Dir{FS: d.FS, Path: all[1].dir}, PointInTime{}))
+			must.Succeed(old.restored(Dir{FS: d.FS, Path: all[0].dir}, PointInTime{Revision: 4}))
 			if name == "shorter log" {
 				wantRefusal(t, m.restored(d, PointInTime{Revision: 3}), "several series", filepath.Base(all[0].dir), filepath.Base(all[1].dir))
 			}
@@ -177,15 +178,15 @@ func TestClockWasAhead(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
 	r := m.record(d)
 	m.applyAt(m.now.Add(24*time.Hour).UnixMilli(), &pb.PutRequest{Key: []byte("tomorrow")})
-	check(r.end())
+	must.Succeed(r.end())
 	for range 3 {
 		m.now = m.now.Add(time.Minute)
 		m.put("today")
-		check(r.end())
+		must.Succeed(r.end())
 	}
 	at := m.now
 	r.files(1)
-	check(m.restored(d, PointInTime{Time: at}))
+	must.Succeed(m.restored(d, PointInTime{Time: at}))
 }
 
 // TestUnknownTimeIsNotGuessed checks entries of an earlier release, which have no time.
@@ -195,8 +196,8 @@ func TestUnknownTimeIsNotGuessed(t *testing.T) {
 	between := m.now.Add(500 * time.Millisecond)
 	m.applyAt(0, &pb.PutRequest{Key: []byte("old")})
 	m.put("new")
-	check(r.end())
+	must.Succeed(r.end())
 	wantRefusal(t, m.restored(d, PointInTime{Time: between}), "revision 3")
-	check(m.restored(d, PointInTime{Revision: 3}))
-	check(m.restored(d, PointInTime{Time: m.now}))
+	must.Succeed(m.restored(d, PointInTime{Revision: 3}))
+	must.Succeed(m.restored(d, PointInTime{Time: m.now}))
 }

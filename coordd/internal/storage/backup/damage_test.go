@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/must"
 )
 
 // small returns a backup with a base, logs and a delta. The newest state needs all files that have entries.
@@ -22,7 +23,7 @@ func small(t testing.TB) (*member, Dir) {
 		if m.put("k"); i == 2 {
 			m.dropLog()
 		}
-		check(r.end())
+		must.Succeed(r.end())
 	}
 	return m, d
 }
@@ -57,7 +58,7 @@ func TestMissingFile(t *testing.T) {
 	files := filesOf(d)
 	for _, f := range slices.DeleteFunc(files[:len(files)-1], isEmpty) {
 		m, d := small(t)
-		check(d.FS.Remove(f.path()))
+		must.Succeed(d.FS.Remove(f.path()))
 		wantRefusal(t, m.restored(d, PointInTime{}), "missing", "can be restored")
 		if _, problems, _ := d.Verify(openMemory); len(problems) != 1 {
 			t.Errorf("without %s, Verify finds %v", f.path(), problems)
@@ -67,7 +68,7 @@ func TestMissingFile(t *testing.T) {
 		if r.files(1); r.baseDue() {
 			r.base()
 		}
-		check(m.restored(d, PointInTime{}))
+		must.Succeed(m.restored(d, PointInTime{}))
 	}
 }
 
@@ -75,9 +76,9 @@ func TestMissingFile(t *testing.T) {
 // other base. Nobody will write that part, so it is not missing.
 func TestTwoFirstBases(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
-	for _, recorder := range []*Recorder{orPanic(d.Record(quiet)), orPanic(d.Record(quiet))} {
+	for _, recorder := range []*Recorder{must.Get(d.Record(quiet)), must.Get(d.Record(quiet))} {
 		m.put("k")
-		orPanic(m.start(recorder, nil))
+		must.Get(m.start(recorder, nil))
 	}
 	m.record(d).files(1)
 	checkSound(t, d)
@@ -91,10 +92,10 @@ func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
 	r := m.record(d)
 	r.files(1)
-	lost := orPanic(d.scan())[0].newest
+	lost := must.Get(d.scan())[0].newest
 	r.base()
-	check(r.writeEmptyLog(lost.millis+1, 0))
-	check(d.FS.Remove(lost.path()))
+	must.Succeed(r.writeEmptyLog(lost.millis+1, 0))
+	must.Succeed(d.FS.Remove(lost.path()))
 	if _, problems, _ := d.Verify(openMemory); len(problems) != 1 {
 		t.Errorf("Verify finds %v, want the missing log", problems)
 	}
@@ -108,12 +109,12 @@ func TestDamageIsAvoided(t *testing.T) {
 	r.base()
 	r.files(2)
 	m.put("k") // a random write could change the epoch, which begins a new series
-	check(r.end())
-	s := orPanic(d.scan())[0]
+	must.Succeed(r.end())
+	s := must.Get(d.scan())[0]
 	writeFileOf(d, s.bases[1], []byte("damaged"))
 	writeFileOf(d, s.newest, []byte("damaged"))
 	m.record(d).files(1)
-	check(m.restored(d, PointInTime{}))
+	must.Succeed(m.restored(d, PointInTime{}))
 	if _, done, _ := d.Restore(PointInTime{}, openMemory); len(done.Avoided) != 1 || !errors.Is(done.Avoided[0], ErrDamaged) {
 		t.Errorf("Restore avoided %v, want the base", done.Avoided)
 	}
@@ -128,10 +129,10 @@ func TestForeignFileIsRefused(t *testing.T) {
 		r := m.record(dirs[i])
 		for range 2 {
 			m.put(key)
-			check(r.end())
+			must.Succeed(r.end())
 		}
 	}
-	d, logs := dirs[1], orPanic(dirs[1].scan())[0].steps
+	d, logs := dirs[1], must.Get(dirs[1].scan())[0].steps
 	for _, data := range [][]byte{readFileOf(dirs[0], logs[2]), readFileOf(d, logs[1])} {
 		writeFileOf(d, logs[2], data)
 		if err := m.restored(d, PointInTime{Revision: 4}); !errors.Is(err, ErrDamaged) {
@@ -153,8 +154,8 @@ func TestOtherEffectIsRefused(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
 	r := m.record(d)
 	m.put("right")
-	check(r.end())
-	f := orPanic(d.scan())[0].newest
+	must.Succeed(r.end())
+	f := must.Get(d.scan())[0].newest
 	data := readFileOf(d, f)
 	writeFileOf(d, f, sealed(bytes.Replace(data[:len(data)-sha256.Size], []byte("right"), []byte("wrong"), 1)))
 	if err := m.restored(d, PointInTime{}); !errors.Is(err, ErrDamaged) {

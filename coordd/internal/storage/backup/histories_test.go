@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -29,7 +30,7 @@ func copyTo(from, to Dir) {
 		}
 		data := readFileOf(from, f)
 		f.dir = filepath.Join(to.Path, filepath.Base(f.dir))
-		check(to.FS.MkdirAll(f.dir))
+		must.Succeed(to.FS.MkdirAll(f.dir))
 		if to.read(f, nil) != nil {
 			writeFileOf(to, f, data)
 		}
@@ -46,13 +47,13 @@ func TestCompactedClusterContinuesItsSeries(t *testing.T) {
 	m.dropLog()
 	m.restart()
 	m.record(d).files(1)
-	if all := orPanic(d.scan()); len(all) != 1 || m.checkRanges(d) != 2 {
+	if all := must.Get(d.scan()); len(all) != 1 || m.checkRanges(d) != 2 {
 		t.Errorf("the files are %v, want one series with a gap", filesOf(d))
 	}
-	if orPanic(d.Prune(m.now.Add(time.Minute), time.Second)); m.checkRanges(d) != 1 {
+	if must.Get(d.Prune(m.now.Add(time.Minute), time.Second)); m.checkRanges(d) != 1 {
 		t.Errorf("Prune leaves %v, want only what follows the gap", filesOf(d))
 	}
-	check(m.restored(d, PointInTime{}))
+	must.Succeed(m.restored(d, PointInTime{}))
 	checkSound(t, d)
 }
 
@@ -63,21 +64,21 @@ func TestCopiesOfOneHistory(t *testing.T) {
 	earlier.put("other")
 	earlier.record(first)
 	m.record(first)
-	check(disk.RemoveIf(first.FS, orPanic(first.scan())[0].dir, func(string) bool { return true }))
+	must.Succeed(disk.RemoveIf(first.FS, must.Get(first.scan())[0].dir, func(string) bool { return true }))
 	m.now = m.now.Add(time.Hour)
 	m.put("later")
 	m.record(second)
 	copyTo(second, first)
-	check(m.restored(first, PointInTime{}))
+	must.Succeed(m.restored(first, PointInTime{}))
 
-	done, left := orPanic(first.Prune(m.now.Add(time.Hour), time.Minute)), orPanic(first.List())
+	done, left := must.Get(first.Prune(m.now.Add(time.Hour), time.Minute)), must.Get(first.List())
 	if len(left) != 2 || !left[1].LastTime.Equal(m.now) {
 		t.Fatalf("Prune leaves %v, want both series, the later one last", left)
 	}
 	if !slices.Equal(done.Kept, []string{left[0].series.dir}) {
 		t.Errorf("Prune calls %v old, want the earlier series", done.Kept)
 	}
-	check(m.restored(first, PointInTime{}))
+	must.Succeed(m.restored(first, PointInTime{}))
 }
 
 // TestDiskImage takes a cluster back to a disk image, with or without its backup. A copy gets the files of both histories.
@@ -104,17 +105,17 @@ func TestDiskImage(t *testing.T) {
 			}
 			for range 5 {
 				old.put("abandoned")
-				check(r.end())
+				must.Succeed(r.end())
 			}
 			image.now = old.now.Add(time.Minute)
 			r = image.record(second)
-			check(errors.Join(r.end(), r.noteIdle()))
+			must.Succeed(errors.Join(r.end(), r.noteIdle()))
 			for range tc.writes {
 				image.put("meant")
 			}
-			check(r.end())
+			must.Succeed(r.end())
 			if !tc.withBackup {
-				check(disk.RemoveIf(second.FS, orPanic(second.scan())[0].dir, func(string) bool { return true }))
+				must.Succeed(disk.RemoveIf(second.FS, must.Get(second.scan())[0].dir, func(string) bool { return true }))
 			}
 			copyTo(second, copies)
 
@@ -123,23 +124,23 @@ func TestDiskImage(t *testing.T) {
 			if !tc.withBackup {
 				return
 			}
-			check(old.restored(copies, PointInTime{Time: common}))
+			must.Succeed(old.restored(copies, PointInTime{Time: common}))
 			wantRefusal(t, old.restored(copies, PointInTime{Time: old.now}), tc.want)
 			if _, problems, err := copies.Verify(openMemory); err != nil || !errors.Is(errors.Join(problems...), errForked) {
 				t.Errorf("Verify finds %v, %v", problems, err)
 			}
-			forked := orPanic(copies.scan())[0].dir
-			before := orPanic(copies.FS.List(forked))
+			forked := must.Get(copies.scan())[0].dir
+			before := must.Get(copies.FS.List(forked))
 			if _, err := copies.Prune(image.now.Add(1000*time.Hour), time.Second); !errors.Is(err, errForked) {
 				t.Errorf("Prune returns %v", err)
 			}
-			if after := orPanic(copies.FS.List(forked)); !slices.Equal(before, after) {
+			if after := must.Get(copies.FS.List(forked)); !slices.Equal(before, after) {
 				t.Errorf("of %v, Prune leaves %v", before, after)
 			}
 			if r = image.record(copies); r.series == forked {
 				t.Error("a recorder continues the series")
 			}
-			check(image.restored(Dir{FS: copies.FS, Path: r.series}, PointInTime{}))
+			must.Succeed(image.restored(Dir{FS: copies.FS, Path: r.series}, PointInTime{}))
 		})
 	}
 }
@@ -153,7 +154,7 @@ func TestShorterSeriesEndsLater(t *testing.T) {
 	image.now = old.now.Add(time.Minute)
 	image.put("meant")
 	image.record(second)
-	check(disk.RemoveIf(second.FS, orPanic(second.scan())[0].dir, func(string) bool { return true }))
+	must.Succeed(disk.RemoveIf(second.FS, must.Get(second.scan())[0].dir, func(string) bool { return true }))
 	copyTo(second, copies)
 	wantRefusal(t, image.restored(copies, PointInTime{}), "Give the directory of one")
 }
@@ -166,7 +167,7 @@ func TestBaseOfAnotherHistory(t *testing.T) {
 		for range 3 {
 			old.put("original")
 			old.put("original")
-			check(r.end())
+			must.Succeed(r.end())
 		}
 		image.now = old.now.Add(time.Minute)
 		for range writes {
@@ -189,7 +190,7 @@ func TestBaseOfAnotherHistory(t *testing.T) {
 func restoredFrom(t *testing.T, d Dir, at PointInTime, now time.Time) *member {
 	m := newMember(t, 9)
 	store, _, err := d.Restore(at, openMemory)
-	check(err)
+	must.Succeed(err)
 	applied, _ := store.Applied()
 	m.store, m.now, m.log = store, now, make([]*raftpb.Entry, applied+1)
 	m.dropLog()
@@ -209,12 +210,12 @@ func TestChildOfTheEndIsTheNewest(t *testing.T) {
 		parent, d, other := newMember(t, 1), newDir(), newDir()
 		r := parent.record(d)
 		parent.put("k")
-		check(r.end())
+		must.Succeed(r.end())
 		child := restoredFrom(t, d, tc.from, parent.now.Add(time.Hour))
 		child.record(other)
 		if tc.goesOn {
 			parent.now = child.now.Add(time.Hour)
-			check(errors.Join(r.end(), r.Close()))
+			must.Succeed(errors.Join(r.end(), r.Close()))
 		}
 		copyTo(other, d)
 		if err := child.restored(d, PointInTime{}); (err == nil) != tc.taken {
@@ -229,7 +230,7 @@ func TestOtherClusterIsNotTakenForAGap(t *testing.T) {
 	for m, files := range map[recording]int{meant.record(d): 1, other.record(second): 20} {
 		for range files {
 			m.member.put("k")
-			check(m.end())
+			must.Succeed(m.end())
 		}
 	}
 	copyTo(second, d)
@@ -241,16 +242,16 @@ func TestClockWasBehind(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
 	r := m.record(d)
 	m.put("yesterday")
-	check(r.end())
+	must.Succeed(r.end())
 	yesterday, today := m.now, m.now.Add(24*time.Hour)
 	for _, now := range []time.Time{today, today.AddDate(0, -1, 0), today.AddDate(0, -1, 1), today.Add(time.Hour)} {
 		m.now = now
 		m.put("k")
-		check(r.end())
+		must.Succeed(r.end())
 		r.base()
 	}
-	orPanic(d.Prune(m.now, 7*24*time.Hour))
-	check(m.restored(d, PointInTime{Time: yesterday}))
+	must.Get(d.Prune(m.now, 7*24*time.Hour))
+	must.Succeed(m.restored(d, PointInTime{Time: yesterday}))
 }
 
 func TestRevisionLastsUntilTheNextOne(t *testing.T) {
@@ -259,14 +260,14 @@ func TestRevisionLastsUntilTheNextOne(t *testing.T) {
 	grant := func(id int64) { m.apply(&pb.LeaseGrantRequest{ID: id, TTL: 9}) }
 	m.put("revision 3")
 	grant(1)
-	check(r.end())
+	must.Succeed(r.end())
 	grant(2)
 	m.put("revision 4")
 	grant(3)
-	check(r.end())
+	must.Succeed(r.end())
 	for revision, want := range map[int64]int{2: 0, 3: 2, 4: 3} {
 		store, done, err := d.Restore(PointInTime{Revision: revision}, openMemory)
-		check(err)
+		must.Succeed(err)
 		if got := len(store.Leases().List()); got != want || store.Revision() != revision || done.Open != (revision == 4) {
 			t.Errorf("revision %d is restored as %d with %d leases, want %d; open: %t", revision, store.Revision(), got, want, done.Open)
 		}
@@ -357,7 +358,7 @@ func (f *fleet) record(d Dir, h *history) {
 	h.put("before")
 	r := h.record(d)
 	h.put("while it runs")
-	check(r.end())
+	must.Succeed(r.end())
 	if f.random.IntN(3) == 0 {
 		r.base()
 	}
@@ -369,17 +370,17 @@ func (f *fleet) record(d Dir, h *history) {
 func (f *fleet) harm(d Dir, h *history) {
 	r := h.record(d)
 	copyTo(d, f.copies)
-	s := seriesOf(r.series, orPanic(d.FS.List(r.series)))
+	s := seriesOf(r.series, must.Get(d.FS.List(r.series)))
 	files := slices.Concat(s.bases, s.steps)
 	if victim := files[f.random.IntN(len(files))]; f.random.IntN(2) == 0 {
-		check(d.FS.Remove(victim.path()))
+		must.Succeed(d.FS.Remove(victim.path()))
 	} else {
 		writeFileOf(d, victim, []byte("damaged"))
 	}
 	if r.repairs = d.checkSeries(r.series, r.at.GetIndex(), true) != nil; r.repairs {
 		r.base()
 	}
-	check(h.restored(Dir{FS: d.FS, Path: r.series}, PointInTime{}))
+	must.Succeed(h.restored(Dir{FS: d.FS, Path: r.series}, PointInTime{}))
 }
 
 // check restores the last saved state of each history, and all that are within the time to keep.
@@ -400,10 +401,10 @@ func (f *fleet) check() {
 			found := gives(everything)
 			_, _, err := everything.Restore(PointInTime{Time: at}, openMemory)
 			if errors.Is(err, ErrNoPointInTime) && strings.Contains(err.Error(), "ive the directory of") {
-				found = slices.ContainsFunc(orPanic(everything.scan()), func(s *series) bool { return gives(Dir{FS: everything.FS, Path: s.dir}) })
+				found = slices.ContainsFunc(must.Get(everything.scan()), func(s *series) bool { return gives(Dir{FS: everything.FS, Path: s.dir}) })
 			}
 			if !found {
-				f.t.Fatalf("the state at %v is lost: %v. %s", at, err, describe(orPanic(everything.List())))
+				f.t.Fatalf("the state at %v is lost: %v. %s", at, err, describe(must.Get(everything.List())))
 			}
 		}
 	}

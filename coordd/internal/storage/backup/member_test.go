@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/kvtest"
@@ -39,26 +40,14 @@ type member struct {
 	keys   map[int64]string // by revision
 }
 
-// orPanic returns the value of a call that must succeed.
-func orPanic[T any](v T, err error) T {
-	check(err)
-	return v
-}
-
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
-
 // newMember returns a member whose log has the seed as its ID, plus one.
 func newMember(t testing.TB, seed uint64) *member {
 	m := &member{
-		t: t, cluster: 7, store: orPanic(kvcore.Open(backend.NewMemory(), kvcore.Options{})), log: make([]*raftpb.Entry, 2),
+		t: t, cluster: 7, store: must.Get(kvcore.Open(backend.NewMemory(), kvcore.Options{})), log: make([]*raftpb.Entry, 2),
 		generator: &kvtest.Generator{Rand: rand.New(rand.NewPCG(seed, 1)), Model: kvtest.NewModel(), Term: 1, FewCompactions: true},
 		now:       time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), states: map[int64]string{}, keys: map[int64]string{},
 	}
-	check(m.store.Bootstrap(1, 1, &raftpb.ConfState{Voters: []uint64{1}}, []*coordpb.Member{{Id: 1, LogId: seed + 1}}))
+	must.Succeed(m.store.Bootstrap(1, 1, &raftpb.ConfState{Voters: []uint64{1}}, []*coordpb.Member{{Id: 1, LogId: seed + 1}}))
 	m.put("first")
 	return m
 }
@@ -72,14 +61,14 @@ func (m *member) apply(reqs ...proto.Message) {
 func (m *member) applyAt(millis int64, reqs ...proto.Message) {
 	data := coordpb.AppendHeader(nil, 1, 1, millis)
 	for _, req := range reqs {
-		data = append(data, orPanic(coordpb.EncodeCommand(req))...)
+		data = append(data, must.Get(coordpb.EncodeCommand(req))...)
 		m.generator.Model.Apply(1, req)
 		found, _ := m.generator.Model.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		m.keys[m.generator.Model.Revision] = fmt.Sprint(found.GetKvs())
 	}
 	e := &raftpb.Entry{Index: new(uint64(len(m.log))), Term: new(uint64(1)), Data: data}
 	m.log = append(m.log, e)
-	check(raftnode.Replay(m.store, e))
+	must.Succeed(raftnode.Replay(m.store, e))
 	m.states[millis] = stateOf(m.store)
 }
 
@@ -101,8 +90,8 @@ func (m *member) dropLog() { m.dropped = uint64(len(m.log) - 1) }
 
 // restart makes the member forget the chains of earlier entries.
 func (m *member) restart() {
-	orPanic(m.store.Flush())
-	m.store = orPanic(kvcore.Open(orPanic(kvtest.CrashMemory(m.store)), kvcore.Options{}))
+	must.Get(m.store.Flush())
+	m.store = must.Get(kvcore.Open(must.Get(kvtest.CrashMemory(m.store)), kvcore.Options{}))
 }
 
 func (m *member) feed(send func(*coordv1.FollowResponse) error) *Feed {
@@ -110,7 +99,7 @@ func (m *member) feed(send func(*coordv1.FollowResponse) error) *Feed {
 		Cluster: m.cluster, Store: m.store, Send: send,
 		Entries: func(after, upTo uint64) ([]*raftpb.Entry, bool) { return m.log[after+1 : upTo+1], after >= m.dropped },
 		Snapshot: func() (kvcore.Snapshot, error) {
-			orPanic(m.store.Flush())
+			must.Get(m.store.Flush())
 			return m.store.Snapshot()
 		},
 	}
@@ -133,7 +122,7 @@ func (m *member) start(r *Recorder, err error) (recording, error) {
 	return recording{r, m, feed}, feed.Start(r.Request())
 }
 
-func (m *member) record(d Dir) recording { return orPanic(m.start(d.Record(quiet))) }
+func (m *member) record(d Dir) recording { return must.Get(m.start(d.Record(quiet))) }
 
 func (r recording) end() error { return r.feed.EndFile(r.member.confirm) }
 
@@ -141,13 +130,13 @@ func (r recording) end() error { return r.feed.EndFile(r.member.confirm) }
 func (r recording) files(n int) {
 	for range n {
 		r.member.work(2)
-		check(r.feed.Continue())
+		must.Succeed(r.feed.Continue())
 		r.member.work(2)
-		check(r.end())
+		must.Succeed(r.end())
 	}
 }
 
-func (r recording) base() { orPanic(r.member.start(r.ForBase(), nil)) }
+func (r recording) base() { must.Get(r.member.start(r.ForBase(), nil)) }
 
 func newDir() Dir { return Dir{disk.NewMemory(), "backup", rand.New(rand.NewPCG(1, 2)).Uint64} }
 
@@ -155,14 +144,14 @@ func newDir() Dir { return Dir{disk.NewMemory(), "backup", rand.New(rand.NewPCG(
 var openMemory Opener = backend.RestoreMemory
 
 func keysOf(s *kvcore.Store) string {
-	return fmt.Sprint(orPanic(s.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})).GetKvs())
+	return fmt.Sprint(must.Get(s.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})).GetKvs())
 }
 
 // stateOf describes a store. The chain covers all effects of the entries.
 func stateOf(s *kvcore.Store) string {
 	var out strings.Builder
 	written, _ := s.TimeOf(s.Revision())
-	fmt.Fprintln(&out, s.LastLink().Index, s.LastLink().Chain, orPanic(s.HashKV(0)), written, s.Auth().Users(), s.Auth().Revision(), keysOf(s))
+	fmt.Fprintln(&out, s.LastLink().Index, s.LastLink().Chain, must.Get(s.HashKV(0)), written, s.Auth().Users(), s.Auth().Revision(), keysOf(s))
 	for _, id := range slices.Sorted(slices.Values(s.Leases().List())) {
 		fmt.Fprintln(&out, id, slices.Sorted(slices.Values(s.Leases().Keys(id))))
 	}
@@ -198,13 +187,13 @@ func (m *member) restored(d Dir, at PointInTime) error {
 // checkRanges restores every revision and every second of the ranges, and returns their number.
 func (m *member) checkRanges(d Dir) int {
 	m.t.Helper()
-	ranges := orPanic(d.List())
+	ranges := must.Get(d.List())
 	for _, r := range ranges {
 		for revision := r.FirstRevision; revision <= r.LastRevision; revision++ {
-			check(m.restored(d, PointInTime{Revision: revision}))
+			must.Succeed(m.restored(d, PointInTime{Revision: revision}))
 		}
 		for at := r.FirstTime; !at.After(r.LastTime); at = at.Add(max(r.LastTime.Sub(r.FirstTime)/100, 500*time.Millisecond)) {
-			check(m.restored(d, PointInTime{Time: at}))
+			must.Succeed(m.restored(d, PointInTime{Time: at}))
 		}
 	}
 	return len(ranges)
@@ -218,23 +207,23 @@ func checkSound(t testing.TB, d Dir) {
 }
 
 func filesOf(d Dir) (files []file) {
-	for _, s := range orPanic(d.scan()) {
+	for _, s := range must.Get(d.scan()) {
 		files = slices.Concat(files, s.bases, s.steps)
 	}
 	return files
 }
 
 func readFileOf(d Dir, f file) []byte {
-	r := orPanic(d.FS.Open(f.path()))
+	r := must.Get(d.FS.Open(f.path()))
 	defer r.Close()
-	data := make([]byte, orPanic(r.Size()))
-	orPanic(r.ReadAt(data, 0))
+	data := make([]byte, must.Get(r.Size()))
+	must.Get(r.ReadAt(data, 0))
 	return data
 }
 
 func writeFileOf(d Dir, f file, data []byte) {
 	_ = d.FS.Remove(f.path())
-	w := orPanic(d.FS.Create(f.path()))
-	orPanic(w.WriteAt(data, 0))
-	check(w.Close())
+	w := must.Get(d.FS.Create(f.path()))
+	must.Get(w.WriteAt(data, 0))
+	must.Succeed(w.Close())
 }

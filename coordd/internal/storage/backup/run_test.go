@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -96,7 +97,7 @@ func (c *connection) Recv() (*coordv1.FollowResponse, error) {
 		if !c.quiet {
 			c.member.put("k")
 		}
-		check(c.feed.EndFile(c.member.confirm))
+		must.Succeed(c.feed.EndFile(c.member.confirm))
 	}
 	m := c.unread[0]
 	c.unread = c.unread[1:]
@@ -116,20 +117,20 @@ func TestRun(t *testing.T) {
 		s, d := &server{member: newMember(t, 1), step: 5 * time.Hour}, Dir{disk.NewMemory(), "backup", rand.Uint64}
 		crashed := s.member.record(d)
 		s.member.put("k")
-		check(crashed.feed.Continue())
+		must.Succeed(crashed.feed.Continue())
 		time.Sleep(time.Until(s.member.now.Add(1000 * time.Hour)))
 		cfg := s.config(d, "down", "denies", "silent", "works")
-		check(runFor(t, 15*time.Second, cfg))
-		days := int(s.member.now.Sub(orPanic(d.List())[0].FirstTime) / (25 * time.Hour))
-		if got := orPanic(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(partsOf(d)) > 0 {
+		must.Succeed(runFor(t, 15*time.Second, cfg))
+		days := int(s.member.now.Sub(must.Get(d.List())[0].FirstTime) / (25 * time.Hour))
+		if got := must.Get(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(partsOf(d)) > 0 {
 			t.Errorf("after %d days, the bases are %v and the unfinished files %v", days, got.bases, partsOf(d))
 		}
 		cfg.Keep, s.step = time.Hour, 0
-		check(runFor(t, 15*time.Second, cfg))
-		if bases := orPanic(d.scan())[0].bases; len(bases) != 1 {
+		must.Succeed(runFor(t, 15*time.Second, cfg))
+		if bases := must.Get(d.scan())[0].bases; len(bases) != 1 {
 			t.Errorf("after pruning, the bases are %v", bases)
 		}
-		check(s.member.restored(d, PointInTime{}))
+		must.Succeed(s.member.restored(d, PointInTime{}))
 		checkSound(t, d)
 	})
 }
@@ -163,7 +164,7 @@ func TestRunEnds(t *testing.T) {
 func TestRunRepairs(t *testing.T) {
 	remove := func(d Dir, files ...file) {
 		for _, f := range files {
-			check(d.FS.Remove(f.path()))
+			must.Succeed(d.FS.Remove(f.path()))
 		}
 	}
 	for name, tc := range map[string]struct {
@@ -173,7 +174,7 @@ func TestRunRepairs(t *testing.T) {
 		"the base is gone":    {func(d Dir, s *series) { remove(d, s.bases...) }, time.Minute},
 		"a log is gone":       {func(d Dir, s *series) { remove(d, s.steps[1]) }, time.Minute},
 		"all files are gone":  {func(d Dir, _ *series) { remove(d, filesOf(d)...) }, time.Minute},
-		"the series is gone":  {func(d Dir, s *series) { remove(d, filesOf(d)...); check(d.FS.Remove(s.dir)) }, 2 * time.Minute},
+		"the series is gone":  {func(d Dir, s *series) { remove(d, filesOf(d)...); must.Succeed(d.FS.Remove(s.dir)) }, 2 * time.Minute},
 		"the base is damaged": {func(d Dir, s *series) { writeFileOf(d, s.bases[0], []byte("damaged")) }, 62 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -183,10 +184,10 @@ func TestRunRepairs(t *testing.T) {
 					s.mu.Lock()
 					defer s.mu.Unlock()
 					s.quiet = true
-					tc.harm(d, orPanic(d.scan())[0])
+					tc.harm(d, must.Get(d.scan())[0])
 				})
-				check(runFor(t, tc.within, s.config(d, "works")))
-				check(s.member.restored(d, PointInTime{}))
+				must.Succeed(runFor(t, tc.within, s.config(d, "works")))
+				must.Succeed(s.member.restored(d, PointInTime{}))
 				if want := s.member.store.Revision(); s.report.GetRevision() != want {
 					t.Errorf("the backup reports %v, want revision %d", s.report, want)
 				}
@@ -203,8 +204,8 @@ func TestRunFindsItsSeries(t *testing.T) {
 		other := newMember(t, 2)
 		other.put("other")
 		other.record(d)
-		check(runFor(t, 5*time.Second, s.config(d, "works")))
-		if all := orPanic(d.scan()); len(all) != 2 || all[0].newest.revision != s.member.store.Revision() {
+		must.Succeed(runFor(t, 5*time.Second, s.config(d, "works")))
+		if all := must.Get(d.scan()); len(all) != 2 || all[0].newest.revision != s.member.store.Revision() {
 			t.Errorf("the files are %v, want the first series continued", filesOf(d))
 		}
 	})
@@ -222,11 +223,11 @@ func TestRunPassesAStrayMember(t *testing.T) {
 			}
 			return s.connect(ctx, endpoint), nil
 		}
-		check(runFor(t, 5*time.Second, cfg))
-		check(s.member.restored(d, PointInTime{}))
+		must.Succeed(runFor(t, 5*time.Second, cfg))
+		must.Succeed(s.member.restored(d, PointInTime{}))
 		cfg.Endpoints = cfg.Endpoints[:2]
-		check(runFor(t, 5*time.Second, cfg))
-		if all := orPanic(d.scan()); len(all) != 2 {
+		must.Succeed(runFor(t, 5*time.Second, cfg))
+		if all := must.Get(d.scan()); len(all) != 2 {
 			t.Errorf("without its cluster, the backup has the files %v, want a second series", filesOf(d))
 		}
 	})
@@ -238,11 +239,11 @@ func TestQuietBackupShowsItsAge(t *testing.T) {
 		s, d := &server{member: newMember(t, 1), step: time.Second / 2, quiet: true}, newDir()
 		time.Sleep(time.Until(s.member.now))
 		time.AfterFunc(10*time.Minute, func() {
-			if age := time.Since(orPanic(d.List())[0].LastTime); age > idleInterval+time.Second {
+			if age := time.Since(must.Get(d.List())[0].LastTime); age > idleInterval+time.Second {
 				t.Errorf("the backup looks %v old", age)
 			}
 		})
-		check(runFor(t, 11*time.Minute, s.config(d, "works")))
+		must.Succeed(runFor(t, 11*time.Minute, s.config(d, "works")))
 	})
 }
 
@@ -263,8 +264,8 @@ func TestRunPrunesBeforeItNeedsSpace(t *testing.T) {
 			t.Errorf("without a time to keep: %v", err)
 		}
 		cfg.Keep = twoDays
-		check(runFor(t, 5*time.Second, cfg))
-		if full || orPanic(d.List())[0].FirstRevision == 2 {
+		must.Succeed(runFor(t, 5*time.Second, cfg))
+		if full || must.Get(d.List())[0].FirstRevision == 2 {
 			t.Errorf("the backup has deleted nothing")
 		}
 	})
@@ -272,8 +273,8 @@ func TestRunPrunesBeforeItNeedsSpace(t *testing.T) {
 
 // partsOf returns the names of the unfinished files.
 func partsOf(d Dir) (names []string) {
-	for _, s := range orPanic(d.scan()) {
-		names = append(names, orPanic(d.FS.List(s.dir))...)
+	for _, s := range must.Get(d.scan()) {
+		names = append(names, must.Get(d.FS.List(s.dir))...)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return !partName.MatchString(name) })
 }

@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // reopenDelay is the delay before a broken or rejected stream is opened again.

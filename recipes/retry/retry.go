@@ -8,8 +8,11 @@ import (
 
 // Sleep waits for a time. It returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {
+	if d <= 0 { // in a bubble of testing/synctest, timers that are due at once can crash Go 1.26's race detector
+		return ctx.Err() == nil
+	}
 	select {
-	case <-time.After(max(d, 1)): // never 0: in a bubble of synctest, that can crash the race detector of Go 1.26
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
