@@ -28,7 +28,7 @@ func (w *waiter) giveUp() {
 // end of the session removes the entry too, unless the lease belongs to another program.
 func (e *entry) abandon() {
 	e.cancel(ErrUnlocked)
-	if !e.mayExist() {
+	if !e.mayExist() || e.session.borrowed {
 		return
 	}
 	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTimeout)

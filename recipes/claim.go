@@ -221,6 +221,18 @@ func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
 	return nil
 }
 
+// Asker returns who last asked the token's holder to release, and why; nil if nobody has, or the hold has ended.
+func (c *Claim) Asker(ctx context.Context) (*Holder, error) {
+	resp, err := c.client.Get(ctx, c.key+askSuffix)
+	if err != nil {
+		return nil, fmt.Errorf("recipes: who asks %s to release: %w", c.key, err)
+	}
+	if len(resp.Kvs) == 0 {
+		return nil, nil
+	}
+	return askerOf(resp.Kvs[0]), nil
+}
+
 // Proclaim replaces the value of the token's leader. The error is a *LostError if its leadership has ended.
 func (c *Claim) Proclaim(ctx context.Context, value string) error {
 	l, err := c.leadership(ctx)

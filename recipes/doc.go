@@ -141,6 +141,7 @@
 //   - Kinds, ListKinds, List, ListLocks and ListBarriers return Listings: who holds what, and who waits.
 //   - Break takes a place away from its holder. EtcdLockKeys names the keys that release a lock in etcd's layout.
 //   - AttachSession uses a lease that somebody else keeps alive. Election.Resume continues a leadership with it.
+//   - BorrowSession acquires for a client that renews its lease itself. An Attempt ends what such a session has begun.
 //   - ResumeSession and ResumeHold continue in a restarted program what Session.Detach and Hold.Save left.
 //   - A Claim knows an acquisition only by its token: NewClaim tells whether it still stands, and acts for its holder.
 //   - ReadEpoch and BumpEpoch are for restores of backups.

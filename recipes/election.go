@@ -88,7 +88,8 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 		return nil, err
 	}
 	l := newLeadership(newHold(p.holding, fence.Exclusive, p.holding.revision, nil), p.holding.lastHeader.Load())
-	if p.holding.value != value { // another process began this attempt with another value
+	// Another process may have begun this attempt with another value. The owner of a borrowed session may have proclaimed one.
+	if p.holding.value != value && !e.session.borrowed {
 		if err := l.Proclaim(ctx, value); err != nil {
 			p.holding.abandon()
 			return nil, err

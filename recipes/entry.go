@@ -191,6 +191,17 @@ func (e *entry) onlyIfNew(t transaction) transaction {
 	return t
 }
 
+// find reads whether another process has created the key of a named attempt. Then e has its revision. The errors are
+// those of recognize.
+func (e *entry) find(ctx context.Context) error {
+	resp, err := e.session.read(ctx, e.onlyIfNew(transaction{}).otherwise...)
+	if err != nil {
+		return err
+	}
+	e.lastHeader.Store(resp.Header)
+	return e.recognize(resp.Responses)
+}
+
 // recognize finds out why a creation changed nothing: the key exists from an earlier try or belongs to another session,
 // the epoch has changed, the attempt was given up, or the conditions did not hold.
 func (e *entry) recognize(read []*pb.ResponseOp) error {

@@ -161,9 +161,14 @@ func (l etcdQueue) waitsFor(key string) bool {
 
 // inBothLayouts reports whether kv is an entry of recipes' queue that was put with a key in etcd's layout.
 func inBothLayouts(kv *mvccpb.KeyValue) bool {
-	var h Holder
 	_, _, _, isEntry := splitKey(string(kv.Key)) // not a key below an entry
-	return isEntry && json.Unmarshal(kv.Value, &h) == nil && h.BothLayouts
+	return isEntry && hasMirror(string(kv.Value))
+}
+
+// hasMirror reports whether the value of an entry says that it has a key in etcd's layout.
+func hasMirror(value string) bool {
+	var h Holder
+	return json.Unmarshal([]byte(value), &h) == nil && h.BothLayouts
 }
 
 // EtcdLockKeys returns the keys to delete to release the holder of a key in etcd's layout: key itself and, if its name

@@ -179,6 +179,11 @@ func (p *grantRequest) writeAsWaiter(ctx context.Context, g *grant) error {
 // enqueue enters the queue and waits there until p is granted. The error is ErrKeyDeleted if the key has left the queue
 // otherwise.
 func (p *grantRequest) enqueue(ctx context.Context) error {
+	if p.session.borrowed { // it may be in the queue, and then needs no write
+		if err := p.waiting.find(ctx); err != nil {
+			return err
+		}
+	}
 	ahead, err := p.waiting.enqueue(ctx, false, p.waiting.commit)
 	if err != nil {
 		return err
@@ -254,12 +259,7 @@ func (p *grantRequest) decideAsFirst(ctx context.Context) (g *grant, revision in
 // ErrKeyDeleted.
 func (p *grantRequest) findGrant(ctx context.Context) error {
 	h := p.holding
-	resp, err := p.session.read(ctx, h.onlyIfNew(transaction{}).otherwise...)
-	if err != nil {
-		return err
-	}
-	h.lastHeader.Store(resp.Header)
-	err = h.recognize(resp.Responses)
+	err := h.find(ctx)
 	switch {
 	case errors.Is(err, ErrAttemptTaken):
 		p.waiting.unanswered = 0 // do not remove the other session's keys

@@ -131,7 +131,10 @@ func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*
 			return nil, l.failed(err)
 		}
 	}
-	w := l.newWaiter(mode)
+	w, err := l.waiterFor(ctx, mode)
+	if err != nil {
+		return nil, l.failed(err)
+	}
 	err = w.acquire(ctx, onlyIfFree || reading)
 	if reading && errors.Is(err, ErrLocked) {
 		return nil, l.failed(fmt.Errorf("%w: a writer waits for the enclosing reader", ErrAlreadyHeld))
@@ -142,6 +145,15 @@ func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*
 	hold := newHold(w.entry, mode, w.revision, nil)
 	hold.lock = l
 	return hold, nil
+}
+
+// waiterFor returns the waiter of an acquisition. A borrowed session continues an attempt with each of its owner's calls.
+// That needs no write, so it also works in a full store.
+func (l *lock) waiterFor(ctx context.Context, mode fence.Mode) (*waiter, error) {
+	if l.session.borrowed && l.attempt != "" {
+		return l.findWaiter(ctx, mode)
+	}
+	return l.newWaiter(mode), nil
 }
 
 // newWaiter names the keys of an attempt, and its queue.

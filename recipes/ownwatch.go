@@ -154,9 +154,13 @@ func (e *entry) findBreaker(ctx context.Context, tombstone *mvccpb.KeyValue) {
 }
 
 func (e *entry) ask(kv *mvccpb.KeyValue) {
-	asker := new(Holder)
-	_ = json.Unmarshal(kv.Value, asker) // only for people to read
-	if e.asker.Swap(asker) == nil {
+	if e.asker.Swap(askerOf(kv)) == nil {
 		close(e.asked)
 	}
+}
+
+func askerOf(kv *mvccpb.KeyValue) *Holder {
+	asker := new(Holder)
+	_ = json.Unmarshal(kv.Value, asker) // only for people to read
+	return asker
 }

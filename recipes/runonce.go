@@ -76,15 +76,8 @@ func (h *Hold) RunOnce(
 	}
 	held, stop := join(ctx, e.ctx)
 	defer stop()
-	record, err := e.readJobRecord(held, e.read)
-	if err != nil {
+	if due, err := e.beginIfDue(held, scheduled, tolerance); !due {
 		return false, err
-	}
-	if due, err := record.isDue(scheduled, tolerance); !due {
-		return false, err
-	}
-	if err := e.beginRun(held, record, scheduled); err != nil {
-		return false, fmt.Errorf("recipes: begin the run of %s: %w", e.path, err)
 	}
 	err = f(held)
 	// held ends a moment after its reasons, which f may have seen already.
@@ -94,6 +87,21 @@ func (h *Hold) RunOnce(
 	finishing, cancel := closing(held)
 	defer cancel()
 	return true, errors.Join(err, h.SetLastRun(finishing, scheduled))
+}
+
+// beginIfDue begins a run, unless the job has run for the scheduled time.
+func (e *entry) beginIfDue(ctx context.Context, scheduled time.Time, tolerance time.Duration) (begun bool, err error) {
+	record, err := e.readJobRecord(ctx, e.read)
+	if err != nil {
+		return false, err
+	}
+	if due, err := record.isDue(scheduled, tolerance); !due {
+		return false, err
+	}
+	if err := e.beginRun(ctx, record, scheduled); err != nil {
+		return false, fmt.Errorf("recipes: begin the run of %s: %w", e.path, err)
+	}
+	return true, nil
 }
 
 // jobRecord is the record of a job.

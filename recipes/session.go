@@ -108,6 +108,8 @@ type Session struct {
 	delayLease clientv3.LeaseID
 	// attached says that somebody else keeps the lease alive: see AttachSession.
 	attached bool
+	// borrowed says that somebody else keeps the lease alive and ends attempts: see BorrowSession.
+	borrowed bool
 	renewals renewals      // used by ResumeSession, then by keepAlive
 	requests chan struct{} // has a value for each request in flight, except for renewals
 	budget   retryBudget
@@ -348,12 +350,13 @@ func (s *Session) Remaining() time.Duration {
 }
 
 // Close ends the session and everything held with it. It waits for the session's goroutines, gives back the items of
-// interrupted consumers, and revokes the lease, unless the session is attached. An error means that the revocation was
-// not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the first result.
+// interrupted consumers, and revokes the lease, unless the session is attached or borrowed. An error means that the
+// revocation was not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the
+// first result.
 func (s *Session) Close() error {
 	s.close.Do(func() {
 		s.stop()
-		if s.attached {
+		if s.attached || s.borrowed {
 			return
 		}
 		// The lease soon expires by itself, but even then the revocation gets one try.

@@ -88,6 +88,12 @@ func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
 // enqueue enters the queue and returns the entry directly ahead, nil if there is none. With onlyIfFree it enters only
 // an empty queue and returns ErrLocked otherwise.
 func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer) (ahead *predecessor, err error) {
+	if w.revision != 0 { // find has seen it in the queue
+		if ahead, err = w.ahead(ctx); ahead != nil && onlyIfFree {
+			return nil, ErrLocked
+		}
+		return ahead, err
+	}
 	_, plain := w.queue.(prefixQueue)
 	for {
 		t := transaction{when: w.when, then: append(w.queue.reads(w.entry), w.puts...)}

@@ -134,6 +134,15 @@ func (r *fixture) hold(t *testing.T) {
 	r.names["lock"] = granted(t, lock).Token
 	held := granted(t, term)
 	r.names["term"], r.names["termSession"] = held.Token, strconv.FormatInt(held.Session, 10)
+	plain, err := coordv1.NewSessionsClient(r.leader.conn).Open(ctx, &coordv1.OpenSessionRequest{TtlSeconds: ttl})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.names["plain"] = plain.Session
+	r.take(t, []step{
+		{"coord.v1.Sessions/Acquire", `{"session": "$plain", "attempt": "first", "lock": "plain"}`},
+		{"coord.v1.Sessions/BeginRun", `{"token": "$lock", "scheduled": "2026-01-31T03:00:00Z"}`},
+	})
 }
 
 func granted(t *testing.T, stream grpc.ServerStreamingClient[coordv1.HoldEvent]) *coordv1.Granted {

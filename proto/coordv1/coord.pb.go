@@ -9,12 +9,14 @@
 //
 // Each method is also available as JSON: POST to /coord.v1/<service>/<method> in lower case on the
 // client port, for example /coord.v1/locks/acquire. A stream returns one object per line,
-// {"result": …}. If it fails, the last line is {"error": …}.
+// {"result": …}. If it fails, the last line is {"error": …}. An unknown field is ignored, and named
+// in "warning" in the first object of the response.
 //
 // What a caller acquires belongs to a session: a lease that the member renews while it serves the
 // stream. If the caller or the member disconnects, the session remains until its TTL ends. Until
 // then, the caller can continue at any member: an acquisition with the same session and attempt
-// keeps its position in the queue, or what it holds.
+// keeps its position in the queue, or what it holds. A caller that is frozen keeps it too: with the
+// plain calls of sessions.proto it does not.
 //
 // Codes in addition to those of etcd: INVALID_ARGUMENT: nothing was stored. ALREADY_EXISTS: another
 // caller holds or waits. ABORTED: the position in the queue or the hold was lost. UNAVAILABLE: ask
@@ -37,6 +39,70 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+// EndReason is why a stream of HoldEvent ends.
+type EndReason int32
+
+const (
+	EndReason_END_REASON_UNSPECIFIED EndReason = 0
+	// END_REASON_RELEASED: the hold was released by its token, or the leadership was transferred.
+	EndReason_END_REASON_RELEASED EndReason = 1
+	// END_REASON_LOST: the hold or the position in the queue was lost.
+	EndReason_END_REASON_LOST EndReason = 2
+	// END_REASON_TIMEOUT: wait_ms has passed, and the caller has left the queue.
+	EndReason_END_REASON_TIMEOUT EndReason = 3
+	// END_REASON_UNAVAILABLE: continue at another member, with the same session and attempt.
+	EndReason_END_REASON_UNAVAILABLE EndReason = 4
+	// END_REASON_FAILED: the error says why.
+	EndReason_END_REASON_FAILED EndReason = 5
+)
+
+// Enum value maps for EndReason.
+var (
+	EndReason_name = map[int32]string{
+		0: "END_REASON_UNSPECIFIED",
+		1: "END_REASON_RELEASED",
+		2: "END_REASON_LOST",
+		3: "END_REASON_TIMEOUT",
+		4: "END_REASON_UNAVAILABLE",
+		5: "END_REASON_FAILED",
+	}
+	EndReason_value = map[string]int32{
+		"END_REASON_UNSPECIFIED": 0,
+		"END_REASON_RELEASED":    1,
+		"END_REASON_LOST":        2,
+		"END_REASON_TIMEOUT":     3,
+		"END_REASON_UNAVAILABLE": 4,
+		"END_REASON_FAILED":      5,
+	}
+)
+
+func (x EndReason) Enum() *EndReason {
+	p := new(EndReason)
+	*p = x
+	return p
+}
+
+func (x EndReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EndReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordv1_coord_proto_enumTypes[0].Descriptor()
+}
+
+func (EndReason) Type() protoreflect.EnumType {
+	return &file_coordv1_coord_proto_enumTypes[0]
+}
+
+func (x EndReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EndReason.Descriptor instead.
+func (EndReason) EnumDescriptor() ([]byte, []int) {
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{0}
+}
 
 // Standing is the status of a token, as Verify finds it.
 type Standing int32
@@ -82,11 +148,11 @@ func (x Standing) String() string {
 }
 
 func (Standing) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordv1_coord_proto_enumTypes[0].Descriptor()
+	return file_coordv1_coord_proto_enumTypes[1].Descriptor()
 }
 
 func (Standing) Type() protoreflect.EnumType {
-	return &file_coordv1_coord_proto_enumTypes[0]
+	return &file_coordv1_coord_proto_enumTypes[1]
 }
 
 func (x Standing) Number() protoreflect.EnumNumber {
@@ -95,7 +161,7 @@ func (x Standing) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Standing.Descriptor instead.
 func (Standing) EnumDescriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{0}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{1}
 }
 
 // PlaceState is the state of a place.
@@ -144,11 +210,11 @@ func (x PlaceState) String() string {
 }
 
 func (PlaceState) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordv1_coord_proto_enumTypes[1].Descriptor()
+	return file_coordv1_coord_proto_enumTypes[2].Descriptor()
 }
 
 func (PlaceState) Type() protoreflect.EnumType {
-	return &file_coordv1_coord_proto_enumTypes[1]
+	return &file_coordv1_coord_proto_enumTypes[2]
 }
 
 func (x PlaceState) Number() protoreflect.EnumNumber {
@@ -157,7 +223,7 @@ func (x PlaceState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlaceState.Descriptor instead.
 func (PlaceState) EnumDescriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{1}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{2}
 }
 
 type LockRequest struct {
@@ -177,8 +243,11 @@ type LockRequest struct {
 	Identity string `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
 	// session and attempt continue an earlier acquisition. Its first event contains both. A caller
 	// may also choose the attempt: 32 lower-case hexadecimal digits.
-	Session       int64  `protobuf:"varint,7,opt,name=session,proto3" json:"session,omitempty"`
-	Attempt       string `protobuf:"bytes,8,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Session int64  `protobuf:"varint,7,opt,name=session,proto3" json:"session,omitempty"`
+	Attempt string `protobuf:"bytes,8,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// wait_ms is the longest wait in the queue; by default there is no limit. After it, the caller
+	// leaves the queue, and the stream ends with ALREADY_EXISTS. A caller that only disconnects stays.
+	WaitMs        uint32 `protobuf:"varint,9,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +338,13 @@ func (x *LockRequest) GetAttempt() string {
 	return ""
 }
 
+func (x *LockRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
 type SemaphoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -283,6 +359,7 @@ type SemaphoreRequest struct {
 	Identity      string `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`
 	Session       int64  `protobuf:"varint,8,opt,name=session,proto3" json:"session,omitempty"`
 	Attempt       string `protobuf:"bytes,9,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	WaitMs        uint32 `protobuf:"varint,10,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -380,6 +457,13 @@ func (x *SemaphoreRequest) GetAttempt() string {
 	return ""
 }
 
+func (x *SemaphoreRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
 type CampaignRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -391,6 +475,7 @@ type CampaignRequest struct {
 	Identity      string `protobuf:"bytes,5,opt,name=identity,proto3" json:"identity,omitempty"`
 	Session       int64  `protobuf:"varint,6,opt,name=session,proto3" json:"session,omitempty"`
 	Attempt       string `protobuf:"bytes,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	WaitMs        uint32 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,8 +559,15 @@ func (x *CampaignRequest) GetAttempt() string {
 	return ""
 }
 
-// HoldEvent reports on an acquisition: first waiting, except with try; then granted, once. renewed
-// comes four times per TTL, from the start.
+func (x *CampaignRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+// HoldEvent reports on an acquisition: first waiting, except with try; then granted, once; last
+// ended. renewed comes four times per TTL and at least every 10 s, from the start.
 type HoldEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Event:
@@ -484,6 +576,7 @@ type HoldEvent struct {
 	//	*HoldEvent_Granted
 	//	*HoldEvent_Renewed
 	//	*HoldEvent_ReleaseAsked
+	//	*HoldEvent_Ended
 	Event         isHoldEvent_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -562,6 +655,15 @@ func (x *HoldEvent) GetReleaseAsked() *ReleaseAsked {
 	return nil
 }
 
+func (x *HoldEvent) GetEnded() *Ended {
+	if x != nil {
+		if x, ok := x.Event.(*HoldEvent_Ended); ok {
+			return x.Ended
+		}
+	}
+	return nil
+}
+
 type isHoldEvent_Event interface {
 	isHoldEvent_Event()
 }
@@ -582,6 +684,10 @@ type HoldEvent_ReleaseAsked struct {
 	ReleaseAsked *ReleaseAsked `protobuf:"bytes,4,opt,name=release_asked,json=releaseAsked,proto3,oneof"`
 }
 
+type HoldEvent_Ended struct {
+	Ended *Ended `protobuf:"bytes,5,opt,name=ended,proto3,oneof"`
+}
+
 func (*HoldEvent_Waiting) isHoldEvent_Event() {}
 
 func (*HoldEvent_Granted) isHoldEvent_Event() {}
@@ -589,6 +695,54 @@ func (*HoldEvent_Granted) isHoldEvent_Event() {}
 func (*HoldEvent_Renewed) isHoldEvent_Event() {}
 
 func (*HoldEvent_ReleaseAsked) isHoldEvent_Event() {}
+
+func (*HoldEvent_Ended) isHoldEvent_Event() {}
+
+// Ended is the last event. Unless the hold was released, the error of the stream follows. A stream
+// that has events and ends without this one was cut.
+type Ended struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        EndReason              `protobuf:"varint,1,opt,name=reason,proto3,enum=coord.v1.EndReason" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ended) Reset() {
+	*x = Ended{}
+	mi := &file_coordv1_coord_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ended) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ended) ProtoMessage() {}
+
+func (x *Ended) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_coord_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ended.ProtoReflect.Descriptor instead.
+func (*Ended) Descriptor() ([]byte, []int) {
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Ended) GetReason() EndReason {
+	if x != nil {
+		return x.Reason
+	}
+	return EndReason_END_REASON_UNSPECIFIED
+}
 
 // Waiting says that the acquisition has begun.
 type Waiting struct {
@@ -602,7 +756,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_coordv1_coord_proto_msgTypes[4]
+	mi := &file_coordv1_coord_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +768,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[4]
+	mi := &file_coordv1_coord_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +781,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{4}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Waiting) GetSession() int64 {
@@ -669,7 +823,7 @@ type Granted struct {
 
 func (x *Granted) Reset() {
 	*x = Granted{}
-	mi := &file_coordv1_coord_proto_msgTypes[5]
+	mi := &file_coordv1_coord_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +835,7 @@ func (x *Granted) String() string {
 func (*Granted) ProtoMessage() {}
 
 func (x *Granted) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[5]
+	mi := &file_coordv1_coord_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +848,7 @@ func (x *Granted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Granted.ProtoReflect.Descriptor instead.
 func (*Granted) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Granted) GetToken() string {
@@ -765,7 +919,7 @@ type Renewed struct {
 
 func (x *Renewed) Reset() {
 	*x = Renewed{}
-	mi := &file_coordv1_coord_proto_msgTypes[6]
+	mi := &file_coordv1_coord_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +931,7 @@ func (x *Renewed) String() string {
 func (*Renewed) ProtoMessage() {}
 
 func (x *Renewed) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[6]
+	mi := &file_coordv1_coord_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +944,7 @@ func (x *Renewed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewed.ProtoReflect.Descriptor instead.
 func (*Renewed) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Renewed) GetValidForMs() uint32 {
@@ -812,7 +966,7 @@ type ReleaseAsked struct {
 
 func (x *ReleaseAsked) Reset() {
 	*x = ReleaseAsked{}
-	mi := &file_coordv1_coord_proto_msgTypes[7]
+	mi := &file_coordv1_coord_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +978,7 @@ func (x *ReleaseAsked) String() string {
 func (*ReleaseAsked) ProtoMessage() {}
 
 func (x *ReleaseAsked) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[7]
+	mi := &file_coordv1_coord_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +991,7 @@ func (x *ReleaseAsked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseAsked.ProtoReflect.Descriptor instead.
 func (*ReleaseAsked) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReleaseAsked) GetIdentity() string {
@@ -872,7 +1026,7 @@ type SetLimitRequest struct {
 
 func (x *SetLimitRequest) Reset() {
 	*x = SetLimitRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[8]
+	mi := &file_coordv1_coord_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1038,7 @@ func (x *SetLimitRequest) String() string {
 func (*SetLimitRequest) ProtoMessage() {}
 
 func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[8]
+	mi := &file_coordv1_coord_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1051,7 @@ func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitRequest.ProtoReflect.Descriptor instead.
 func (*SetLimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{8}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetLimitRequest) GetName() string {
@@ -922,7 +1076,7 @@ type SetLimitResponse struct {
 
 func (x *SetLimitResponse) Reset() {
 	*x = SetLimitResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[9]
+	mi := &file_coordv1_coord_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -934,7 +1088,7 @@ func (x *SetLimitResponse) String() string {
 func (*SetLimitResponse) ProtoMessage() {}
 
 func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[9]
+	mi := &file_coordv1_coord_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -947,7 +1101,7 @@ func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitResponse.ProtoReflect.Descriptor instead.
 func (*SetLimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{9}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{10}
 }
 
 type GetLimitRequest struct {
@@ -959,7 +1113,7 @@ type GetLimitRequest struct {
 
 func (x *GetLimitRequest) Reset() {
 	*x = GetLimitRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[10]
+	mi := &file_coordv1_coord_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1125,7 @@ func (x *GetLimitRequest) String() string {
 func (*GetLimitRequest) ProtoMessage() {}
 
 func (x *GetLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[10]
+	mi := &file_coordv1_coord_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1138,7 @@ func (x *GetLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLimitRequest.ProtoReflect.Descriptor instead.
 func (*GetLimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetLimitRequest) GetName() string {
@@ -1003,7 +1157,7 @@ type GetLimitResponse struct {
 
 func (x *GetLimitResponse) Reset() {
 	*x = GetLimitResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[11]
+	mi := &file_coordv1_coord_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1169,7 @@ func (x *GetLimitResponse) String() string {
 func (*GetLimitResponse) ProtoMessage() {}
 
 func (x *GetLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[11]
+	mi := &file_coordv1_coord_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1182,7 @@ func (x *GetLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLimitResponse.ProtoReflect.Descriptor instead.
 func (*GetLimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetLimitResponse) GetLimit() int64 {
@@ -1051,7 +1205,7 @@ type ProclaimRequest struct {
 
 func (x *ProclaimRequest) Reset() {
 	*x = ProclaimRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[12]
+	mi := &file_coordv1_coord_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +1217,7 @@ func (x *ProclaimRequest) String() string {
 func (*ProclaimRequest) ProtoMessage() {}
 
 func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[12]
+	mi := &file_coordv1_coord_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +1230,7 @@ func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ProclaimRequest) GetToken() string {
@@ -1108,7 +1262,7 @@ type ProclaimResponse struct {
 
 func (x *ProclaimResponse) Reset() {
 	*x = ProclaimResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[13]
+	mi := &file_coordv1_coord_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1274,7 @@ func (x *ProclaimResponse) String() string {
 func (*ProclaimResponse) ProtoMessage() {}
 
 func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[13]
+	mi := &file_coordv1_coord_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1287,7 @@ func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimResponse.ProtoReflect.Descriptor instead.
 func (*ProclaimResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{14}
 }
 
 type TransferRequest struct {
@@ -1149,7 +1303,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[14]
+	mi := &file_coordv1_coord_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1315,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[14]
+	mi := &file_coordv1_coord_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1328,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferRequest) GetToken() string {
@@ -1206,7 +1360,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[15]
+	mi := &file_coordv1_coord_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1372,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[15]
+	mi := &file_coordv1_coord_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1385,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{16}
 }
 
 type GetLeaderRequest struct {
@@ -1243,7 +1397,7 @@ type GetLeaderRequest struct {
 
 func (x *GetLeaderRequest) Reset() {
 	*x = GetLeaderRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[16]
+	mi := &file_coordv1_coord_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1409,7 @@ func (x *GetLeaderRequest) String() string {
 func (*GetLeaderRequest) ProtoMessage() {}
 
 func (x *GetLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[16]
+	mi := &file_coordv1_coord_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1422,7 @@ func (x *GetLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLeaderRequest.ProtoReflect.Descriptor instead.
 func (*GetLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetLeaderRequest) GetName() string {
@@ -1287,7 +1441,7 @@ type GetLeaderResponse struct {
 
 func (x *GetLeaderResponse) Reset() {
 	*x = GetLeaderResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[17]
+	mi := &file_coordv1_coord_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1453,7 @@ func (x *GetLeaderResponse) String() string {
 func (*GetLeaderResponse) ProtoMessage() {}
 
 func (x *GetLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[17]
+	mi := &file_coordv1_coord_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1466,7 @@ func (x *GetLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLeaderResponse.ProtoReflect.Descriptor instead.
 func (*GetLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetLeaderResponse) GetLeader() *Leader {
@@ -1337,7 +1491,7 @@ type Leader struct {
 
 func (x *Leader) Reset() {
 	*x = Leader{}
-	mi := &file_coordv1_coord_proto_msgTypes[18]
+	mi := &file_coordv1_coord_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1503,7 @@ func (x *Leader) String() string {
 func (*Leader) ProtoMessage() {}
 
 func (x *Leader) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[18]
+	mi := &file_coordv1_coord_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1516,7 @@ func (x *Leader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leader.ProtoReflect.Descriptor instead.
 func (*Leader) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Leader) GetValue() string {
@@ -1394,15 +1548,17 @@ func (x *Leader) GetAttempt() string {
 }
 
 type ObserveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// heartbeat repeats the last response after 10 s without a change, so that proxies keep the stream.
+	Heartbeat     bool `protobuf:"varint,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ObserveRequest) Reset() {
 	*x = ObserveRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[19]
+	mi := &file_coordv1_coord_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1570,7 @@ func (x *ObserveRequest) String() string {
 func (*ObserveRequest) ProtoMessage() {}
 
 func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[19]
+	mi := &file_coordv1_coord_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1583,7 @@ func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveRequest.ProtoReflect.Descriptor instead.
 func (*ObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ObserveRequest) GetName() string {
@@ -1435,6 +1591,13 @@ func (x *ObserveRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *ObserveRequest) GetHeartbeat() bool {
+	if x != nil {
+		return x.Heartbeat
+	}
+	return false
 }
 
 type ObserveResponse struct {
@@ -1452,7 +1615,7 @@ type ObserveResponse struct {
 
 func (x *ObserveResponse) Reset() {
 	*x = ObserveResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[20]
+	mi := &file_coordv1_coord_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1627,7 @@ func (x *ObserveResponse) String() string {
 func (*ObserveResponse) ProtoMessage() {}
 
 func (x *ObserveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[20]
+	mi := &file_coordv1_coord_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1640,7 @@ func (x *ObserveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveResponse.ProtoReflect.Descriptor instead.
 func (*ObserveResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObserveResponse) GetRevision() int64 {
@@ -1537,7 +1700,7 @@ type Nobody struct {
 
 func (x *Nobody) Reset() {
 	*x = Nobody{}
-	mi := &file_coordv1_coord_proto_msgTypes[21]
+	mi := &file_coordv1_coord_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1712,7 @@ func (x *Nobody) String() string {
 func (*Nobody) ProtoMessage() {}
 
 func (x *Nobody) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[21]
+	mi := &file_coordv1_coord_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1725,7 @@ func (x *Nobody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nobody.ProtoReflect.Descriptor instead.
 func (*Nobody) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{22}
 }
 
 type ReleaseRequest struct {
@@ -1576,7 +1739,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[22]
+	mi := &file_coordv1_coord_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1751,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[22]
+	mi := &file_coordv1_coord_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1764,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReleaseRequest) GetToken() string {
@@ -1628,7 +1791,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[23]
+	mi := &file_coordv1_coord_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1803,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[23]
+	mi := &file_coordv1_coord_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1816,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReleaseResponse) GetReleased() bool {
@@ -1674,7 +1837,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[24]
+	mi := &file_coordv1_coord_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1849,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[24]
+	mi := &file_coordv1_coord_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1862,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VerifyRequest) GetToken() string {
@@ -1725,7 +1888,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[25]
+	mi := &file_coordv1_coord_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1900,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[25]
+	mi := &file_coordv1_coord_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1913,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VerifyResponse) GetStanding() Standing {
@@ -1770,7 +1933,7 @@ type AbandonRequest struct {
 
 func (x *AbandonRequest) Reset() {
 	*x = AbandonRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[26]
+	mi := &file_coordv1_coord_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1945,7 @@ func (x *AbandonRequest) String() string {
 func (*AbandonRequest) ProtoMessage() {}
 
 func (x *AbandonRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[26]
+	mi := &file_coordv1_coord_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1958,7 @@ func (x *AbandonRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonRequest.ProtoReflect.Descriptor instead.
 func (*AbandonRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{26}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AbandonRequest) GetSession() int64 {
@@ -1813,7 +1976,7 @@ type AbandonResponse struct {
 
 func (x *AbandonResponse) Reset() {
 	*x = AbandonResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[27]
+	mi := &file_coordv1_coord_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +1988,7 @@ func (x *AbandonResponse) String() string {
 func (*AbandonResponse) ProtoMessage() {}
 
 func (x *AbandonResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[27]
+	mi := &file_coordv1_coord_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +2001,7 @@ func (x *AbandonResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonResponse.ProtoReflect.Descriptor instead.
 func (*AbandonResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{28}
 }
 
 type AskToReleaseRequest struct {
@@ -1855,7 +2018,7 @@ type AskToReleaseRequest struct {
 
 func (x *AskToReleaseRequest) Reset() {
 	*x = AskToReleaseRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[28]
+	mi := &file_coordv1_coord_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +2030,7 @@ func (x *AskToReleaseRequest) String() string {
 func (*AskToReleaseRequest) ProtoMessage() {}
 
 func (x *AskToReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[28]
+	mi := &file_coordv1_coord_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +2043,7 @@ func (x *AskToReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskToReleaseRequest.ProtoReflect.Descriptor instead.
 func (*AskToReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AskToReleaseRequest) GetToken() string {
@@ -1919,7 +2082,7 @@ type AskToReleaseResponse struct {
 
 func (x *AskToReleaseResponse) Reset() {
 	*x = AskToReleaseResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[29]
+	mi := &file_coordv1_coord_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2094,7 @@ func (x *AskToReleaseResponse) String() string {
 func (*AskToReleaseResponse) ProtoMessage() {}
 
 func (x *AskToReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[29]
+	mi := &file_coordv1_coord_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2107,7 @@ func (x *AskToReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskToReleaseResponse.ProtoReflect.Descriptor instead.
 func (*AskToReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{29}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{30}
 }
 
 type ListRequest struct {
@@ -1956,7 +2119,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[30]
+	mi := &file_coordv1_coord_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2131,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[30]
+	mi := &file_coordv1_coord_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2144,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{30}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListRequest) GetName() string {
@@ -2000,7 +2163,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[31]
+	mi := &file_coordv1_coord_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2175,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[31]
+	mi := &file_coordv1_coord_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2188,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{31}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListResponse) GetPlaces() []*Place {
@@ -2071,7 +2234,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_coordv1_coord_proto_msgTypes[32]
+	mi := &file_coordv1_coord_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2246,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[32]
+	mi := &file_coordv1_coord_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2259,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{32}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Place) GetToken() string {
@@ -2222,7 +2385,7 @@ type HoldBarrierRequest struct {
 
 func (x *HoldBarrierRequest) Reset() {
 	*x = HoldBarrierRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[33]
+	mi := &file_coordv1_coord_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2234,7 +2397,7 @@ func (x *HoldBarrierRequest) String() string {
 func (*HoldBarrierRequest) ProtoMessage() {}
 
 func (x *HoldBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[33]
+	mi := &file_coordv1_coord_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2247,7 +2410,7 @@ func (x *HoldBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldBarrierRequest.ProtoReflect.Descriptor instead.
 func (*HoldBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{33}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HoldBarrierRequest) GetName() string {
@@ -2272,7 +2435,7 @@ type HoldBarrierResponse struct {
 
 func (x *HoldBarrierResponse) Reset() {
 	*x = HoldBarrierResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[34]
+	mi := &file_coordv1_coord_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2447,7 @@ func (x *HoldBarrierResponse) String() string {
 func (*HoldBarrierResponse) ProtoMessage() {}
 
 func (x *HoldBarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[34]
+	mi := &file_coordv1_coord_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2460,7 @@ func (x *HoldBarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldBarrierResponse.ProtoReflect.Descriptor instead.
 func (*HoldBarrierResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{34}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{35}
 }
 
 type ReleaseBarrierRequest struct {
@@ -2309,7 +2472,7 @@ type ReleaseBarrierRequest struct {
 
 func (x *ReleaseBarrierRequest) Reset() {
 	*x = ReleaseBarrierRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[35]
+	mi := &file_coordv1_coord_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2484,7 @@ func (x *ReleaseBarrierRequest) String() string {
 func (*ReleaseBarrierRequest) ProtoMessage() {}
 
 func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[35]
+	mi := &file_coordv1_coord_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2497,7 @@ func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{35}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReleaseBarrierRequest) GetName() string {
@@ -2352,7 +2515,7 @@ type ReleaseBarrierResponse struct {
 
 func (x *ReleaseBarrierResponse) Reset() {
 	*x = ReleaseBarrierResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[36]
+	mi := &file_coordv1_coord_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2364,7 +2527,7 @@ func (x *ReleaseBarrierResponse) String() string {
 func (*ReleaseBarrierResponse) ProtoMessage() {}
 
 func (x *ReleaseBarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[36]
+	mi := &file_coordv1_coord_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2377,7 +2540,7 @@ func (x *ReleaseBarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{36}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{37}
 }
 
 type WaitBarrierRequest struct {
@@ -2389,7 +2552,7 @@ type WaitBarrierRequest struct {
 
 func (x *WaitBarrierRequest) Reset() {
 	*x = WaitBarrierRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[37]
+	mi := &file_coordv1_coord_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2564,7 @@ func (x *WaitBarrierRequest) String() string {
 func (*WaitBarrierRequest) ProtoMessage() {}
 
 func (x *WaitBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[37]
+	mi := &file_coordv1_coord_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2577,7 @@ func (x *WaitBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitBarrierRequest.ProtoReflect.Descriptor instead.
 func (*WaitBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{37}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WaitBarrierRequest) GetName() string {
@@ -2432,7 +2595,7 @@ type WaitBarrierResponse struct {
 
 func (x *WaitBarrierResponse) Reset() {
 	*x = WaitBarrierResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[38]
+	mi := &file_coordv1_coord_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2607,7 @@ func (x *WaitBarrierResponse) String() string {
 func (*WaitBarrierResponse) ProtoMessage() {}
 
 func (x *WaitBarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[38]
+	mi := &file_coordv1_coord_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2620,7 @@ func (x *WaitBarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitBarrierResponse.ProtoReflect.Descriptor instead.
 func (*WaitBarrierResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{38}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{39}
 }
 
 type EnterRequest struct {
@@ -2475,7 +2638,7 @@ type EnterRequest struct {
 
 func (x *EnterRequest) Reset() {
 	*x = EnterRequest{}
-	mi := &file_coordv1_coord_proto_msgTypes[39]
+	mi := &file_coordv1_coord_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2650,7 @@ func (x *EnterRequest) String() string {
 func (*EnterRequest) ProtoMessage() {}
 
 func (x *EnterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[39]
+	mi := &file_coordv1_coord_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2663,7 @@ func (x *EnterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterRequest.ProtoReflect.Descriptor instead.
 func (*EnterRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{39}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *EnterRequest) GetTxn() *etcdserverpb.TxnRequest {
@@ -2542,7 +2705,7 @@ type EnterResponse struct {
 
 func (x *EnterResponse) Reset() {
 	*x = EnterResponse{}
-	mi := &file_coordv1_coord_proto_msgTypes[40]
+	mi := &file_coordv1_coord_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2717,7 @@ func (x *EnterResponse) String() string {
 func (*EnterResponse) ProtoMessage() {}
 
 func (x *EnterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_coord_proto_msgTypes[40]
+	mi := &file_coordv1_coord_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2730,7 @@ func (x *EnterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterResponse.ProtoReflect.Descriptor instead.
 func (*EnterResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_coord_proto_rawDescGZIP(), []int{40}
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EnterResponse) GetTxn() *etcdserverpb.TxnResponse {
@@ -2588,7 +2751,7 @@ var File_coordv1_coord_proto protoreflect.FileDescriptor
 
 const file_coordv1_coord_proto_rawDesc = "" +
 	"\n" +
-	"\x13coordv1/coord.proto\x12\bcoord.v1\x1a\x1fetcd/api/etcdserverpb/rpc.proto\"\xd4\x01\n" +
+	"\x13coordv1/coord.proto\x12\bcoord.v1\x1a\x1fetcd/api/etcdserverpb/rpc.proto\"\xed\x01\n" +
 	"\vLockRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shared\x18\x02 \x01(\bR\x06shared\x12\x10\n" +
@@ -2598,7 +2761,8 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x1a\n" +
 	"\bidentity\x18\x06 \x01(\tR\bidentity\x12\x18\n" +
 	"\asession\x18\a \x01(\x03R\asession\x12\x18\n" +
-	"\aattempt\x18\b \x01(\tR\aattempt\"\xef\x01\n" +
+	"\aattempt\x18\b \x01(\tR\aattempt\x12\x17\n" +
+	"\await_ms\x18\t \x01(\rR\x06waitMs\"\x88\x02\n" +
 	"\x10SemaphoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\x03R\x06weight\x12\x14\n" +
@@ -2609,7 +2773,9 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x1a\n" +
 	"\bidentity\x18\a \x01(\tR\bidentity\x12\x18\n" +
 	"\asession\x18\b \x01(\x03R\asession\x12\x18\n" +
-	"\aattempt\x18\t \x01(\tR\aattempt\"\xc4\x01\n" +
+	"\aattempt\x18\t \x01(\tR\aattempt\x12\x17\n" +
+	"\await_ms\x18\n" +
+	" \x01(\rR\x06waitMs\"\xdd\x01\n" +
 	"\x0fCampaignRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x1f\n" +
@@ -2618,13 +2784,17 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1a\n" +
 	"\bidentity\x18\x05 \x01(\tR\bidentity\x12\x18\n" +
 	"\asession\x18\x06 \x01(\x03R\asession\x12\x18\n" +
-	"\aattempt\x18\a \x01(\tR\aattempt\"\xe0\x01\n" +
+	"\aattempt\x18\a \x01(\tR\aattempt\x12\x17\n" +
+	"\await_ms\x18\b \x01(\rR\x06waitMs\"\x89\x02\n" +
 	"\tHoldEvent\x12-\n" +
 	"\awaiting\x18\x01 \x01(\v2\x11.coord.v1.WaitingH\x00R\awaiting\x12-\n" +
 	"\agranted\x18\x02 \x01(\v2\x11.coord.v1.GrantedH\x00R\agranted\x12-\n" +
 	"\arenewed\x18\x03 \x01(\v2\x11.coord.v1.RenewedH\x00R\arenewed\x12=\n" +
-	"\rrelease_asked\x18\x04 \x01(\v2\x16.coord.v1.ReleaseAskedH\x00R\freleaseAskedB\a\n" +
-	"\x05event\"=\n" +
+	"\rrelease_asked\x18\x04 \x01(\v2\x16.coord.v1.ReleaseAskedH\x00R\freleaseAsked\x12'\n" +
+	"\x05ended\x18\x05 \x01(\v2\x0f.coord.v1.EndedH\x00R\x05endedB\a\n" +
+	"\x05event\"4\n" +
+	"\x05Ended\x12+\n" +
+	"\x06reason\x18\x01 \x01(\x0e2\x13.coord.v1.EndReasonR\x06reason\"=\n" +
 	"\aWaiting\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x03R\asession\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\tR\aattempt\"\xec\x01\n" +
@@ -2672,9 +2842,10 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\x05value\x18\x01 \x01(\tR\x05value\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12'\n" +
 	"\x0fcreate_revision\x18\x03 \x01(\x03R\x0ecreateRevision\x12\x18\n" +
-	"\aattempt\x18\x04 \x01(\tR\aattempt\"$\n" +
+	"\aattempt\x18\x04 \x01(\tR\aattempt\"B\n" +
 	"\x0eObserveRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x8e\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\theartbeat\x18\x02 \x01(\bR\theartbeat\"\x8e\x01\n" +
 	"\x0fObserveResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12*\n" +
 	"\x06leader\x18\x02 \x01(\v2\x10.coord.v1.LeaderH\x00R\x06leader\x12*\n" +
@@ -2740,7 +2911,14 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\"n\n" +
 	"\rEnterResponse\x12+\n" +
 	"\x03txn\x18\x01 \x01(\v2\x19.etcdserverpb.TxnResponseR\x03txn\x120\n" +
-	"\x04turn\x18\x02 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x04turn*\x84\x01\n" +
+	"\x04turn\x18\x02 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x04turn*\xa0\x01\n" +
+	"\tEndReason\x12\x1a\n" +
+	"\x16END_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13END_REASON_RELEASED\x10\x01\x12\x13\n" +
+	"\x0fEND_REASON_LOST\x10\x02\x12\x16\n" +
+	"\x12END_REASON_TIMEOUT\x10\x03\x12\x1a\n" +
+	"\x16END_REASON_UNAVAILABLE\x10\x04\x12\x15\n" +
+	"\x11END_REASON_FAILED\x10\x05*\x84\x01\n" +
 	"\bStanding\x12\x18\n" +
 	"\x14STANDING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10STANDING_CURRENT\x10\x01\x12\x12\n" +
@@ -2794,116 +2972,120 @@ func file_coordv1_coord_proto_rawDescGZIP() []byte {
 	return file_coordv1_coord_proto_rawDescData
 }
 
-var file_coordv1_coord_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_coordv1_coord_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_coordv1_coord_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_coordv1_coord_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_coordv1_coord_proto_goTypes = []any{
-	(Standing)(0),                       // 0: coord.v1.Standing
-	(PlaceState)(0),                     // 1: coord.v1.PlaceState
-	(*LockRequest)(nil),                 // 2: coord.v1.LockRequest
-	(*SemaphoreRequest)(nil),            // 3: coord.v1.SemaphoreRequest
-	(*CampaignRequest)(nil),             // 4: coord.v1.CampaignRequest
-	(*HoldEvent)(nil),                   // 5: coord.v1.HoldEvent
-	(*Waiting)(nil),                     // 6: coord.v1.Waiting
-	(*Granted)(nil),                     // 7: coord.v1.Granted
-	(*Renewed)(nil),                     // 8: coord.v1.Renewed
-	(*ReleaseAsked)(nil),                // 9: coord.v1.ReleaseAsked
-	(*SetLimitRequest)(nil),             // 10: coord.v1.SetLimitRequest
-	(*SetLimitResponse)(nil),            // 11: coord.v1.SetLimitResponse
-	(*GetLimitRequest)(nil),             // 12: coord.v1.GetLimitRequest
-	(*GetLimitResponse)(nil),            // 13: coord.v1.GetLimitResponse
-	(*ProclaimRequest)(nil),             // 14: coord.v1.ProclaimRequest
-	(*ProclaimResponse)(nil),            // 15: coord.v1.ProclaimResponse
-	(*TransferRequest)(nil),             // 16: coord.v1.TransferRequest
-	(*TransferResponse)(nil),            // 17: coord.v1.TransferResponse
-	(*GetLeaderRequest)(nil),            // 18: coord.v1.GetLeaderRequest
-	(*GetLeaderResponse)(nil),           // 19: coord.v1.GetLeaderResponse
-	(*Leader)(nil),                      // 20: coord.v1.Leader
-	(*ObserveRequest)(nil),              // 21: coord.v1.ObserveRequest
-	(*ObserveResponse)(nil),             // 22: coord.v1.ObserveResponse
-	(*Nobody)(nil),                      // 23: coord.v1.Nobody
-	(*ReleaseRequest)(nil),              // 24: coord.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),             // 25: coord.v1.ReleaseResponse
-	(*VerifyRequest)(nil),               // 26: coord.v1.VerifyRequest
-	(*VerifyResponse)(nil),              // 27: coord.v1.VerifyResponse
-	(*AbandonRequest)(nil),              // 28: coord.v1.AbandonRequest
-	(*AbandonResponse)(nil),             // 29: coord.v1.AbandonResponse
-	(*AskToReleaseRequest)(nil),         // 30: coord.v1.AskToReleaseRequest
-	(*AskToReleaseResponse)(nil),        // 31: coord.v1.AskToReleaseResponse
-	(*ListRequest)(nil),                 // 32: coord.v1.ListRequest
-	(*ListResponse)(nil),                // 33: coord.v1.ListResponse
-	(*Place)(nil),                       // 34: coord.v1.Place
-	(*HoldBarrierRequest)(nil),          // 35: coord.v1.HoldBarrierRequest
-	(*HoldBarrierResponse)(nil),         // 36: coord.v1.HoldBarrierResponse
-	(*ReleaseBarrierRequest)(nil),       // 37: coord.v1.ReleaseBarrierRequest
-	(*ReleaseBarrierResponse)(nil),      // 38: coord.v1.ReleaseBarrierResponse
-	(*WaitBarrierRequest)(nil),          // 39: coord.v1.WaitBarrierRequest
-	(*WaitBarrierResponse)(nil),         // 40: coord.v1.WaitBarrierResponse
-	(*EnterRequest)(nil),                // 41: coord.v1.EnterRequest
-	(*EnterResponse)(nil),               // 42: coord.v1.EnterResponse
-	(*etcdserverpb.TxnRequest)(nil),     // 43: etcdserverpb.TxnRequest
-	(*etcdserverpb.TxnResponse)(nil),    // 44: etcdserverpb.TxnResponse
-	(*etcdserverpb.ResponseHeader)(nil), // 45: etcdserverpb.ResponseHeader
+	(EndReason)(0),                      // 0: coord.v1.EndReason
+	(Standing)(0),                       // 1: coord.v1.Standing
+	(PlaceState)(0),                     // 2: coord.v1.PlaceState
+	(*LockRequest)(nil),                 // 3: coord.v1.LockRequest
+	(*SemaphoreRequest)(nil),            // 4: coord.v1.SemaphoreRequest
+	(*CampaignRequest)(nil),             // 5: coord.v1.CampaignRequest
+	(*HoldEvent)(nil),                   // 6: coord.v1.HoldEvent
+	(*Ended)(nil),                       // 7: coord.v1.Ended
+	(*Waiting)(nil),                     // 8: coord.v1.Waiting
+	(*Granted)(nil),                     // 9: coord.v1.Granted
+	(*Renewed)(nil),                     // 10: coord.v1.Renewed
+	(*ReleaseAsked)(nil),                // 11: coord.v1.ReleaseAsked
+	(*SetLimitRequest)(nil),             // 12: coord.v1.SetLimitRequest
+	(*SetLimitResponse)(nil),            // 13: coord.v1.SetLimitResponse
+	(*GetLimitRequest)(nil),             // 14: coord.v1.GetLimitRequest
+	(*GetLimitResponse)(nil),            // 15: coord.v1.GetLimitResponse
+	(*ProclaimRequest)(nil),             // 16: coord.v1.ProclaimRequest
+	(*ProclaimResponse)(nil),            // 17: coord.v1.ProclaimResponse
+	(*TransferRequest)(nil),             // 18: coord.v1.TransferRequest
+	(*TransferResponse)(nil),            // 19: coord.v1.TransferResponse
+	(*GetLeaderRequest)(nil),            // 20: coord.v1.GetLeaderRequest
+	(*GetLeaderResponse)(nil),           // 21: coord.v1.GetLeaderResponse
+	(*Leader)(nil),                      // 22: coord.v1.Leader
+	(*ObserveRequest)(nil),              // 23: coord.v1.ObserveRequest
+	(*ObserveResponse)(nil),             // 24: coord.v1.ObserveResponse
+	(*Nobody)(nil),                      // 25: coord.v1.Nobody
+	(*ReleaseRequest)(nil),              // 26: coord.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),             // 27: coord.v1.ReleaseResponse
+	(*VerifyRequest)(nil),               // 28: coord.v1.VerifyRequest
+	(*VerifyResponse)(nil),              // 29: coord.v1.VerifyResponse
+	(*AbandonRequest)(nil),              // 30: coord.v1.AbandonRequest
+	(*AbandonResponse)(nil),             // 31: coord.v1.AbandonResponse
+	(*AskToReleaseRequest)(nil),         // 32: coord.v1.AskToReleaseRequest
+	(*AskToReleaseResponse)(nil),        // 33: coord.v1.AskToReleaseResponse
+	(*ListRequest)(nil),                 // 34: coord.v1.ListRequest
+	(*ListResponse)(nil),                // 35: coord.v1.ListResponse
+	(*Place)(nil),                       // 36: coord.v1.Place
+	(*HoldBarrierRequest)(nil),          // 37: coord.v1.HoldBarrierRequest
+	(*HoldBarrierResponse)(nil),         // 38: coord.v1.HoldBarrierResponse
+	(*ReleaseBarrierRequest)(nil),       // 39: coord.v1.ReleaseBarrierRequest
+	(*ReleaseBarrierResponse)(nil),      // 40: coord.v1.ReleaseBarrierResponse
+	(*WaitBarrierRequest)(nil),          // 41: coord.v1.WaitBarrierRequest
+	(*WaitBarrierResponse)(nil),         // 42: coord.v1.WaitBarrierResponse
+	(*EnterRequest)(nil),                // 43: coord.v1.EnterRequest
+	(*EnterResponse)(nil),               // 44: coord.v1.EnterResponse
+	(*etcdserverpb.TxnRequest)(nil),     // 45: etcdserverpb.TxnRequest
+	(*etcdserverpb.TxnResponse)(nil),    // 46: etcdserverpb.TxnResponse
+	(*etcdserverpb.ResponseHeader)(nil), // 47: etcdserverpb.ResponseHeader
 }
 var file_coordv1_coord_proto_depIdxs = []int32{
-	6,  // 0: coord.v1.HoldEvent.waiting:type_name -> coord.v1.Waiting
-	7,  // 1: coord.v1.HoldEvent.granted:type_name -> coord.v1.Granted
-	8,  // 2: coord.v1.HoldEvent.renewed:type_name -> coord.v1.Renewed
-	9,  // 3: coord.v1.HoldEvent.release_asked:type_name -> coord.v1.ReleaseAsked
-	20, // 4: coord.v1.GetLeaderResponse.leader:type_name -> coord.v1.Leader
-	20, // 5: coord.v1.ObserveResponse.leader:type_name -> coord.v1.Leader
-	23, // 6: coord.v1.ObserveResponse.nobody:type_name -> coord.v1.Nobody
-	0,  // 7: coord.v1.VerifyResponse.standing:type_name -> coord.v1.Standing
-	34, // 8: coord.v1.ListResponse.places:type_name -> coord.v1.Place
-	9,  // 9: coord.v1.Place.release_asked:type_name -> coord.v1.ReleaseAsked
-	1,  // 10: coord.v1.Place.state:type_name -> coord.v1.PlaceState
-	43, // 11: coord.v1.EnterRequest.txn:type_name -> etcdserverpb.TxnRequest
-	44, // 12: coord.v1.EnterResponse.txn:type_name -> etcdserverpb.TxnResponse
-	45, // 13: coord.v1.EnterResponse.turn:type_name -> etcdserverpb.ResponseHeader
-	2,  // 14: coord.v1.Locks.Acquire:input_type -> coord.v1.LockRequest
-	32, // 15: coord.v1.Locks.List:input_type -> coord.v1.ListRequest
-	3,  // 16: coord.v1.Semaphores.Acquire:input_type -> coord.v1.SemaphoreRequest
-	10, // 17: coord.v1.Semaphores.SetLimit:input_type -> coord.v1.SetLimitRequest
-	12, // 18: coord.v1.Semaphores.GetLimit:input_type -> coord.v1.GetLimitRequest
-	32, // 19: coord.v1.Semaphores.List:input_type -> coord.v1.ListRequest
-	4,  // 20: coord.v1.Elections.Campaign:input_type -> coord.v1.CampaignRequest
-	14, // 21: coord.v1.Elections.Proclaim:input_type -> coord.v1.ProclaimRequest
-	16, // 22: coord.v1.Elections.Transfer:input_type -> coord.v1.TransferRequest
-	18, // 23: coord.v1.Elections.GetLeader:input_type -> coord.v1.GetLeaderRequest
-	21, // 24: coord.v1.Elections.Observe:input_type -> coord.v1.ObserveRequest
-	32, // 25: coord.v1.Elections.List:input_type -> coord.v1.ListRequest
-	35, // 26: coord.v1.Barriers.Hold:input_type -> coord.v1.HoldBarrierRequest
-	37, // 27: coord.v1.Barriers.Release:input_type -> coord.v1.ReleaseBarrierRequest
-	39, // 28: coord.v1.Barriers.Wait:input_type -> coord.v1.WaitBarrierRequest
-	24, // 29: coord.v1.Holds.Release:input_type -> coord.v1.ReleaseRequest
-	26, // 30: coord.v1.Holds.Verify:input_type -> coord.v1.VerifyRequest
-	30, // 31: coord.v1.Holds.AskToRelease:input_type -> coord.v1.AskToReleaseRequest
-	28, // 32: coord.v1.Holds.Abandon:input_type -> coord.v1.AbandonRequest
-	41, // 33: coord.v1.Turns.Enter:input_type -> coord.v1.EnterRequest
-	5,  // 34: coord.v1.Locks.Acquire:output_type -> coord.v1.HoldEvent
-	33, // 35: coord.v1.Locks.List:output_type -> coord.v1.ListResponse
-	5,  // 36: coord.v1.Semaphores.Acquire:output_type -> coord.v1.HoldEvent
-	11, // 37: coord.v1.Semaphores.SetLimit:output_type -> coord.v1.SetLimitResponse
-	13, // 38: coord.v1.Semaphores.GetLimit:output_type -> coord.v1.GetLimitResponse
-	33, // 39: coord.v1.Semaphores.List:output_type -> coord.v1.ListResponse
-	5,  // 40: coord.v1.Elections.Campaign:output_type -> coord.v1.HoldEvent
-	15, // 41: coord.v1.Elections.Proclaim:output_type -> coord.v1.ProclaimResponse
-	17, // 42: coord.v1.Elections.Transfer:output_type -> coord.v1.TransferResponse
-	19, // 43: coord.v1.Elections.GetLeader:output_type -> coord.v1.GetLeaderResponse
-	22, // 44: coord.v1.Elections.Observe:output_type -> coord.v1.ObserveResponse
-	33, // 45: coord.v1.Elections.List:output_type -> coord.v1.ListResponse
-	36, // 46: coord.v1.Barriers.Hold:output_type -> coord.v1.HoldBarrierResponse
-	38, // 47: coord.v1.Barriers.Release:output_type -> coord.v1.ReleaseBarrierResponse
-	40, // 48: coord.v1.Barriers.Wait:output_type -> coord.v1.WaitBarrierResponse
-	25, // 49: coord.v1.Holds.Release:output_type -> coord.v1.ReleaseResponse
-	27, // 50: coord.v1.Holds.Verify:output_type -> coord.v1.VerifyResponse
-	31, // 51: coord.v1.Holds.AskToRelease:output_type -> coord.v1.AskToReleaseResponse
-	29, // 52: coord.v1.Holds.Abandon:output_type -> coord.v1.AbandonResponse
-	42, // 53: coord.v1.Turns.Enter:output_type -> coord.v1.EnterResponse
-	34, // [34:54] is the sub-list for method output_type
-	14, // [14:34] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	8,  // 0: coord.v1.HoldEvent.waiting:type_name -> coord.v1.Waiting
+	9,  // 1: coord.v1.HoldEvent.granted:type_name -> coord.v1.Granted
+	10, // 2: coord.v1.HoldEvent.renewed:type_name -> coord.v1.Renewed
+	11, // 3: coord.v1.HoldEvent.release_asked:type_name -> coord.v1.ReleaseAsked
+	7,  // 4: coord.v1.HoldEvent.ended:type_name -> coord.v1.Ended
+	0,  // 5: coord.v1.Ended.reason:type_name -> coord.v1.EndReason
+	22, // 6: coord.v1.GetLeaderResponse.leader:type_name -> coord.v1.Leader
+	22, // 7: coord.v1.ObserveResponse.leader:type_name -> coord.v1.Leader
+	25, // 8: coord.v1.ObserveResponse.nobody:type_name -> coord.v1.Nobody
+	1,  // 9: coord.v1.VerifyResponse.standing:type_name -> coord.v1.Standing
+	36, // 10: coord.v1.ListResponse.places:type_name -> coord.v1.Place
+	11, // 11: coord.v1.Place.release_asked:type_name -> coord.v1.ReleaseAsked
+	2,  // 12: coord.v1.Place.state:type_name -> coord.v1.PlaceState
+	45, // 13: coord.v1.EnterRequest.txn:type_name -> etcdserverpb.TxnRequest
+	46, // 14: coord.v1.EnterResponse.txn:type_name -> etcdserverpb.TxnResponse
+	47, // 15: coord.v1.EnterResponse.turn:type_name -> etcdserverpb.ResponseHeader
+	3,  // 16: coord.v1.Locks.Acquire:input_type -> coord.v1.LockRequest
+	34, // 17: coord.v1.Locks.List:input_type -> coord.v1.ListRequest
+	4,  // 18: coord.v1.Semaphores.Acquire:input_type -> coord.v1.SemaphoreRequest
+	12, // 19: coord.v1.Semaphores.SetLimit:input_type -> coord.v1.SetLimitRequest
+	14, // 20: coord.v1.Semaphores.GetLimit:input_type -> coord.v1.GetLimitRequest
+	34, // 21: coord.v1.Semaphores.List:input_type -> coord.v1.ListRequest
+	5,  // 22: coord.v1.Elections.Campaign:input_type -> coord.v1.CampaignRequest
+	16, // 23: coord.v1.Elections.Proclaim:input_type -> coord.v1.ProclaimRequest
+	18, // 24: coord.v1.Elections.Transfer:input_type -> coord.v1.TransferRequest
+	20, // 25: coord.v1.Elections.GetLeader:input_type -> coord.v1.GetLeaderRequest
+	23, // 26: coord.v1.Elections.Observe:input_type -> coord.v1.ObserveRequest
+	34, // 27: coord.v1.Elections.List:input_type -> coord.v1.ListRequest
+	37, // 28: coord.v1.Barriers.Hold:input_type -> coord.v1.HoldBarrierRequest
+	39, // 29: coord.v1.Barriers.Release:input_type -> coord.v1.ReleaseBarrierRequest
+	41, // 30: coord.v1.Barriers.Wait:input_type -> coord.v1.WaitBarrierRequest
+	26, // 31: coord.v1.Holds.Release:input_type -> coord.v1.ReleaseRequest
+	28, // 32: coord.v1.Holds.Verify:input_type -> coord.v1.VerifyRequest
+	32, // 33: coord.v1.Holds.AskToRelease:input_type -> coord.v1.AskToReleaseRequest
+	30, // 34: coord.v1.Holds.Abandon:input_type -> coord.v1.AbandonRequest
+	43, // 35: coord.v1.Turns.Enter:input_type -> coord.v1.EnterRequest
+	6,  // 36: coord.v1.Locks.Acquire:output_type -> coord.v1.HoldEvent
+	35, // 37: coord.v1.Locks.List:output_type -> coord.v1.ListResponse
+	6,  // 38: coord.v1.Semaphores.Acquire:output_type -> coord.v1.HoldEvent
+	13, // 39: coord.v1.Semaphores.SetLimit:output_type -> coord.v1.SetLimitResponse
+	15, // 40: coord.v1.Semaphores.GetLimit:output_type -> coord.v1.GetLimitResponse
+	35, // 41: coord.v1.Semaphores.List:output_type -> coord.v1.ListResponse
+	6,  // 42: coord.v1.Elections.Campaign:output_type -> coord.v1.HoldEvent
+	17, // 43: coord.v1.Elections.Proclaim:output_type -> coord.v1.ProclaimResponse
+	19, // 44: coord.v1.Elections.Transfer:output_type -> coord.v1.TransferResponse
+	21, // 45: coord.v1.Elections.GetLeader:output_type -> coord.v1.GetLeaderResponse
+	24, // 46: coord.v1.Elections.Observe:output_type -> coord.v1.ObserveResponse
+	35, // 47: coord.v1.Elections.List:output_type -> coord.v1.ListResponse
+	38, // 48: coord.v1.Barriers.Hold:output_type -> coord.v1.HoldBarrierResponse
+	40, // 49: coord.v1.Barriers.Release:output_type -> coord.v1.ReleaseBarrierResponse
+	42, // 50: coord.v1.Barriers.Wait:output_type -> coord.v1.WaitBarrierResponse
+	27, // 51: coord.v1.Holds.Release:output_type -> coord.v1.ReleaseResponse
+	29, // 52: coord.v1.Holds.Verify:output_type -> coord.v1.VerifyResponse
+	33, // 53: coord.v1.Holds.AskToRelease:output_type -> coord.v1.AskToReleaseResponse
+	31, // 54: coord.v1.Holds.Abandon:output_type -> coord.v1.AbandonResponse
+	44, // 55: coord.v1.Turns.Enter:output_type -> coord.v1.EnterResponse
+	36, // [36:56] is the sub-list for method output_type
+	16, // [16:36] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_coord_proto_init() }
@@ -2916,8 +3098,9 @@ func file_coordv1_coord_proto_init() {
 		(*HoldEvent_Granted)(nil),
 		(*HoldEvent_Renewed)(nil),
 		(*HoldEvent_ReleaseAsked)(nil),
+		(*HoldEvent_Ended)(nil),
 	}
-	file_coordv1_coord_proto_msgTypes[20].OneofWrappers = []any{
+	file_coordv1_coord_proto_msgTypes[21].OneofWrappers = []any{
 		(*ObserveResponse_Leader)(nil),
 		(*ObserveResponse_Nobody)(nil),
 	}
@@ -2926,8 +3109,8 @@ func file_coordv1_coord_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_coord_proto_rawDesc), len(file_coordv1_coord_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   41,
+			NumEnums:      3,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

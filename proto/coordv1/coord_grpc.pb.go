@@ -9,12 +9,14 @@
 //
 // Each method is also available as JSON: POST to /coord.v1/<service>/<method> in lower case on the
 // client port, for example /coord.v1/locks/acquire. A stream returns one object per line,
-// {"result": …}. If it fails, the last line is {"error": …}.
+// {"result": …}. If it fails, the last line is {"error": …}. An unknown field is ignored, and named
+// in "warning" in the first object of the response.
 //
 // What a caller acquires belongs to a session: a lease that the member renews while it serves the
 // stream. If the caller or the member disconnects, the session remains until its TTL ends. Until
 // then, the caller can continue at any member: an acquisition with the same session and attempt
-// keeps its position in the queue, or what it holds.
+// keeps its position in the queue, or what it holds. A caller that is frozen keeps it too: with the
+// plain calls of sessions.proto it does not.
 //
 // Codes in addition to those of etcd: INVALID_ARGUMENT: nothing was stored. ALREADY_EXISTS: another
 // caller holds or waits. ABORTED: the position in the queue or the hold was lost. UNAVAILABLE: ask

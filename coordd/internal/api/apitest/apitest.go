@@ -267,10 +267,13 @@ func (a Acquisition) Granted() *coordv1.Granted {
 	}
 }
 
-// Ended returns the error that ends the stream. It fails if another event arrives first.
+// Ended returns the error that ends the stream. It fails if an event other than Ended arrives first.
 func (a Acquisition) Ended() error {
 	a.T.Helper()
 	e, err := a.Next()
+	if e.GetEnded() != nil {
+		e, err = a.Recv()
+	}
 	if err == nil {
 		a.T.Fatalf("the stream returned %v, want its end", e)
 	}

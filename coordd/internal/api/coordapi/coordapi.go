@@ -38,6 +38,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterSemaphoresServer(core.GRPC, &semaphoresServer{service: base})
 	coordv1.RegisterElectionsServer(core.GRPC, &electionsServer{service: base})
 	coordv1.RegisterBarriersServer(core.GRPC, &barriersServer{service: base})
+	coordv1.RegisterSessionsServer(core.GRPC, &sessionsServer{service: base})
 	coordv1.RegisterPlacesServer(core.GRPC, &placesServer{service: base})
 	coordv1.RegisterHoldsServer(core.GRPC, most)
 	coordv1.RegisterTurnsServer(core.GRPC, most)

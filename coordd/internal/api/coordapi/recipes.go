@@ -26,21 +26,7 @@ type locksServer struct {
 }
 
 func (s *locksServer) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
-	return s.hold(stream, r, r.GetTry(), func(ctx context.Context, session *recipes.Session, attempt string) (*recipes.Hold, error) {
-		options := recipes.MutexOptions{Reason: r.GetReason(), Attempt: attempt}
-		return etcdapi.InBothLayouts(options, func(o *recipes.MutexOptions) (*recipes.Hold, error) {
-			mutex, shared := recipes.NewMutex(session, r.GetName(), o), recipes.NewRWMutex(session, r.GetName(), o)
-			switch {
-			case r.GetShared() && r.GetTry():
-				return shared.TryRLock(ctx)
-			case r.GetShared():
-				return shared.RLock(ctx)
-			case r.GetTry():
-				return mutex.TryLock(ctx)
-			}
-			return mutex.Lock(ctx)
-		})
-	})
+	return s.hold(stream, r, &contender{kind: lockKind, try: r.GetTry(), shared: r.GetShared()})
 }
 
 func (s *locksServer) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
@@ -61,18 +47,7 @@ type semaphoresServer struct {
 }
 
 func (s *semaphoresServer) Acquire(r *coordv1.SemaphoreRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
-	weight := cmp.Or(r.GetWeight(), 1)
-	if weight < 0 || weight > recipes.MaxLimit || r.GetLimit() < 0 || r.GetLimit() > recipes.MaxLimit {
-		return invalid(fmt.Sprintf("rpc: weight %d and limit %d are not within 1 to %d", weight, r.GetLimit(), recipes.MaxLimit))
-	}
-	return s.hold(stream, r, r.GetTry(), func(ctx context.Context, session *recipes.Session, attempt string) (*recipes.Hold, error) {
-		options := &recipes.SemaphoreOptions{Reason: r.GetReason(), Attempt: attempt, Limit: r.GetLimit()}
-		semaphore := recipes.NewSemaphore(session, r.GetName(), options)
-		if r.GetTry() {
-			return semaphore.TryAcquire(ctx, weight)
-		}
-		return semaphore.Acquire(ctx, weight)
-	})
+	return s.hold(stream, r, &contender{kind: semaphoreKind, try: r.GetTry(), weight: r.GetWeight(), limit: r.GetLimit()})
 }
 
 func (s *semaphoresServer) SetLimit(ctx context.Context, r *coordv1.SetLimitRequest) (*coordv1.SetLimitResponse, error) {
@@ -104,14 +79,7 @@ type electionsServer struct {
 }
 
 func (s *electionsServer) Campaign(r *coordv1.CampaignRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
-	return s.hold(stream, r, false, func(ctx context.Context, session *recipes.Session, attempt string) (*recipes.Hold, error) {
-		options := &recipes.ElectionOptions{Reason: r.GetReason(), Attempt: attempt}
-		leadership, err := recipes.NewElection(session, r.GetName(), options).Campaign(ctx, r.GetValue())
-		if err != nil {
-			return nil, err
-		}
-		return leadership.Hold(), nil
-	})
+	return s.hold(stream, r, &contender{kind: electionKind, value: r.GetValue()})
 }
 
 func (s *electionsServer) Proclaim(ctx context.Context, r *coordv1.ProclaimRequest) (*coordv1.ProclaimResponse, error) {
@@ -140,6 +108,12 @@ func (s *electionsServer) GetLeader(ctx context.Context, r *coordv1.GetLeaderReq
 func (s *electionsServer) Observe(r *coordv1.ObserveRequest, stream grpc.ServerStreamingServer[coordv1.ObserveResponse]) error {
 	ctx, cancel := s.UntilStalled(stream.Context())
 	defer cancel()
+	send := stream.Send
+	if r.GetHeartbeat() {
+		repeating := &repeater[coordv1.ObserveResponse]{stream: stream, interval: maxSilence}
+		defer repeating.stop()
+		send = repeating.send
+	}
 	return s.withSession(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
 		for now, err := range recipes.NewElection(session, r.GetName(), nil).Observe(ctx) {
 			if err != nil {
@@ -151,7 +125,7 @@ func (s *electionsServer) Observe(r *coordv1.ObserveRequest, stream grpc.ServerS
 			} else {
 				response.State = &coordv1.ObserveResponse_Leader{Leader: leader(now.KV)}
 			}
-			if err := stream.Send(response); err != nil {
+			if err := send(response); err != nil {
 				return err
 			}
 		}

@@ -43,7 +43,7 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 				}
 				return
 			}
-			renew := sync.OnceValues(func() (*pb.LeaseKeepAliveResponse, error) { return s.keepAlive(ctx, r) })
+			renew := sync.OnceValues(func() (*pb.LeaseKeepAliveResponse, error) { return s.KeepAlive(ctx, r) })
 			if waits.Add(1) > 1 {
 				go func() { _, _ = renew() }() // the loop below gets the result
 			}
@@ -88,7 +88,8 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	}
 }
 
-func (s *Services) keepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
+// KeepAlive renews a lease once. If the lease does not exist, the TTL is 0.
+func (s *Services) KeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	if _, _, err := s.Authorize(ctx, r); err != nil {
 		return nil, err
 	}
@@ -110,7 +111,7 @@ func (s *Services) keepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (
 }
 
 // keepAliveNow renews a lease if this member leads, is the only voter, and the log holds no shortened TTL for the
-// lease. Otherwise it returns nil, and the caller must use keepAlive.
+// lease. Otherwise it returns nil, and the caller must use KeepAlive.
 func (s *Services) keepAliveNow(ctx context.Context, message []byte) proto.Message {
 	r := new(pb.LeaseKeepAliveRequest)
 	if !s.Node.KnowsAll() || proto.Unmarshal(message, r) != nil {

@@ -203,7 +203,7 @@ func (s *Services) acquire(ctx context.Context, lease int64, name []byte, f func
 }
 
 func (s *Services) renew(ctx context.Context, id int64) error {
-	response, err := s.keepAlive(ctx, &pb.LeaseKeepAliveRequest{ID: id})
+	response, err := s.KeepAlive(ctx, &pb.LeaseKeepAliveRequest{ID: id})
 	if err == nil && response.TTL == 0 {
 		err = recipes.ErrLost
 	}

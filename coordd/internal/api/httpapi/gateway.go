@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -90,12 +91,13 @@ type route struct {
 
 func (t route) serve(w http.ResponseWriter, r *http.Request, _ map[string]string) {
 	in, out := runtime.MarshalerForRequest(t.mux, r)
-	if err := t.forward(in, out, w, r); err != nil {
-		runtime.HTTPError(r.Context(), t.mux, out, w, r, err)
+	warned := &warningMarshaler{Marshaler: out}
+	if err := t.forward(in, warned, w, r); err != nil {
+		runtime.HTTPError(r.Context(), t.mux, warned, w, r, err)
 	}
 }
 
-func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http.Request) error {
+func (t route) forward(in runtime.Marshaler, out *warningMarshaler, w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	name := fmt.Sprintf("/%s/%s", t.method.Parent().FullName(), t.method.Name())
@@ -104,7 +106,11 @@ func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http
 	if err != nil {
 		return err
 	}
-	if err := decode(in, r, request); err != nil {
+	body, err := decode(in, r, request)
+	if err != nil {
+		return err
+	}
+	if out.warning, err = t.checkFields(body); err != nil {
 		return err
 	}
 	ctx = runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{})
@@ -120,11 +126,32 @@ func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http
 		return err
 	}
 	_, _ = stream.SendMsg(request), stream.CloseSend() // RecvMsg returns the error of the stream
+	if t.isCoordV1() {
+		w.Header().Set("X-Accel-Buffering", "no") // nginx would keep the events until its buffer is full
+	}
 	runtime.ForwardResponseStream(ctx, t.mux, out, w, r, func() (proto.Message, error) {
 		response := newMessage(t.method.Output())
 		return response, stream.RecvMsg(response)
 	}, prepare)
 	return nil
+}
+
+func (t route) isCoordV1() bool { return t.method.ParentFile().Package() == "coord.v1" }
+
+// checkFields names an unknown field in a request of coord.v1. Sessions refuses it. The other services have callers that
+// may send one, so these only get a warning.
+func (t route) checkFields(body json.RawMessage) (warning string, err error) {
+	if !t.isCoordV1() {
+		return "", nil
+	}
+	switch unknown := unknownField(body, t.method.Input()); {
+	case unknown == "":
+		return "", nil
+	case t.method.Parent().Name() == "Sessions":
+		return "", status.Error(codes.InvalidArgument, "coordd: "+unknown)
+	default:
+		return "ignored " + unknown, nil
+	}
 }
 
 // newMessage returns an empty message of a generated type. Each of them is registered.
@@ -133,12 +160,15 @@ func newMessage(of protoreflect.MessageDescriptor) proto.Message {
 	return generated.New().Interface()
 }
 
-// decode reads the request from the body. An empty body is an empty request.
-func decode(in runtime.Marshaler, r *http.Request, request proto.Message) error {
-	if err := in.NewDecoder(r.Body).Decode(request); err != nil && !errors.Is(err, io.EOF) {
-		return status.Errorf(codes.InvalidArgument, "%v", err)
+// decode reads the request from the body, and returns its JSON. An empty body is an empty request.
+func decode(in runtime.Marshaler, r *http.Request, request proto.Message) (body json.RawMessage, err error) {
+	if err = json.NewDecoder(r.Body).Decode(&body); err == nil {
+		err = in.Unmarshal(body, request)
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, status.Errorf(codes.InvalidArgument, "%v", err)
 	}
 	// net/http notices a client's disconnection only after the body is read.
-	_, err := io.Copy(io.Discard, r.Body)
-	return err
+	_, err = io.Copy(io.Discard, r.Body)
+	return body, err
 }

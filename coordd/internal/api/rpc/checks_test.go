@@ -3,6 +3,7 @@ package rpc
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -28,6 +29,7 @@ import (
 
 // writes returns a request for each method that changes keys, leases, alarms or users. The caller holds a lock and leads.
 func writes(lock, leader *coordv1.Granted) map[string]proto.Message {
+	session := fmt.Sprintf("%016x-0", lock.Session)
 	return map[string]proto.Message{
 		pb.KV_Put_FullMethodName:                      &pb.PutRequest{Key: []byte("k")},
 		pb.KV_DeleteRange_FullMethodName:              &pb.DeleteRangeRequest{Key: []byte("k")},
@@ -66,7 +68,17 @@ func writes(lock, leader *coordv1.Granted) map[string]proto.Message {
 		coordv1.Recovery_Restore_FullMethodName:       &coordv1.RestoreRequest{Values: []*coordv1.RestoreValue{{Key: []byte("k")}}},
 		coordv1.Space_Limit_FullMethodName:            &coordv1.LimitRequest{Prefix: []byte("k"), MaxKeys: new(int64(9))},
 		coordv1.Elections_Proclaim_FullMethodName:     &coordv1.ProclaimRequest{Token: leader.Token, Name: "led"},
+		coordv1.Sessions_Open_FullMethodName:          &coordv1.OpenSessionRequest{},
+		coordv1.Sessions_Close_FullMethodName:         &coordv1.CloseSessionRequest{Session: session},
+		coordv1.Sessions_Acquire_FullMethodName:       &coordv1.AcquireRequest{Session: session, Attempt: "1", Name: &coordv1.AcquireRequest_Lock{Lock: "l"}},
+		coordv1.Sessions_Release_FullMethodName:       &coordv1.ReleaseAttemptRequest{Session: session, Attempt: "1", Name: &coordv1.ReleaseAttemptRequest_Lock{Lock: "l"}},
+		coordv1.Sessions_BeginRun_FullMethodName:      run(lock),
+		coordv1.Sessions_FinishRun_FullMethodName:     run(lock),
 	}
+}
+
+func run(lock *coordv1.Granted) *coordv1.RunRequest {
+	return &coordv1.RunRequest{Token: lock.Token, Scheduled: "2026-01-31T03:00:00Z"}
 }
 
 func txnOf(r *pb.PutRequest) *pb.TxnRequest {
@@ -87,7 +99,7 @@ var others = strings.Fields(`
 	/v3electionpb.Election/Leader /v3electionpb.Election/Observe
 	/coord.v1.Locks/List /coord.v1.Semaphores/List /coord.v1.Semaphores/GetLimit
 	/coord.v1.Elections/List /coord.v1.Elections/GetLeader /coord.v1.Elections/Observe /coord.v1.Elections/Transfer
-	/coord.v1.Barriers/Wait /coord.v1.Holds/Verify /coord.v1.Places/Observe /coord.v1.Space/GetUsage
+	/coord.v1.Barriers/Wait /coord.v1.Holds/Verify /coord.v1.Sessions/Renew /coord.v1.Places/Observe /coord.v1.Space/GetUsage
 	/coord.v1.Members/Observe /coord.v1.Members/Defragment /coord.v1.Members/MoveLeader
 	/coord.v1.Voters/Keep /coord.v1.Voters/Plan
 	/coord.v1.History/Changes /coord.v1.History/Moment /coord.v1.History/Follow /coord.v1.Recovery/ReportBackup
@@ -109,6 +121,9 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 		t.Fatal(err)
 	}
 	lock := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "held"}).Granted()
+	if _, err := coordv1.NewSessionsClient(r.Conn).BeginRun(t.Context(), run(lock)); err != nil {
+		t.Fatal(err)
+	}
 	campaign, err := coordv1.NewElectionsClient(r.Conn).Campaign(t.Context(), &coordv1.CampaignRequest{Name: "led"})
 	if err != nil {
 		t.Fatal(err)

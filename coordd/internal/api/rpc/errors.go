@@ -103,7 +103,7 @@ func wireErrorOf(method string, err error) error {
 		return status.Error(codes.InvalidArgument, err.Error())
 	case isAny(err, recipes.ErrLocked, recipes.ErrAttemptTaken):
 		return status.Error(codes.AlreadyExists, err.Error())
-	case isAny(err, recipes.ErrWeightExceedsLimit, recipes.ErrNoLimit):
+	case isAny(err, recipes.ErrWeightExceedsLimit, recipes.ErrNoLimit, recipes.ErrRanInFuture):
 		return status.Error(codes.FailedPrecondition, err.Error())
 	case isAny(err, recipes.ErrLost, recipes.ErrLeaseGone): // before ErrKeyDeleted, which may be its cause
 		return status.Error(codes.Aborted, err.Error())

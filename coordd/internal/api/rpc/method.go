@@ -58,8 +58,9 @@ func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 	m.byLearner = isOneOf(pb.Maintenance_Status_FullMethodName, pb.Maintenance_Snapshot_FullMethodName,
 		coordv1.Members_Observe_FullMethodName, coordv1.Voters_Plan_FullMethodName)
 	m.waits = isOneOf(v3lockpb.Lock_Lock_FullMethodName, v3electionpb.Election_Campaign_FullMethodName,
-		coordv1.Barriers_Wait_FullMethodName, coordv1.Turns_Enter_FullMethodName)
-	m.acquires = strings.HasPrefix(m.service, "coord.v1.") && m.kind != "unary" || isOneOf(coordv1.Barriers_Wait_FullMethodName)
+		coordv1.Barriers_Wait_FullMethodName, coordv1.Turns_Enter_FullMethodName, coordv1.Sessions_Acquire_FullMethodName)
+	m.acquires = strings.HasPrefix(m.service, "coord.v1.") && m.kind != "unary" ||
+		isOneOf(coordv1.Barriers_Wait_FullMethodName, coordv1.Sessions_Acquire_FullMethodName)
 	return m
 }
 

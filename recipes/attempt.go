@@ -1,0 +1,153 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/fence"
+)
+
+// Attempt is an acquisition that is known only by its name, as in MutexOptions.Attempt. Other processes may continue it
+// at the same time: see BorrowSession. Once it has ended, it cannot begin again while its lease lives. It is safe for
+// concurrent use.
+type Attempt struct{ of contended }
+
+// NewAttempt returns the attempt with this id for a lock, a semaphore or an election of Kinds. Its calls return the error
+// of an invalid argument.
+func NewAttempt(s *Session, kind Kind, name, id string) *Attempt {
+	invalid := validateOptions(kind.Prefix, "", id)
+	if id == "" || kind.Name != lockKind && kind.Name != semaphoreKind && kind.Name != electionKind {
+		invalid = fmt.Errorf("recipes: a %s has no attempt %q", kind.Name, id)
+	}
+	return &Attempt{contended{newObject(s, kind.Name, kind.Prefix, name, "", invalid), id}}
+}
+
+// Withdraw ends the attempt unless it holds. It never removes a grant, not even one that is made during the call. If
+// the store has no space to record the end, the attempt leaves the queue but can begin again, and the error says "no space".
+func (a *Attempt) Withdraw(ctx context.Context) (holds bool, err error) {
+	was, err := a.end(ctx, false)
+	return was == Holding, err
+}
+
+// Release ends the attempt, and reports whether it held or waited until now.
+func (a *Attempt) Release(ctx context.Context) (existed bool, err error) {
+	was, err := a.end(ctx, true)
+	return was != Released && err == nil, err
+}
+
+// sighting is an attempt as a read has found it.
+type sighting struct {
+	*entry
+	state State          // Holding, Waiting, or Released if it has no place
+	still []clientv3.Cmp // true only while that is its state
+}
+
+// end removes the attempt, on the condition that its state is the one that was read. It returns that state.
+func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err error) {
+	look := a.lookAtGrant
+	if a.of.what == lockKind {
+		look = a.lookAtLock
+	}
+	err = a.of.do(ctx, "end an attempt for", func(ctx context.Context) error {
+		for removed := false; !removed; {
+			seen, err := look(ctx)
+			if errors.Is(err, ErrKeyDeleted) { // it has its tombstone
+				was = Released
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			if was = seen.state; was == Holding && !evenIfHeld {
+				return nil
+			}
+			if removed, err = seen.removeIfUnchanged(ctx); err != nil {
+				return err
+			}
+			if removed && !evenIfHeld && seen.noTombstone.Load() {
+				return rpctypes.ErrNoSpace
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	return was, nil
+}
+
+func (s sighting) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
+	err = s.session.retry(ctx, func(ctx context.Context) error {
+		resp, _, err := s.commitRemoval(ctx, transaction{when: s.still, then: s.deletes()})
+		if errors.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.mirror != "" {
+			// A user without permissions for etcd's layout has left no key there.
+			resp, _, err = s.commitRemoval(ctx, transaction{when: s.still})
+		}
+		removed = err == nil && resp.Succeeded
+		return err
+	})
+	return removed, err
+}
+
+// lookAtGrant finds the attempt for a semaphore or an election. A grant writes the holder's key.
+func (a *Attempt) lookAtGrant(ctx context.Context) (sighting, error) {
+	p := &grantRequest{contended: &a.of}
+	p.begin()
+	if err := p.holding.find(ctx); err != nil || p.granted() {
+		return sighting{p.holding, Holding, []clientv3.Cmp{p.holding.guard()}}, err
+	}
+	err := p.waiting.find(ctx)
+	seen := sighting{p.waiting.entry, Waiting, []clientv3.Cmp{p.waiting.guard(), absent(p.holding.key)}}
+	if p.waiting.revision == 0 {
+		seen.state = Released
+	}
+	return seen, err
+}
+
+// lookAtLock finds the attempt for a lock. Its grant writes nothing. But an older key that exists has existed ever since
+// the attempt entered the queue, so nobody can have seen the attempt as the first.
+func (a *Attempt) lookAtLock(ctx context.Context) (sighting, error) {
+	l := lock{contended: a.of, hasReaders: true, mirrorPath: etcdPath(lockName(a.of.path))}
+	w, err := l.findWaiter(ctx, fence.Exclusive)
+	if err != nil {
+		return sighting{}, err
+	}
+	// Both modes: the writer's key in etcd's layout is a prefix of the reader's.
+	nowhere := sighting{w.entry, Released, []clientv3.Cmp{absent(w.key), absent(l.path + readersDir + l.attempt)}}
+	if w.revision == 0 {
+		if w, err = l.findWaiter(ctx, fence.Shared); err != nil || w.revision == 0 {
+			return nowhere, err
+		}
+	}
+	seen := sighting{w.entry, Holding, []clientv3.Cmp{w.guard()}}
+	switch ahead, err := w.ahead(ctx); {
+	case errors.Is(err, ErrKeyDeleted): // its key in the other layout may be the only one that is gone
+		seen.state = Released
+	case err != nil:
+		return sighting{}, err
+	case ahead != nil:
+		seen.state, seen.still = Waiting, append(seen.still, createdAt(ahead.key, ahead.revision))
+	}
+	return seen, nil
+}
+
+// findWaiter is newWaiter for a named attempt that may be in the queue. Then the waiter has the revision and the layouts
+// with which it entered.
+func (l *lock) findWaiter(ctx context.Context, mode fence.Mode) (*waiter, error) {
+	found := l.newWaiter(mode)
+	if err := found.find(ctx); err != nil || found.revision == 0 {
+		return found, err
+	}
+	entered := *l
+	entered.mirrorPath = ""
+	if hasMirror(found.value) {
+		entered.mirrorPath = etcdPath(lockName(l.path))
+	}
+	w := entered.newWaiter(mode)
+	w.revision, w.value = found.revision, found.value
+	return w, nil
+}
