@@ -40,6 +40,8 @@ type Status struct {
 	// Listing is set by Report. An agent of an earlier release lacks it: that agent waits for neither missing machines, nor
 	// restarts, nor canaries outside the queue.
 	Listing bool `json:"listing,omitempty"`
+	// Spent says that the machine has had its reboot for Wanted, so that later stages do not wait for it.
+	Spent bool `json:"spent,omitempty"`
 	// Undecided says that the agent does not know yet whether a reboot is requested. Report then keeps what the list says.
 	Undecided bool `json:"-"`
 }

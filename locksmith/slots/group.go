@@ -115,7 +115,7 @@ func (s *Scope) Resume(ctx context.Context, by string, now time.Time) error {
 // ReturnWithoutSlot records that a machine is back and healthy whose slot somebody else has
 // released. Machines of later stages wait for the soak time.
 func (g *Group) ReturnWithoutSlot(ctx context.Context, r Record, now time.Time) error {
-	event := Event{Time: now, Kind: Returned, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, Reason: "its slot had been released before"}
+	event := Event{Time: now, Kind: Returned, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, Reason: "its slot had been released before, or it had none"}
 	return g.changeStanding(ctx, "return", stopWrite, event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
 }
 

@@ -70,6 +70,9 @@ func (m Machine) after(s *Status) Machine {
 	}
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
 	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == failedState
+	if s.Spent {
+		m.Wanted = ""
+	}
 	m.BootID, m.Kernel, m.OS = cmp.Or(s.BootID, m.BootID), cmp.Or(s.Kernel, m.Kernel), cmp.Or(s.OS, m.OS)
 	return m
 }

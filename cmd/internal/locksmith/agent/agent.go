@@ -89,7 +89,7 @@ type Agent struct {
 
 	wanted      string          // why a reboot is requested, for operators; "": it is not
 	requests    string          // the reasons of the triggers, joined by "; "
-	target      host.Release    // what the requests want to boot
+	decided     bool            // wanted is known: the triggers have answered, or the machine has rebooted
 	undone      undoneDrains    // for the current requests
 	wantedSince time.Time       // since when a reboot is requested
 	handled     handledRequests // requests that the last reboot completed
@@ -97,8 +97,9 @@ type Agent struct {
 	why         []string        // what keeps the agent in its state
 	stepError   string          // why the last step failed; "": it did not fail
 
-	member   string    // name of the store's member on this machine, "" if there is none
-	memberAt time.Time // when the store last confirmed member
+	member     string    // name of the store's member on this machine, "" if there is none
+	reportedAt time.Time // when the store last confirmed the status
+	memberAt   time.Time // when the store last confirmed member
 
 	waiter slots.Waiter      // has the status and the position in the queue
 	claim  string            // of the last slot that the agent requested, see slots.Record; "": none
@@ -190,7 +191,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 2, 18 // per step, at most: see reconcile and wait
+	const checks, exchanges = 2, 20 // per step, at most: see reconcile and wait
 	d := checks*checkTimeout + exchanges*storeTimeout
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:

@@ -50,6 +50,7 @@ type simulated struct {
 	scheduled   string       // the note about a shutdown that another program has scheduled
 
 	onWanted  func() // called by Wanted
+	onBlocks  func() // called by Blocks
 	did       func(call string)
 	calls     []string          // with an effect
 	variables map[string]string // of the last hooks
@@ -67,7 +68,12 @@ func (m *simulated) bootID() string                                { return fmt.
 func (m *simulated) BootID(context.Context) (string, error)        { return m.bootID(), nil }
 func (m *simulated) Uptime(context.Context) (time.Duration, error) { return m.uptime, m.uptimeErr }
 func (m *simulated) Member(context.Context) (string, error)        { return m.member, nil }
-func (m *simulated) Blocks(context.Context) []host.Reason          { return m.blocks }
+func (m *simulated) Blocks(context.Context) []host.Reason {
+	if m.onBlocks != nil {
+		m.onBlocks()
+	}
+	return m.blocks
+}
 func (m *simulated) Wanted(context.Context) (requests []host.Request, err error) {
 	if m.onWanted != nil {
 		m.onWanted()
@@ -132,6 +138,8 @@ type world struct {
 	health   config.Health
 	users    config.Users
 	state    string // directory, as in Config
+	id       string // "": m1
+	stage    int
 	hostname string // "": one
 	reason   string // for operators, as in Config
 	now      time.Time
@@ -151,7 +159,7 @@ func (w *world) restart() {
 	}
 	w.agent = New(Config{
 		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule,
-		Self: slots.Record{ID: "m1", Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
+		Self: slots.Record{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
 		Log:  slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), schedule), StateDir: host.StateDir(w.state),
 	})
 }

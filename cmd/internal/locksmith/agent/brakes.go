@@ -17,11 +17,18 @@ type stop struct {
 
 var errCancelled = errors.New("somebody has cancelled the reboot with shutdown -c")
 
-// brakes checks what operators stop a reboot with: the window, shutdown -c and the pause. It returns nil if none
+// brakes checks what operators stop a reboot with: unlock, a pause, the window and shutdown -c. It returns nil if none
 // of them does. It is quick, so it also runs before each program of the drain, and last before the agent asks logind.
-func (a *Agent) brakes(ctx context.Context, now time.Time) (*stop, error) {
-	a.refresh()
-	if !a.isOpen(now) {
+func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, error) {
+	storeErr := a.onSlot(ctx, func(ctx context.Context) error { return a.slot.Paused(ctx) })
+	if paused, ok := errors.AsType[*slots.RefusedError](storeErr); ok {
+		return &stop{Idle, errors.New(paused.Why)}, nil
+	}
+	if errors.Is(storeErr, slots.ErrNotHeld) {
+		return &stop{BackingOff, storeErr}, nil
+	}
+	a.refresh() // the store may have taken seconds, and the other brakes work without it
+	if !a.isOpen(clock()) {
 		return &stop{Idle, errors.New(windowClosed)}, nil
 	}
 	switch cancelled, err := a.isCancelled(ctx); {
@@ -30,25 +37,14 @@ func (a *Agent) brakes(ctx context.Context, now time.Time) (*stop, error) {
 	case cancelled:
 		return &stop{BackingOff, errCancelled}, nil
 	}
-	var pause *slots.Pause
-	err := a.onSlot(ctx, func(ctx context.Context) error {
-		state, err := a.Group.State(ctx)
-		if err == nil {
-			pause = state.Pause
-		}
-		return err
-	})
-	if pause != nil {
-		return &stop{Idle, fmt.Errorf("paused by %s: %s", pause.By, pause.Reason)}, nil
-	}
-	return nil, err
+	return nil, storeErr
 }
 
 // isStopped gives up the attempt if a brake stops it. It is also true after an error: the machine must not go on.
-func (a *Agent) isStopped(ctx context.Context, now time.Time) (bool, error) {
-	s, err := a.brakes(ctx, now)
+func (a *Agent) isStopped(ctx context.Context, clock func() time.Time) (bool, error) {
+	s, err := a.brakes(ctx, clock)
 	if s != nil {
-		a.abort(now, s.next, s.why)
+		a.abort(clock(), s.next, s.why)
 	}
 	return s != nil || err != nil, err
 }

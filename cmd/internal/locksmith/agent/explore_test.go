@@ -68,6 +68,8 @@ type explorer struct {
 	*world
 	open, shut *window.Schedule
 	closed     bool
+	paused     bool
+	cancelled  bool        // shutdown -c has stopped the current attempt
 	taken      *slots.Slot // by another machine
 	going      bool        // logind has accepted a reboot
 	drained    bool        // programs before a reboot have run, and those after it have not
@@ -129,7 +131,7 @@ var inputs = [...]struct {
 	inputBoot: {"the machine is booted", func(e *explorer) bool {
 		e.boot()
 		e.schedule()
-		e.going, e.machine.down = false, false
+		e.going, e.machine.down, e.cancelled = false, false, false
 		return true
 	}},
 	inputOther: {"another machine takes or releases the slot", func(e *explorer) bool {
@@ -142,10 +144,17 @@ var inputs = [...]struct {
 		e.taken, err = e.group.Acquire(e.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByOperator})
 		return err == nil
 	}},
-	{"the shutdown is cancelled", func(e *explorer) bool {
-		was := e.machine.down
-		e.going, e.machine.down = false, false
+	{"shutdown -c", func(e *explorer) bool {
+		was := e.machine.down || e.machine.placeholder
+		e.cancelled = e.cancelled || e.machine.placeholder
+		e.going, e.machine.down, e.machine.placeholder = false, false, false
 		return was
+	}},
+	{"the group is paused", func(e *explorer) bool {
+		was := e.paused
+		e.pause(&e.group.Scope)
+		e.paused = true
+		return !was
 	}},
 	{"an operator releases the machine's slot", func(e *explorer) bool {
 		s, err := e.group.Find(e.Context(), "m1")
@@ -168,9 +177,10 @@ func (e *explorer) step() bool {
 		_, err = e.agent.Step(e.Context(), e.now)
 	}
 	e.now = e.now.Add(time.Second)
-	if err != nil {
+	if err != nil && !(e.machine.down && errors.Is(err, errGoingDown)) {
 		e.addViolation("a step failed: %v", err)
 	}
+	e.cancelled = e.cancelled && slices.Contains([]State{Holding, Draining, Rebooting}, e.agent.State())
 	after, has := e.record()
 	if had && has {
 		e.checkRecord(before, after)
@@ -232,6 +242,10 @@ func (e *explorer) checkAction(call string) {
 			e.addViolation("the agent asked logind for a reboot outside the window")
 		case e.machine.blocks != nil:
 			e.addViolation("the agent asked logind for a reboot that a blocker forbids")
+		case e.paused:
+			e.addViolation("the agent asked logind for a reboot during a pause")
+		case e.cancelled:
+			e.addViolation("the agent asked logind for a reboot after shutdown -c")
 		}
 		e.going = e.machine.refuse == nil || errors.Is(e.machine.refuse, bus.ErrUncertain)
 		e.machine.down = e.going
@@ -269,7 +283,7 @@ func (e *explorer) situation() string {
 		a.state, a.wanted != "", a.slot != nil, a.slot != nil && held && a.slot.Fence() == r.Fence,
 		a.persisted.Drained == "", a.persisted.Drained == a.bootID, a.drained, a.checked, a.leaving, a.over, a.failure != nil, a.afterAbort, a.until.After(e.now),
 		min(e.now.Sub(a.since), 4*time.Second), a.bootID == m.bootID(),
-		m.wanted != nil, m.blocks != nil, m.sick, m.refuse, m.before != nil, m.down, e.closed, e.going, e.drained,
+		m.wanted != nil, m.blocks != nil, m.sick, m.refuse, m.before != nil, m.down, e.closed, e.paused, e.cancelled, e.going, e.drained,
 		held, r.Phase, r.Failed != "", r.BootID == m.bootID(), e.taken != nil, state.Waiting,
 	)
 }
@@ -396,6 +410,8 @@ func TestExplorerReportsViolations(t *testing.T) {
 			{steps(5), func(e *explorer) { e.machine.wanted = nil; e.checkAction("reboot") }, "without a request"},
 			{steps(5), func(e *explorer) { e.closed = true; e.checkAction("reboot") }, "outside the window"},
 			{steps(5), func(e *explorer) { e.machine.blocks = []host.Reason{{}}; e.checkAction("reboot") }, "a blocker forbids"},
+			{steps(5), func(e *explorer) { e.paused = true; e.checkAction("reboot") }, "during a pause"},
+			{steps(5), func(e *explorer) { e.cancelled = true; e.checkAction("reboot") }, "after shutdown -c"},
 			{steps(6), func(e *explorer) {
 				e.going = true
 				e.release(e.agent.slot)

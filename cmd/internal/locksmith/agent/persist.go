@@ -44,7 +44,8 @@ type persistedState struct {
 	Drained string   `json:"drained,omitempty"` // the boot in which the programs before a reboot ran; "": those after it have run since
 
 	Placeholder string  `json:"placeholder,omitempty"` // the boot in which logind got one, until the agent removes it
-	Upgrade     upgrade `json:"upgrade,omitzero"`      // from the last check before a reboot until the slot is released
+	Failed      string  `json:"failed,omitempty"`      // the last boot whose return has failed
+	Upgrade     upgrade `json:"upgrade,omitzero"`      // from the request for a reboot until the machine is back and healthy
 }
 
 const (
@@ -58,6 +59,14 @@ func (m *persistedState) save(dir host.StateDir) error {
 	m.Boots, m.Claims = lastOf(m.Boots), lastOf(m.Claims)
 	b, _ := json.Marshal(m) // strings can always be encoded
 	return dir.Write(machineFile, string(b)+"\n")
+}
+
+// bootBefore returns the boot id before a given one, or "".
+func (m *persistedState) bootBefore(bootID string) string {
+	if i := slices.Index(m.Boots, bootID); i > 0 {
+		return m.Boots[i-1]
+	}
+	return ""
 }
 
 // persist saves durably what a crash must not undo. After an error the agent continues:
@@ -127,7 +136,6 @@ type lastReboot struct {
 func (a *Agent) recordReboot() {
 	b, _ := json.Marshal(lastReboot{a.bootID, a.wanted, a.requests}) // strings can always be encoded
 	a.warn("cannot save the reason of the reboot", a.StateDir.Write(lastRebootFile, string(b)))
-	a.setUpgrade(upgrade{BootID: a.bootID, From: a.running, To: a.target})
 	if !a.recorded {
 		a.addRebootsInARow(1)
 	}
@@ -137,7 +145,6 @@ func (a *Agent) recordReboot() {
 // forgetReboot undoes recordReboot for a machine that stays up.
 func (a *Agent) forgetReboot() {
 	a.removeLastReboot()
-	a.setUpgrade(upgrade{})
 	if a.recorded {
 		a.addRebootsInARow(-1)
 	}

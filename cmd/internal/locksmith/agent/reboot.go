@@ -36,6 +36,9 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 	if !a.isOpen(now) {
 		return Closed, []string{windowClosed}, nil
 	}
+	if a.state == Idle { // later stages must not pass while slow blockers are asked
+		a.reportOrWarn(ctx, now)
+	}
 	for _, r := range a.Machine.Blocks(checkCtx) {
 		why = append(why, r.String())
 		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
@@ -59,12 +62,17 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
 		a.wantedSince = now
 	}
-	a.requests, a.target, a.wanted = reasonsOf(requests), targetOf(requests), ""
+	a.requests, a.wanted, a.decided = reasonsOf(requests), "", true
 	if a.requests == "" {
 		a.endRowIfQuiet(now)
 	} else {
 		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
 	}
+	var u upgrade
+	if a.wanted != "" && a.handled.isZero() {
+		u = upgrade{BootID: a.bootID, From: a.running, To: targetOf(requests)}
+	}
+	a.setUpgrade(u)
 	a.Metrics.wants(a.wanted != "")
 	return nil
 }
@@ -156,7 +164,7 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	a.setPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
 	if err == nil && next == Queued {
-		if stopped, err := a.isStopped(ctx, clock()); stopped {
+		if stopped, err := a.isStopped(ctx, clock); stopped {
 			return false, 0, err
 		}
 		next, why, idle, err = a.warnUsers(ctx, clock()) // the time that users get begins after the checks above
@@ -210,7 +218,7 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 		a.setDrained(a.bootID)
 		clock, next := clockFrom(now), BackingOff
 		err := a.runHooks(ctx, "before", func() error {
-			s, err := a.brakes(ctx, clock())
+			s, err := a.brakes(ctx, clock)
 			a.warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
 			if s == nil {
 				return nil
@@ -230,8 +238,8 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	return a.advance(ctx, now, Rebooting, slots.Rebooting)
 }
 
-// reboot is the step of Rebooting. Checking the machine takes time. So the slot and the
-// brakes, which are quick to check, are checked again afterwards, in the step that reboots.
+// reboot is the step of Rebooting. Checking the machine takes time. So the brakes
+// and the slot are checked again afterwards, in the step that reboots.
 func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
 	if !a.checked {
 		ready, idle, err := a.ready(ctx, now)
@@ -241,15 +249,7 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 		return idle, err
 	}
 	a.checked = false
-	clock := clockFrom(now)
-	err := a.onSlot(ctx, func(ctx context.Context) error {
-		_, err := a.slot.Verify(ctx)
-		return err
-	})
-	if err != nil {
-		return 0, a.abortIfLost(now, err)
-	}
-	if stopped, err := a.isStopped(ctx, clock()); stopped {
+	if stopped, err := a.isStopped(ctx, clockFrom(now)); stopped {
 		return 0, err
 	}
 	a.removePlaceholder(ctx)

@@ -35,6 +35,9 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	if err != nil {
 		return err
 	}
+	if slot == nil && do != undrain && a.persisted.Upgrade.isDone(a.bootID) {
+		do, why = undrain, "the machine wanted a reboot, and has booted without the agent"
+	}
 	switch do {
 	case resume: // where the last agent was in this boot
 		r := &slot.Record
@@ -86,7 +89,7 @@ func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, w
 		uptime, err = a.Machine.Uptime(ctx)
 		a.warn("cannot find out when the machine booted; health.deadline counts from now", err)
 	}
-	a.returns = a.isDrained() && a.persisted.Drained != a.bootID
+	a.returns = a.isDrained() && a.persisted.Drained != a.bootID || a.persisted.Upgrade.isDone(a.bootID)
 	if a.returns {
 		a.Metrics.wants(false) // the reboot has completed the request
 	}
@@ -99,6 +102,10 @@ const healthPoll = 2 * time.Second // between two checks of a machine that is no
 
 // verify is the step of Verifying and of Failed: one check of the machine's health.
 func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error) {
+	if a.state == Failed && a.persisted.Failed != a.bootID {
+		a.persisted.Failed = a.bootID
+		a.persist()
+	}
 	err := a.record(ctx, slots.Verifying, "")
 	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
 		err = a.record(ctx, slots.Back, "")
@@ -111,9 +118,10 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	a.reviewMeanwhile(ctx, now)
 	switch {
-	case a.fellBack != "" && a.state == Verifying:
-		return 0, a.fail(ctx, now, a.fellBack+a.howToAccept())
-	case a.fellBack != "" && a.slot != nil: // until another boot, or until an operator releases the slot
+	case a.fellBack == "", a.isFailureAccepted():
+	case a.state == Verifying:
+		return 0, a.failFallback(ctx, now)
+	default: // until the machine boots again, or an operator releases its slot
 		return a.Settings.Poll, nil
 	}
 	result, why, err := a.checkHealth(ctx, now)
@@ -157,8 +165,32 @@ func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) er
 	return slots.UnlessEnded(a.onSlot(ctx, func(ctx context.Context) error { return a.slot.Fail(ctx, why, now) }))
 }
 
+// isFailureAccepted reports whether the return has failed, and the machine has no slot since: an operator has
+// released it, or there is no group.
+func (a *Agent) isFailureAccepted() bool { return a.slot == nil && a.persisted.Failed == a.bootID }
+
+// takeFailedSlot makes the failure of a machine without a slot count like any other.
+func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
+	r := a.Self
+	r.Member, r.BootID, r.TakenBy, r.Reason = a.member, a.bootID, slots.TakenByAgent, "a reboot without a slot has failed"
+	return a.unlessFull(a.inStore(ctx, func(ctx context.Context) error {
+		slot, err := a.Group.FailWithoutSlot(ctx, r, why, now)
+		if err != nil {
+			return err
+		}
+		if do, _ := a.compare(&slot.Record); do == verifyAndRelease {
+			a.slot = slot
+		}
+		return nil
+	}))
+}
+
 func (a *Agent) fail(ctx context.Context, now time.Time, why string) error {
-	if err := a.recordFailure(ctx, now, why); err != nil {
+	record := a.recordFailure
+	if a.slot == nil && a.returns && !a.isFailureAccepted() {
+		record = a.takeFailedSlot
+	}
+	if err := record(ctx, now, why); err != nil {
 		return err
 	}
 	if a.slot != nil || a.returns {
@@ -192,7 +224,10 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		why = "the machine is back and healthy"
 		a.Metrics.reboots.WithLabelValues("returned").Inc()
 	}
-	a.setUpgrade(upgrade{})
+	if a.returns { // the reboot has completed the request
+		a.setUpgrade(upgrade{})
+		a.decided = true
+	}
 	a.slot, a.wanted = nil, ""
 	a.transition(Idle, now, why)
 	return nil

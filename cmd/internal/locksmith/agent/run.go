@@ -34,9 +34,7 @@ func (a *Agent) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		if err := a.report(ctx, time.Now()); ctx.Err() == nil { // the status is only for display, so nothing waits for it
-			a.warn("cannot report the status to the store", err)
-		}
+		a.reportOrWarn(ctx, time.Now())
 		if err != nil {
 			a.Metrics.failures.Inc()
 			if a.stepError != lastError { // log a lasting error only once; the status shows it
@@ -69,19 +67,26 @@ func (a *Agent) notifyStatus(within time.Duration) {
 	}
 }
 
-// idleFor waits for d, for a change of the group or of the triggers, or for the end of ctx.
+// idleFor waits for d, for a change of the group or of the triggers, or for the end of ctx. Meanwhile it keeps the
+// status in the store: a machine without one counts as missing.
 func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error) {
 	if d <= 0 {
 		return
 	}
-	d = min(d, max(a.Settings.Poll, maxBackoff)) // report the status also during a wait of hours
+	d = min(d, max(a.Settings.Poll, maxBackoff)) // look at the machine also during a wait of hours
 	a.notifyStatus(d)
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	case err := <-group:
-		a.warn("cannot watch the group", err)
-	case <-a.Changed:
+	for end := time.After(d); ; {
+		select {
+		case <-time.After(maxBackoff):
+			a.reportOrWarn(ctx, time.Now())
+			continue
+		case <-ctx.Done():
+		case <-end:
+		case err := <-group:
+			a.warn("cannot watch the group", err)
+		case <-a.Changed:
+		}
+		return
 	}
 }
 

@@ -44,6 +44,8 @@ func (a *Agent) status() slots.Status {
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.member, BootID: a.bootID,
 		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version,
+		Spent: a.wanted != "" && !a.handled.isZero(), Undecided: !a.decided,
+		Kernel: a.running.Kernel, OS: a.running.OS, PreviousBoot: a.persisted.bootBefore(a.bootID),
 		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled, a.fellBack), func(note string) bool { return note == "" }),
 	}
 	if a.state != Idle {
@@ -58,7 +60,17 @@ func (a *Agent) status() slots.Status {
 	return s
 }
 
-// report writes the status to the store if it has changed. If the store cannot tell which
+// reportPoll is how often the agent compares a status that has not changed with the store, which may have been restored.
+const reportPoll = time.Minute
+
+// reportOrWarn is report for callers that go on without it. It is retried within maxBackoff.
+func (a *Agent) reportOrWarn(ctx context.Context, now time.Time) {
+	if err := a.report(ctx, now); ctx.Err() == nil {
+		a.warn("cannot report the status to the store", err)
+	}
+}
+
+// report writes the status to the store, and with it the machine's entry in the list of its group. If the store cannot tell which
 // member runs here, report writes everything else and returns the error.
 func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
 	if now.Sub(a.memberAt) >= memberPoll {
@@ -67,10 +79,15 @@ func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
 	if a.slot != nil { // a holder without a status counts as absent, and may lose its slot
 		ctx = coordv1.WithReserve(ctx)
 	}
-	if s := a.status(); !a.waiter.HasReported(s) {
-		err = errors.Join(err, a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Report(ctx, s) }))
+	s := a.status()
+	if a.waiter.HasReported(s) && now.Sub(a.reportedAt).Abs() < reportPoll {
+		return err
 	}
-	return err
+	reportErr := a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Report(ctx, s) })
+	if reportErr == nil {
+		a.reportedAt = now
+	}
+	return errors.Join(err, reportErr)
 }
 
 // countQueue updates a metric and nothing else, so it ignores errors.

@@ -1,17 +1,19 @@
 package agent
 
 import (
+	"context"
 	"fmt"
+	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 )
 
-// upgrade is a reboot for another kernel or operating system. If the new one does not start, a boot loader
-// may fall back to the old one. Then the machine is healthy, but the update is bad.
+// upgrade is what a requested reboot is for, whoever reboots the machine. If a new kernel or operating system does not
+// start, the boot loader may fall back to the old one. Then the machine is healthy, but the update is bad.
 type upgrade struct {
 	BootID string       `json:"boot_id"` // in which the reboot was requested
 	From   host.Release `json:"from"`
-	To     host.Release `json:"to"` // has only what must change
+	To     host.Release `json:"to"` // has only what must change, which may be nothing
 }
 
 // targetOf returns what the requests want to boot.
@@ -34,11 +36,14 @@ func (a *Agent) setUpgrade(u upgrade) {
 	}
 }
 
+// isDone reports whether a reboot was requested, and the machine has booted since.
+func (u upgrade) isDone(bootID string) bool { return u.BootID != "" && u.BootID != bootID }
+
 // missed returns why the reboot has missed its purpose, or "". Any other release than the old one is
 // a success: a still newer one may have been installed meanwhile.
 func (u upgrade) missed(bootID string, running host.Release) string {
 	switch {
-	case u.BootID == bootID:
+	case !u.isDone(bootID):
 	case u.To.Kernel != "" && u.From.Kernel != "" && u.From.Kernel == running.Kernel:
 		return fmt.Sprintf("the machine rebooted for kernel %s, but runs %s again", u.To.Kernel, running.Kernel)
 	case u.To.OS != "" && u.From.OS != "" && u.From.OS == running.OS:
@@ -47,10 +52,15 @@ func (u upgrade) missed(bootID string, running host.Release) string {
 	return ""
 }
 
-// howToAccept tells an operator how a machine that fell back gets rid of its slot.
-func (a *Agent) howToAccept() string {
-	if a.slot == nil {
-		return ""
+// failFallback fails a machine that runs the old release.
+func (a *Agent) failFallback(ctx context.Context, now time.Time) error {
+	why := a.fellBack
+	if a.Group != nil {
+		group := a.Group.Name()
+		if a.slot != nil {
+			group = a.slot.Record.Group
+		}
+		why += fmt.Sprintf("; boot the new one, or accept the old one with: locksmithctl --group '%s' unlock '%s'", group, a.Self.ID)
 	}
-	return fmt.Sprintf("; boot the new one, or accept the old one with: locksmithctl --group '%s' unlock '%s'", a.slot.Record.Group, a.slot.Record.ID)
+	return a.fail(ctx, now, why)
 }

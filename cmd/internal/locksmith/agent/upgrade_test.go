@@ -3,6 +3,7 @@ package agent
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -97,15 +98,70 @@ func TestFallbackWithoutASlot(t *testing.T) {
 	})
 }
 
-// TestCancelledUpgrade: a reboot that did not happen expects nothing of a later boot.
-func TestCancelledUpgrade(t *testing.T) {
+// TestRebootByHand: a machine that wanted a reboot and gets it without the agent is verified too.
+func TestRebootByHand(t *testing.T) {
+	bootsInto := func(w *world, running host.Release) {
+		w.machine.running, w.machine.target, w.machine.blocks = oldRelease, newKernel, inhibited
+		w.steps(Idle, Blocked)
+		w.listed()
+		w.machine.running = running
+		w.boot()
+	}
+	t.Run("the new kernel", func(t *testing.T) {
+		withState(t, func(w *world) {
+			bootsInto(w, newKernel)
+			w.machine.sick = "no network"
+			w.steps(Verifying, Verifying)
+			if w.listed().Wanted == "" {
+				t.Error("the machine says that it wants no reboot before it is healthy")
+			}
+			w.machine.sick = ""
+			w.steps(Idle)
+			w.history(slots.Returned, "had none")
+			if len(w.machine.calls) > 0 {
+				t.Errorf("the agent called %q on a machine that was not drained", w.machine.calls)
+			}
+		})
+	})
+	t.Run("the old kernel", func(t *testing.T) {
+		withState(t, func(w *world) {
+			bootsInto(w, oldRelease)
+			w.steps(Verifying, Failed, Failed)
+			if r := w.phases(slots.Verifying).Holders[0]; r.Failed == "" || !w.listed().Failed {
+				t.Errorf("the record is %+v, want a failed machine", r)
+			}
+			w.release(w.agent.slot)
+			w.restart()
+			w.steps(Verifying, Idle)
+			w.phases()
+		})
+	})
+}
+
+// TestFailureAfterUnlock: a machine whose slot was released while it was down takes one for its failure, but only once.
+func TestFailureAfterUnlock(t *testing.T) {
 	withState(t, func(w *world) {
-		w.machine.running, w.machine.target, w.machine.refuse = oldRelease, newKernel, errRefused
-		w.toLastMoment()
-		w.steps(Rebooting, GivingUp, BackingOff)
+		w.goesDown()
+		w.release(w.agent.slot)
+		w.machine.sick, w.machine.uptime, w.health.Deadline = "no network", time.Hour, time.Minute
+		w.boot()
+		w.steps(Verifying, Failed, Failed)
+		w.phases(slots.Verifying)
+		w.release(w.agent.slot)
 		w.restart()
-		w.steps(Idle, Queued, Holding)
-		w.boot() // a power failure
-		w.steps(Verifying, Idle)
+		w.steps(Verifying, Failed, Failed)
+		w.phases()
+	})
+}
+
+// TestRequestEndsBeforeTheBoot: a kernel that was removed again is not expected.
+func TestRequestEndsBeforeTheBoot(t *testing.T) {
+	withState(t, func(w *world) {
+		w.machine.running, w.machine.target = oldRelease, newKernel
+		w.steps(Idle, Queued)
+		w.machine.wanted = nil
+		w.steps(Idle)
+		w.boot()
+		w.steps(Idle)
 	})
 }
