@@ -6,7 +6,9 @@ GO       ?= go
 FUZZTIME ?= 20s
 TOOL     := $(GO) tool -modfile=$(CURDIR)/.ci/tools/go.mod
 # The profile of make pgo is for the program: tests and tools would compile everything once more for it.
-export GOFLAGS := -pgo=off $(GOFLAGS)
+# With the programs' other settings, they all share what is compiled once, also between checkouts.
+export GOFLAGS     := -pgo=off -trimpath $(GOFLAGS)
+export CGO_ENABLED := 0
 BINARIES := coordd coordctl locksmithd locksmithctl
 # The release that --version shows. Without one it shows the commit.
 VERSION  :=
@@ -23,11 +25,11 @@ build: ## four static binaries in bin/
 		-ldflags '-s -w $(VERSION:%=-X github.com/coordd/coordd/cmd/internal/build.release=%)' -o $(BIN)/ $(BINARIES:%=./cmd/%)
 
 peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare with, in e2e/peers/bin/
-	cd e2e/peers && CGO_ENABLED=0 $(GO) build -trimpath -o bin/etcd go.etcd.io/etcd/server/v3
-	cd e2e/peers && CGO_ENABLED=0 $(GO) build -trimpath -o bin/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
+	cd e2e/peers && $(GO) build -o bin/etcd go.etcd.io/etcd/server/v3
+	cd e2e/peers && $(GO) build -o bin/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
 
 disks: ## the disk that forgets, on which tests run members: bin/forgetfs (they need root on Linux)
-	cd coordd/internal/storage/disk/forgetfs && CGO_ENABLED=0 $(GO) build -trimpath -o $(CURDIR)/bin/forgetfs .
+	cd coordd/internal/storage/disk/forgetfs && $(GO) build -o $(CURDIR)/bin/forgetfs .
 
 clients: ## the clients in other languages and the proxies that tests run, from npm and Debian (the first time as root)
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
@@ -43,13 +45,13 @@ released: bin/released/api bin/released/first/coordd bin/released/second/coordd 
 bin/released/%/coordd: bin/released/api
 	mkdir -p $(@D)/source
 	git archive $(RELEASED_$*) | tar x -C $(@D)/source
-	cd $(@D)/source && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o .. ./cmd/coordd
+	cd $(@D)/source && $(GO) build -buildvcs=false -o .. ./cmd/coordd
 	rm -r $(@D)/source
 
 bin/released/api:
 	rm -rf bin/released && mkdir -p bin/released/source
 	git archive $(RELEASED) | tar x -C bin/released/source
-	cd bin/released/source && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o .. $(BINARIES:%=./cmd/%)
+	cd bin/released/source && $(GO) build -buildvcs=false -o .. $(BINARIES:%=./cmd/%)
 	cd bin/released/source && $(TOOL) apidiff -m -w ../api github.com/coordd/coordd
 	rm -r bin/released/source
 
@@ -67,6 +69,8 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)
 LONG_WAITING := $(addprefix e2e/,machines browser conformance packages keysv2 kubernetes databases clients prove maintenance demo) \
 	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
+# Further packages that use the CPUs while those wait.
+BESIDE       :=
 # make test-long runs these packages of make test again, on etcd.
 ON_ETCD      := recipes cmd/internal/locksmith/agent
 # make test starts its slowest packages first, so that none of them runs alone at the end.
@@ -90,7 +94,7 @@ test-long: build peers disks released ## the other tests; a quarter of an hour (
 .PHONY: long-runs
 long-runs:
 	$(TEST) $(LONG_BUSY:%=./%)
-	@$(MAKE) --no-print-directory -k -j$(JOBS) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
+	@$(MAKE) --no-print-directory -k -j$$(($(JOBS) + 1)) $(BESIDE:%=long/%) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
 
 # One target for each package, because some are modules of their own. Tests that run make must not get our flags.
 long/%:
