@@ -1,7 +1,9 @@
 // Command faults runs clusters of real processes on separate network hosts, injects faults of processes,
 // networks and disks, and checks every reply that the users got. The users read and write keys, hold leases,
 // watch, and use all kinds of locks, under which they increment counters that check fencing tokens. Most checkers
-// compare replies with the store's history. Porcupine checks keys, locks and counters without it.
+// compare replies with the store's history. Porcupine checks keys, locks and counters without it. There a write without
+// a response may take effect later, or never. A violation names an HTML file that shows the operations, and a search that
+// times out is UNDECIDED and fails the run.
 //
 //	faults -seed 7 -duration 60s -members 3
 //

@@ -14,11 +14,14 @@
 // Some seeds run a fleet: a cluster that chooses its voters with the real package autopilot, while machines are lost
 // permanently. It must never lose a quorum that an operator would have kept: see operator.
 //
-// [RunJoin] simulates machines with --join that move, are copied and are restored.
+// [RunJoin] runs the code that opens a data directory and decides the role of a machine with --join. Machines swap
+// addresses, start from fresh and old copies, return empty, run alone first and are restored. Names are equal, DNS is late
+// and reorders, power and network fail. Acknowledged writes must stay on a majority of disks, each member must vote from
+// one directory, a second cluster must be reported, and the fleet must recover.
 //
 // A [Run] has two phases. In the first one, clients work while machines crash, lose power, hang or
 // lose their connections, and while disks fail or slow down. In the second one, all faults have
-// ended, and the cluster must recover within a time limit. Everything follows from [Options]: the
+// ended, and the cluster must recover within 60 s. Everything follows from [Options]: the
 // same seed gives the same trace, event by event.
 //
 // Only one source of randomness does not follow from the seed: raft draws its election timeouts

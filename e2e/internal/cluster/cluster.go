@@ -1,5 +1,9 @@
 // Package cluster runs real server processes on loopback: coordd, or etcd, which has the same
 // flags. Tests, benchmarks and the demo use it.
+//
+// Members and clients verify each other's certificates, and every call needs a user. Config returns the configuration of a
+// client, and Environ the variables of the commands. A test that needs less says so in its Spec: NoUsers, or Plain for
+// neither. The demo and most benchmarks are plain.
 package cluster
 
 import (

@@ -6,11 +6,13 @@
 // members share one true store. Each shows it with its own delay, and answers from its own copy what etcd or coordd
 // would answer from there.
 //
-// After every step, checkers compare what the programs were told with the true store. Runs with at most
-// one degraded member at a time also check that sessions keep their leases and that calls finish.
+// After every step, checkers compare what the programs were told with the true store: exclusion, the order of tokens, and
+// that no loss is false. With at most one degraded member at a time, sessions with a TTL of 5 s must keep their leases, and
+// no call may fail or wait 20 s without a reason.
 //
 // A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
 // or the member at which the round robin begins. So the command that a failure prints runs its seed many times.
+// -steps 1000 prints more of the run.
 //
 //	go test ./recipes/internal/seeded -run TestRecipes -seeds 5000
 //	go test ./recipes/internal/seeded -run TestRecipes/queue/etcd -seeds 5000
