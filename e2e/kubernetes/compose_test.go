@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/internal/kubetest"
 )
 
 // stopGrace is how long Docker waits after SIGTERM.
@@ -81,7 +82,7 @@ func TestCompose(t *testing.T) {
 
 // readProject lets Compose check the file and resolve its anchors. That needs no engine.
 func readProject(t *testing.T) *project {
-	config := exec.Command(tool(t, "docker-compose"), "-f", "../../deploy/compose.yaml", "config", "--format=json")
+	config := exec.Command(kubetest.Tool(t, "docker-compose"), "-f", "../../deploy/compose.yaml", "config", "--format=json")
 	p := &project{t: t, stops: map[string]func(){}}
 	p.site = newSite(t, p.lookup)
 	config.Env = []string{"HOME=" + p.dir, "DOCKER_HOST=unix://" + p.dir + "/none"}

@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/internal/kubetest"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -44,8 +45,8 @@ type controlPlane struct {
 }
 
 func startControlPlane(t *testing.T) *controlPlane {
-	apiServer, controllers := tool(t, "kube-apiserver"), tool(t, "kube-controller-manager")
-	p := &controlPlane{kubectlPath: tool(t, "kubectl"), slices: map[string]endpointSlice{}}
+	apiServer, controllers := kubetest.Tool(t, "kube-apiserver"), kubetest.Tool(t, "kube-controller-manager")
+	p := &controlPlane{kubectlPath: kubetest.Tool(t, "kubectl"), slices: map[string]endpointSlice{}}
 	p.site = newSite(t, p.lookup)
 	t.Cleanup(func() { p.showLogs(t, "control-*") })
 	p.writeCredentials(t)

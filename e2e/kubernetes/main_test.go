@@ -7,14 +7,9 @@ package kubernetes
 
 import (
 	"context"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -23,18 +18,6 @@ const (
 	waitTimeout = 4 * time.Minute
 	pollEvery   = 500 * time.Millisecond
 )
-
-// tool returns the path of a program in bin/kubernetes, or else in PATH.
-func tool(t *testing.T, name string) string {
-	t.Helper()
-	path, err := filepath.Abs("../../bin/kubernetes/bin/" + name)
-	harness.Must(t, err)
-	if _, err = os.Stat(path); err != nil {
-		path, err = exec.LookPath(name)
-	}
-	testenv.Need(t, err)
-	return path
-}
 
 // await waits until condition returns nil. It gives up if the test has failed.
 func await(t *testing.T, what string, condition func() error) {

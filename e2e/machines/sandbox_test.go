@@ -53,7 +53,7 @@ func examples(t *testing.T) map[string]string {
 		setting, _, _ := strings.Cut(block[1], ":")
 		found[setting] = block[1]
 	}
-	for _, setting := range []string{"triggers", "blockers", "hooks", "health"} {
+	for _, setting := range []string{"triggers", "blockers", "hooks", "kubernetes", "health"} {
 		if found[setting] == "" {
 			t.Fatalf("%s has no example of %s", settingsFile, setting)
 		}
@@ -104,9 +104,13 @@ func TestExamplesInTheSandbox(t *testing.T) {
 	})
 	m := r.Machines[0]
 	for setting, block := range examples(t) {
+		if setting == "kubernetes" {
+			continue // TestKubernetes has it
+		}
 		m.WriteFile(examplesDir+"50-"+setting+".yaml", strings.ReplaceAll(block, "https://prometheus.example.com/", prometheus(t)))
 	}
 	m.WriteFile(examplesDir+"60-one-member.yaml", "blockers: {quorum: false, min_uptime: 0s}\n")
+	m.WriteFile(examplesDir+"60-no-rpm.yaml", "triggers: {dnf: false}\n") // TestDNF has it
 	execute(t, m, "systemctl", "restart", "locksmithd.service")
 	r.wantReboots(m)
 	r.awaitReboots(m)

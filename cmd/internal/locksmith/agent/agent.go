@@ -204,7 +204,7 @@ func (a *Agent) stepTimeout() time.Duration {
 func (a *Agent) callTimeout() time.Duration {
 	hooks := &a.Settings.Hooks
 	const brakes = 2 * storeTimeout // before each program
-	programs := time.Duration(max(len(hooks.Before), len(hooks.After))) * (hooks.Timeout + brakes)
+	programs := time.Duration(max(len(a.Settings.HooksOf("before")), len(a.Settings.HooksOf("after")))) * (hooks.Timeout + brakes)
 	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
 }
 

@@ -42,6 +42,8 @@ type Config struct {
 	Health   Health        `yaml:"health"`
 	Metrics  Metrics       `yaml:"metrics"`
 	Poll     time.Duration `yaml:"poll"` // between two checks of the machine; 10ms to 1h
+
+	Kubernetes Kubernetes `yaml:"kubernetes"`
 }
 
 // Window has the settings windows, blackouts, expected_duration and jitter.
@@ -82,6 +84,7 @@ type Triggers struct {
 	SentinelFile    string   `yaml:"sentinel_file"`    // requests a reboot while it exists, so it must not survive the reboot; empty: none
 	SentinelCommand []string `yaml:"sentinel_command"` // program and arguments: exit code 0 requests a reboot, 1 does not; empty: none
 	Needrestart     bool     `yaml:"needrestart"`      // ask needrestart(1) whether a newer kernel is installed
+	DNF             bool     `yaml:"dnf"`              // ask dnf whether a kernel or a core library was updated
 	UpdateEngine    bool     `yaml:"update_engine"`    // listen to Flatcar's update_engine, and to locksmithctl send-need-reboot
 }
 

@@ -12,7 +12,7 @@ import (
 const sampleFile = "../../../../deploy/systemd/locksmithd.yaml"
 
 // TestSample: the shipped file sets nothing. Without each # it sets every
-// setting to its default.
+// setting to its default. The file may not change, or upgrades would ask about it: the manual has the newer settings.
 func TestSample(t *testing.T) {
 	shipped, err := os.ReadFile(sampleFile)
 	if err != nil {
@@ -29,11 +29,26 @@ func TestSample(t *testing.T) {
 			t.Errorf("%s: the configuration is %s, want the defaults\n%s", name, got, want)
 		}
 		for _, setting := range Settings() {
-			if _, set := l.Origins[setting]; set != (name == "without #") {
+			if _, set := l.Origins[setting]; set != (name == "without #") && (set || !isInManual(t, setting)) {
 				t.Errorf("%s: setting %s has an origin: %t", name, setting, set)
 			}
 		}
 	}
+}
+
+// isInManual reports whether LOCKSMITH.md names a setting, or sets it in an example.
+func isInManual(t *testing.T, setting string) bool {
+	t.Helper()
+	text, err := os.ReadFile("../../../../docs/LOCKSMITH.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, example := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(text), -1) {
+		if _, set := load(t, Input{Root: tree(t, map[string]string{etc: example[1]})}).Origins[setting]; set {
+			return true
+		}
+	}
+	return strings.Contains(string(text), "`"+setting+"`")
 }
 
 // TestSampleExamples: the examples in the comments of the sample are valid.

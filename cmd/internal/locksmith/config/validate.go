@@ -34,6 +34,7 @@ func (c *Config) Validate() error {
 	c.Blockers.validate(&f)
 	f.If(c.Hooks.Timeout <= 0, "hooks.timeout", "%v must be above 0", c.Hooks.Timeout)
 	c.Health.validate(&f)
+	c.Kubernetes.validate(&f, c.Hooks.Timeout)
 	for name, argv := range c.Programs {
 		f.Add(name, command.Validate(argv))
 	}
@@ -67,8 +68,8 @@ func (r *Reboot) validate(f *setting.Errors) {
 }
 
 func (t *Triggers) validate(f *setting.Errors) {
-	isSet := t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.UpdateEngine
-	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart or update_engine")
+	isSet := t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.DNF || t.UpdateEngine
+	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart, dnf or update_engine")
 	f.IfSet("triggers.sentinel_file", t.SentinelFile, setting.Absolute)
 	if len(t.SentinelCommand) > 0 {
 		f.Add("triggers.sentinel_command", command.Validate(t.SentinelCommand))

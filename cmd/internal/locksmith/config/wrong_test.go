@@ -37,6 +37,14 @@ func TestWrongSettings(t *testing.T) {
 		{"poll: !!str 5s", ":1: the tag !!str is not allowed"},
 		{"? [poll]\n: 5s", "there is no such setting"},
 
+		{"kubernetes: {node: a}", "kubernetes.drain: it is false, but other kubernetes settings need it"},
+		{"kubernetes: {blocking_pods: [a=b], drain_flags: [--force]}", "kubernetes.drain: it is false"},
+		{"kubernetes: {drain: true, node: Pool-A}", `:1: kubernetes.node: "Pool-A" is not the name of a node`},
+		{"kubernetes: {drain: true, kubeconfig: .kube/config}", ":1: kubernetes.kubeconfig: "},
+		{"kubernetes: {drain: true, drain_flags: [--grace-period, 60]}", `:1: kubernetes.drain_flags[1]: "60" must be --flag or --flag=value`},
+		{"kubernetes: {drain: true, reboot_delay: 5m}", ":1: kubernetes.reboot_delay: 5m0s must be 0s or more, and below hooks.timeout"},
+		{"kubernetes: {blocking_pods: ['']}", ":1: kubernetes.blocking_pods[0]: it is empty"},
+
 		{"poll:", ":1: poll: it has no value"},
 		{"windows:", ":1: windows: it has no value"},
 		{"windows: [~]", ":1: windows[0]: it has no value"},

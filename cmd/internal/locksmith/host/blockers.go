@@ -41,6 +41,9 @@ func (h *Host) Blocks(ctx context.Context) []Reason {
 	if c.Prometheus.URL != "" {
 		all.add("prometheus", h.askPrometheus)
 	}
+	if h.Settings.Kubernetes.IsUsed() {
+		all.add("kubernetes", h.node().askBlockers)
+	}
 	if c.Quorum {
 		all.add("quorum", h.askQuorum)
 	}

@@ -51,6 +51,9 @@ func (h *Host) check(ctx context.Context) (all probes) {
 	if c.SystemRunning {
 		add("system", checkSystem)
 	}
+	if h.Settings.Kubernetes.Drain {
+		add("kubernetes", h.node().checkReady)
+	}
 	for _, name := range c.Units {
 		all.add("unit "+name, func(ctx context.Context) ([]string, error) {
 			u, err := bus.Systemd{}.Unit(ctx, name)

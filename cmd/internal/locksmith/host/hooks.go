@@ -26,7 +26,7 @@ func (h *Host) Hooks(ctx context.Context, side string, variables map[string]stri
 		value = strings.ReplaceAll(value, "\x00", " ") // a zero byte would keep the program from starting
 		env = append(env, "LOCKSMITH_"+name+"="+strings.ToValidUTF8(value[:min(len(value), maxVariable)], ""))
 	}
-	for _, argv := range map[string][][]string{"before": c.Before, "after": c.After}[side] {
+	for _, argv := range h.Settings.HooksOf(side) {
 		if proceed != nil {
 			if err := proceed(); err != nil {
 				return err
@@ -35,7 +35,7 @@ func (h *Host) Hooks(ctx context.Context, side string, variables map[string]stri
 		log := h.Log.With("hook", side, "program", argv[0])
 		start := time.Now()
 		bounded, cancel := withTimeout(ctx, c.Timeout)
-		err := command.Check(bounded, argv, command.Options{Env: env, Line: func(line string) { log.Info(line) }})
+		err := h.runHook(bounded, argv, command.Options{Env: env, Line: func(line string) { log.Info(line) }})
 		cancel()
 		if err != nil {
 			return fmt.Errorf("hooks: %s: %w", side, err)

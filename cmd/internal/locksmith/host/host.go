@@ -36,6 +36,7 @@ type Host struct {
 
 	engine      *updateEngine
 	needrestart needrestart
+	dnf         dnf
 	leaving     bool // logind's last answer was that a shutdown is in progress
 }
 
@@ -52,6 +53,12 @@ func New(c *config.Config, store *clientv3.Client, state StateDir, log *slog.Log
 	needs("triggers.sentinel_command", c.Triggers.SentinelCommand...)
 	if c.Triggers.Needrestart {
 		needs("triggers.needrestart", "needrestart")
+	}
+	if c.Triggers.DNF {
+		needs("triggers.dnf", "dnf")
+	}
+	if c.Kubernetes.IsUsed() {
+		needs("kubernetes", "kubectl")
 	}
 	f.If(c.Blockers.Quorum && store == nil, "blockers.quorum", "there is no store to ask")
 	needs("reboot.command", c.Reboot.Command...)

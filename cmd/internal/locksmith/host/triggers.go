@@ -56,6 +56,9 @@ func (h *Host) Wanted(ctx context.Context) (requests []Request, err error) {
 	if c.Needrestart {
 		ask("needrestart", h.needrestart.Wanted)
 	}
+	if c.DNF {
+		ask("dnf", h.askDNF)
+	}
 	return requests, err
 }
 

@@ -206,12 +206,7 @@ func TestKernel(t *testing.T) {
 // fakeNeedrestart replaces needrestart with a script.
 func fakeNeedrestart(t *testing.T, script string) {
 	t.Helper()
-	dir := t.TempDir()
-	name := filepath.Join(dir, "needrestart")
-	if err := os.WriteFile(name, []byte("#!/bin/sh\n"+script), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	fakePrograms(t, map[string]string{"needrestart": script})
 }
 
 func TestNeedrestart(t *testing.T) {
@@ -297,6 +292,8 @@ func TestMissingPrograms(t *testing.T) {
 		`triggers.sentinel_command: exec: "no-such"`:     {Triggers: config.Triggers{SentinelCommand: []string{"no-such"}}},
 		`triggers.sentinel_command: exec: "/etc/passwd"`: {Triggers: config.Triggers{SentinelCommand: []string{"/etc/passwd"}}},
 		`triggers.needrestart: exec: "needrestart"`:      {Triggers: config.Triggers{Needrestart: true}},
+		`triggers.dnf: exec: "dnf"`:                      {Triggers: config.Triggers{DNF: true}},
+		`kubernetes: exec: "kubectl"`:                    {Kubernetes: config.Kubernetes{Drain: true}},
 		`reboot.command: exec: "no-such"`:                {Reboot: config.Reboot{Command: []string{"no-such", "now"}}},
 	} {
 		if _, err := New(&c, nil, "", silent()); err == nil || !strings.HasPrefix(err.Error(), want) {
