@@ -67,7 +67,7 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 
 # The packages of make test-long, the slowest first. Those with faults or attacks keep the CPUs busy; the others mostly wait.
 LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)
-LONG_WAITING := $(addprefix e2e/,machines browser conformance packages keysv2 kubernetes databases clients prove maintenance demo) \
+LONG_WAITING := $(addprefix e2e/,machines browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo) \
 	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
 # Further packages that use the CPUs while those wait.
 BESIDE       :=
@@ -225,6 +225,7 @@ install-coordd:
 	$(call manual,coordd)
 	install -D -m 644 -t $(to)/share/doc/coordd/examples deploy/coordd.yaml
 	$(call keep,deploy/systemd/coordd.env,$(DESTDIR)/etc/coordd/coordd.env,640)
+	$(call keep,deploy/needrestart.conf,$(DESTDIR)/etc/needrestart/conf.d/coordd.conf,644)
 	$(call keep,deploy/systemd/backup.env,$(DESTDIR)/etc/coordd/backup.env,640)
 	$(call describe,coordd)
 	$(call describe,coordctl)
@@ -239,7 +240,7 @@ install-locksmith:
 	install -D -m 644 deploy/systemd/locksmith-tmpfiles.conf $(to)/lib/tmpfiles.d/locksmith.conf
 	install -D -m 644 -t $(DESTDIR)$(POLKIT) deploy/systemd/50-locksmith.rules
 	$(call manual,locksmith)
-	install -D -m 644 -t $(to)/share/doc/locksmith/examples $(wildcard deploy/systemd/locksmithd-*.conf)
+	install -D -m 644 -t $(to)/share/doc/locksmith/examples $(wildcard deploy/systemd/locksmithd-*.conf) deploy/locksmith-rbac.yaml
 	$(call keep,deploy/systemd/locksmith.env,$(DESTDIR)/etc/locksmith/locksmith.env,640)
 	$(call keep,deploy/systemd/locksmithd.yaml,$(DESTDIR)/etc/locksmith/locksmithd.yaml,644)
 	$(call describe,locksmithd)

@@ -123,6 +123,7 @@ func (s system) checkInstalled(t *testing.T) {
 	for name, want := range map[string]os.FileMode{
 		"var/lib/coordd": 0o700, "etc/coordd": 0o750, "etc/coordd/coordd.env": 0o640, "etc/coordd/backup.env": 0o640,
 		"etc/locksmith/locksmith.env": 0o640, "usr/bin/coordd": 0o755,
+		"etc/locksmith/locksmithd.yaml.d": 0o755, "etc/needrestart/conf.d/coordd.conf": 0o644,
 	} {
 		info, err := os.Stat(s.path(name))
 		harness.Must(t, err)
