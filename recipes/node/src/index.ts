@@ -1,0 +1,14 @@
+export type { AcquireOptions, ClientOptions, LockOptions, SemaphoreOptions, Work } from "./client.js";
+export { Client } from "./client.js";
+export {
+  BusyError,
+  ClosedError,
+  CoorddError,
+  LostError,
+  RefusedError,
+  TokenError,
+  UnavailableError,
+} from "./errors.js";
+export type { GuardOptions, Token } from "./fence.js";
+export { Guard, parseToken } from "./fence.js";
+export type { Hold } from "./session.js";

@@ -1,0 +1,66 @@
+// What only Node has. e2e/languages runs this, with the credentials folder of a cluster in CREDENTIALS.
+
+const assert = require("node:assert/strict");
+const { test } = require("node:test");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { BusyError, Client, ClosedError, RefusedError } = require("coordd");
+
+const connect = () => new Client({ credentials: process.env.CREDENTIALS, ttlSeconds: 600, timeoutMs: 120_000 });
+const client = connect();
+
+test("calls of one client exclude each other", async ({ name }) => {
+  const keys = [];
+  const work = async ({ token, sortKey }) => {
+    keys.push(sortKey);
+    assert.ok(await client.verify(token, name));
+    keys.push(sortKey);
+  };
+  await Promise.all(Array.from({ length: 20 }, () => client.lock(name, work)));
+  assert.deepEqual(keys, keys.toSorted());
+  assert.equal(new Set(keys).size, 20);
+});
+
+test("a signal ends a wait, and reaches the work", async ({ name }) => {
+  const holder = new AbortController();
+  const held = client.lock(name, { signal: holder.signal }, async ({ signal }) => {
+    await assert.rejects(client.lock(name, { signal: AbortSignal.timeout(300) }, assert.fail), {
+      name: "TimeoutError",
+    });
+    holder.abort(new Error("enough"));
+    await assert.rejects(client.lock(name, { waitMs: 0 }, assert.fail), BusyError);
+    await sleep(3_600_000, undefined, { signal });
+  });
+  await assert.rejects(held, /enough/);
+  const signal = await client.lock(name, { waitMs: 0 }, (hold) => hold.signal);
+  assert.throws(() => signal.throwIfAborted(), ClosedError);
+});
+
+test("close resolves after the release", async ({ name }) => {
+  const closing = connect();
+  const token = await new Promise((resolve, reject) => {
+    closing.lock(name, (hold) => sleep(200, resolve(hold.token))).catch(reject);
+  });
+  await closing.close();
+  assert.equal(await client.verify(token, name), false);
+  await assert.rejects(closing.lock(name, assert.fail), ClosedError);
+});
+
+test("bad input", async () => {
+  for (const options of [
+    "http://127.0.0.1:2379",
+    { ttl: 5 },
+    { ttlSeconds: 1.5 },
+    { timeoutMs: 0 },
+    { endpoints: [] },
+    { endpoints: "ftp://127.0.0.1" },
+    { endpoints: "http://user:secret@127.0.0.1" },
+    { endpoints: "http://127.0.0.1", tls: {} },
+    { credentials: "missing" },
+  ]) {
+    assert.throws(() => new Client(options), Error, JSON.stringify(options));
+  }
+  await assert.rejects(client.lock("a", { wait: 2 }, assert.fail), /unknown option wait/);
+  await assert.rejects(client.lock("a", { waitMs: -1 }, assert.fail), RangeError);
+  await assert.rejects(client.lock("a", {}), TypeError);
+  await assert.rejects(client.lock("", assert.fail), RefusedError);
+});

@@ -1,0 +1,62 @@
+// The check of tokens. e2e/languages runs this, with the path of recipes/fence/vectors.json in VECTORS.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { Guard, parseToken } from "coordd";
+
+const vectors = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
+
+const tokenOf = (revision, resource = "/r") => `f1:000000000000cafe:0:x:${revision}::${resource}:q/${revision}`;
+
+const resultOf = (guard, token) => guard.admit(token, () => "ok").catch((error) => error.reason);
+
+const resultsOf = (guard, tokens) => Promise.all(tokens.map((token) => resultOf(guard, token)));
+
+test("tokens", () => {
+  for (const { text, cluster, epoch, mode, revision, slot, resource, key, sort_key: sortKey } of vectors.tokens) {
+    const numbers = { cluster, epoch: BigInt(epoch), shared: mode === "s", revision: BigInt(revision) };
+    assert.deepEqual(parseToken(text), { ...numbers, slot, resource, key, sortKey });
+  }
+});
+
+test("malformed", async () => {
+  for (const text of [...vectors.malformed, undefined]) {
+    assert.equal(await resultOf(new Guard("/r"), text), "malformed", text);
+  }
+});
+
+test("names", async () => {
+  for (const { name, resource } of vectors.names) {
+    assert.equal(await resultOf(new Guard(name), tokenOf(1, resource)), "ok", name);
+  }
+});
+
+test("checks", async () => {
+  for (const { name, steps } of vectors.checks) {
+    const { resource, slot } = parseToken(steps[0].token);
+    const tokens = steps.map((step) => step.token);
+    const want = steps.map((step) => step.result);
+    assert.deepEqual(await resultsOf(new Guard(resource, { slots: [slot] }), tokens), want, name);
+  }
+});
+
+test("a made-up token locks nobody out", async () => {
+  const asked = [];
+  const confirm = async (token) => {
+    asked.push(token);
+    return token !== tokenOf(999);
+  };
+  const tokens = [5, 999, 5, 6, 5].map((revision) => tokenOf(revision));
+  assert.deepEqual(await resultsOf(new Guard("/r", { confirm }), tokens), ["ok", "stale", "ok", "ok", "stale"]);
+  assert.deepEqual(asked, [tokenOf(5), tokenOf(999), tokenOf(6)]);
+});
+
+test("the next holder waits for a write in progress", async () => {
+  const guard = new Guard("/r");
+  const writes = [];
+  const slow = guard.admit(tokenOf(1), () => setImmediate().then(() => writes.push(1)));
+  await Promise.all([slow, guard.admit(tokenOf(2), () => writes.push(2))]);
+  assert.deepEqual(writes, [1, 2]);
+});

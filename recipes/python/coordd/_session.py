@@ -1,0 +1,166 @@
+"""A session of coord.v1, and the hold that it carries.
+
+Each acquisition has a session of its own. So whatever a failed call has left in the store ends with that session.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+
+from ._errors import ClosedError, Error, LostError, RefusedError
+from ._transport import ABORTED, JSON, Transport, now
+
+_RETRY_SECONDS = 0.2
+
+
+class Session:
+    """Renews a lease on a thread of its own, and knows by the local clock how long the lease certainly lasts."""
+
+    def __init__(self, transport: Transport, name: str, ttl: int, timeout: float) -> None:
+        self.name = name
+        self.token = ""  # of the hold, once it is granted
+        self.release_asked = threading.Event()
+        self.interrupted = False  # the work must stop, but the session lasts until it has
+        self.closed = False
+        self._transport = transport
+        self._timeout = timeout
+        self._pid = os.getpid()
+        self._changed = threading.Condition()  # guards _deadline and _lost
+        self._lost = ""  # why; final
+        self._failure = ""  # of the last renewal
+        answer, sent = transport.call("sessions/open", {"ttl_seconds": ttl}, timeout)
+        self.id: str = answer["session"]
+        self._validity: float = answer["valid_for_ms"] / 1000
+        self._deadline = sent + self._validity
+        threading.Thread(target=self._keep_alive, name=f"coordd {name}", daemon=True).start()
+
+    def remaining(self) -> float:
+        """Return the seconds of validity. A session that was invalid for a moment stays so."""
+        with self._changed:
+            left = self._deadline - now()
+            if left <= 0:
+                self.lose("it was not renewed in time" + self._failure)
+            return 0 if self._lost or self.closed else left
+
+    def lose(self, why: str) -> None:
+        with self._changed:
+            self._lost = self._lost or why
+            self._changed.notify_all()
+
+    def interrupt(self) -> None:
+        with self._changed:
+            self.interrupted = True
+            self._changed.notify_all()
+
+    def loss(self) -> LostError | None:
+        return None if self.remaining() else LostError(f"lost {self.name}: {self._lost}")
+
+    def wait(self, seconds: float, *, interruptible: bool) -> None:
+        """Sleep while the session is valid."""
+        end = now() + seconds
+        with self._changed:
+            while (left := min(end - now(), self.remaining())) > 0 and not (interruptible and self.interrupted):
+                self._changed.wait(min(left, 1))  # its clock stands still while the machine is suspended
+
+    def call(self, method: str, request: JSON, takes: float = 0, *, insist: bool = False) -> JSON:
+        """Make a call that needs the session or its hold. With insist, it tries for as long as the session is valid."""
+        timeout = max(self._timeout, self.remaining()) if insist else self._timeout
+        try:
+            return self._transport.call(method, request, timeout, takes)[0]
+        except RefusedError as refusal:
+            if refusal.code != ABORTED:
+                raise
+            self.lose(str(refusal))
+            raise LostError(f"lost {self.name}: {refusal}") from None
+
+    def close(self, *, confirm: bool = False) -> LostError | None:
+        """Release what the session has, and return the loss of a hold that has not lasted until now.
+
+        With confirm, the cluster is asked whether the hold was broken since the last renewal. If no member answers,
+        the session ends with its TTL.
+        """
+        if self._pid != os.getpid():  # the hold belongs to the parent of this fork
+            return None
+        loss, end = self.loss(), now() + min(self._timeout, self.remaining())
+        try:
+            if confirm and not loss and (why := self._renew(end - now())):
+                loss = LostError(f"lost {self.name}: {why}")
+        finally:
+            with self._changed:
+                self.closed = True
+                self._changed.notify_all()
+            with suppress(Error):
+                self._transport.call("sessions/close", {"session": self.id}, max(end - now(), 1))
+        return loss
+
+    def _keep_alive(self) -> None:
+        while True:
+            self.wait(max(self.remaining() - self._validity * 2 / 3, _RETRY_SECONDS), interruptible=False)
+            if not (left := self.remaining()):
+                return
+            if why := self._renew(left):
+                self.lose(why)
+
+    def _renew(self, timeout: float) -> str:
+        """Renew the lease. If the cluster says that the session or its hold has ended, return why."""
+        holds = [{"token": self.token, "name": self.name}] if self.token else []
+        try:
+            answer, sent = self._transport.call("sessions/renew", {"session": self.id, "holds": holds}, timeout)
+        except Error as error:
+            self._failure = f": {error}"
+            return str(error) if isinstance(error, RefusedError) and error.code == ABORTED else ""
+        self._failure = ""
+        with self._changed:
+            if self.remaining():
+                self._deadline = max(self._deadline, sent + answer["valid_for_ms"] / 1000)
+        if answer.get("release_asked"):
+            self.release_asked.set()
+        return "it was broken" if answer.get("lost") else ""
+
+
+class Hold:
+    """What a block of Client.lock, semaphore or lead holds. Any thread may use it."""
+
+    def __init__(self, session: Session, granted: JSON) -> None:
+        self._session = session
+        self.token: str = granted["token"]
+        """The fencing token. Send it with each write."""
+        self.sort_key: str = granted["sort_key"]
+        """41 characters that sort in the order of the grants, for a column of a database."""
+        self.slot_tokens: tuple[str, ...] = tuple(granted.get("slot_tokens", ()))
+        """For a semaphore, the token of each slot that is held."""
+        self.release_asked: threading.Event = session.release_asked
+        """Is set when somebody asks for a release. The holder decides."""
+
+    @property
+    def valid(self) -> bool:
+        """Whether the work may go on. It reads the clock, so it is also right just after a pause of the process."""
+        return self._session.remaining() > 0 and not self._session.interrupted
+
+    def check(self) -> None:
+        """Raise LostError or ClosedError if the work must stop."""
+        if self._session.closed:
+            raise ClosedError(f"{self._session.name} was released")
+        if loss := self._session.loss():
+            raise loss
+        if self._session.interrupted:
+            raise ClosedError("the client is closed")
+
+    def sleep(self, seconds: float = math.inf) -> None:
+        """Sleep, and raise like check as soon as the work must stop."""
+        self._session.wait(seconds, interruptible=True)
+        self.check()
+
+    def on_stop(self, callback: Callable[[], object]) -> None:
+        """Call a function on another thread if the work must stop before the block ends, for work that cannot check."""
+
+        def watch() -> None:
+            self._session.wait(math.inf, interruptible=True)
+            if not self._session.closed:
+                callback()
+
+        threading.Thread(target=watch, name=f"coordd {self._session.name} on_stop", daemon=True).start()

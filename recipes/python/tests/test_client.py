@@ -1,0 +1,75 @@
+"""What only Python has. e2e/languages runs this, with the credentials folder of a cluster in CREDENTIALS."""
+
+import os
+import signal
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
+from typing import Any
+from unittest import mock
+
+import coordd
+from coordd._transport import now
+
+
+class ClientTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = coordd.Client(credentials=os.environ["CREDENTIALS"], ttl=600, timeout=120)
+        self.addCleanup(self.client.close)
+
+    def test_threads_share_a_client(self) -> None:
+        keys = []
+
+        def work(_: int) -> None:
+            with self.client.lock(self.id()) as hold:
+                keys.append(hold.sort_key)
+                self.assertTrue(self.client.verify(hold.token, self.id()))
+                keys.append(hold.sort_key)
+
+        with ThreadPoolExecutor(10) as pool:
+            list(pool.map(work, range(20)))
+        self.assertEqual(keys, sorted(keys))
+        self.assertEqual(len(set(keys)), 20)
+
+    def test_fork_leaves_the_hold_and_the_connections_to_its_parent(self) -> None:
+        with self.client.lock(self.id()) as hold:
+            if child := os.fork():
+                self.assertEqual(os.waitpid(child, 0)[1], 0)
+                self.assertTrue(self.client.verify(hold.token, self.id()))
+        if not child:
+            os._exit(0 if self.client.verify(hold.token, self.id()) else 1)
+
+    def test_hold_that_was_invalid_for_a_moment_stays_so(self) -> None:
+        with self.assertRaisesRegex(coordd.LostError, "not renewed in time"), self.client.lock(self.id()) as hold:
+            with mock.patch("coordd._session.now", return_value=now() + 600):
+                self.assertFalse(hold.valid)
+            self.assertFalse(hold.valid)
+
+    def test_hold_ends_with_its_block(self) -> None:
+        with self.client.lock(self.id()) as hold:
+            hold.sleep(0.01)
+        self.assertRaises(coordd.ClosedError, hold.check)
+
+    def test_job_runs_again_after_ctrl_c(self) -> None:
+        due = datetime(2024, 1, 1, tzinfo=timezone.utc)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        with self.assertRaises(KeyboardInterrupt):
+            self.client.run_once(self.id(), due, lambda _: signal.raise_signal(signal.SIGINT))
+        self.assertTrue(self.client.run_once(self.id(), due, lambda _: None, wait=0))
+
+    def test_bad_input(self) -> None:
+        options: list[dict[str, Any]] = [
+            {"ttl": 0},
+            {"ttl": 1.5},
+            {"timeout": 0},
+            {"endpoints": []},
+            {"endpoints": "ftp://127.0.0.1"},
+            {"endpoints": "127.0.0.1:port"},
+            {"endpoints": "http://user:secret@127.0.0.1"},
+        ]
+        for bad in options:
+            self.assertRaises(ValueError, coordd.Client, **bad)
+        self.assertRaises(FileNotFoundError, coordd.Client, credentials="missing")
+        self.assertRaises(ValueError, self.client.lock("a", wait=-1).__enter__)
+        self.assertRaises(coordd.RefusedError, self.client.lock("").__enter__)
+        self.assertRaisesRegex(ValueError, "time zone", self.client.run_once, "a", datetime.now(), print)  # noqa: DTZ005
