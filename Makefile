@@ -1,6 +1,6 @@
 # Every target needs Go, git and make alone, but where it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients released play demo test test-long race mutants sim sim-night crash-states fuzz lint vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries released play demo test test-long race mutants sim sim-night crash-states fuzz lint lint-libraries vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -31,9 +31,16 @@ peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare w
 disks: ## the disk that forgets, on which tests run members: bin/forgetfs (they need root on Linux)
 	cd coordd/internal/storage/disk/forgetfs && $(GO) build -o $(CURDIR)/bin/forgetfs .
 
-clients: ## the clients in other languages and the proxies that tests run, from npm and Debian (the first time as root)
+clients: recipes/node/node_modules ## the clients in other languages and the proxies that tests run, from npm and Debian (the first time as root)
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
 	e2e/clients/packages.sh
+
+libraries: recipes/node/node_modules ## the Python wheel and the npm package in bin/libraries/ (needs flit and npm)
+	deploy/libraries.sh $(or $(VERSION),v0.0.0) bin/libraries
+
+recipes/node/node_modules: recipes/node/package-lock.json
+	cd recipes/node && npm ci --include=dev --ignore-scripts --prefer-offline --loglevel=error
+	touch $@
 
 # The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
 RELEASED        ?= 750879d
@@ -67,7 +74,7 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 
 # The packages of make test-long, the slowest first. Those with faults or attacks keep the CPUs busy; the others mostly wait.
 LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)
-LONG_WAITING := $(addprefix e2e/,machines browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo) \
+LONG_WAITING := $(addprefix e2e/,machines languages browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo) \
 	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
 # Further packages that use the CPUs while those wait.
 BESIDE       :=
@@ -105,7 +112,7 @@ on-etcd/cmd/internal/locksmith/agent: SKIP := Explore
 on-etcd/%:
 	@$(TEST) ./$* -on-etcd -skip $(SKIP)
 
-test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip and root)
+test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip, make clients and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
 
 # The packages in which most goroutines share memory. The detector does not see into the processes that e2e starts.
@@ -145,11 +152,23 @@ GOLANGCI_LINT ?= $(GO) tool -modfile=$(CURDIR)/.ci/golangci-lint/go.mod golangci
 # Its cache has absolute paths. Findings from another checkout would match no exclusion of .golangci.yml.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
 
-lint: ## golangci-lint, buf lint, and whether messages are still those of the last release
+lint: lint-libraries ## golangci-lint, buf lint, whether messages are still those of the last release, and the linters of the libraries
 	@$(GOLANGCI_LINT) fmt --diff $$(git ls-files '*.go')
 	for module in . $(MODULES); do (cd $$module && $(GOLANGCI_LINT) run) || exit 1; done
 	cd proto && $(TOOL) buf lint
 	git archive $(RELEASED):proto | (cd proto && $(TOOL) buf breaking --against '-#format=tar')
+
+# PYTHON_TOOLS=folder uses mypy and ruff of the same versions from there, instead of conda-forge's.
+PYTHON_TOOLS ?= bin/python-tools/bin
+
+bin/python-tools/bin:
+	micromamba create -qy -p $(CURDIR)/bin/python-tools --override-channels -c conda-forge python=3.11 mypy=2.3.0 ruff=0.16.9
+
+lint-libraries: recipes/node/node_modules | $(PYTHON_TOOLS) ## mypy, ruff, tsc and Biome (needs npm and micromamba)
+	$(PYTHON_TOOLS)/ruff format --no-cache --diff recipes/python/coordd recipes/python/tests
+	$(PYTHON_TOOLS)/ruff check --no-cache recipes/python
+	$(PYTHON_TOOLS)/mypy --config-file recipes/python/pyproject.toml --cache-dir bin/mypy-cache recipes/python
+	cd recipes/node && node_modules/.bin/tsc --noEmit && node_modules/.bin/biome ci --error-on-warnings
 
 vuln: ## known vulnerabilities in the code that coordd calls, by govulncheck (needs the network)
 	$(GO) tool -modfile=.ci/govulncheck/go.mod govulncheck ./...
@@ -256,8 +275,8 @@ image: ## the container image coordd:VERSION and coordd:latest; GOARCH=arm64 for
 	GOOS=linux $(MAKE) --no-print-directory build BIN=bin/image BINARIES='coordd coordctl'
 	deploy/image.sh bin/image $(or $(VERSION),devel)
 
-release: ## archives, packages and images of the last commit in bin/release/, for VERSION=v1.0.0 (needs podman and zip)
+release: ## archives, packages, images and libraries of the last commit in bin/release/, for VERSION=v1.0.0 (needs podman, zip, flit and npm)
 	@deploy/release.sh '$(VERSION)' bin/release
 
 clean: ## removes what build and peers made
-	rm -rf bin e2e/peers/bin e2e/clients/node/node_modules
+	rm -rf bin e2e/peers/bin e2e/clients/node/node_modules recipes/node/node_modules

@@ -10,8 +10,8 @@ fail() {
 }
 echo "$version" | grep -Eqx 'v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z][0-9A-Za-z.]*)?' ||
 	fail "The version is '$version'. Give one such as VERSION=v1.0.0 or VERSION=v1.0.0-rc.1."
-for tool in podman zip; do
-	command -v $tool >/dev/null || fail "A release needs $tool. On Debian: apt-get install podman zip"
+for tool in podman zip flit npm; do
+	command -v $tool >/dev/null || fail "A release needs $tool. On Debian: apt-get install podman zip flit npm"
 done
 git diff --quiet HEAD || echo 'Warning: the release does not contain your uncommitted changes.' >&2
 
@@ -81,6 +81,9 @@ image() {
 	pack "$files/coordd-$version-image-$1.tar" "$saved" manifest.json config.json layer.tar
 }
 
+echo 'Making the libraries for Python and Node.'
+make -s libraries VERSION="$version" >/dev/null
+mv bin/libraries/* "$files"
 for target in $targets; do
 	echo "Compiling for $target. The first time, this takes minutes."
 	compile "$target"

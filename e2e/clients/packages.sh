@@ -1,8 +1,8 @@
 #!/bin/sh
-# Installs the clients and proxies that Debian has, and starts none of their services.
+# Installs the clients, proxies and tools for the wheel that Debian has, and starts none of their services.
 set -e
 packages='python3-etcd3 default-jdk-headless libgrpc-java libnetty-java libnetty-tcnative-java libperfmark-java libprotobuf-java
-  nginx-light libnginx-mod-stream haproxy caddy'
+  nginx-light libnginx-mod-stream haproxy caddy flit python3-pip'
 if dpkg -s $packages >/dev/null 2>&1; then exit; fi
 if test "$(id -u)" != 0; then
   echo "run $0 as root: it installs" $packages

@@ -25,7 +25,7 @@ const (
 )
 
 func TestRelease(t *testing.T) {
-	need(t, "podman", "runc", "zip", "unzip", "dpkg-deb", "rpm", "locale-gen")
+	need(t, "podman", "runc", "zip", "unzip", "dpkg-deb", "rpm", "locale-gen", "flit", "npm")
 	dir := makeRelease(t, "umask 022; export TZ=UTC LC_ALL=C")
 	t.Run("checksums", func(t *testing.T) {
 		checked := run(t, dir, "sha256sum", "--check", "--strict", "SHA256SUMS")
@@ -48,6 +48,7 @@ func TestRelease(t *testing.T) {
 	})
 	t.Run("files", func(t *testing.T) {
 		t.Parallel()
+		t.Run("libraries", func(t *testing.T) { testLibraries(t, dir) })
 		for _, target := range []string{"linux-amd64", "linux-arm64", "darwin-amd64", "darwin-arm64", "windows-amd64"} {
 			t.Run("archive "+target, func(t *testing.T) { testArchive(t, dir, target) })
 		}
@@ -152,6 +153,18 @@ func testPackages(t *testing.T, dir, architecture string) {
 			contains(t, "the RPM package", rpm, fmt.Sprintf("/usr/bin/%s %x\n", program, sha256.Sum256([]byte(read(t, root, "usr/bin", program)))))
 		}
 	}
+}
+
+// testLibraries installs the wheel and the npm package without a registry. e2e/languages tests what they do.
+func testLibraries(t *testing.T, dir string) {
+	const python = "/usr/bin/python3" // make clients installs its pip
+	app := t.TempDir()
+	run(t, app, python, "-m", "pip", "install", "--no-index", "--target=.", filepath.Join(dir, "coordd-1.2.3rc1-py3-none-any.whl"))
+	contains(t, "the wheel", run(t, app, python, "-c",
+		"import coordd, importlib.metadata as m; print(m.version('coordd'), coordd.Client().lock)"), "1.2.3rc1 <bound method")
+	run(t, app, "npm", "install", "--offline", "--no-audit", "--prefix=.", filepath.Join(dir, "coordd-1.2.3-rc.1.tgz"))
+	contains(t, "the npm package", run(t, app, "node", "--print",
+		"`${require('coordd/package.json').version} ${typeof new (require('coordd').Client)().lock}`"), "1.2.3-rc.1 function")
 }
 
 func testSavedImage(t *testing.T, dir, architecture string) {
