@@ -1,9 +1,7 @@
 package locks
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -11,7 +9,6 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // section returns a section of a page, whose path is relative to the module.
@@ -74,31 +71,4 @@ func TestCoordV1Examples(t *testing.T) {
 	text := harness.ReadFile(t, "../../proto/coordv1/README.md")
 	address := strings.TrimPrefix(harness.StartSpec(t, cluster.Spec{Plain: true}).Members[0].ClientURL, "http://")
 	runScript(t, strings.ReplaceAll(blocks(string(text), "sh"), "127.0.0.1:2379", address), 17)
-}
-
-// TestClientsPage runs the programs of docs/CLIENTS.md on a new member. Each acquires and releases the same lock.
-func TestClientsPage(t *testing.T) {
-	t.Parallel()
-	address := strings.TrimPrefix(harness.StartSpec(t, cluster.Spec{Plain: true}).Members[0].ClientURL, "http://")
-	host, port, _ := strings.Cut(address, ":")
-	code := func(title, language string) string {
-		return strings.NewReplacer("127.0.0.1:2379", address, `"127.0.0.1", 2379`, `"`+host+`", `+port).
-			Replace(blocks(section(t, "docs/CLIENTS.md", title), language))
-	}
-	runScript(t, code("curl", "sh"), 1)
-	for _, c := range []struct{ title, language, program, file string }{
-		{"Python", "python", "python3", "lock.py"},
-		{"Node", "js", "node", "lock.mjs"},
-		{"Java", "java", "java", "Lock.java"},
-	} {
-		t.Run(c.title, func(t *testing.T) {
-			testenv.NeedProgram(t, c.program)
-			file := filepath.Join(t.TempDir(), c.file)
-			harness.Must(t, os.WriteFile(file, []byte(code(c.title, c.language)), 0o644))
-			out := run(t, "", c.program, file)
-			if !strings.Contains(out, "holding f1:") || !strings.Contains(out, "released") || !strings.Contains(strings.ToLower(out), "true") {
-				t.Errorf("%s did not acquire and release the lock: %s", c.program, out)
-			}
-		})
-	}
 }

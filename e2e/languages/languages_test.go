@@ -1,0 +1,115 @@
+// Package languages tests the libraries for Python and Node as users get them: it builds their packages, installs
+// them outside the checkout, and runs programs that use them against real members.
+package languages
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+)
+
+// python is Debian's, for which make clients installs pip and flit.
+const python = "/usr/bin/python3"
+
+func TestMain(m *testing.M) {
+	if task := os.Getenv(goTaskVariable); task != "" {
+		contendInGo(task)
+	}
+	harness.Main(m)
+}
+
+// language is a library, installed in dir.
+type language struct {
+	name, dir   string
+	interpreter string
+	contender   string // file
+}
+
+func TestLibraries(t *testing.T) {
+	libraries := install(t)
+	shared := newSite(t)
+	t.Run("faults", func(t *testing.T) {
+		t.Parallel()
+		testFaults(t, libraries)
+	})
+	t.Run("outage", func(t *testing.T) {
+		t.Parallel()
+		testOutage(t, libraries)
+	})
+	t.Run("manual", func(t *testing.T) {
+		t.Parallel()
+		testManual(t, shared, libraries[0], libraries[1])
+	})
+	t.Run("own tests", func(t *testing.T) {
+		t.Parallel()
+		testOwnTests(t, shared, libraries[0], libraries[1])
+	})
+	for _, l := range libraries {
+		for name, test := range scenarios {
+			t.Run(l.name+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				test(t, stage{site: shared, language: l, lock: t.Name()})
+			})
+		}
+	}
+}
+
+// install builds both packages, and installs each in a new directory with its contender.
+func install(t *testing.T) []language {
+	t.Helper()
+	root, err := filepath.Abs("../..")
+	harness.Must(t, err)
+	tsc := filepath.Join(root, "recipes/node/node_modules/.bin/tsc")
+	for _, argv := range [][]string{{python, "-c", "import flit_core, pip"}, {"npm", "--version"}, {tsc, "--version"}} {
+		if err := command(t, "", argv...).Run(); err != nil {
+			testenv.Skip(t, "%s: %v; 'make clients' installs what is missing", strings.Join(argv, " "), err)
+		}
+	}
+	packages := t.TempDir()
+	run(t, root, "deploy/libraries.sh", "v1.2.3", packages)
+
+	py := language{name: "Python", dir: t.TempDir(), contender: "contender.py"}
+	py.interpreter = filepath.Join(py.dir, "venv/bin/python")
+	run(t, py.dir, python, "-m", "venv", "--without-pip", "venv")
+	run(t, py.dir, python, "-m", "pip", "--python", py.interpreter, "install", "--no-index", packages+"/coordd-1.2.3-py3-none-any.whl")
+	harness.Must(t, os.CopyFS(py.dir, os.DirFS(root+"/recipes/python/tests")))
+
+	node := language{name: "Node", dir: t.TempDir(), interpreter: "node", contender: "contender.mjs"}
+	run(t, node.dir, "npm", "install", "--offline", "--no-audit", "--prefix", ".", packages+"/coordd-1.2.3.tgz")
+	harness.Must(t, os.CopyFS(node.dir, os.DirFS(root+"/recipes/node/test")))
+	run(t, node.dir, tsc, "--strict", "--module", "node20", "--target", "es2022", "--types", "node",
+		"--typeRoots", root+"/recipes/node/node_modules/@types", "contender.mts")
+	return []language{py, node}
+}
+
+// testOwnTests runs the tests that are written in each language, on the installed packages.
+func testOwnTests(t *testing.T, s *site, py, node language) {
+	vectors, err := filepath.Abs("../../recipes/fence/vectors.json")
+	harness.Must(t, err)
+	env := []string{"env", "VECTORS=" + vectors, "CREDENTIALS=" + s.credentials}
+	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "test_fence", "test_client")...)
+	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs")...)
+}
+
+// command returns a process that ends with the test at the latest.
+func command(t *testing.T, dir string, argv ...string) *exec.Cmd {
+	cmd := exec.CommandContext(harness.WithTimeout(t, 5*harness.Timeout), argv[0], argv[1:]...)
+	cmd.Dir, cmd.SysProcAttr = dir, local.Apart()
+	return cmd
+}
+
+// run runs a program that must succeed, and returns its output.
+func run(t *testing.T, dir string, argv ...string) string {
+	t.Helper()
+	out, err := command(t, dir, argv...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(argv, " "), err, out)
+	}
+	return string(out)
+}

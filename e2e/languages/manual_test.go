@@ -1,0 +1,77 @@
+package languages
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
+)
+
+const clientsPage = "../../docs/CLIENTS.md"
+
+// codeOf returns the code of a language on a page.
+func codeOf(t *testing.T, page, language string) (code string) {
+	t.Helper()
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(harness.ReadFile(t, page), -1) {
+		code += string(m[1])
+	}
+	if code == "" {
+		t.Fatalf("%s has no code in %s", page, language)
+	}
+	return code
+}
+
+// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages.
+func testManual(t *testing.T, s *site, py, node language) {
+	member := harness.StartSpec(t, cluster.Spec{Plain: true}).Members[0]
+	here := strings.NewReplacer("127.0.0.1:2379", strings.TrimPrefix(member.ClientURL, "http://"), "/etc/myapp/coordd", s.credentials)
+	readme := []string{"/coordd/semaphores/uploads", "10.0.0.7:9000", "writing"}
+	for _, c := range []struct {
+		page, language string
+		in             language
+		file           string
+		want           []string
+	}{
+		{clientsPage, "python", py, "manual.py", []string{"working with f1:"}},
+		{clientsPage, "js", node, "manual.mjs", []string{"working with f1:"}},
+		{clientsPage, "sh", language{dir: t.TempDir(), interpreter: "sh"}, "manual.sh", []string{"working with f1:"}},
+		{"../../recipes/python/README.md", "python", py, "readme.py", append(readme, "cleaning")},
+		{"../../recipes/node/README.md", "js", node, "readme.mjs", readme}, // Python has run the job
+	} {
+		harness.WriteFile(t, filepath.Join(c.in.dir, c.file), []byte(here.Replace(codeOf(t, c.page, c.language))))
+		path := "PATH=" + filepath.Dir(harness.Program(t, harness.Coordctl)) + ":" + os.Getenv("PATH")
+		if out := run(t, c.in.dir, "env", "-i", path, c.in.interpreter, c.file); !harness.ContainsAll(out, c.want) {
+			t.Errorf("the %s of %s prints\n%s\nwant %q", c.language, c.page, out, c.want)
+		}
+	}
+
+	indented := "\t" + strings.ReplaceAll(codeOf(t, clientsPage, "go"), "\n", "\n\t")
+	if !strings.Contains(string(harness.ReadFile(t, "manual_test.go")), indented) {
+		t.Error("goOfTheManual differs from the manual")
+	}
+	harness.Must(t, goOfTheManual(harness.Context(t), member.ClientURL))
+}
+
+func goOfTheManual(ctx context.Context, endpoint string) error {
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+	if err == nil {
+		defer client.Close()
+		err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
+			return recipes.NewMutex(session, "jobs/weekly", nil).Do(ctx, func(ctx context.Context, token fence.Token) error {
+				fmt.Println("working with", token) // stop when ctx ends
+				return nil
+			})
+		})
+	}
+	return err
+}
