@@ -90,7 +90,7 @@ Exit codes:
 }
 
 // restart restarts the unit of c, or cleans up after a killed restart.
-func (s *session) restart(c *restart.Config, release bool) (err error) {
+func (s *session) restart(c *restart.Config, release bool) error {
 	c.Report = func(line string) { // for systemctl first, so that a reader of the output finds the same text there
 		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
 		fmt.Fprintln(s.cmd.ErrOrStderr(), line)
@@ -100,16 +100,33 @@ func (s *session) restart(c *restart.Config, release bool) (err error) {
 	if err := s.thisMachine(&c.Record); err != nil {
 		return err
 	}
-	short, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
-	defer cancel()
-	if err := s.findGroups(short, c); err != nil {
-		return err
-	}
-	if release && !s.dryRun { // with a short timeout, because it runs when a unit has ended
+	if release || s.dryRun { // with a short timeout, because a unit has ended or an operator waits
+		short, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
+		defer cancel()
+		if err := s.findGroups(short, c); err != nil {
+			return err
+		}
+		if s.dryRun {
+			return s.dryRestart(short, c)
+		}
 		return restart.Release(short, *c)
 	}
+	extendTimeout(c.Wait + c.Deadline)
+	if err := s.addRules(c); err != nil {
+		return err
+	}
+	if err := s.awaitGroups(c); err != nil {
+		return err
+	}
+	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})
+}
+
+// addRules adds what the store's members and logind have to say about a restart.
+func (s *session) addRules(c *restart.Config) (err error) {
+	ctx, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
+	defer cancel()
 	member := cmp.Or(c.Member, s.usualMember(c.Unit))
-	if c.Member, err = host.Member(short, s.store, member); err != nil {
+	if c.Member, err = host.Member(ctx, s.store, member); err != nil {
 		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 	}
 	c.Blocked = func(ctx context.Context) ([]string, error) {
@@ -119,16 +136,26 @@ func (s *session) restart(c *restart.Config, release bool) (err error) {
 		return host.WhyNotRestart(ctx, s.store, member, s.agent.Quorum && s.agent.Source != control.FromDefaults)
 	}
 	c.Inhibit = func(ctx context.Context) (func(), error) { return s.inhibit(ctx, c.Unit) }
-	if s.dryRun {
-		return s.dryRestart(short, c)
-	}
-	if c.Home != "" {
+	return nil
+}
+
+// awaitGroups is findGroups as a part of the wait for a slot. It says which groups it has found.
+func (s *session) awaitGroups(c *restart.Config) error {
+	end := time.Now().Add(c.Wait)
+	ctx, cancel := context.WithDeadline(s.cmd.Context(), end)
+	defer cancel()
+	switch err := s.findGroups(ctx, c); {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("%w of %s: the store has not answered: %w", restart.ErrNoSlot, s.groupName(), err)
+	case err != nil:
+		return err
+	case c.Home != "":
 		c.Report(fmt.Sprintf("takes its turn in group %s, and counts as down in group %s", s.groupName(), c.Home))
-	} else {
+	default:
 		c.Report("takes its turn in group " + s.groupName())
 	}
-	extendTimeout(c.Wait + c.Deadline)
-	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})
+	c.Wait = time.Until(end)
+	return nil
 }
 
 // findGroups sets the groups that limit a restart, beside its own.
@@ -198,6 +225,9 @@ func (s *session) inhibit(ctx context.Context, unit string) (release func(), err
 
 // dryRestart says whether the restart would begin now.
 func (s *session) dryRestart(ctx context.Context, c *restart.Config) error {
+	if err := s.addRules(c); err != nil {
+		return err
+	}
 	err := s.lock(ctx, c.Want())
 	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
 		return errors.New(refused.Why)

@@ -22,7 +22,7 @@ func (r *rollout) testSettings(m *machines.Machine) {
 	agent := show(r.T, m, "locksmithd", "MainPID")
 	execute(r.T, m, "mkdir", "-p", "/etc/locksmith/locksmithd.yaml.d")
 
-	m.WriteFile(own, "machine: {group: db}\nblockers: {commands: [[touch, /etc/probe]]}\n")
+	m.WriteFile(own, "machine: {group: db}\nblockers: {commands: [[sh, -c, 'touch /etc/probe 2>&1']]}\n")
 	execute(r.T, m, "chmod", "600", own, variables)
 	execute(r.T, m, "systemctl", "reload", "locksmithd")
 	says("Read-only file system", "locksmithd check")

@@ -225,6 +225,12 @@ func TestWhyNotRestart(t *testing.T) {
 			return err
 		})
 	}
+	awaitReasons()
+	c.Members[2].Kill() // a store that keeps no voters, like etcd
+	awaitReasons("without this machine only 1 of 3", c.Members[2].Name+": ")
+	if err := c.Members[2].Start(); err != nil {
+		t.Fatal(err)
+	}
 	await(func() error { // all members must answer
 		_, err := coordv1.NewVotersClient(client.ActiveConnection()).Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(3))})
 		return err
