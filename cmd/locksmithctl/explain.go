@@ -18,7 +18,7 @@ func newExplainCommand(s *session) *cobra.Command {
 	return s.command(&cobra.Command{
 		Use:   "explain HOST",
 		Short: "Show one machine and why it waits",
-		Long: `explain shows one machine: whether it needs a reboot, what it waits for, and its history.
+		Long: `explain shows one machine: whether it needs a reboot, what it waits for, its kernel and system, and its history.
 HOST is a hostname, a machine id, or the beginning of one.`,
 		Example: `  locksmithctl explain web-7
   locksmithctl explain 4f2e -o json`,
@@ -40,6 +40,8 @@ var meanings = map[plan.Progress]string{
 	plan.Waits:   "waits in the queue",
 	plan.Kept:    "needs a reboot, but its window or a blocker forbids it",
 	plan.Settled: "needs no reboot",
+	plan.Silent:  "is silent",
+	plan.Missing: "is missing",
 	plan.Absent:  "appears only in the history",
 }
 
@@ -47,25 +49,49 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meanings[m.Standing])
 	for _, field := range []struct{ name, text string }{
 		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", string(m.Phase)}, {"Wanted", m.Wanted},
+		{"Kernel", beforeAndAfter(m.KernelBefore, m.Kernel)}, {"System", beforeAndAfter(m.OSBefore, m.OS)},
 	} {
 		if field.text != "" {
 			fmt.Fprintf(w, "  %-11s %s\n", field.name+":", line.Printable(field.text))
 		}
 	}
-	if !m.Since.IsZero() {
-		fmt.Fprintf(w, "  %-11s %s (%s)\n", "Since:", m.Since.Local().Format(time.DateTime), age(m.Since))
+	since := "Since:"
+	if m.Standing == plan.Missing {
+		since = "Last seen:"
+	}
+	for _, field := range []struct {
+		name string
+		at   time.Time
+	}{{"Rebooted:", m.Rebooted}, {since, m.Since}} {
+		if !field.at.IsZero() {
+			fmt.Fprintf(w, "  %-11s %s (%s)\n", field.name, field.at.Local().Format(time.DateTime), age(field.at))
+		}
 	}
 	for _, why := range m.Why {
 		fmt.Fprintf(w, "  %-11s %s\n", "Because:", line.Printable(why))
 	}
-	if m.Holder != nil && m.Holder.Failed != "" {
+	if m.Holder != nil && m.Holder.Failed != "" && m.Holder.Group == group {
 		fmt.Fprintf(w, "It keeps its slot until its health checks pass, or 'locksmithctl unlock %s'.\n", m.ID)
+	}
+	if m.IsAbsent() {
+		fmt.Fprintf(w, "It stays listed until its agent returns, or 'locksmithctl --group %s forget %s'.\n", group, line.Printable(m.Name()))
 	}
 	printDamage(w, m.Damaged)
 	if len(m.History) > 0 {
 		fmt.Fprintln(w)
 		printEvents(w, m.History)
 	}
+}
+
+// beforeAndAfter describes a release of a machine's software, and the one before its last reboot.
+func beforeAndAfter(before, now string) string {
+	switch before {
+	case "":
+		return now
+	case now:
+		return now + ", as before its last reboot"
+	}
+	return now + "; before its last reboot " + before
 }
 
 func newHistoryCommand(s *session) *cobra.Command {

@@ -26,7 +26,7 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
-	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "pausecluster"} {
+	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "missing", "pausecluster"} {
 		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
 	}
 }

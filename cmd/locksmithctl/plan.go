@@ -24,10 +24,12 @@ func newPlanCommand(s *session) *cobra.Command {
 		Use:   "plan",
 		Short: "Show which machines are down, next or waiting, and why",
 		Long: `plan shows the machines of a group in the order in which they reboot, and what each waits for:
-  holds    has a slot; the phase follows in parentheses
+  holds    has a slot; the phase follows in parentheses, or "restart" for that of a unit
   next     gets the next slot
   waits    is in the queue
   blocked  needs a reboot, but its window or a blocker forbids it ("kept" in JSON)
+  missing  its agent does not respond; it stays listed until it returns or is forgotten
+  silent   likewise, but no other agent has confirmed yet that the store could be reached
   idle     needs no reboot ("settled" in JSON); listed with --all`,
 		Example: `  locksmithctl plan
   locksmithctl -group web plan --all -o json`,
@@ -63,8 +65,14 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	for _, m := range p.Machines {
 		count[m.Standing]++
 	}
-	fmt.Fprintf(w, "Group %s: %d of %d slots taken, %d waiting, %d blocked, %d idle\n", p.Group,
+	fmt.Fprintf(w, "Group %s: %d of %d slots taken, %d waiting, %d blocked, %d idle", p.Group,
 		count[plan.Holds], p.Policy.MaxOr(slots.DefaultMax), count[plan.Next]+count[plan.Waits], count[plan.Kept], count[plan.Settled])
+	for _, standing := range []plan.Progress{plan.Missing, plan.Silent} {
+		if count[standing] > 0 {
+			fmt.Fprintf(w, ", %d %s", count[standing], standing)
+		}
+	}
+	fmt.Fprintln(w)
 	for _, s := range []struct {
 		what  string
 		pause *slots.Pause
@@ -76,6 +84,12 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	}
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
+	if count[plan.Missing] > 0 {
+		fmt.Fprintf(w, "\nIf a missing machine is gone for good, run: locksmithctl --group '%s' forget HOST\n", p.Group)
+	}
+	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
+		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+	}
 }
 
 func printMachines(w io.Writer, machines []plan.Machine, all bool) {
@@ -92,6 +106,9 @@ func printMachines(w io.Writer, machines []plan.Machine, all bool) {
 
 // stateText returns the text for the column STATE.
 func stateText(m plan.Machine) string {
+	if m.Holder != nil && m.Holder.Home != "" {
+		return "holds (restart)"
+	}
 	if m.Standing == plan.Holds {
 		return "holds (" + string(m.Phase) + ")"
 	}

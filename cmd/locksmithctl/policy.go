@@ -22,6 +22,8 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 	deadAfter := f.Duration("dead-after", 0, "when release-after and release-if-absent release the slot, counted from the machine's last change of phase")
 	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
 	soak := f.Duration("soak", 0, "time between the last return of a stage and the start of the next stage")
+	countMissing := f.Bool("count-missing", false, "machines whose agent does not respond count as down; =false: they do not")
+	forgetAfter := f.Duration("forget-after", 0, "when a missing machine leaves the list; 0: never")
 	return func(p *slots.Policy) (given bool) {
 		with := func(flag string, change func()) {
 			if f.Changed(flag) {
@@ -41,6 +43,8 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 		with("dead-after", func() { p.DeadAfterSeconds = seconds(*deadAfter) })
 		with("breaker", func() { p.Breaker = breaker })
 		with("soak", func() { p.SoakSeconds = seconds(*soak) })
+		with("count-missing", func() { p.CountMissing = *countMissing })
+		with("forget-after", func() { p.ForgetAfterSeconds = seconds(*forgetAfter) })
 		return given
 	}
 }
@@ -57,6 +61,10 @@ func newPolicyCommand(s *session) *cobra.Command {
 		Long: `policy shows the limits of the group. Flags change them; other limits stay as they are. --cluster
 is for all groups together and has only --max, --per-zone and --zones.
 
+The limits count the machines that reboot, restart a unit or have failed and, with --count-missing,
+those whose agent does not respond. --forget-after removes these from the list, but never one that
+holds a slot, has failed, or is a canary that others wait for.
+
 --dead-holder decides about the slot of a machine that does not return:
   hold               keeps it, so a bad update stops at the first machine
   release-after      releases it after --dead-after
@@ -66,6 +74,7 @@ that an operator took, are never released this way.`,
 		Example: `  locksmithctl policy
   locksmithctl policy --max 3 --per-zone 1 --breaker 2
   locksmithctl policy --dead-holder release-if-absent --dead-after 2h
+  locksmithctl policy --count-missing --forget-after 720h
   locksmithctl policy --cluster --zones 1`,
 		Args: cobra.NoArgs,
 	}, "setting the policy", func(ctx context.Context, _ []string) error {
@@ -108,6 +117,14 @@ func printPolicy(w io.Writer, p slots.Policy, cluster bool) {
 		breaker = fmt.Sprintf("pauses after %d failed returns in a row", n)
 	}
 	fmt.Fprintf(w, "Dead holders:\t%s\nBreaker:\t%s\nSoak between stages:\t%v\n", dead, breaker, time.Duration(p.SoakSeconds)*time.Second)
+	missing, forgotten := "do not count", "never"
+	if p.CountMissing {
+		missing = "count as down"
+	}
+	if p.ForgetAfterSeconds > 0 {
+		forgotten = fmt.Sprint("after ", time.Duration(p.ForgetAfterSeconds)*time.Second)
+	}
+	fmt.Fprintf(w, "Missing machines:\t%s\nForgotten:\t%s\n", missing, forgotten)
 }
 
 func newSetMaxCommand(s *session) *cobra.Command {

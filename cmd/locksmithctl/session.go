@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -173,6 +175,9 @@ func (s *session) explain(doing string, err error) error {
 		text = "semaphore is at 0"
 		if len(refused.Holders) > refused.Max {
 			hint = fmt.Sprintf("The limit is %d, and %d machines hold a slot.", refused.Max, len(refused.Holders))
+		}
+		if slices.ContainsFunc(refused.Holders, func(r *slots.Record) bool { return r.IsAbsent() || r.Home != "" }) {
+			hint = "Missing machines and restarts count too: " + line.Printable(refused.Why) + "."
 		}
 	case isRefused:
 		text = refused.Why

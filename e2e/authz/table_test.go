@@ -235,6 +235,7 @@ var table = []row{
 	{"POST /locksmith/v1/resume", `{"group": "web"}`, otherKeys},
 	{"POST /locksmith/v1/set-max", `{"group": "web", "max": 2}`, otherKeys},
 	{"POST /locksmith/v1/unlock", `{"machine": "m9", "reason": "r"}`, otherKeys.failing("slot is not held")},
+	{"POST /locksmith/v1/forget", `{"machine": "m9", "reason": "r"}`, otherKeys.failing("no machine of the group")},
 
 	// Health, version, metrics and profiles.
 	{"grpc.health.v1.Health/Check", `{}`, nothing},

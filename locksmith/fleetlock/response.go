@@ -90,12 +90,18 @@ func (a response) write(w http.ResponseWriter) {
 // machine does not reboot.
 func withHolders(err error) error {
 	full, ok := errors.AsType[*slots.RefusedError](err)
-	if !ok || len(full.Holders) == 0 {
+	if !ok {
 		return err
 	}
 	var holders []string
 	for _, r := range full.Holders {
+		if r.IsAbsent() { // the error names it
+			continue
+		}
 		holders = append(holders, fmt.Sprintf("%s since %s", r.ID, r.Since.UTC().Format(time.RFC3339)))
+	}
+	if len(holders) == 0 {
+		return err
 	}
 	return fmt.Errorf("%w; held by %s", err, line.Few(holders, ", ", maxNamedHolder))
 }

@@ -193,7 +193,7 @@ func (u *usage) add(r *Record) {
 
 // without returns the usage of the other machines: one that is down already, for another reason, does not stand in its own way.
 func (u *usage) without(want *Record) *usage {
-	isOwn := func(r *Record) bool { return r.isSameMachine(want) && (r.isAbsent() || r.Group != want.Group) }
+	isOwn := func(r *Record) bool { return r.isSameMachine(want) && (r.IsAbsent() || r.Group != want.Group) }
 	if !slices.ContainsFunc(u.byID[want.ID], isOwn) {
 		return u
 	}
@@ -235,7 +235,7 @@ func (c *downCounts) add(r *Record) {
 	if r.Member != "" {
 		c.members = append(c.members, r)
 	}
-	if !r.isAbsent() {
+	if !r.IsAbsent() {
 		c.slots[r.ID] = append(c.slots[r.ID], r)
 	}
 }
@@ -248,7 +248,9 @@ func (r *Record) isSameMachine(other *Record) bool {
 // mayBeSameHost is SameHost for records that need not have a host name.
 func mayBeSameHost(a, b string) bool { return a == "" || b == "" || SameHost(a, b) }
 
-func (r *Record) isAbsent() bool  { return r.Phase == Silent || r.Phase == Missing }
+// IsAbsent reports whether a record of [Snapshot.Down] is that of a silent or missing machine, and not of a slot.
+func (r *Record) IsAbsent() bool { return r.Phase == Silent || r.Phase == Missing }
+
 func (r *Record) isRestart() bool { return r.TakenBy == TakenByRestart || r.Home != "" }
 
 // lacksHome reports whether only the list can tell in which group a restart counts. Earlier releases did not say.
@@ -257,7 +259,7 @@ func (r *Record) lacksHome() bool { return r.isRestart() && r.Home == "" }
 // nameAndCause returns the name of a machine that is down and, unless it has a slot to reboot, why it is.
 func (r *Record) nameAndCause() string {
 	switch {
-	case r.isAbsent():
+	case r.IsAbsent():
 		return r.Name() + " (" + string(r.Phase) + ")"
 	case r.Home != "":
 		return r.Name() + " (" + cmp.Or(r.Reason, "restart") + ")"

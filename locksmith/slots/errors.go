@@ -63,7 +63,7 @@ func refuse(kind Refusal, why string, args ...any) *RefusedError {
 }
 
 func (e *RefusedError) Error() string {
-	isIndirect := func(r *Record) bool { return r.isAbsent() || r.Home != "" } // a number of slots would not explain it
+	isIndirect := func(r *Record) bool { return r.IsAbsent() || r.Home != "" } // a number of slots would not explain it
 	if e.Kind == RefusedFull && !slices.ContainsFunc(e.Holders, isIndirect) {
 		return fmt.Sprintf("slots: %d held of at most %d: %v", len(e.Holders), e.Max, ErrFull)
 	}

@@ -113,7 +113,7 @@ func refusesMember(down []*Record, want *Record) error {
 	for _, h := range down {
 		switch isHere := h.ID == want.ID || h.Hostname != "" && SameHost(h.Hostname, want.Hostname); {
 		case h.Member == want.Member && isHere:
-		case h.isAbsent():
+		case h.IsAbsent():
 			return refuse(RefusedMember, "%s also runs a member of the store and is %s", h.Name(), h.Phase)
 		default:
 			return refuse(RefusedMember, "%s also runs a member of the store and holds a slot", h.Name())
@@ -231,7 +231,7 @@ func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
 func (t *Turns) Refuses(want *Record) error { return t.rules.refuses(t.then, want) }
 
 func (t *Turns) pass(r *Record) {
-	if !r.isAbsent() {
+	if !r.IsAbsent() {
 		t.known[r.machine()] = true
 	}
 	t.Await(r)
@@ -254,7 +254,7 @@ func (t *Turns) refusesStage(want *Record) error {
 	}
 	if e := t.earliest[want.Group]; e != nil && e.Stage < want.Stage {
 		why := ""
-		if e.isAbsent() {
+		if e.IsAbsent() {
 			why = ", and does not respond: repair it, or forget it"
 		} else if e.Phase == "" && e.Note != "" {
 			why = ", and waits: " + e.Note

@@ -164,7 +164,7 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 	}
 	var down []Record
 	for _, r := range v.Down() {
-		if r.Group != g.group || r.isAbsent() || slices.Contains(to.Holders, r.ID) {
+		if r.Group != g.group || r.IsAbsent() || slices.Contains(to.Holders, r.ID) {
 			down = append(down, r)
 			continue
 		}

@@ -49,8 +49,9 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
 		s.queue = append(s.queue, &r)
 	}
-	for _, r := range snapshot.Holders() {
-		if r.Group != group || r.Failed != "" || each == 0 || now.Sub(r.Since) > overdue*each {
+	s.awaited = heldUp(snapshot, group)
+	for _, r := range snapshot.Down() {
+		if r.Group != group || r.IsAbsent() || r.Failed != "" || each == 0 || now.Sub(r.Since) > overdue*each {
 			s.stuck = append(s.stuck, r)
 			continue
 		}
@@ -70,6 +71,16 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 		}
 	}
 	return f
+}
+
+// heldUp returns the machines that want a reboot, and that a blocker or their absence keeps from it.
+func heldUp(s *slots.Snapshot, group string) (found []slots.Record) {
+	for _, m := range Of(s, group, time.Time{}).Machines {
+		if m.Wanted != "" && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
+			found = append(found, slots.Record{ID: m.ID, Group: group, Stage: m.Stage})
+		}
+	}
+	return found
 }
 
 // behindWindows returns the machines that wait for their window, in the order in which they join the queue. PhaseSince is

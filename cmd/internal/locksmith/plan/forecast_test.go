@@ -24,8 +24,12 @@ func TestForecast(t *testing.T) {
 		}, "q2 0s, q1 6m0s, early 16m0s, late 2h0m0s"},
 		{"a priority passes the queue", each, func(g *slots.GroupView) { g.Agents[1].Priority = 1 }, "early 6m0s, q1 16m0s, q2 26m0s, late 2h0m0s"},
 		{"a later stage soaks", each, func(g *slots.GroupView) {
-			g.Policy.SoakSeconds, g.Queue[1].Stage = 3600, 1
-		}, "q1 6m0s, early 16m0s, q2 1h26m0s, late 2h0m0s"},
+			g.Policy.SoakSeconds, g.Queue[1].Stage, g.Agents[2].Stage = 3600, 1, 1
+		}, "q1 6m0s, early 16m0s, late 2h0m0s, q2 3h10m0s"},
+		{"a canary is blocked", each, func(g *slots.GroupView) { g.Queue[1].Stage = 1 }, "q1 6m0s, early 16m0s, late 2h0m0s"},
+		{"a missing machine takes one of two slots", each, func(g *slots.GroupView) {
+			g.Policy.Max, g.Policy.CountMissing, g.Machines = at(2), true, []slots.Machine{{ID: "gone", Group: "web"}}
+		}, "q1 6m0s, q2 16m0s, early 26m0s, late 2h0m0s"},
 		{"no reboot has succeeded yet", 0, func(g *slots.GroupView) { g.Policy.Max = at(2) }, "q1 0s"},
 		{"paused", each, func(g *slots.GroupView) { g.Standing.Pause = &slots.Pause{} }, ""},
 		{"the holder has failed", each, func(g *slots.GroupView) { g.Holders[0].Failed = "no network" }, ""},

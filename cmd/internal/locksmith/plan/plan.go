@@ -24,7 +24,9 @@ const (
 	Waits   Progress = "waits"   // is in the queue
 	Kept    Progress = "kept"    // needs a reboot, but its window or a blocker keeps it from the queue
 	Settled Progress = "settled" // needs no reboot
-	Absent  Progress = "absent"  // its agent does not respond
+	Silent  Progress = "silent"  // is listed, and its agent does not respond; that may be due to the store
+	Missing Progress = "missing" // is listed, and its agent does not respond although the store does
+	Absent  Progress = "absent"  // is known only from the history
 )
 
 // Machine is one machine of a plan.
@@ -41,8 +43,19 @@ type Machine struct {
 	Wanted   string        `json:"wanted,omitempty"`
 	Why      []string      `json:"why,omitempty"`    // why it does not continue, for operators
 	Opens    time.Time     `json:"opens,omitzero"`   // when its window opens, if it waits for that
-	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot
+	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot; that of a restart is of another group
+
+	Down         bool      `json:"down,omitempty"`     // the limits count it
+	LastSeen     time.Time `json:"last_seen,omitzero"` // of a missing machine
+	Rebooted     time.Time `json:"rebooted,omitzero"`  // when it was first seen after its last reboot
+	Kernel       string    `json:"kernel,omitempty"`
+	OS           string    `json:"os,omitempty"`
+	KernelBefore string    `json:"kernel_before,omitempty"` // before the last reboot
+	OSBefore     string    `json:"os_before,omitempty"`
 }
+
+// IsAbsent reports whether the machine is silent or missing.
+func (m *Machine) IsAbsent() bool { return m.Standing == Silent || m.Standing == Missing }
 
 // Name returns the host name or, without one, the id.
 func (m *Machine) Name() string { return cmp.Or(m.Hostname, m.ID) }
@@ -75,9 +88,8 @@ func Read(ctx context.Context, g *slots.Group) (*Plan, error) {
 	return Of(s, g.Name(), time.Now()), nil
 }
 
-// Of returns the plan of a group. It lists the machines that hold a slot, the queue, those
-// that a window or a blocker holds back, and the others. It is empty for a group that the
-// store does not know.
+// Of returns the plan of a group. It lists the machines that hold a slot, the queue, those that a window or a blocker holds
+// back, those that do not respond, and the others. It is empty for a group that the store does not know.
 func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p := &Plan{Group: group, Cluster: s.Terms, Machines: []Machine{}, Damaged: s.Damaged, Revision: s.Revision}
 	g := s.Groups[group]
@@ -85,47 +97,146 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 		return p
 	}
 	p.Terms = g.Terms
-	agents := map[string][]*slots.Status{} // by machine id, which cloned machines may share
-	for i := range g.Agents {
-		agents[g.Agents[i].ID] = append(agents[g.Agents[i].ID], &g.Agents[i])
-	}
-	taken := map[*slots.Status]bool{}
-	agentOf := func(r slots.Record) *slots.Status { // nil: it does not respond
-		for _, a := range agents[r.ID] {
-			if !taken[a] && (a.Hostname == "" || r.Hostname == "" || slots.SameHost(a.Hostname, r.Hostname)) {
-				taken[a] = true
-				return a
-			}
-		}
-		return nil
-	}
+	b := newBuilder(g)
 	for _, r := range g.Holders {
-		p.Machines = append(p.Machines, holder(r, agentOf(r)))
+		b.add(holder(r, b.agentOf(r)))
 	}
-	turns, damaged := s.Turns(group, now), s.Stops(group)
-	for i := range g.Queue {
-		leftOver, refused := turns.Next(&g.Queue[i])
-		if leftOver {
+	for _, r := range s.Down() {
+		if r.Home == group && r.Group != group {
+			b.addRestart(r)
+		}
+	}
+	b.addQueue(s.Turns(group, now), s.Stops(group))
+	b.addAlive(Kept)
+	for _, a := range s.Absent(group) {
+		b.add(absent(a, g.Policy.CountMissing))
+	}
+	b.addAlive(Settled)
+	p.Machines = b.machines
+	return p
+}
+
+// builder collects the machines of a plan, each once.
+type builder struct {
+	group    *slots.GroupView
+	agents   map[string][]*slots.Status  // by machine id, which cloned machines may share
+	entries  map[string][]*slots.Machine // likewise
+	taken    map[*slots.Status]bool
+	machines []Machine
+}
+
+func newBuilder(g *slots.GroupView) *builder {
+	b := &builder{
+		group: g, agents: map[string][]*slots.Status{}, entries: map[string][]*slots.Machine{},
+		taken: map[*slots.Status]bool{}, machines: []Machine{},
+	}
+	for i, a := range g.Agents {
+		b.agents[a.ID] = append(b.agents[a.ID], &g.Agents[i])
+	}
+	for i, m := range g.Machines {
+		b.entries[m.ID] = append(b.entries[m.ID], &g.Machines[i])
+	}
+	return b
+}
+
+func mayBeSameHost(a, b string) bool { return a == "" || b == "" || slots.SameHost(a, b) }
+
+// agentOf returns the status of a machine once, or nil if its agent does not respond.
+func (b *builder) agentOf(r slots.Record) *slots.Status {
+	for _, a := range b.agents[r.ID] {
+		if !b.taken[a] && mayBeSameHost(a.Hostname, r.Hostname) {
+			b.taken[a] = true
+			return a
+		}
+	}
+	return nil
+}
+
+// add adds a machine, with what the list says about it.
+func (b *builder) add(m Machine) {
+	for _, e := range b.entries[m.ID] {
+		if mayBeSameHost(e.Hostname, m.Hostname) {
+			m.Kernel, m.OS, m.KernelBefore, m.OSBefore, m.Rebooted = e.Kernel, e.OS, e.KernelBefore, e.OSBefore, e.Rebooted
+		}
+	}
+	b.machines = append(b.machines, m)
+}
+
+// holding returns the machine of r if it is in the plan with a slot, or nil.
+func (b *builder) holding(r slots.Record) *Machine {
+	for i := 0; i < len(b.machines) && b.machines[i].Holder != nil; i++ {
+		if m := &b.machines[i]; m.ID == r.ID && mayBeSameHost(m.Hostname, r.Hostname) {
+			return m
+		}
+	}
+	return nil
+}
+
+// addRestart adds a machine of the group that restarts a unit with a slot of another group.
+func (b *builder) addRestart(r slots.Record) {
+	why := r.Reason + ", with a slot of group " + r.Group
+	if r.Failed != "" {
+		why = "the " + r.Reason + " has failed: " + r.Failed + "; " + r.HowToRelease()
+	}
+	if m := b.holding(r); m != nil {
+		m.Why = append(m.Why, why)
+		return
+	}
+	m := of(r, Holds)
+	m.Holder, m.Down, m.Why = &r, true, []string{why}
+	if a := b.agentOf(r); a != nil {
+		m.Stage, m.Priority, m.State, m.Wanted, m.Why = a.Stage, a.Priority, a.State, a.Wanted, append(m.Why, a.Notes...)
+	}
+	b.add(m)
+}
+
+func (b *builder) addQueue(turns *slots.Turns, damaged *slots.DamagedError) {
+	for i, r := range b.group.Queue {
+		leftOver, refused := turns.Next(&b.group.Queue[i])
+		if leftOver || b.holding(r) != nil {
 			continue
 		}
 		if damaged != nil {
 			refused = damaged
 		}
-		p.Machines = append(p.Machines, waiting(g.Queue[i], agentOf(g.Queue[i]), refused))
+		a := b.agentOf(r)
+		m := waiting(r, a, refused)
+		if a != nil && !a.Listing && refused != nil && (r.Stage > 0 || b.group.Policy.CountMissing) {
+			m.Why = append(m.Why, "its agent is of an earlier release, and waits only for machines in the queue or with a slot")
+		}
+		b.add(m)
 	}
-	for _, standing := range []Progress{Kept, Settled} {
-		for i, a := range g.Agents {
-			if !taken[&g.Agents[i]] && (a.Wanted != "") == (standing == Kept) {
-				p.Machines = append(p.Machines, alive(a, standing))
-			}
+}
+
+// addAlive adds the remaining machines with an agent that are Kept, or those that are Settled.
+func (b *builder) addAlive(standing Progress) {
+	for i, a := range b.group.Agents {
+		if !b.taken[&b.group.Agents[i]] && (a.Wanted != "") == (standing == Kept) {
+			b.add(alive(a, standing))
 		}
 	}
-	return p
+}
+
+func absent(a slots.Absence, counts bool) Machine {
+	m := Machine{
+		ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Standing: Silent, Wanted: a.Wanted, Down: counts,
+		Why: []string{"its agent does not respond; no other agent has confirmed yet that it is missing"},
+	}
+	if a.Missing {
+		m.Standing, m.Since, m.LastSeen, m.Why = Missing, a.Seen, a.Seen, []string{"its agent does not respond"}
+	}
+	if a.Failed {
+		m.Why = append(m.Why, "it was not healthy after its reboot")
+	}
+	if counts {
+		m.Why = append(m.Why, "it counts as down")
+	}
+	return m
 }
 
 func holder(r slots.Record, a *slots.Status) Machine {
 	m := of(r, Holds)
-	m.Holder, m.Wanted = &r, r.Reason
+	m.Holder, m.Wanted, m.Down = &r, r.Reason, true
 	if r.Failed != "" {
 		m.Why = append(m.Why, "not healthy after its reboot: "+r.Failed)
 	}

@@ -51,13 +51,14 @@ func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, fr
 }
 
 type simulation struct {
-	rules  slots.Rules
-	each   time.Duration
-	now    time.Time
-	closed []*slots.Record // join the queue at PhaseSince; the earliest is first
-	queue  []*slots.Record
-	down   []slots.Record // since PhaseSince
-	stuck  []slots.Record // hold a slot and never release it
+	rules   slots.Rules
+	each    time.Duration
+	now     time.Time
+	closed  []*slots.Record // join the queue at PhaseSince; the earliest is first
+	queue   []*slots.Record
+	down    []slots.Record // since PhaseSince
+	stuck   []slots.Record // hold a slot and never release it, or are missing
+	awaited []slots.Record // want a reboot and never join the queue
 }
 
 // steps advances the time, and yields at each moment at which machines come back or go down.
@@ -124,6 +125,12 @@ type kind struct {
 func (s *simulation) admit() (goes []slots.Record) {
 	holders := slices.Concat(s.down, s.stuck)
 	turns := s.rules.Turns(holders, s.now)
+	for i := range s.awaited {
+		turns.Await(&s.awaited[i])
+	}
+	for _, r := range s.closed {
+		turns.Await(r)
+	}
 	isDown := map[string]bool{} // by zone
 	for _, r := range holders {
 		isDown[r.Zone] = true

@@ -18,13 +18,14 @@
 //	POST /locksmith/v1/resume   {"group":"web"}                                     locksmithctl resume
 //	POST /locksmith/v1/set-max  {"group":"web","max":2}                             locksmithctl set-max
 //	POST /locksmith/v1/unlock   {"group":"web","machine":"web-7","reason":"broken"} locksmithctl unlock
+//	POST /locksmith/v1/forget   {"group":"web","machine":"web-7","reason":"broken"} locksmithctl forget
 //
 //	group    without it, the group "default". A group that the store does not know has an empty plan,
 //	         and can be paused and limited
 //	cluster  for history, pause and resume: true means all groups together; do not give a group then
-//	machine  required for explain and unlock: machine id or hostname; for explain also the beginning of one
+//	machine  required for explain, unlock and forget: machine id or hostname; for explain also the beginning of one
 //	lines    newest events to return; without it, 50. The store keeps about 1,000 for each group
-//	reason   required for pause and unlock; the history shows it
+//	reason   required for pause, unlock and forget; the history shows it
 //	max      required for set-max: 0 to 1000000; 0 stops all reboots
 //	fence    for unlock: release the slot only if it still has this fence, and not one that the machine got later
 //	force    for unlock: true also removes a record that cannot be read. machine is its id then
@@ -60,11 +61,16 @@
 //	 "revision": 81}
 //
 //	standing  holds: has a slot, phase says how far it is; next: gets the next slot; waits: is in the queue;
-//	          kept: needs a reboot, but its window or a blocker forbids it; settled: needs none
+//	          kept: needs a reboot, but its window or a blocker forbids it; settled: needs none;
+//	          missing: its agent does not respond; silent: likewise, but that may be due to the store
+//	down      true if the limits count the machine: it has a slot, or is silent or missing with count_missing in the policy
+//	last_seen of a missing machine: when its agent was last known to be alive
+//	kernel    its release, and os that of the system; kernel_before and os_before are from before the reboot at "rebooted"
 //	state     what its agent does; missing if the agent does not respond
 //	why       reasons why it does not continue, as sentences: slots, windows, blockers, failed health checks
 //	opens     when its window opens, if it waits for that
-//	record    its slot. "failed" says why the machine was not healthy after the reboot
+//	record    its slot. "failed" says why the machine was not healthy after the reboot. The slot of a restart
+//	          is of another group: give that one to unlock
 //	policy    the limits that were set. Without max, one machine may be down
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
 //	damaged   missing if every record can be read. One with an id stops all grants until unlock with force
@@ -85,17 +91,18 @@
 //	[{"time":"2026-03-01T02:10:00Z", "group":"web", "event":"granted", "id":"4f2e", "hostname":"web-7",
 //	  "by":"locksmithd", "reason":"/run/reboot-required exists", "revision":77}]
 //
-//	event  granted, rebooting, back, failed, returned, released, ended, unlocked, paused, resumed
+//	event  granted, rebooting, back, failed, returned, released, ended, unlocked, paused, resumed, forgotten
 //
-// pause returns the new pause, resume the standing before it, set-max the old and the new limit, and unlock the
-// record of the released slot or, if it could not be read, its error. "by" is the user and the address of the
-// client, or the address alone if users are disabled:
+// pause returns the new pause, resume the standing before it, set-max the old and the new limit, unlock the
+// record of the released slot or, if it could not be read, its error, and forget the machine's entry in the list. "by" is
+// the user and the address of the client, or the address alone if users are disabled:
 //
 //	{"by":"admin@10.0.0.9", "reason":"the kernel does not boot", "since":"2026-03-01T02:00:00Z"}
 //	{"pause":{"by":"admin@10.0.0.9", …}, "failures":1}
 //	{"max":2, "old_max":1}
 //	{"id":"4f2e", "group":"web", "hostname":"web-7", "phase":"held", …}
 //	{"id":"x", "error":"…"}
+//	{"id":"4f2e", "group":"web", "hostname":"web-7", "kernel":"6.12.9", "seen":"2026-03-01T02:00:00Z", …}
 //
 // # Errors
 //
@@ -104,7 +111,7 @@
 //	{"code":5, "message":"slot is not held: see plan for the machines that hold one"}
 //
 //	400   3  the request is malformed, a field is missing or out of range, or there is no token
-//	400   9  the state does not allow it: a name fits several machines, or a record cannot be read
+//	400   9  the state does not allow it: a name fits several machines, a record cannot be read, or a machine is not missing
 //	401  16  the token has expired: log in again
 //	403   7  the user has no permission for these keys
 //	404   5  no such route or machine, or the machine holds no slot

@@ -32,7 +32,7 @@ func invalid(format string, args ...any) apiError {
 
 // Errors in requests that package slots does not check.
 var (
-	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max or unlock below "+base)
+	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max, unlock or forget below "+base)
 	errMethod    = apiError{http.StatusMethodNotAllowed, codes.Unimplemented, "wrong method: what changes something needs POST, and all else GET or POST"}
 	errTooLarge  = apiError{http.StatusRequestEntityTooLarge, codes.InvalidArgument, "the body is too large: shorten the reason"}
 	errNoMachine = invalid("machine is missing: give a machine id or a hostname")
@@ -57,6 +57,9 @@ func apiErrorOf(err error) apiError {
 			return fail(codes.FailedPrecondition, "%v: check the machine, and then unlock it with force", err)
 		}
 		return fail(codes.FailedPrecondition, "%v: if no newer version wrote it, delete the key and set the limits again", err)
+	}
+	if errors.Is(err, slots.ErrNotMissing) {
+		return fail(codes.FailedPrecondition, "%v", err)
 	}
 	if errors.Is(err, slots.ErrName) || errors.Is(err, slots.ErrMax) { // their texts say what is allowed
 		return invalid("%v", err)

@@ -71,6 +71,7 @@ var routes = map[string]route{
 	"resume":  {"POST", "group cluster", (*request).resume},
 	"set-max": {"POST", "group max", (*request).setMax},
 	"unlock":  {"POST", "group machine reason fence force", (*request).unlock},
+	"forget":  {"POST", "group machine reason", (*request).forget},
 }
 
 // Patterns returns the patterns of all routes for http.ServeMux.

@@ -93,3 +93,13 @@ func (q *request) unlock(ctx context.Context) (any, error) {
 	}
 	return slot.Record, slot.Unlock(ctx, q.by, q.Reason, time.Now())
 }
+
+func (q *request) forget(ctx context.Context) (any, error) {
+	switch {
+	case q.Machine == "":
+		return nil, errNoMachine
+	case q.Reason == "":
+		return nil, errNoReason
+	}
+	return plan.Forget(ctx, q.in, q.Machine, q.by, q.Reason, time.Now())
+}

@@ -18,12 +18,15 @@ const standings = {
   waits: ["waits", "warn", "It is in the queue."],
   kept: ["not yet", "", "It needs a reboot, but its window or something else forbids it now."],
   settled: ["up to date", "", "It needs no reboot."],
+  missing: ["missing", "bad", "Its agent does not respond."],
+  silent: ["silent", "warn", "Its agent does not respond. That may be due to the store."],
   absent: ["absent", "", "Only the history knows it."],
 };
 const phases = {held: "still up", draining: "moves its work elsewhere", rebooting: "down", back: "back", verifying: "back, checks its health"};
 const events = {
   granted: "got a slot", rebooting: "reboots", back: "is back", failed: "is not healthy", returned: "is back and healthy",
   released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "reboots continue",
+  forgotten: "was forgotten",
 };
 
 export function show(main, {place, options: {machine}}) {
@@ -68,17 +71,21 @@ function choice(groups, group) {
 const pauseOf = ({standing, cluster}) => standing?.pause ?? cluster?.standing?.pause;
 const limitOf = ({policy}) => policy?.max ?? 1;
 const nameOf = ({hostname, id}) => hostname || id;
+const isAbsent = ({standing}) => standing === "missing" || standing === "silent";
 
 function summary(plan) {
   const {machines: all = []} = plan;
   const of = (standing) => all.filter((m) => m.standing === standing);
   const down = of("holds");
   const waiting = [...of("next"), ...of("waits")];
+  const missing = of("missing");
   const pause = pauseOf(plan);
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
   const later = waiting.length === 0 ? "None waits." : `${many(waiting.length, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return [
     pause && el("p", {class: "summary warn"}, `Reboots are paused since ${moment(pause.since)}, by ${pause.by}: ${pause.reason}`),
+    missing.length > 0 && el("p", {class: "summary warn"}, `${many(missing.length, "machine is", "machines are")} missing. `,
+      `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`),
     el("p", {class: "summary"}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once.`),
   ];
 }
@@ -96,15 +103,19 @@ function machines({group, machines: all = []}, chosen, forecast) {
     return el("tr", {class: fromText(m.id) === chosen && "chosen"},
       el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, m.zone))),
-      cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phases[m.phase] ?? m.phase}`,
+      cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phaseOf(m)}`,
         m.since && m.standing !== "settled" && el("span", {class: "note", title: moment(m.since)}, ` for ${since(m.since)}`)),
       cell("Why", m.wanted && el("div", {}, el("bdi", {}, m.wanted)), reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
         m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
       cell("Expected turn", turnOf(m)),
-      el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger")));
+      el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger"),
+        isAbsent(m) && button("Forget…", () => forget(group, m, all), "quiet danger")));
   }));
 }
 
+const phaseOf = ({phase, record}) => record?.home ? "restarts a service" : phases[phase] ?? phase;
+const release = (name, now, before) => now && el("p", {}, `${name}: `, el("bdi", {}, now),
+  before && el("span", {class: "note"}, "; before its last reboot ", el("bdi", {}, before)));
 const reasons = ({why = [], opens}) => opens ? [...why, `it opens ${when(opens)}`] : why;
 
 function expected(at, nanos) {
@@ -117,6 +128,8 @@ function panel(explained, group) {
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, explained.value ? nameOf(explained.value) : "Machine")),
       el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
     explained.view((m) => [el("p", {}, (standings[m.standing] ?? [])[2]), reasons(m).map((why) => el("p", {}, el("bdi", {}, why))),
+      release("Kernel", m.kernel, m.kernel_before), release("System", m.os, m.os_before),
+      m.last_seen && el("p", {}, `Last seen ${moment(m.last_seen)}.`),
       el("h3", {}, "What happened to it"), list(m.history ?? [])]));
 }
 
@@ -159,5 +172,15 @@ const unlock = (group, m) => ask({
   title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true,
   text: "Another machine may reboot then. Do this only if this one is back, or will not come back.",
   fields: {reason: {label: "Reason", required: true, maxlength: 300}},
-  run: change("unlock", {group, machine: m.id, fence: m.record?.fence}, "The slot is free."),
+  run: change("unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence}, "The slot is free."),
 });
+
+function forget(group, m, all) {
+  const hasClone = all.some((other) => other !== m && other.id === m.id);
+  return ask({
+    title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true,
+    text: "No other machine waits for it then. If its agent returns, it is listed again.",
+    fields: {reason: {label: "Reason", required: true, maxlength: 300}},
+    run: change("forget", {group, machine: hasClone ? nameOf(m) : m.id}, "The machine is forgotten."),
+  });
+}

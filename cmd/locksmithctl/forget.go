@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+func newForgetCommand(s *session) *cobra.Command {
+	var reason string
+	cmd := s.command(&cobra.Command{
+		Use:   "forget ID|HOST",
+		Short: "Remove a missing machine from the list of its group",
+		Long: `forget removes a machine that is gone for good from the list of its group. Then no limit counts it,
+and no later stage waits for it. If its agent returns, the machine is listed again.
+
+It refuses a machine whose agent is alive, and one that holds a slot: unlock that first.
+'policy --forget-after' forgets missing machines by itself.`,
+		Example: `  locksmithctl forget web-3
+  locksmithctl -group web forget web-3 --reason 'it is scrapped'`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: s.completeMachines((*plan.Machine).IsAbsent),
+	}, "forgetting", func(ctx context.Context, args []string) error {
+		m, err := plan.Forget(ctx, s.group, args[0], operator(), reason, time.Now())
+		if err != nil {
+			return err
+		}
+		what := fmt.Sprintf("%s of group %s, last seen %s.\n", line.Printable(m.Name()), m.Group, m.Seen.Local().Format(time.DateTime))
+		return s.did(nil, m, "Would forget "+what, "Forgot "+what)
+	})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")
+	return cmd
+}
