@@ -21,7 +21,8 @@ func TestConsole(t *testing.T) {
 	}{
 		{"text", testText}, {"edit", testEdit}, {"place", testPlace}, {"sizes", testSizes}, {"history", testHistory},
 		{"restore", testRestore}, {"json", testJSON}, {"search", testSearch}, {"files", testFiles}, {"space", testSpace},
-		{"locks", testLocks}, {"reboots", testReboots}, {"turns", testTurns}, {"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
+		{"locks", testLocks}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
+		{"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
 	} {
 		t.Run(screen.name, func(t *testing.T) { screen.test(t, member, store) })
 	}

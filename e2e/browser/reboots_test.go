@@ -90,3 +90,31 @@ func testTurns(t *testing.T, member string, store *clientv3.Client) {
 	harness.Must(t, group.Pause(ctx, slots.Pause{By: "root", Reason: "a holiday", Since: now}))
 	p.await(turns, ",cannot be foreseen,cannot be foreseen")
 }
+
+// testForget checks how the page shows a missing machine and a restart, and ends both.
+func testForget(t *testing.T, member string, store *clientv3.Client) {
+	ctx := harness.Context(t)
+	for _, key := range []string{"locksmith/machines/lb/id-1/lb-1", "locksmith/missing/lb/id-1/lb-1"} {
+		_, err := store.Put(ctx, key, `{"hostname":"lb-1","kernel":"6.12","kernel_before":"6.1","seen":"2026-03-01T12:00:00Z"}`)
+		harness.Must(t, err)
+	}
+	p := open(t, member, "#/reboots/lb")
+	p.sees("1 machine is missing. Missing machines do not count as down.")
+	p.press("lb-1")
+	p.sees("Kernel: 6.12; before its last reboot 6.1")
+	p.sees("Last seen 2026-03-0")
+	p.press("Forget…")
+	p.fill("reason", "scrapped")
+	p.press("Forget")
+	p.sees("lb-1 was forgotten: scrapped")
+
+	unit, err := slots.NewGroup(store, slots.DefaultPrefix, "unit-haproxy.service")
+	harness.Must(t, err)
+	_, err = unit.Acquire(ctx, slots.Record{ID: "lb-2", Home: "lb", Reason: "restart of haproxy.service"})
+	harness.Must(t, err)
+	p.sees("restarts a service")
+	p.press("Unlock…")
+	p.fill("reason", "repaired")
+	p.press("Unlock")
+	p.sees("No machine has a slot.")
+}

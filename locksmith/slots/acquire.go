@@ -52,17 +52,16 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 // decide returns the record of the machine's slot, and the writes that grant it if it is new. If the machine
 // gets no slot, but a dead holder can be released, decide returns only the writes for that.
 func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.Op, err error) {
-	var position int64 // in the queue; 0: the machine is not there
 	var ahead []clientv3.Op
 	if d.inTurn {
 		entry, err := t.get(g.queueKey(d.want))
 		if err != nil {
 			return nil, nil, err
 		}
-		position = entry.GetCreateRevision()
+		d.position = entry.GetCreateRevision()
 	}
-	if position != 0 {
-		ahead, ops = g.ahead(d.want, position, firstAhead), []clientv3.Op{clientv3.OpDelete(g.queueKey(d.want))}
+	if d.position != 0 {
+		ahead, ops = g.ahead(d.want, d.position, firstAhead), []clientv3.Op{clientv3.OpDelete(g.queueKey(d.want))}
 	}
 	v, err := d.view(t, ahead...)
 	if err != nil {
@@ -71,10 +70,10 @@ func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.
 	if r, holds := HolderOf(v.group(g.group).Holders, d.want.ID); holds {
 		return &r, ops, nil
 	}
-	if d.inTurn && position == 0 {
+	if d.inTurn && d.position == 0 {
 		return nil, nil, t.wrap(ErrNotQueued)
 	}
-	refused, err := d.refuses(t, v, position)
+	refused, err := d.refuses(t, v)
 	if err != nil {
 		return nil, nil, err
 	}

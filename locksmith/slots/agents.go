@@ -74,18 +74,17 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 	}
 	s.Group, s.Listing = g.group, true
 	t := g.begin(ctx, "report status of "+s.ID)
-	var status []clientv3.Op
-	err := t.change(func() (ops []clientv3.Op, err error) {
-		status, ops, err = g.reports(t, lease, s)
-		return append(ops, status...), err
+	err := t.change(func() ([]clientv3.Op, error) {
+		status, lasting, err := g.reports(t, lease, s)
+		return append(lasting, status...), err
 	})
-	if coordv1.LacksSpace(err) && len(status) > 0 { // the status alone may fit; the monitor lists the machine when there is space
-		return t.change(func() (ops []clientv3.Op, err error) {
-			ops, _, err = g.reports(t, lease, s)
-			return ops, err
-		})
+	if !coordv1.LacksSpace(err) {
+		return err
 	}
-	return err
+	return t.change(func() ([]clientv3.Op, error) { // the status alone may fit; the entry follows when there is space
+		status, _, err := g.reports(t, lease, s)
+		return status, err
+	})
 }
 
 // reports returns the writes of a status, and those that follow from it.

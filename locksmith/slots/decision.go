@@ -2,6 +2,7 @@ package slots
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -12,12 +13,21 @@ import (
 //
 // No refusal for a part of the queue lasts. The first machine that the limits allow is refused by no choice of those ahead of it.
 type decision struct {
-	group  *Group
-	want   Record
-	now    time.Time
-	inTurn bool
-	list   *Snapshot // the list of machines and the statuses; nil until they are needed. They are read once for all attempts
+	group    *Group
+	want     Record
+	now      time.Time
+	inTurn   bool
+	position int64     // in the queue; 0: the machine is not there
+	list     *Snapshot // the list of machines and the statuses; nil until they are needed. They are read once for all attempts
 }
+
+// hints name the few keys that are likely to refuse a machine again. They only save reads: the keys themselves decide.
+type hints struct {
+	awaited      atomic.Pointer[string]   // id of the machine of an earlier stage that last held it back
+	predecessors atomic.Pointer[[]string] // keys of the machines of its zone right before it in a long queue
+}
+
+const maxPredecessors = 4
 
 // view reads what a grant compares: the terms and the holders. It also executes further reads.
 func (d *decision) view(t *operation, also ...clientv3.Op) (*Snapshot, error) {
@@ -36,8 +46,8 @@ func (d *decision) view(t *operation, also ...clientv3.Op) (*Snapshot, error) {
 	return v, nil
 }
 
-// refuses returns why the machine gets no slot now, or nil. In turn, v has the first machines ahead of the position.
-func (d *decision) refuses(t *operation, v *Snapshot, position int64) (refused, err error) {
+// refuses returns why the machine gets no slot now, or nil. In turn, v has the first machines ahead in the queue.
+func (d *decision) refuses(t *operation, v *Snapshot) (refused, err error) {
 	t = d.group.begin(t.ctx, t.what) // a grant compares none of the further reads
 	returned := d.group.skew.correct(v.group(d.want.Group), d.now)
 	if refused := v.Rules(d.want.Group).Refuses(v.Holders(), d.want); refused != nil {
@@ -55,8 +65,7 @@ func (d *decision) refuses(t *operation, v *Snapshot, position int64) (refused, 
 			break
 		}
 		limit *= aheadGrowth
-		v.group(d.want.Group).Queue, v.more = nil, false
-		if err := t.readInto(v, d.group.ahead(d.want, position, limit)...); err != nil {
+		if err := d.readAhead(t, v, limit); err != nil {
 			return nil, err
 		}
 	}
@@ -64,6 +73,23 @@ func (d *decision) refuses(t *operation, v *Snapshot, position int64) (refused, 
 		return nil, err
 	}
 	return d.judge(v, returned), nil
+}
+
+// readAhead replaces the queue of v by a longer one.
+func (d *decision) readAhead(t *operation, v *Snapshot, limit int64) error {
+	g, own := d.group, v.group(d.want.Group)
+	own.Queue, v.more = nil, false
+	if err := t.readInto(v, g.ahead(d.want, d.position, limit)...); err != nil {
+		return err
+	}
+	var keys []string
+	for _, r := range slices.Backward(own.Queue) {
+		if r.Zone == d.want.Zone && len(keys) < maxPredecessors {
+			keys = append(keys, g.queueKey(r))
+		}
+	}
+	g.hints.predecessors.Store(&keys)
+	return nil
 }
 
 // judge applies the rules to what v has.
@@ -83,29 +109,14 @@ func (d *decision) judge(v *Snapshot, returned map[int]time.Time) error {
 			awaited = &r.ID
 		}
 	}
-	d.group.awaited.Store(awaited)
+	d.group.hints.awaited.Store(awaited)
 	return turns.turnOf(v.group(d.want.Group).Queue, &d.want)
 }
 
-// addHints adds to v what a few keys tell about the list: the machines that the monitor has marked, and the one of an earlier
-// stage that held this one back last time. It also adds the terms that apply to restarts in the queue.
+// addHints adds to v what a few keys tell about the list and the rest of the queue.
 func (d *decision) addHints(t *operation, v *Snapshot) error {
-	g, queued := d.group, append([]Record{d.want}, v.group(d.want.Group).Queue...)
-	var reads []clientv3.Op
-	if slices.ContainsFunc(queued, func(r Record) bool { return r.Home != d.want.Home }) {
-		reads = append(reads, clientv3.OpGet(g.prefix+termsOfGroups, clientv3.WithPrefix()))
-	}
-	switch own := &v.terms(g.group).Policy; {
-	case v.countsOtherGroups(queued):
-		reads = append(reads, clientv3.OpGet(g.prefix+missingMarks, clientv3.WithPrefix(), clientv3.WithLimit(snapshotPage)))
-	case own.CountMissing: // one more than the limit shows that the group is full
-		reads = append(reads, clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(int64(own.MaxOr(DefaultMax))+1)))
-	}
-	if id := g.awaited.Load(); id != nil {
-		reads = append(reads, clientv3.OpGet(g.agentKey(*id)), clientv3.OpGet(g.cloneKey(*id, ""), clientv3.WithPrefix()),
-			clientv3.OpGet(g.entryKey(&Machine{Group: g.group, ID: *id}), clientv3.WithPrefix()))
-	}
 	v.replaceList(newSnapshot(0))
+	reads := d.hintReads(v)
 	if len(reads) == 0 {
 		return nil
 	}
@@ -117,7 +128,35 @@ func (d *decision) addHints(t *operation, v *Snapshot) error {
 			view.Machines = append(view.Machines, mark.Machine)
 		}
 	}
+	own, self := v.group(d.want.Group), d.want
+	self.Fence = d.position
+	own.Queue = slices.DeleteFunc(own.Queue, func(r Record) bool { return CompareInQueue(r, self) > 0 }) // it has queued again
 	return nil
+}
+
+// hintReads returns the reads of the hints, of the machines that the monitor has marked, and of the terms that apply to the
+// restarts in the queue.
+func (d *decision) hintReads(v *Snapshot) (reads []clientv3.Op) {
+	g, queued := d.group, append([]Record{d.want}, v.group(d.want.Group).Queue...)
+	if d.want.isRestart() || slices.ContainsFunc(queued, func(r Record) bool { return r.Home != "" }) {
+		reads = append(reads, clientv3.OpGet(g.prefix+termsOfGroups, clientv3.WithPrefix()))
+	}
+	switch own := &v.terms(g.group).Policy; {
+	case v.countsOtherGroups(queued):
+		reads = append(reads, clientv3.OpGet(g.prefix+missingMarks, clientv3.WithPrefix(), clientv3.WithLimit(snapshotPage)))
+	case own.CountMissing: // one more than the limit shows that the group is full
+		reads = append(reads, clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(int64(own.MaxOr(DefaultMax))+1)))
+	}
+	if id := g.hints.awaited.Load(); id != nil {
+		reads = append(reads, clientv3.OpGet(g.agentKey(*id)), clientv3.OpGet(g.cloneKey(*id, ""), clientv3.WithPrefix()),
+			clientv3.OpGet(g.entryKey(&Machine{Group: g.group, ID: *id}), clientv3.WithPrefix()))
+	}
+	if keys := g.hints.predecessors.Load(); keys != nil && v.more {
+		for _, key := range *keys {
+			reads = append(reads, clientv3.OpGet(key))
+		}
+	}
+	return reads
 }
 
 // addList adds the list of machines and the statuses to v, if they can change the decision.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -150,8 +149,7 @@ type Group struct {
 	Scope
 	Fleet *Scope // all groups with the same prefix
 	skew  skewCorrector
-	// awaited is the id of the machine of an earlier stage that last held a machine back. It saves reading the list while that lasts.
-	awaited atomic.Pointer[string]
+	hints hints
 }
 
 // NewGroup returns a group in the store behind c. The prefix separates users of the same

@@ -52,6 +52,8 @@ type Machine struct {
 	OS           string    `json:"os,omitempty"`
 	KernelBefore string    `json:"kernel_before,omitempty"` // before the last reboot
 	OSBefore     string    `json:"os_before,omitempty"`
+
+	spent bool // it has had its reboot for Wanted
 }
 
 // IsAbsent reports whether the machine is silent or missing.
@@ -274,6 +276,7 @@ func of(r slots.Record, standing Progress) Machine {
 func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
 	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
+	m.spent = a.Spent
 	return m
 }
 

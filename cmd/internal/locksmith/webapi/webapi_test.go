@@ -152,6 +152,40 @@ func TestReads(t *testing.T) {
 	}
 }
 
+func TestForget(t *testing.T) {
+	m := start(t, nil)
+	m.fill(t)
+	lease, err := m.client.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := m.web.Report(t.Context(), lease.ID, slots.Status{ID: "id-4", Hostname: "web-4", Kernel: "6.12"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.client.Revoke(t.Context(), lease.ID); err != nil {
+		t.Fatal(err)
+	}
+	if e := get[plan.Explanation](t, m, "GET explain?group=web&machine=web-4"); e.Standing != plan.Silent || e.Kernel != "6.12" {
+		t.Errorf("the explanation of a machine that has crashed is %+v", e)
+	}
+	for fields, want := range map[string]string{
+		`"machine":"web-4"`:              `400 {"code":3,"message":"reason is missing`,
+		`"reason":"r"`:                   `400 {"code":3,"message":"machine is missing`,
+		`"machine":"web-1","reason":"r"`: `400 {"code":9,"message":"machine is not missing: \"web-1\" holds a slot`,
+		`"machine":"web-3","reason":"r"`: `400 {"code":9,"message":"machine is not missing: the agent of`,
+		`"machine":"web-9","reason":"r"`: `404 {"code":5,`,
+	} {
+		if status, answer := m.call(t, "", `forget {"group":"web",`+fields+`}`); !strings.HasPrefix(fmt.Sprint(status, " ", answer), want) {
+			t.Errorf("forget with %s: %d %s, want %s", fields, status, answer, want)
+		}
+	}
+	get[slots.Machine](t, m, `forget {"group":"web","machine":"web-4","reason":"scrapped"}`)
+	e := get[plan.Explanation](t, m, "GET explain?group=web&machine=web-4")
+	if e.Standing != plan.Absent || len(e.History) != 1 || e.History[0].Kind != slots.Forgotten || e.History[0].By != "127.0.0.1" {
+		t.Errorf("the explanation of a machine that is forgotten is %+v", e)
+	}
+}
+
 func TestChanges(t *testing.T) {
 	m := start(t, nil)
 	fence := m.fill(t)
