@@ -42,8 +42,9 @@ type Status struct {
 	Listing bool `json:"listing,omitempty"`
 	// Spent says that the machine has had its reboot for Wanted, so that later stages do not wait for it.
 	Spent bool `json:"spent,omitempty"`
-	// Undecided says that the agent does not know yet whether a reboot is requested. Report then keeps what the list says.
-	Undecided bool `json:"-"`
+	// Undecided says that the agent does not know yet whether a reboot is requested. Later stages wait, and Report keeps
+	// what the list says.
+	Undecided bool `json:"undecided,omitempty"`
 }
 
 // Record returns the machine as the rules see it.

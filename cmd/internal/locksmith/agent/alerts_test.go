@@ -12,6 +12,7 @@ import (
 
 // TestAlerts runs promtool on the alerts about reboots. Each must be tested.
 func TestAlerts(t *testing.T) {
+	t.Parallel()
 	rules, err := os.ReadFile("../../../../docs/prometheus-rules.yaml")
 	if err != nil {
 		t.Fatal(err)

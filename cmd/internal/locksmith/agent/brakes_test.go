@@ -1,11 +1,15 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -154,6 +158,29 @@ func TestBrakesWithoutLogind(t *testing.T) {
 		w.machine.logindErr = errors.New("no bus")
 		if _, err := w.agent.Step(t.Context(), w.now); !errors.Is(err, w.machine.logindErr) || w.machine.reboots != 1 {
 			t.Errorf("the step returned %v after %d reboots, want logind's error and no second reboot", err, w.machine.reboots)
+		}
+	})
+}
+
+// denying is a store that refuses every transaction.
+type denying struct{ clientv3.KV }
+
+func (denying) Txn(context.Context) clientv3.Txn { return deadTxn{err: rpctypes.ErrPermissionDenied} }
+
+// TestBrakeWithoutTheStore: the slot must wait for the store, but the undrain need not.
+func TestBrakeWithoutTheStore(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.steps(Idle, Queued, Holding, Draining)
+		w.machine.did = func(string) { w.client.KV = denying{w.client.KV} }
+		for _, want := range []State{Draining, GivingUp, GivingUp} {
+			_, _ = w.agent.Step(t.Context(), w.now) // it fails without the store
+			if w.agent.State() != want {
+				t.Fatalf("the agent is %s, want %s", w.agent.State(), want)
+			}
+			w.machine.placeholder = false
+		}
+		if w.machine.isDrained() {
+			t.Errorf("the machine is still drained: %q", w.machine.calls)
 		}
 	})
 }

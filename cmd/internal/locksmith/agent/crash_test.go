@@ -106,6 +106,7 @@ var scenarios = []scenario{
 // without a boot of the machine. Afterwards the machine must reboot once for a
 // request, and its slot must be released.
 func TestCrashPoints(t *testing.T) {
+	t.Parallel()
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -286,6 +286,7 @@ func (f *fleet) end() {
 
 // TestExploreFleet checks each grant and each reboot of random rollouts against what is true about the machines.
 func TestExploreFleet(t *testing.T) {
+	t.Parallel()
 	inMemory(t, func(w *world) {
 		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 			f := newFleet(w, seed)

@@ -88,11 +88,10 @@ func TestCanaryHoldsBackLaterStages(t *testing.T) {
 			w.restart()
 			w.steps(Idle)
 		},
-		"its trigger fails after a restart": func(w *world) {
-			w.steps(Idle, Queued)
-			w.restart()
-			w.machine.wanted, w.machine.wantErr = nil, errors.New("needrestart is broken")
-			w.steps(Idle)
+		"its trigger fails": func(w *world) {
+			w.machine.wanted = nil
+			w.steps(Idle, Idle)
+			w.machine.wantErr = errors.New("needrestart is broken")
 			_, _ = w.agent.Step(w.Context(), w.now) // it fails
 		},
 	} {

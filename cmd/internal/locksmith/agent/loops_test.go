@@ -81,6 +81,7 @@ func (w *world) rebootsForAnHour(boot func()) {
 
 // TestRebootLoops: none of these requests looks like the one that the last reboot has completed.
 func TestRebootLoops(t *testing.T) {
+	t.Parallel()
 	for name, boot := range map[string]func(w *world){
 		"the file is created at each boot": func(w *world) {
 			w.boot()
@@ -125,6 +126,7 @@ func TestRebootLoops(t *testing.T) {
 
 // TestNoRebootLoop: neither reboots with quiet times between them count as a loop, nor those that do not happen.
 func TestNoRebootLoop(t *testing.T) {
+	t.Parallel()
 	withState(t, func(w *world) {
 		w.machine.refuse = errRefused
 		w.rebootsForAnHour(nil)

@@ -49,11 +49,11 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 	return Queued, nil, ctx.Err()
 }
 
-// askTriggers finds out whether a reboot is wanted. It returns an error, and changes nothing, if no trigger
-// requests one but some have not answered.
+// askTriggers finds out whether a reboot is wanted. It returns an error if no trigger requests one but some
+// have not answered. Then the last answer stays, and later stages wait for the next.
 func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	requests, err := a.Machine.Wanted(ctx)
-	if len(requests) == 0 && err != nil {
+	if a.decided = len(requests) > 0 || err == nil; !a.decided {
 		return err
 	}
 	a.warn("cannot check all triggers", err)
@@ -62,17 +62,13 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
 		a.wantedSince = now
 	}
-	a.requests, a.wanted, a.decided = reasonsOf(requests), "", true
+	a.requests, a.wanted = reasonsOf(requests), ""
 	if a.requests == "" {
 		a.endRowIfQuiet(now)
 	} else {
 		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
 	}
-	var u upgrade
-	if a.wanted != "" && a.handled.isZero() {
-		u = upgrade{BootID: a.bootID, From: a.running, To: targetOf(requests)}
-	}
-	a.setUpgrade(u)
+	a.expect(requests, err)
 	a.Metrics.wants(a.wanted != "")
 	return nil
 }
@@ -209,33 +205,42 @@ func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) 
 
 // drain is the step of Draining. It records the reboot before the machine goes down:
 // without the record, a reboot could look like a restart of the agent.
-//
-// A brake stops the drain between two programs. One that runs is not killed: what it has
-// started elsewhere could go on, and drain the machine again after the undrain.
 func (a *Agent) drain(ctx context.Context, now time.Time) error {
-	if !a.drained {
-		a.setPlaceholder(ctx)
-		a.setDrained(a.bootID)
-		clock, next := clockFrom(now), BackingOff
-		err := a.runHooks(ctx, "before", func() error {
-			s, err := a.brakes(ctx, clock)
-			a.warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
-			if s == nil {
-				return nil
-			}
-			next = s.next
-			return s.why
-		})
-		if ctx.Err() != nil {
-			return ctx.Err()
+	clock := clockFrom(now)
+	if a.drained { // the store has not answered since
+		if stopped, err := a.isStopped(ctx, clock); stopped {
+			return err
 		}
-		if err != nil {
-			a.abort(clock(), next, err)
-			return nil
-		}
-		a.drained = true
+		return a.advance(ctx, now, Rebooting, slots.Rebooting)
 	}
+	a.setPlaceholder(ctx)
+	a.setDrained(a.bootID)
+	s := a.runBefore(ctx, clock)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case s != nil:
+		a.abort(clock(), s.next, s.why)
+		return nil
+	}
+	a.drained = true
 	return a.advance(ctx, now, Rebooting, slots.Rebooting)
+}
+
+// runBefore runs the programs before a reboot, until one fails or a brake stops them. A program that runs is not
+// killed: what it has started elsewhere could go on, and drain the machine again after the undrain.
+func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop) {
+	err := a.runHooks(ctx, "before", func() (err error) {
+		if s, err = a.brakes(ctx, clock); s != nil {
+			return s.why
+		}
+		a.warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
+		return nil
+	})
+	if s == nil && err != nil {
+		return &stop{BackingOff, err}
+	}
+	return s
 }
 
 // reboot is the step of Rebooting. Checking the machine takes time. So the brakes

@@ -121,15 +121,18 @@ func (dead) Get(context.Context, string, ...clientv3.OpOption) (*clientv3.GetRes
 	return nil, status.Error(codes.Unavailable, "the store is down")
 }
 
-func (dead) Txn(ctx context.Context) clientv3.Txn { return deadTxn{} }
-
-type deadTxn struct{ clientv3.Txn }
-
-func (t deadTxn) If(...clientv3.Cmp) clientv3.Txn  { return t }
-func (t deadTxn) Then(...clientv3.Op) clientv3.Txn { return t }
-func (deadTxn) Commit() (*clientv3.TxnResponse, error) {
-	return nil, status.Error(codes.Unavailable, "the store is down")
+func (dead) Txn(ctx context.Context) clientv3.Txn {
+	return deadTxn{err: status.Error(codes.Unavailable, "the store is down")}
 }
+
+type deadTxn struct {
+	clientv3.Txn
+	err error
+}
+
+func (t deadTxn) If(...clientv3.Cmp) clientv3.Txn        { return t }
+func (t deadTxn) Then(...clientv3.Op) clientv3.Txn       { return t }
+func (t deadTxn) Commit() (*clientv3.TxnResponse, error) { return nil, t.err }
 
 // TestStoreIsDown: the agent stays in its state until the store is back.
 func TestStoreIsDown(t *testing.T) {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -16,17 +17,21 @@ type upgrade struct {
 	To     host.Release `json:"to"` // has only what must change, which may be nothing
 }
 
-// targetOf returns what the requests want to boot.
-func targetOf(requests []host.Request) (to host.Release) {
-	for _, r := range requests {
-		if r.For.Kernel != "" {
-			to.Kernel = r.For.Kernel
-		}
-		if r.For.OS != "" {
-			to.OS = r.For.OS
-		}
+// expect records what the requests want to boot. failed is the error of the triggers that did not answer: what
+// those wanted stays.
+func (a *Agent) expect(requests []host.Request, failed error) {
+	if len(requests) == 0 || !a.handled.isZero() {
+		a.setUpgrade(upgrade{})
+		return
 	}
-	return to
+	u := upgrade{BootID: a.bootID, From: a.running}
+	if failed != nil {
+		u.To = a.persisted.Upgrade.To
+	}
+	for _, r := range requests {
+		u.To = host.Release{Kernel: cmp.Or(r.For.Kernel, u.To.Kernel), OS: cmp.Or(r.For.OS, u.To.OS)}
+	}
+	a.setUpgrade(u)
 }
 
 func (a *Agent) setUpgrade(u upgrade) {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -151,6 +152,18 @@ func TestFailureAfterUnlock(t *testing.T) {
 		w.restart()
 		w.steps(Verifying, Failed, Failed)
 		w.phases()
+	})
+}
+
+// TestTriggerFailsBeforeTheBoot: another trigger still requests the reboot, but does not know the kernel.
+func TestTriggerFailsBeforeTheBoot(t *testing.T) {
+	withState(t, func(w *world) {
+		w.machine.running, w.machine.target = oldRelease, newKernel
+		w.toLastMoment()
+		w.machine.target, w.machine.wantErr = host.Release{}, errors.New("needrestart is broken")
+		w.steps(Rebooting, Gone)
+		w.boot()
+		w.steps(Verifying, Failed)
 	})
 }
 
