@@ -2,6 +2,7 @@ package languages
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"sync"
@@ -184,5 +185,20 @@ func (c *contest) check(t *testing.T, wantRefused int) {
 	}
 	if c.counter != total || c.refused < wantRefused {
 		t.Errorf("the counter is %d after %d increments; %d were refused, want at least %d", c.counter, total, c.refused, wantRefused)
+	}
+}
+
+// TestContestReports lets two contenders believe in one lock.
+func TestContestReports(t *testing.T) {
+	const older, newer = "f1:0000000000000001:0:x:1::/coordd/locks/a:q/1", "f1:0000000000000001:0:x:2::/coordd/locks/a:q/2"
+	c := newContest("a")
+	who := &contender{input: io.Discard, lines: make(chan string, 1)}
+	who.lines <- "valid"
+	harness.Must(t, c.work(who, newer))
+	if c.work(who, older) == nil {
+		t.Error("a superseded holder may call itself valid")
+	}
+	if c.work(who, newer) == nil {
+		t.Error("a token may be granted twice")
 	}
 }

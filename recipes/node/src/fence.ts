@@ -88,7 +88,7 @@ export interface GuardOptions {
   /** The slots of a semaphore: "0", "1" and so on. */
   slots?: readonly string[];
   /**
-   * Is asked once for each token that would raise a mark; usually it calls `Client.verify`. Without it, one made-up
+   * Is asked before a token raises a mark; usually it calls `Client.verify`. Without it, one made-up
    * token locks all holders out.
    */
   confirm?: (token: string) => Promise<boolean>;
@@ -117,12 +117,12 @@ export class Guard {
     }
     const slot = this.#slots.get(token.slot);
     if (!slot) throw new TokenError(`${this.#resource} has no slot "${token.slot}"`, "incomparable");
-    const result = slot.queue.then(async () => {
-      const mark = raise(slot.mark, token);
-      if (mark !== slot.mark && this.#confirm && !(await this.#confirm(text))) {
-        throw new TokenError(`stale token ${token.sortKey}: the cluster does not confirm it`, "stale");
-      }
-      slot.mark = mark;
+    // Outside the queue, so that a slow confirmation does not stop the holder.
+    if (this.#confirm && raise(slot.mark, token) !== slot.mark && !(await this.#confirm(text))) {
+      throw new TokenError(`stale token ${token.sortKey}: the cluster does not confirm it`, "stale");
+    }
+    const result = slot.queue.then(() => {
+      slot.mark = raise(slot.mark, token);
       return write(token);
     });
     slot.queue = result.catch(() => {}); // the caller gets the error

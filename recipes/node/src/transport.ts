@@ -71,6 +71,7 @@ export class Transport {
   #urls: URL[];
   #turn = 0; // how many members were left; it selects the present one
   #token: string | undefined; // undefined before the login; "" if none is needed
+  #login: Promise<void> | undefined; // in progress
 
   constructor(access: Access, patienceMs: number) {
     this.#access = access;
@@ -150,13 +151,13 @@ export class Transport {
   }
 
   async #postAsUser(at: Try, path: string, request: object): Promise<unknown> {
+    const known = this.#token;
     try {
-      if (this.#token !== undefined) return await this.#post(at, path, request, this.#token);
+      if (known !== undefined) return await this.#post(at, path, request, known);
     } catch (error) {
       if (!wantsLogin(error)) throw error;
     }
-    const token = await this.#logIn(at);
-    this.#token = token;
+    const token = await this.#replaceToken(known, at);
     try {
       return await this.#post(at, path, request, token);
     } catch (error) {
@@ -164,6 +165,21 @@ export class Transport {
       if (token) throw new Error(error.message); // the member has not heard of the login yet
       throw new RefusedError(`${error.message}: give credentials, or user and password`, error.code);
     }
+  }
+
+  /** Logs in once for all calls, because a login costs the member a password hash. None of them waits long. */
+  async #replaceToken(refused: string | undefined, at: Try): Promise<string> {
+    if (this.#login) await Promise.race([this.#login, sleep(this.#patienceMs / 2, undefined, { ref: false })]);
+    if (this.#token !== undefined && this.#token !== refused) return this.#token;
+    const login = this.#logIn(at).then((token) => {
+      this.#token = token;
+      return token;
+    });
+    const ended = () => {
+      this.#login = undefined;
+    };
+    this.#login = login.then(ended, ended);
+    return login;
   }
 
   async #logIn(at: Try): Promise<string> {

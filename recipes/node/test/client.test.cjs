@@ -1,6 +1,8 @@
 // What only Node has. e2e/languages runs this, with the credentials folder of a cluster in CREDENTIALS.
 
 const assert = require("node:assert/strict");
+const { once } = require("node:events");
+const { createServer } = require("node:http");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { BusyError, Client, ClosedError, RefusedError } = require("coordd");
@@ -43,6 +45,24 @@ test("close resolves after the release", async ({ name }) => {
   await closing.close();
   assert.equal(await client.verify(token, name), false);
   await assert.rejects(closing.lock(name, assert.fail), ClosedError);
+});
+
+test("calls share a login", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] }); // no call gives up on another's login
+  let logins = 0;
+  const member = createServer((request, response) =>
+    response.end(request.url.startsWith("/v3/") ? `{"token":"${++logins}"}` : "{}"),
+  );
+  await once(member.listen(0, "127.0.0.1"), "listening");
+  const shared = new Client({
+    endpoints: `127.0.0.1:${member.address().port}`,
+    user: "app",
+    ttlSeconds: 600,
+    timeoutMs: 120_000,
+  });
+  t.after(() => shared.close().then(() => member.close()));
+  await Promise.all(Array.from({ length: 20 }, () => shared.verify("token")));
+  assert.equal(logins, 1);
 });
 
 test("bad input", async () => {

@@ -12,7 +12,11 @@ const tokenOf = (revision, resource = "/r") => `f1:000000000000cafe:0:x:${revisi
 
 const resultOf = (guard, token) => guard.admit(token, () => "ok").catch((error) => error.reason);
 
-const resultsOf = (guard, tokens) => Promise.all(tokens.map((token) => resultOf(guard, token)));
+async function resultsOf(guard, tokens) {
+  const results = [];
+  for (const token of tokens) results.push(await resultOf(guard, token));
+  return results;
+}
 
 test("tokens", () => {
   for (const { text, cluster, epoch, mode, revision, slot, resource, key, sort_key: sortKey } of vectors.tokens) {
@@ -59,4 +63,10 @@ test("the next holder waits for a write in progress", async () => {
   const slow = guard.admit(tokenOf(1), () => setImmediate().then(() => writes.push(1)));
   await Promise.all([slow, guard.admit(tokenOf(2), () => writes.push(2))]);
   assert.deepEqual(writes, [1, 2]);
+});
+
+test("the holder writes while a higher token is being confirmed", async () => {
+  const confirm = async (token) => token === tokenOf(1) || (await resultOf(guard, tokenOf(1))) === "ok";
+  const guard = new Guard("/r", { confirm });
+  assert.deepEqual(await resultsOf(guard, [tokenOf(1), tokenOf(2), tokenOf(1)]), ["ok", "ok", "stale"]);
 });

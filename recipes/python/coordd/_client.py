@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import math
 import os
 import socket
@@ -101,6 +102,8 @@ class Client:
         """
         if scheduled.utcoffset() is None:
             raise ValueError("scheduled needs a time zone, so that all hosts mean the same time")
+        if inspect.iscoroutinefunction(job):
+            raise TypeError("job must not be async: it would be recorded without having run")
         with self.lock(name, wait=wait) as hold:
             run = {"token": hold.token, "name": name, "scheduled": scheduled.astimezone(timezone.utc).isoformat()}
             if not hold._session.call("sessions/beginrun", run).get("due"):
@@ -171,6 +174,7 @@ class Client:
 
     def _acquire(self, session: Session, request: JSON, end: float) -> Hold | None:
         """Wait for a grant until end. Return None if the session ends first, as in an outage or a pause."""
+        busy = BusyError(f"{session.name} is held by others")
         while session.remaining():
             self._check_open()
             takes = max(0, min(end - now(), self._ttl / 2, 5))  # a member that freezes delays the grant by this
@@ -179,17 +183,17 @@ class Client:
                 granted = session.call("sessions/acquire", call, takes).get("granted")
             except LostError:
                 return None
-            except RefusedError as refusal:
+            except Error as error:
                 self._check_open()
-                if refusal.code != ALREADY_EXISTS:
+                if not isinstance(error, RefusedError) or error.code != ALREADY_EXISTS:
                     raise
                 if request["keep_place"]:
                     raise LostError(f"lost the place in the queue of {session.name}: it was broken") from None
-                granted, end = None, 0
+                raise busy from None
             if granted:
                 session.token = granted["token"]
                 hold = Hold(session, granted)
                 return hold if hold.valid else None  # the answer may be old
             if now() >= end:
-                raise BusyError(f"{session.name} is held by others")
+                raise busy
         return None

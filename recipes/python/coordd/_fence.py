@@ -91,7 +91,7 @@ class Guard:
     """Refuses former holders of one resource, such as "/coordd/locks/report". Threads may share it.
 
     It keeps its marks in memory, so it protects only data that end with the process. For a semaphore, name its slots.
-    confirm, usually Client.verify, is asked once for each token that would raise a mark. Without it, one made-up
+    confirm, usually Client.verify, is asked before a token raises a mark. Without it, one made-up
     token locks all holders out.
     """
 
@@ -111,9 +111,9 @@ class Guard:
             raise TokenError(f"the token is for {token.resource}, not for {self._resource}", "incomparable")
         if token.slot not in self._marks:
             raise TokenError(f"{self._resource} has no slot {token.slot!r}", "incomparable")
+        mark = self._marks[token.slot]  # without the lock, so that a slow confirmation does not stop the holder
+        if self._confirm and mark.after(token) != mark and not self._confirm(text):
+            raise TokenError(f"stale token {token.sort_key}: the cluster does not confirm it", "stale")
         with self._locks[token.slot]:
-            mark = self._marks[token.slot].after(token)
-            if mark != self._marks[token.slot] and self._confirm and not self._confirm(text):
-                raise TokenError(f"stale token {token.sort_key}: the cluster does not confirm it", "stale")
-            self._marks[token.slot] = mark
+            self._marks[token.slot] = self._marks[token.slot].after(token)
             yield token

@@ -9,6 +9,7 @@ import os
 import random
 import ssl
 import sys
+import threading
 import time
 from collections import deque
 from contextlib import suppress
@@ -75,6 +76,7 @@ class _Connection:
     def __init__(self, url: SplitResult, access: Access, turn: int) -> None:
         self.turn = turn
         self.pid = os.getpid()
+        self.answered = False  # the last request, in full
         self._prefix = url.path.rstrip("/")
         self.http = (
             http.client.HTTPSConnection(url.netloc, context=access.context())
@@ -83,6 +85,7 @@ class _Connection:
         )
 
     def post(self, path: str, request: JSON, token: str, deadline: float) -> JSON:
+        self.answered = False
         self.http.timeout = max(deadline - now(), 0.001)
         if self.http.sock:
             self.http.sock.settimeout(self.http.timeout)
@@ -90,6 +93,7 @@ class _Connection:
         self.http.request("POST", self._prefix + path, json.dumps(request).encode(), headers)
         with self.http.getresponse() as response:
             body = response.read(_MAX_ANSWER_BYTES)
+            self.answered = response.isclosed() and self.http.sock is not None
         with suppress(ValueError):
             answer = json.loads(body)
             if isinstance(answer, dict) and response.status == 200:
@@ -112,7 +116,7 @@ def _wants_login(refusal: RefusedError) -> bool:
 
 
 class Transport:
-    """Stays with one member until it fails. It takes no locks, so threads, signal handlers and forks may use it."""
+    """Stays with one member until it fails. Threads, signal handlers and forks may share it."""
 
     def __init__(self, access: Access, patience: float) -> None:
         self._access = access
@@ -124,6 +128,7 @@ class Transport:
         self._turn = 0  # how many members were left; it selects the present one
         self._idle: deque[_Connection] = deque()
         self._token: str | None = None  # None before the login; "" if none is needed
+        self._logging_in = threading.Lock()
         self._closed = False
 
     def call(self, method: str, request: JSON, timeout: float, takes: float = 0) -> tuple[JSON, float]:
@@ -155,15 +160,12 @@ class Transport:
     def _try(self, turn: int, method: str, request: JSON, deadline: float) -> JSON:
         connection = self._take(turn) or self._connect(turn)
         try:
-            answer = self._post(connection, "/coord.v1/" + method, request, deadline)
-        except BaseException:
-            connection.http.close()  # it may owe an answer
-            raise
-        if self._closed or len(self._idle) >= _MAX_IDLE_CONNECTIONS:
-            connection.http.close()
-        else:
-            self._idle.append(connection)
-        return answer
+            return self._post(connection, "/coord.v1/" + method, request, deadline)
+        finally:
+            if connection.answered and not self._closed and len(self._idle) < _MAX_IDLE_CONNECTIONS:
+                self._idle.append(connection)
+            else:
+                connection.http.close()
 
     def _take(self, turn: int) -> _Connection | None:
         """Return an idle connection of this turn and this process, and close the others that it finds."""
@@ -191,7 +193,7 @@ class Transport:
             except RefusedError as refusal:
                 if not _wants_login(refusal):
                     raise
-        self._token = token = self._log_in(connection, deadline)
+        token = self._replace_token(token, connection, deadline)
         try:
             return connection.post(path, request, token, deadline)
         except RefusedError as refusal:
@@ -200,6 +202,17 @@ class Transport:
             if token:  # the member has not heard of the login yet
                 raise ConnectionError(str(refusal)) from refusal
             raise RefusedError(f"{refusal}: give credentials, or user and password", refusal.code) from None
+
+    def _replace_token(self, refused: str | None, connection: _Connection, deadline: float) -> str:
+        """Log in once for all threads, because a login costs the member a password hash. None of them waits long."""
+        locked = self._logging_in.acquire(timeout=self._patience / 2)
+        try:
+            if self._token is None or self._token == refused:
+                self._token = self._log_in(connection, deadline)
+            return self._token
+        finally:
+            if locked:
+                self._logging_in.release()
 
     def _log_in(self, connection: _Connection, deadline: float) -> str:
         login = self._access.login()

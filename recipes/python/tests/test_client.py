@@ -1,5 +1,6 @@
 """What only Python has. e2e/languages runs this, with the credentials folder of a cluster in CREDENTIALS."""
 
+import asyncio
 import os
 import signal
 import unittest
@@ -69,6 +70,7 @@ class ClientTest(unittest.TestCase):
         ]
         for bad in options:
             self.assertRaises(ValueError, coordd.Client, **bad)
+        self.assertRaises(TypeError, self.client.run_once, "a", datetime.now(timezone.utc), asyncio.sleep)
         self.assertRaises(FileNotFoundError, coordd.Client, credentials="missing")
         self.assertRaises(ValueError, self.client.lock("a", wait=-1).__enter__)
         self.assertRaises(coordd.RefusedError, self.client.lock("").__enter__)

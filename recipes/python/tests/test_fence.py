@@ -58,3 +58,7 @@ class FenceTest(unittest.TestCase):
         got = [result_of(guard, token_of(revision)) for revision in (5, 999, 5, 6, 5)]
         self.assertEqual(got, ["ok", "stale", "ok", "ok", "stale"])
         self.assertEqual(asked, [token_of(5), token_of(999), token_of(6)])
+
+    def test_holder_writes_while_a_higher_token_is_being_confirmed(self) -> None:
+        guard: Guard = Guard("/r", confirm=lambda token: token == token_of(1) or result_of(guard, token_of(1)) == "ok")
+        self.assertEqual([result_of(guard, token_of(revision)) for revision in (1, 2, 1)], ["ok", "ok", "stale"])
