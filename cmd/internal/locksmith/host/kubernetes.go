@@ -143,11 +143,11 @@ func (n *node) uncordon(ctx context.Context, log func(string)) error {
 	return n.setCordon(ctx, log, s.version, false)
 }
 
-// checkReady is the health check of the node. After a quick reboot it is still Ready from the boot before, even if its
-// kubelet does not start.
+// checkReady is the health check of a drained node; one that is not cordoned is at work already. After a quick reboot a
+// node is still Ready from the boot before, even if its kubelet does not start.
 func (n *node) checkReady(ctx context.Context) error {
 	s, err := n.state(ctx)
-	if err != nil {
+	if err != nil || !s.cordoned {
 		return err
 	}
 	bootID, err := os.ReadFile(n.bootIDFile)
