@@ -1,0 +1,166 @@
+package upgrade
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/agenttest"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+const releasedLocksmithctl = "bin/released/locksmithctl"
+
+// mixedGroup is a group with one slot, in which each kind of client exists twice: of the last release, and new.
+type mixedGroup struct {
+	*testing.T
+	store    string
+	commands []string
+	machines []*agenttest.Machine
+	zincatis []agenttest.Zincati
+}
+
+// TestMixedGroup checks that agents, commands and FleetLock servers of the last release and new ones share their slots.
+func TestMixedGroup(t *testing.T) {
+	t.Parallel()
+	for name, program := range map[string]string{"coordd": harness.Coordd, "released coordd": harness.Released, "etcd": harness.Etcd} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := newMixedGroup(t, program)
+			g.run(harness.Locksmithctl, "policy", "--count-missing") // the release must still read and write the policy
+			g.run(releasedLocksmithctl, "policy", "--breaker", "5")
+			g.holdEverybody()
+			g.rebootInTurn()
+			g.upgradeDuringReboot()
+			for _, command := range g.commands {
+				if plan := g.run(command, "plan", "--all"); !harness.ContainsAll(plan, []string{"0 of 1 slots taken", "old ", "new "}) {
+					t.Errorf("%s has the plan\n%s", command, plan)
+				}
+				if history := g.run(command, "history"); !harness.ContainsAll(history, []string{"old ", "new "}) {
+					t.Errorf("%s has the history\n%s", command, history)
+				}
+			}
+		})
+	}
+}
+
+func newMixedGroup(t *testing.T, program string) *mixedGroup {
+	spec := cluster.Spec{Program: program, Plain: true}
+	if program != harness.Etcd {
+		spec.Flags = []string{"--fleet-lock"}
+	}
+	g := &mixedGroup{T: t, store: harness.StartSpec(t, spec).Endpoints()[0], commands: []string{releasedLocksmithctl, harness.Locksmithctl}}
+	urls := []string{g.store + "/fleetlock/"}[:len(spec.Flags)]
+	for _, command := range g.commands {
+		address := harness.FreeAddress(t)
+		serve := harness.Command(t, command, "--endpoint", g.store, "serve", "--listen", address)
+		serve.Env = []string{}
+		harness.Background(t, serve)
+		urls = append(urls, "http://"+address+"/")
+	}
+	for i, url := range urls {
+		g.zincatis = append(g.zincatis, agenttest.Zincati{BaseURL: url, Group: "default", ID: "zincati-" + "abc"[i:i+1]})
+	}
+	g.machines = []*agenttest.Machine{agenttest.New(t, "old"), agenttest.New(t, "new")}
+	g.machines[0].Program = agenttest.Released
+	for _, m := range g.machines {
+		m.Set("store.endpoints", "['"+g.store+"']")
+		m.Boot()
+		m.AwaitLog("state=idle")
+	}
+	return g
+}
+
+func (g *mixedGroup) try(command string, args ...string) (string, error) {
+	cmd := harness.Command(g.T, command, append([]string{"--endpoint", g.store, "--group", "default"}, args...)...)
+	cmd.Env = []string{}
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (g *mixedGroup) run(command string, args ...string) string {
+	g.Helper()
+	out, err := g.try(command, args...)
+	if err != nil {
+		g.Fatalf("%s %q: %v: %s", command, args, err, out)
+	}
+	return out
+}
+
+// wantRefusals checks that no command and no FleetLock client gets a slot.
+func (g *mixedGroup) wantRefusals(while string) {
+	g.Helper()
+	for _, command := range g.commands {
+		if _, err := g.try(command, "lock", "other"); err == nil {
+			g.Fatalf("%s gets a slot while %s", command, while)
+		}
+	}
+	for _, z := range g.zincatis {
+		if z.ID = "other"; z.Lock(g.T) {
+			g.Fatalf("%s grants a slot while %s", z.BaseURL, while)
+		}
+	}
+}
+
+// holdEverybody lets each FleetLock server and each command take the slot, and another release it. In the end the group
+// is paused, and both agents wait.
+func (g *mixedGroup) holdEverybody() {
+	for i, z := range g.zincatis {
+		if !z.Lock(g.T) {
+			g.Fatalf("%s refuses the free slot", z.BaseURL)
+		}
+		g.wantRefusals(z.BaseURL + " has granted it")
+		z.BaseURL = g.zincatis[(i+1)%len(g.zincatis)].BaseURL
+		z.Unlock(g.T)
+	}
+	for i, command := range g.commands {
+		other := g.commands[1-i]
+		g.run(command, "lock", "operator")
+		g.wantRefusals(command + " has taken it")
+		g.run(other, "unlock", "operator")
+		g.run(command, "pause", "--reason", "test")
+		g.wantRefusals(command + " has paused the group")
+		g.run(other, "resume")
+	}
+	g.run(harness.Locksmithctl, "pause", "--reason", "test")
+	for _, m := range g.machines {
+		m.Want()
+		m.AwaitLog("paused")
+	}
+}
+
+// rebootInTurn resumes the group. Whoever is down keeps all others waiting.
+func (g *mixedGroup) rebootInTurn() {
+	g.run(releasedLocksmithctl, "resume")
+	for waiting := slices.Clone(g.machines); len(waiting) > 0; {
+		harness.Await(g.T, "no machine reboots", func() bool { return slices.ContainsFunc(waiting, (*agenttest.Machine).IsDown) })
+		i := slices.IndexFunc(waiting, (*agenttest.Machine).IsDown)
+		m := waiting[i]
+		waiting = slices.Delete(waiting, i, i+1)
+		m.AwaitDown()
+		g.wantRefusals(m.Name + " is down")
+		for _, command := range g.commands {
+			if status := g.run(command, "status"); !strings.HasSuffix(status, "MACHINE ID\n"+m.Name+"\n") {
+				g.Errorf("while %s is down, %s has the status\n%s", m.Name, command, status)
+			}
+		}
+		if slices.ContainsFunc(waiting, (*agenttest.Machine).IsDown) {
+			g.Fatal("two machines are down")
+		}
+		m.Boot()
+		m.AwaitLog("state=idle")
+	}
+}
+
+// upgradeDuringReboot lets each machine go down with one release and return with the other.
+func (g *mixedGroup) upgradeDuringReboot() {
+	for i, m := range g.machines {
+		m.Want()
+		m.AwaitDown()
+		m.Program = []string{agenttest.Current, agenttest.Released}[i]
+		m.Boot()
+		m.AwaitLog("state=verifying")
+		m.AwaitLog("state=idle")
+	}
+}
