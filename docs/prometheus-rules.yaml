@@ -1,6 +1,7 @@
 # Alerts about reboots, for Prometheus: rule_files: [prometheus-rules.yaml].
 #
-# locksmithd_… come from the agents (metrics.listen), locksmith_slots_… from coordd with
+# All metrics come from the agents (metrics.listen): locksmithd_… are about their own machine,
+# locksmith_… about their group. Groups without agents get locksmith_slots_… from coordd with
 # --fleet-lock or from locksmithctl serve. See LOCKSMITH.md and FLEETLOCK.md.
 groups:
   - name: reboots
@@ -12,6 +13,13 @@ groups:
         annotations:
           summary: A machine of group {{ $labels.group }} is not healthy after its reboot
           action: locksmithctl --group {{ $labels.group }} plan shows which machine and why. It keeps its slot until its checks pass or until 'locksmithctl unlock'.
+      - alert: RebootMachineMissing
+        expr: max by (group) (locksmith_machines_missing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A machine of group {{ $labels.group }} is missing, and not for a reboot
+          action: locksmithctl --group {{ $labels.group }} plan shows which. Repair it, or remove it with 'locksmithctl forget'.
       - alert: RebootsPaused
         expr: max by (group) (locksmith_slots_paused) == 1
         for: 1h

@@ -23,6 +23,8 @@ const (
 
 // guide has the settings and commands of the guide in docs/REBOOTS.md.
 type guide struct {
+	storeFile, agentFile string
+
 	store    string   // settings of all members
 	agent    string   // of all agents
 	enable   []string // commands of the third step
@@ -48,7 +50,11 @@ func readGuide(t *testing.T) guide {
 		t.Fatalf("the guide has %d code blocks, want 4 (settings of the store and of the agent, and two lists of commands): %q", len(blocks), blocks)
 	}
 	lines := func(block string) []string { return strings.Split(strings.TrimSpace(block), "\n") }
-	return guide{blocks[0], blocks[1], lines(blocks[2]), lines(blocks[3])}
+	files := regexp.MustCompile("Write `(/[^`]+)`").FindAllStringSubmatch(section, -1)
+	if len(files) != 2 {
+		t.Fatalf("the guide writes the files %q, want two", files)
+	}
+	return guide{files[0][1], files[1][1], blocks[0], blocks[1], lines(blocks[2]), lines(blocks[3])}
 }
 
 // address replaces the addresses of the guide with those of the machines.
@@ -171,6 +177,12 @@ func run(t *testing.T, m *machines.Machine, commands ...string) error {
 	return nil
 }
 
+// write writes a file as an editor does, which makes no directories.
+func write(t *testing.T, m *machines.Machine, path, content string) {
+	t.Helper()
+	execute(t, m, "sh", "-c", `printf %s "$1" >"$0"`, path, content)
+}
+
 // TestGuide follows the guide with the real packages and units, and with the settings and commands of the guide.
 func TestGuide(t *testing.T) {
 	testenv.Need(t, lacking)
@@ -189,11 +201,11 @@ func TestGuide(t *testing.T) {
 		t.Errorf("after the installation, the units are %q, %v; want both disabled", state, err)
 	}
 
-	a.WriteFile(agentSettings, address(g.agent))
+	write(t, a, g.agentFile, address(g.agent))
 	harness.Must(t, run(t, a, "locksmithd config")) // with its window
 	for _, m := range r.Machines {
-		m.WriteFile("/etc/coordd/coordd.env", address(g.store))
-		m.WriteFile(agentSettings, g.withoutWindows(t))
+		write(t, m, g.storeFile, address(g.store))
+		write(t, m, g.agentFile, g.withoutWindows(t))
 		m.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
 	}
 	r.everywhere(func(_ int, m *machines.Machine) error { return run(t, m, "locksmithd config") })
@@ -219,6 +231,50 @@ func TestGuide(t *testing.T) {
 			t.Errorf("the agent of %s has the capabilities %s", m.Name, got)
 		}
 	}
+	r.checkAlertMetrics()
+	r.checkNeedrestart()
+	r.checkCrashCounts()
+}
+
+// checkAlertMetrics checks that the port of the guide has each metric that an alert uses.
+func (r *rollout) checkAlertMetrics() {
+	r.Helper()
+	rules := regexp.MustCompile(`(?m)^ *#.*$`).ReplaceAllString(string(harness.ReadFile(r.T, "../../docs/prometheus-rules.yaml")), "")
+	port := regexp.MustCompile(`scrape port (\d+)`).FindSubmatch(harness.ReadFile(r.T, guideFile))
+	if port == nil {
+		r.Fatal("the guide names no port for Prometheus")
+	}
+	for _, name := range regexp.MustCompile(`\blocksmithd?_\w+`).FindAllString(rules, -1) {
+		harness.Await(r.T, "an alert uses "+name+", which no agent exports", func() bool { // a scrape leaves out a slow store
+			return regexp.MustCompile(`(?m)^` + name + `[ {]`).MatchString(harness.Scrape(r.T, "http://"+r.Machines[0].IP+":"+string(port[1])))
+		})
+	}
+}
+
+// checkNeedrestart upgrades coordd, and runs needrestart as Ubuntu does after apt. It must only report the member.
+func (r *rollout) checkNeedrestart() {
+	r.Helper()
+	m := r.Machines[0]
+	before := show(r.T, m, "coordd.service", "InvocationID")
+	harness.Must(r.T, run(r.T, m, "dpkg --install /opt/coordd.deb"))
+	if out := execute(r.T, m, "needrestart", "-l", "-r", "a"); !strings.Contains(out, "deferred:\n systemctl restart coordd.service") {
+		r.Errorf("needrestart does not report coordd:\n%s", out)
+	}
+	if show(r.T, m, "coordd.service", "InvocationID") != before {
+		r.Error("the upgrade has restarted the member")
+	}
+}
+
+// checkCrashCounts checks the policy of the guide: a crashed machine takes the only slot.
+func (r *rollout) checkCrashCounts() {
+	r.Helper()
+	a, c := r.Machines[0], r.Machines[2]
+	execute(r.T, a, "locksmithctl", "lock", "--dry-run")
+	execute(r.T, c, "systemctl", "kill", "--signal=STOP", "locksmithd") // its member stays, so the test needs no election
+	r.endLease(c)
+	if out, err := a.Exec(r.Context(), "locksmithctl", "lock", "--dry-run"); err == nil {
+		r.Errorf("a machine gets a slot while another one is gone: %s", out)
+	}
 }
 
 // enable runs the commands of the third step. The first machine waits for the others.
@@ -236,14 +292,15 @@ func (r *rollout) enable(commands []string) {
 	harness.Must(r.T, run(r.T, first, "systemctl start coordd")) // waits until the cluster serves clients
 }
 
-// tryGuide runs the last step of the guide: a plan, a request on all machines, and a watch.
+// tryGuide runs the last step of the guide: a policy, a plan, a request on all machines, and a watch.
 func (r *rollout) tryGuide(commands []string) {
 	r.Helper()
-	if len(commands) != 3 || commands[1] != "touch "+rebootWanted {
+	if len(commands) != 4 || commands[2] != "touch "+rebootWanted {
 		r.Fatalf("the guide ends with %q", commands)
 	}
-	plan, touch, watch := strings.Fields(commands[0]), commands[1], strings.Fields(commands[2])
+	plan, touch, watch := strings.Fields(commands[1]), commands[2], strings.Fields(commands[3])
 	a := r.Machines[0]
+	harness.Must(r.T, run(r.T, a, commands[0]))
 	r.settled(execute(r.T, a, plan...))
 	seen := r.watch(watch[1:]...)
 	r.everywhere(func(_ int, m *machines.Machine) error { return run(r.T, m, touch) })

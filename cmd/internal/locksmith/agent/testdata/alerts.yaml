@@ -41,6 +41,24 @@ tests:
               summary: A machine of group ill has held a reboot slot for over two hours
               action: locksmithctl --group ill plan shows which. No other machine gets its slot.
 
+  - name: missing machines
+    interval: 5m
+    input_series:
+      - {series: 'locksmith_machines_missing{instance="a", group="healthy"}', values: 0x20}
+      - {series: 'locksmith_machines_missing{instance="a", group="returns"}', values: 0 1 0x20}
+      # Each agent reports its group, and one alert is enough.
+      - {series: 'locksmith_machines_missing{instance="a", group="crashed"}', values: 0 1x20}
+      - {series: 'locksmith_machines_missing{instance="b", group="crashed"}', values: 0 1x20}
+    alert_rule_test:
+      - {alertname: RebootMachineMissing, eval_time: 5m}
+      - alertname: RebootMachineMissing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {group: crashed, severity: warning}
+            exp_annotations:
+              summary: A machine of group crashed is missing, and not for a reboot
+              action: locksmithctl --group crashed plan shows which. Repair it, or remove it with 'locksmithctl forget'.
+
   - name: a queue
     interval: 5m
     input_series:
