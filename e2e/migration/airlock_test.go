@@ -17,7 +17,7 @@ func TestAirlock(t *testing.T) {
 	var steps []string
 	for _, code := range quoted(section(t, "Zincati with airlock")) {
 		if strings.HasPrefix(code, "locksmithctl ") {
-			steps = append(steps, strings.NewReplacer("NAME", r.group, "max N", "max 2").Replace(code))
+			steps = append(steps, code)
 		}
 	}
 	if len(steps) != 2 {
