@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -111,7 +112,10 @@ func (a *Attempt) lookAtGrant(ctx context.Context) (sighting, error) {
 // lookAtLock finds the attempt for a lock. Its grant writes nothing. But an older key that exists has existed ever since
 // the attempt entered the queue, so nobody can have seen the attempt as the first.
 func (a *Attempt) lookAtLock(ctx context.Context) (sighting, error) {
-	l := lock{contended: a.of, hasReaders: true, mirrorPath: etcdPath(lockName(a.of.path))}
+	l := lock{contended: a.of, hasReaders: true}
+	if strings.HasPrefix(l.path, DefaultLockPrefix+"/") { // only those can be in both layouts
+		l.mirrorPath = etcdPath(lockName(l.path))
+	}
 	w, err := l.findWaiter(ctx, fence.Exclusive)
 	if err != nil {
 		return sighting{}, err
