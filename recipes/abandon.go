@@ -14,11 +14,9 @@ import (
 const abandonTimeout = 100 * time.Millisecond
 
 // giveUp ends an acquisition that has failed. A key that the waiter has only joined stays.
-func (w *waiter) giveUp() {
+func (w *waiter) giveUp(ctx context.Context, err error) {
+	w.notifyFailure(ctx, w.session.now()-w.started, w.waits, err)
 	w.cancel(ErrUnlocked)
-	if w.waits {
-		w.notify(Released, w.session.now()-w.started, nil)
-	}
 	if !w.joined {
 		w.abandon()
 	}

@@ -53,7 +53,8 @@
 //
 // A Session is a lease that its process keeps alive. Its validity is counted on the local clock, from the moment when
 // the last acknowledged keepalive was sent. So it always ends before the store can grant what the session holds to
-// another one. Run begins again with a new session when one is lost.
+// another one. Run begins again with a new session when one is lost. A SessionProvider does the same for code that a
+// framework calls.
 //
 // A Hold is one acquisition. It has a context that ends when ownership ends, a guard for transactions in the same
 // store, and a fence.Token for resources outside the store.

@@ -112,19 +112,19 @@ func (e *Election) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error
 
 func (e *Election) freed() (from, to string) { return e.leaders, clientv3.GetPrefixRangeEnd(e.leaders) }
 
-func (e *Election) campaignInEtcdLayout(ctx context.Context, value string) (*Leadership, error) {
-	if err := errors.Join(e.session.Valid(), ctx.Err()); err != nil {
-		return nil, e.failed(err)
+func (e *Election) campaignInEtcdLayout(caller context.Context, value string) (*Leadership, error) {
+	if err := e.mayBegin(caller); err != nil {
+		return nil, err
 	}
 	w, _ := e.waiterInEtcdLayout(value)
-	ctx, stop := join(ctx, w.ctx)
+	ctx, stop := join(caller, w.ctx)
 	defer stop()
 	ahead, err := w.enqueue(ctx, false, w.commit)
 	entered := w.lastHeader.Load()
 	if err == nil && w.joined && w.value != value {
 		err = e.Resume(w.key, w.revision).proclaim(ctx, value)
 	}
-	if err := w.settle(ctx, ahead, err); err != nil {
+	if err := w.settle(caller, ctx, ahead, err); err != nil {
 		return nil, err
 	}
 	return newLeadership(newHold(w.entry, fence.Exclusive, w.revision, nil), entered), nil

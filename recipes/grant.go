@@ -69,12 +69,12 @@ func (p *grantRequest) puts(key, value string) []clientv3.Op {
 }
 
 // acquire returns when the request is granted; p.holding is then the grant. After an error, p is abandoned.
-func (p *grantRequest) acquire(ctx context.Context, onlyIfFree bool) (err error) {
-	if err := errors.Join(p.session.epoch.denied, p.session.Valid(), ctx.Err()); err != nil {
-		return p.failed(err)
+func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) (err error) {
+	if err := p.mayBegin(caller); err != nil {
+		return err
 	}
 	p.begin()
-	ctx, stop := join(ctx, p.session.ctx)
+	ctx, stop := join(caller, p.session.ctx)
 	defer stop()
 	if p.attempt != "" { // another process may have got the grant already
 		err = p.findGrant(ctx)
@@ -96,7 +96,7 @@ func (p *grantRequest) acquire(ctx context.Context, onlyIfFree bool) (err error)
 		err = errors.Join(p.session.Valid(), ctx.Err())
 	}
 	if err != nil {
-		p.waiting.giveUp() // first: after this, no other client can grant the request
+		p.waiting.giveUp(caller, err) // first: after this, no other client can grant the request
 		p.holding.abandon()
 		return p.failed(err)
 	}

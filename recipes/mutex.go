@@ -115,15 +115,12 @@ func (l *lock) WithHold(ctx context.Context, f func(context.Context, *Hold) erro
 }
 
 func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*Hold, error) {
-	err := l.err
-	if err == nil && !l.inEtcdLayout() {
-		err = l.session.epoch.denied
+	if l.err != nil {
+		return nil, l.err
 	}
+	err := l.mayBegin(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if err := errors.Join(l.session.Valid(), ctx.Err()); err != nil {
-		return nil, l.failed(err)
 	}
 	reading := false // then a writer ahead waits for the caller, so the caller must not wait
 	if !onlyIfFree {

@@ -5,38 +5,122 @@ import (
 	"errors"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc/connectivity"
 )
 
 // Event tells SessionOptions.Notify the new state of an acquisition.
+//
+// An acquisition is Waiting if it has to wait. If it is granted, it is Holding, and later Released or Lost. Otherwise it
+// ends as Busy, TimedOut, Unavailable or Failed, or as Released if its caller cancels the wait or closes the session.
+//
+// A session that cannot begin because the store does not answer is Unavailable too, with the kind "session" and no name.
 type Event struct {
-	State State  // Waiting, Holding, Lost or Released; a waiter that gives up is Released too
-	Kind  string // lock, semaphore, election or queue
+	State State
+	Kind  string // lock, semaphore, election, queue or session
 	Name  string // as passed to NewMutex and so on
 	What  string // kind and path, for logs: "lock /coordd/locks/jobs"
-	// After is, when Holding, how long the acquisition took. When Lost or Released, it is how long the hold or the wait
-	// lasted.
+	// After is how long the hold lasted, at its end. Otherwise it is how long the acquisition took; 0 when Waiting.
 	After time.Duration
-	// Err is the reason when Lost. When a semaphore is Holding, it is ErrLimitDiffers if the limit in the store is not
-	// SemaphoreOptions.Limit.
+	// Err is the reason when Lost, Busy, TimedOut, Unavailable or Failed. When a semaphore is Holding, it is
+	// ErrLimitDiffers if the limit in the store is not SemaphoreOptions.Limit.
 	Err error
 }
 
-// notify tells SessionOptions.Notify a state of e.
-func (e *entry) notify(state State, after time.Duration, err error) {
-	notify := e.session.options.Notify
+// The states that only an Event has.
+const (
+	Lost     State = "lost"     // a hold has ended without a release
+	Released State = "released" // the caller has ended its hold or its wait
+	Busy     State = "busy"     // a call that does not wait, such as TryLock, has returned ErrLocked
+	TimedOut State = "timeout"  // the deadline of the caller's context has passed while others were ahead
+	// Unavailable says that the store did not answer before the caller's deadline, or before the session expired.
+	Unavailable State = "unavailable"
+	// Failed is any other error of an acquisition: the store has refused it, or the position in the queue was lost.
+	Failed State = "failed"
+)
+
+// notify tells SessionOptions.Notify a state of an acquisition.
+func (o *object) notify(state State, after time.Duration, err error) {
+	notify := o.session.options.Notify
 	if notify == nil {
 		return
 	}
-	name := strings.TrimSuffix(e.path, "/")
-	if !e.inEtcdLayout() {
-		name = nameOf(e.path[strings.LastIndexByte(e.path, '/')+1:])
+	name := strings.TrimSuffix(o.path, "/")
+	if !o.inEtcdLayout() {
+		name = lockName(o.path)
 	}
-	notify(Event{State: state, Kind: e.what, Name: name, What: e.what + " " + e.path, After: after, Err: err})
+	notify(Event{State: state, Kind: o.what, Name: name, What: o.what + " " + o.path, After: after, Err: err})
 }
 
 func (w *waiter) notifyWaiting() {
 	w.waits = true
 	w.notify(Waiting, 0, nil)
+}
+
+// notifyFailure reports an acquisition that ends with err. waited says that it was Waiting.
+func (o *object) notifyFailure(ctx context.Context, after time.Duration, waited bool, err error) {
+	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
+	switch {
+	case errors.Is(err, ErrLocked):
+		o.notify(Busy, after, err)
+	case errors.Is(err, ErrSessionExpired), late && (!waited || !o.session.isConnected()):
+		o.notify(Unavailable, after, err)
+	case late:
+		o.notify(TimedOut, after, err)
+	case ctx.Err() == nil && !errors.Is(err, ErrSessionClosed):
+		o.notify(Failed, after, err)
+	case waited:
+		o.notify(Released, after, nil)
+	}
+}
+
+// mayBegin returns why an acquisition cannot even send a request, and reports that.
+func (o *object) mayBegin(ctx context.Context) error {
+	ended := o.session.Valid()
+	err := errors.Join(ended, ctx.Err())
+	if !o.inEtcdLayout() {
+		err = errors.Join(o.session.epoch.denied, err)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ended == nil && errors.Is(ctx.Err(), context.DeadlineExceeded): // no fault of the store
+		o.notify(TimedOut, 0, err)
+	default:
+		o.notifyFailure(ctx, 0, false, err)
+	}
+	return o.failed(err)
+}
+
+func (s *Session) isConnected() bool {
+	conn := s.client.ActiveConnection()
+	return conn == nil || conn.GetState() == connectivity.Ready
+}
+
+// notifyNoSession reports that the store does not answer a request for a session.
+func (o *SessionOptions) notifyNoSession(after time.Duration, err error) {
+	if o.Notify != nil {
+		o.Notify(Event{State: Unavailable, Kind: "session", What: "session", After: after, Err: err})
+	}
+}
+
+// whileOpening is untilAnswered for a session that has no lease yet. A caller without a deadline waits as long as the store
+// is away, so it reports that after each TTL, and at the deadline.
+func (s *Session) whileOpening(ctx context.Context, op func(context.Context) error) error {
+	started := s.now()
+	reported := started
+	err := s.untilAnswered(ctx, func(try context.Context) error {
+		err := op(try)
+		if now := s.now(); isUnavailable(err) && ctx.Err() == nil && now-reported >= s.ttl {
+			reported = now
+			s.options.notifyNoSession(now-started, err)
+		}
+		return err
+	})
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.options.notifyNoSession(s.now()-started, err)
+	}
+	return err
 }
 
 // notifyHolding reports that e has become the owner and, later, how that ended.

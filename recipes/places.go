@@ -24,9 +24,6 @@ const (
 	// Unknown is the state of a place that is first in a lock's queue and either holds the lock or waits for a key below
 	// <name>/, in etcd's layout. The user may not read those keys, they are too many, or only candidates wait for that key.
 	Unknown State = "unknown"
-
-	Lost     State = "lost"     // only in an Event
-	Released State = "released" // only in an Event
 )
 
 // Place is a contender, as others see it: a holder of a lock, a semaphore, a leadership or a queue's item, or a waiter

@@ -51,8 +51,10 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 	if m.inEtcdLayout() {
 		return false, errNoRunOnce
 	}
+	started := m.session.now()
 	record, err := m.readJobRecord(ctx, m.session.read)
 	if err != nil {
+		m.notifyFailure(ctx, m.session.now()-started, false, err)
 		return false, err
 	}
 	if due, err := record.isDue(scheduled, 0); !due {

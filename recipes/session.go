@@ -55,7 +55,7 @@ type SessionOptions struct {
 	// cut off has this time to finish or stop. It costs a second lease, and waiters in a lock's queue that crash leave
 	// the delay behind too. Elections have no delay, and keys in etcd's layout have none.
 	LockDelay time.Duration
-	// Notify receives an Event when an acquisition begins to wait, is granted, is lost or is released: for logs and
+	// Notify receives an Event when an acquisition begins to wait, is granted, fails, is lost or is released: for logs and
 	// metrics. The acquisition's goroutine waits for Notify, and several goroutines may call it at a time.
 	Notify func(Event)
 	// Leases sends the lease requests, by default over the client's connection. It is for programs whose client has no
@@ -157,10 +157,10 @@ func newSession(ctx context.Context, client *clientv3.Client, o *SessionOptions,
 	if err != nil {
 		return nil, err
 	}
-	if err := s.untilAnswered(ctx, s.readEpoch); err != nil {
+	if err := s.whileOpening(ctx, s.readEpoch); err != nil {
 		return nil, err
 	}
-	if err := s.untilAnswered(ctx, s.grant); err != nil {
+	if err := s.whileOpening(ctx, s.grant); err != nil {
 		return nil, fmt.Errorf("recipes: grant session lease: %w", err)
 	}
 	return s.start(), nil

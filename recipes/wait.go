@@ -73,8 +73,8 @@ func (e *entry) isOwn(kv *mvccpb.KeyValue) bool {
 }
 
 // acquire enters the queue and returns when w is first. After an error, w is abandoned.
-func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
-	ctx, stop := join(ctx, w.ctx)
+func (w *waiter) acquire(caller context.Context, onlyIfFree bool) error {
+	ctx, stop := join(caller, w.ctx)
 	defer stop()
 	commit, s := w.commit, w.session
 	// Notify must learn that w waits. And a request that waits counts toward maxRequests, which a busy session needs for others.
@@ -82,7 +82,7 @@ func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
 		commit = w.untilTurn
 	}
 	ahead, err := w.enqueue(ctx, onlyIfFree, commit)
-	return w.settle(ctx, ahead, err)
+	return w.settle(caller, ctx, ahead, err)
 }
 
 // enqueue enters the queue and returns the entry directly ahead, nil if there is none. With onlyIfFree it enters only
@@ -150,8 +150,8 @@ func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 	return w.queue.ahead(ctx, w.entry, resp)
 }
 
-// settle waits until w is first. After an error, it abandons w.
-func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) error {
+// settle waits until w is first. After an error, it abandons w. ctx ends with caller and with w.
+func (w *waiter) settle(caller, ctx context.Context, ahead *predecessor, err error) error {
 	if err == nil && ahead != nil {
 		w.notifyWaiting()
 		err = w.wait(ctx, ahead)
@@ -166,7 +166,7 @@ func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) erro
 		err = context.Cause(ctx) // the caller has given up
 	}
 	if err != nil {
-		w.giveUp()
+		w.giveUp(caller, err)
 		return w.failed(err)
 	}
 	return nil

@@ -1,0 +1,82 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// SessionProvider has a session that comes back after an outage: it opens one on demand, and another one after each
+// loss. It is for code that a framework calls, and that therefore cannot be the function of Run. It is safe for
+// concurrent use.
+//
+// What a lost session held stays lost. So ask for the session before each acquisition, and keep neither it nor a Mutex.
+type SessionProvider struct {
+	client  *clientv3.Client
+	options SessionOptions
+	ctx     context.Context // ends with Close
+	cancel  context.CancelCauseFunc
+
+	turn    chan struct{} // has a value while a call uses current
+	current *Session
+}
+
+// NewSessionProvider returns a provider of sessions with these options; nil options mean defaults. It sends no request,
+// so a program can start while the store is away. Session returns the error of an invalid option.
+func NewSessionProvider(client *clientv3.Client, o *SessionOptions) *SessionProvider {
+	p := &SessionProvider{client: client, options: withDefaults(o), turn: make(chan struct{}, 1)}
+	p.ctx, p.cancel = context.WithCancelCause(context.Background())
+	return p
+}
+
+// Session returns the present session. If there is none, or it has ended, Session opens one as NewSession does, until ctx
+// ends. After Close the error is ErrSessionClosed.
+func (p *SessionProvider) Session(ctx context.Context) (*Session, error) {
+	ctx, stop := join(ctx, p.ctx)
+	defer stop()
+	if err := p.awaitTurn(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { <-p.turn }()
+	if p.ctx.Err() != nil {
+		return nil, ErrSessionClosed
+	}
+	if p.current != nil && p.current.Valid() == nil {
+		return p.current, nil
+	}
+	if p.current != nil {
+		p.current.Detach() // its lease expires: a revocation would cut short the grace period of its holders
+	}
+	s, err := NewSession(ctx, p.client, &p.options)
+	if err != nil && p.ctx.Err() != nil {
+		return nil, ErrSessionClosed
+	}
+	p.current = s
+	return s, err
+}
+
+// awaitTurn waits while another call opens a session.
+func (p *SessionProvider) awaitTurn(ctx context.Context) error {
+	select {
+	case p.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+	}
+	err := context.Cause(ctx)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		p.options.notifyNoSession(0, err)
+	}
+	return err
+}
+
+// Close closes the present session, as Session.Close does, and ends the calls that wait for one.
+func (p *SessionProvider) Close() error {
+	p.cancel(ErrSessionClosed)
+	p.turn <- struct{}{}
+	defer func() { <-p.turn }()
+	if p.current == nil {
+		return nil
+	}
+	return p.current.Close()
+}
