@@ -54,6 +54,9 @@ type Record struct {
 	// Reconnected is when a [Waiter] asked again after it had lost its lease. Other machines may not have reported since.
 	Reconnected time.Time `json:"reconnected,omitzero"`
 
+	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.
+	InARow int `json:"in_a_row,omitempty" yaml:"-"`
+
 	// Fence is the create revision of the record's key: for a holder the fence, in the queue
 	// the position. It is 0 in a record that was not read from the store.
 	Fence    int64 `json:"fence,omitempty"`

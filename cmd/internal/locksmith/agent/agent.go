@@ -85,6 +85,7 @@ type Agent struct {
 	state   State
 	since   time.Time    // when the state was entered
 	bootID  string       // of the current boot; set in Starting
+	isFirst bool         // no earlier agent has run in this boot; set in Starting
 	running host.Release // in the current boot; set in Starting
 
 	wanted      string          // why a reboot is requested, for operators; "": it is not

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // maxUndoneDrains is how often the agent drains a machine whose blockers object only after the drain. The cause
@@ -60,9 +61,14 @@ func (a *Agent) rebootsInARow() (n int) {
 	return n
 }
 
-func (a *Agent) addRebootsInARow(delta int) {
-	n := max(0, a.rebootsInARow()+delta)
-	a.warn("cannot save the number of reboots in a row", a.StateDir.Write(rebootsFile, strconv.Itoa(n)+"\n"))
+func (a *Agent) setRebootsInARow(n int) {
+	a.warn("cannot save the number of reboots in a row", a.StateDir.Write(rebootsFile, strconv.Itoa(max(0, n))+"\n"))
+}
+
+// hasLostState reports whether the machine went down with this slot and came back with an empty state directory, like one
+// that boots over the network or an ephemeral container.
+func (a *Agent) hasLostState(r *slots.Record) bool {
+	return a.StateDir != "" && a.isFirst && len(a.persisted.Boots) == 1 && r.Phase == slots.Rebooting
 }
 
 // endRowIfQuiet resets the count of a machine that has been idle for quietPeriod.

@@ -103,6 +103,11 @@ func TestRebootLoops(t *testing.T) {
 			w.machine.wanted = []string{"a new kernel"}
 		},
 		"the boot id does not change": (*world).restart,
+		"the state is lost, and the boot id does not change": func(w *world) {
+			w.state = w.TempDir()
+			w.restart()
+			w.machine.wanted = []string{fmt.Sprint("needed at ", w.now)}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withState(t, func(w *world) {
@@ -122,6 +127,27 @@ func TestRebootLoops(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestRebootLoopOverTheNetwork: each boot begins with an empty state directory, so the count comes from the slot.
+func TestRebootLoopOverTheNetwork(t *testing.T) {
+	withState(t, func(w *world) {
+		w.rebootsForAnHour(func() {
+			w.state = t.TempDir()
+			if err := host.StateDir(w.state).Write(claimFile, w.agent.claim); err != nil { // in memory, it would have made no claim
+				t.Fatal(err)
+			}
+			w.boot()
+			w.machine.wanted = []string{fmt.Sprint("needed at ", w.now)}
+			alive := w.client.KV
+			w.client.KV = denying{alive}
+			_, _ = w.agent.Step(t.Context(), w.now) // the first step fails
+			w.client.KV = alive
+		})
+		if w.machine.reboots != maxRebootsInARow {
+			t.Errorf("%d reboots, want %d", w.machine.reboots, maxRebootsInARow)
+		}
+	})
 }
 
 // TestNoRebootLoop: neither reboots with quiet times between them count as a loop, nor those that do not happen.

@@ -75,19 +75,17 @@ func (a *Agent) persist() {
 	a.warn("cannot save the state of this machine", a.persisted.save(a.StateDir))
 }
 
-// loadState reads the persisted state. isNew is true in the first agent of a boot. If the persisted state is
-// damaged, the machine may be drained.
-func (a *Agent) loadState() (isNew bool) {
+// loadState reads the persisted state. If that is damaged, the machine may be drained.
+func (a *Agent) loadState() {
 	if _, err := readJSON(a.StateDir, machineFile, &a.persisted); err != nil {
 		a.warn("cannot read the state of this machine", err)
 		a.persisted = persistedState{Drained: unknownBoot}
 	}
-	isNew = !slices.Contains(a.persisted.Boots, a.bootID)
-	if isNew {
+	if !slices.Contains(a.persisted.Boots, a.bootID) {
+		a.isFirst = true
 		a.persisted.Boots = append(a.persisted.Boots, a.bootID)
 		a.persist()
 	}
-	return isNew
 }
 
 // Boots returns the last boot ids of the machine from the state directory of its agent, or nil.
@@ -137,7 +135,7 @@ func (a *Agent) recordReboot() {
 	b, _ := json.Marshal(lastReboot{a.bootID, a.wanted, a.requests}) // strings can always be encoded
 	a.warn("cannot save the reason of the reboot", a.StateDir.Write(lastRebootFile, string(b)))
 	if !a.recorded {
-		a.addRebootsInARow(1)
+		a.setRebootsInARow(a.rebootsInARow() + 1)
 	}
 	a.recorded = true
 }
@@ -146,7 +144,7 @@ func (a *Agent) recordReboot() {
 func (a *Agent) forgetReboot() {
 	a.removeLastReboot()
 	if a.recorded {
-		a.addRebootsInARow(-1)
+		a.setRebootsInARow(a.rebootsInARow() - 1)
 	}
 	a.recorded = false
 }

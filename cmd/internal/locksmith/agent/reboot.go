@@ -120,7 +120,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	}
 	want := a.Self
 	want.Member, want.BootID, want.TakenBy, want.Claim = a.member, a.bootID, slots.TakenByAgent, a.claim
-	want.Reason, want.Since = a.wanted, a.wantedSince.UTC()
+	want.Reason, want.Since, want.InARow = a.wanted, a.wantedSince.UTC(), a.rebootsInARow()
 	err := a.inStore(ctx, func(ctx context.Context) (err error) {
 		a.slot, err = a.waiter.Acquire(ctx, want, now)
 		return err

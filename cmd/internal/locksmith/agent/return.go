@@ -17,17 +17,22 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 		return err
 	}
 	a.running = a.Machine.Running(checkCtx)
-	isNew := a.loadState()
+	a.loadState()
 	a.loadLastReboot()
 	a.compared = now
 	a.checkScheduledShutdown(checkCtx)
-	if a.Group == nil {
-		if a.StateDir == "" && !a.isDrained() {
-			a.setDrained(unknownBoot)
-		}
-		a.beginVerifying(checkCtx, Verifying, now, "without a slot there is no record of the last reboot")
-		return nil
+	if a.Group != nil {
+		return a.startInGroup(checkCtx, now)
 	}
+	if a.StateDir == "" && !a.isDrained() {
+		a.setDrained(unknownBoot)
+	}
+	a.beginVerifying(checkCtx, Verifying, now, "without a slot there is no record of the last reboot")
+	return nil
+}
+
+// startInGroup is the part of start that asks the store.
+func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	if err := a.loadClaim(); err != nil {
 		return err
 	}
@@ -38,25 +43,38 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	if slot == nil && do != undrain && a.persisted.Upgrade.isDone(a.bootID) {
 		do, why = undrain, "the machine wanted a reboot, and has booted without the agent"
 	}
+	lostState := slot != nil && a.hasLostState(&slot.Record)
+	if lostState {
+		a.setRebootsInARow(slot.Record.InARow + 1)
+	}
 	switch do {
-	case resume: // where the last agent was in this boot
-		r := &slot.Record
-		a.slot, a.wanted, a.wantedSince = slot, r.Reason, r.Since
-		a.saveClaim(r.Claim)
-		a.begin(map[slots.Phase]State{slots.Held: Holding, slots.Draining: Draining, slots.Rebooting: Rebooting}[r.Phase], now, why)
+	case resume:
+		a.resume(now, slot, lostState, why)
 	case verifyAndRelease:
-		if !a.isDrained() && isNew { // also after a reboot by another program
+		if !a.isDrained() && a.isFirst { // also after a reboot by another program
 			a.setDrained(unknownBoot)
 		}
-		return a.verifyReturn(checkCtx, now, slot, why)
+		return a.verifyReturn(ctx, now, slot, why)
 	case undrain:
-		return a.verifyReturn(checkCtx, now, nil, why)
+		return a.verifyReturn(ctx, now, nil, why)
 	case leaveAlone:
 		a.transition(Idle, now, why)
 	case noAction:
 		a.transition(Idle, now)
 	}
 	return nil
+}
+
+// resume continues where the last agent was under this boot id. If the state is lost, that may have been before a boot.
+func (a *Agent) resume(now time.Time, slot *slots.Slot, lostState bool, why string) {
+	r := &slot.Record
+	a.slot, a.wanted, a.wantedSince = slot, r.Reason, r.Since
+	a.saveClaim(r.Claim)
+	a.begin(map[slots.Phase]State{slots.Held: Holding, slots.Draining: Draining, slots.Rebooting: Rebooting}[r.Phase], now, why)
+	if lostState {
+		a.handled = a.handledBy(r.Reason, r.PhaseSince)
+		a.abort(now, Idle, errors.New("the state directory is empty, so the machine may have rebooted under the same boot id"))
+	}
 }
 
 // verifyReturn begins to verify the machine. slot is nil if somebody else has released it.
