@@ -65,7 +65,7 @@ func start(t *testing.T, l language, task task) *contender {
 	t.Helper()
 	task.TTL = cmp.Or(task.TTL, 600) // so that only a release lets the next one in
 	task.TimeoutMs = cmp.Or(task.TimeoutMs, harness.Timeout.Milliseconds())
-	argument, err := json.Marshal(task)
+	argument, err := json.Marshal(task) //nolint:gosec // the password of a test
 	harness.Must(t, err)
 	cmd := command(t, l.dir, l.interpreter, l.contender, string(argument))
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), goTaskVariable+"="+string(argument)), t.Output()
