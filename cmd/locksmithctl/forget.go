@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -35,4 +36,20 @@ It refuses a machine whose agent is alive, and one that holds a slot: unlock tha
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")
 	return cmd
+}
+
+// warnIfAwaited says on standard error that others still wait for a machine whose slot has been released. Without an answer,
+// it says nothing.
+func (s *session) warnIfAwaited(ctx context.Context, id string) {
+	p, err := plan.Read(ctx, s.group)
+	if err != nil {
+		return
+	}
+	for _, m := range p.Machines {
+		isLater := func(other plan.Machine) bool { return other.Stage > m.Stage }
+		if m.ID == id && m.IsAbsent() && (m.Down || slices.ContainsFunc(p.Machines, isLater)) {
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: %[1]s does not respond, so others may still wait for it. To go on without it, run: "+
+				"locksmithctl --group '%[2]s' forget '%[1]s'\n", line.Printable(m.Name()), p.Group)
+		}
+	}
 }

@@ -82,7 +82,11 @@ and the --reason.
 		}
 		r := slot.Record
 		would := fmt.Sprintf("Would release the slot of %s, %s since %s.\n", r.Name(), r.Phase, r.PhaseSince.Local().Format(time.DateTime))
-		return s.did(slot.Unlock(ctx, operator(), reason, time.Now()), r, would, "")
+		if err := slot.Unlock(ctx, operator(), reason, time.Now()); err != nil {
+			return err
+		}
+		s.warnIfAwaited(ctx, r.ID)
+		return s.did(nil, r, would, "")
 	})
 	cmd.Flags().BoolVar(&force, "force", false, "also remove a record that cannot be read")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")

@@ -19,8 +19,9 @@ func newPauseCommand(s *session) *cobra.Command {
 	cmd := s.command(&cobra.Command{
 		Use:   "pause --reason WHY",
 		Short: "Stop all reboots until resume",
-		Long: `pause stops granting slots. Machines that already hold a slot continue: they reboot and release
-it. All waiting machines show the reason.`,
+		Long: `pause stops granting slots, also for restarts on the group's machines. An agent that holds a slot and
+has not yet asked logind undrains its machine and releases the slot. Other holders continue, also
+agents of earlier releases. All waiting machines show the reason.`,
 		Example: `  locksmithctl pause --reason 'the new kernel does not boot'
   locksmithctl pause --cluster --reason 'network maintenance'`,
 		Args: cobra.NoArgs,

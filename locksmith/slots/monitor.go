@@ -43,12 +43,12 @@ const (
 func (g *Group) Monitor(ctx context.Context, name string, log *slog.Logger) {
 	m := newMonitor(g.Fleet, name, log, time.Now)
 	defer m.resign()
-	for logged := ""; ; {
+	for wasFailing := false; ; {
 		pause, err := m.round(ctx)
-		if err != nil && ctx.Err() == nil && err.Error() != logged {
+		if err != nil && ctx.Err() == nil && !wasFailing {
 			log.Warn("cannot check for missing machines", "error", err)
 		}
-		logged = fmt.Sprint(err)
+		wasFailing = err != nil
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -227,7 +227,7 @@ func (m *monitor) write(g *Group, of *Machine, decide func(*operation, *machineK
 			return decide(t, &k)
 		})
 		if t.wrote != 0 && done != "" {
-			m.log.Warn(done, "machine", of.Name(), "machine_group", of.Group)
+			m.log.Warn(done, "other", of.Name(), "other_group", of.Group)
 		}
 		return err
 	}
