@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -25,8 +26,8 @@ func newRebootCommand(s *session) *cobra.Command {
 		Use:   "reboot",
 		Short: "Take a slot for this machine and reboot it",
 		Long: `reboot takes a slot for this machine and reboots it at once. It respects the limits of the machine's
-group and block inhibitors, but not windows and other blockers. The hooks before a reboot do not run: drain
-the machine first. If logind refuses, it releases the slot.
+group, block inhibitors and the quorum of a store with three or more members, but not windows and other
+blockers. The hooks before a reboot do not run: drain the machine first. If logind refuses, it releases the slot.
 
 After the reboot locksmithd releases the slot when the machine is healthy. Without locksmithd, run
 'locksmithctl unlock'. To reboot a machine again that is back but not healthy, run
@@ -117,6 +118,9 @@ func (r *reboot) run(ctx context.Context) error {
 	if len(held) > 0 {
 		return &failure{text: fmt.Sprintf("Error rebooting: %s blocks it: %s", line.Printable(held[0].Who), line.Printable(held[0].Why))}
 	}
+	if err := r.checkQuorum(ctx); err != nil {
+		return err
+	}
 	if r.dryRun {
 		return r.say(r.want, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", r.want.ID)
 	}
@@ -143,6 +147,27 @@ func (r *reboot) run(ctx context.Context) error {
 	}
 	return r.say(map[string]any{"id": r.want.ID, "fence": slot.Fence()}, "")
 }
+
+// checkQuorum refuses if the store needs this machine's member now, unless the agent would not ask either.
+func (r *reboot) checkQuorum(ctx context.Context) error {
+	if r.agent.Source == control.FromDefaults || !r.agent.Quorum {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	why, err := host.WhyNotRestart(ctx, r.store, r.agent.Machine.StoreMember, false)
+	if err != nil {
+		why = append(why, err.Error())
+	}
+	if len(why) == 0 {
+		return nil
+	}
+	return &failure{text: "Error rebooting: " + line.Printable(strings.Join(why, "; ")),
+		hint: "Repair the store first. To reboot anyway, run: systemctl reboot"}
+}
+
+// quorumTimeout leaves time for members that do not answer.
+const quorumTimeout = 30 * time.Second
 
 // releaseUnused releases the slot that was taken for a reboot that did not happen, even if the
 // command was interrupted. A slot that the machine had before is kept. releaseUnused returns

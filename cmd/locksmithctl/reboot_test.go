@@ -260,3 +260,19 @@ func TestSendNeedReboot(t *testing.T) {
 		t.Errorf("without a bus: exit code %d, %s", code, &complaints)
 	}
 }
+
+func TestRebootKeepsTheQuorum(t *testing.T) {
+	r := newRebooting(t)
+	r.session.agent.Source = control.FromAgent
+	r.session.dryRun = true
+	if _, err := r.run(); err != nil {
+		t.Errorf("on the only member, where waiting cannot help: %v", err)
+	}
+	r.session.dryRun = false
+	r.session.agent.Machine.StoreMember = "unknown"
+	_, err := r.run()
+	r.says(err, `the store has no member named "unknown"`)
+	if h, asked := r.holders(), r.logind.State().Reboots; len(h) > 0 || len(asked) > 0 {
+		t.Errorf("without an answer about the quorum: holders %v, reboots %v", h, asked)
+	}
+}

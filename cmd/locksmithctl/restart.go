@@ -220,7 +220,7 @@ func (s *session) inhibit(ctx context.Context, unit string) (release func(), err
 	if err != nil {
 		return nil, err
 	}
-	return func() { lock.Close() }, nil
+	return func() { _ = lock.Close() }, nil // nothing was written
 }
 
 // dryRestart says whether the restart would begin now.

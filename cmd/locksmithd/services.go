@@ -134,7 +134,7 @@ func (s *services) leaveEngine() {
 		s.stopEngine()
 	}
 	if s.coordinator != nil {
-		s.coordinator.Close()
+		_ = s.coordinator.Close() // only to end the lock
 	}
 	s.stopEngine, s.coordinator = nil, nil
 }

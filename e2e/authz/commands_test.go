@@ -82,6 +82,7 @@ var commands = []command{
 	{"app", "locksmithctl unlock m1 --reason test", outcome{}},
 	{"app", "locksmithctl pause --reason test", outcome{}},
 	{"app", "locksmithctl resume", outcome{}},
+	{"app", "locksmithctl forget m2", outcome{fails: "no machine"}},
 	{"app", "locksmithctl history", outcome{}},
 	{"app", "locksmithctl simulate", outcome{fails: "No agent"}},
 	{"app", "locksmithctl start-slot acquire starting --limit 3", outcome{}},
@@ -139,7 +140,7 @@ var notRun = map[string][]string{
 	"asks Kubernetes; see e2e/kubernetes": {"coordctl tls-secrets"},
 	"starts its own cluster":              {"coordctl play"},
 	"prints nothing; see cmd/coordctl":    {"coordctl make-mirror"},
-	"needs systemd; see e2e/machines":     {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot"},
+	"needs systemd; see e2e/machines":     {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload"},
 }
 
 // TestCommandsWithUsers runs every command after authentication was enabled: as a user with a password, and with a
