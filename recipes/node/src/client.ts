@@ -1,7 +1,7 @@
 // Locks, semaphores, elections and jobs that run once.
 
 import { hostname } from "node:os";
-import { BusyError, ClosedError, LostError, UnavailableError } from "./errors.js";
+import { BusyError, ClosedError, LostError, RefusedError, UnavailableError } from "./errors.js";
 import { type Granted, type Hold, Session } from "./session.js";
 import { type Access, Code, isRefusal, now, Transport } from "./transport.js";
 
@@ -109,8 +109,8 @@ export class Client {
 
   /**
    * Runs a job under a lock, unless it has run for the scheduled time or a later one. Returns whether it ran here. A job
-   * that throws has run. One whose signal was aborted or that could not be recorded has not, and the next
-   * caller runs it.
+   * that throws has run. The next caller runs it again if its signal aborts before it has ended, even if it
+   * returns, or if the lock is lost before the run is recorded.
    */
   async runOnce(name: string, scheduled: Date, ...args: Arguments<AcquireOptions, unknown>): Promise<boolean> {
     const [options, job] = split(args);
@@ -134,9 +134,14 @@ export class Client {
     });
   }
 
-  /** Asks the cluster whether a token is held now. A name longer than about 70 bytes must be given. */
-  async verify(token: string, name = ""): Promise<boolean> {
-    return (await this.#call<{ standing?: string }>("holds/verify", { token, name })).standing === "STANDING_CURRENT";
+  /** Asks the cluster whether a token holds the lock, semaphore or election of this name now. */
+  async verify(token: string, name: string): Promise<boolean> {
+    try {
+      return (await this.#call<{ standing?: string }>("holds/verify", { token, name })).standing === "STANDING_CURRENT";
+    } catch (error) {
+      if (error instanceof RefusedError && /no token of that|malformed token/.test(error.message)) return false;
+      throw error;
+    }
   }
 
   /**
@@ -155,7 +160,7 @@ export class Client {
 
   async #call<T>(method: string, request: object): Promise<T> {
     if (this.#closed) throw this.#closed;
-    return (await this.#transport.call<T>(method, request, { timeoutMs: this.#timeoutMs })).answer;
+    return (await this.#transport.begin<T>(method, request, { timeoutMs: this.#timeoutMs })).answer;
   }
 
   /** Runs one acquisition, which `close` and the caller's signal can interrupt. */

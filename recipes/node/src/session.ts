@@ -60,7 +60,7 @@ export class Session {
 
   static async open(transport: Transport, name: string, ttlSeconds: number, timeoutMs: number, signal: AbortSignal) {
     const request = { ttl_seconds: ttlSeconds };
-    const { answer, sent } = await transport.call<Renewed & { session: string }>("sessions/open", request, {
+    const { answer, sent } = await transport.begin<Renewed & { session: string }>("sessions/open", request, {
       timeoutMs,
       signal,
     });

@@ -7,6 +7,7 @@ import { uptime } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RefusedError, UnavailableError } from "./errors.js";
+import { Limiter } from "./limiter.js";
 
 /** How to reach a cluster. What is not given comes from the credentials folder. */
 export interface Access {
@@ -65,17 +66,18 @@ interface Try {
 /** Stays with one member until it fails. Idle connections do not keep the process alive. */
 export class Transport {
   readonly #access: Access;
-  readonly #patienceMs: number; // after which a silent member is left
-  readonly #plain = new http.Agent({ keepAlive: true, maxFreeSockets: 8 });
-  readonly #secure = new https.Agent({ keepAlive: true, maxFreeSockets: 8 });
+  readonly #memberTimeoutMs: number; // after which a silent member is left
+  readonly #plain = new http.Agent({ keepAlive: true, maxFreeSockets: 32 });
+  readonly #secure = new https.Agent({ keepAlive: true, maxFreeSockets: 32 });
+  readonly #limiter = new Limiter();
   #urls: URL[];
   #turn = 0; // how many members were left; it selects the present one
   #token: string | undefined; // undefined before the login; "" if none is needed
   #login: Promise<void> | undefined; // in progress
 
-  constructor(access: Access, patienceMs: number) {
+  constructor(access: Access, memberTimeoutMs: number) {
     this.#access = access;
-    this.#patienceMs = patienceMs;
+    this.#memberTimeoutMs = memberTimeoutMs;
     this.#urls = this.#readUrls();
     this.#readLogin(); // a folder that lacks a file fails now
     if (this.#urls.some((url) => url.protocol === "https:")) this.#readTLS();
@@ -95,7 +97,7 @@ export class Transport {
       const url = this.#member();
       try {
         const sent = now();
-        const at = { url, signal, deadline: Math.min(deadline, sent + takesMs + this.#patienceMs * 2 ** rounds) };
+        const at = { url, signal, deadline: Math.min(deadline, sent + takesMs + this.#memberTimeoutMs * 2 ** rounds) };
         return { answer: (await this.#postAsUser(at, `/coord.v1/${method}`, request)) as T, sent };
       } catch (error) {
         signal?.throwIfAborted();
@@ -105,6 +107,11 @@ export class Transport {
       }
     }
     throw new UnavailableError(`no member answers: ${[...failures].map((failure) => failure.join(": ")).join("; ")}`);
+  }
+
+  /** Is `call` for a call that begins new work, and so can wait for others. */
+  begin<T>(method: string, request: object, { timeoutMs, signal }: CallOptions): Promise<{ answer: T; sent: number }> {
+    return this.#limiter.run(timeoutMs, signal, (timeoutMs) => this.call<T>(method, request, { timeoutMs, signal }));
   }
 
   close(): void {
@@ -169,7 +176,7 @@ export class Transport {
 
   /** Logs in once for all calls, because a login costs the member a password hash. None of them waits long. */
   async #replaceToken(refused: string | undefined, at: Try): Promise<string> {
-    if (this.#login) await Promise.race([this.#login, sleep(this.#patienceMs / 2, undefined, { ref: false })]);
+    if (this.#login) await Promise.race([this.#login, sleep(this.#memberTimeoutMs / 2, undefined, { ref: false })]);
     if (this.#token !== undefined && this.#token !== refused) return this.#token;
     const login = this.#logIn(at).then((token) => {
       this.#token = token;

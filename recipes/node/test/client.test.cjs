@@ -5,7 +5,7 @@ const { once } = require("node:events");
 const { createServer } = require("node:http");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { BusyError, Client, ClosedError, RefusedError } = require("coordd");
+const { BusyError, Client, ClosedError, RefusedError, UnavailableError } = require("coordd");
 
 const connect = () => new Client({ credentials: process.env.CREDENTIALS, ttlSeconds: 600, timeoutMs: 120_000 });
 const client = connect();
@@ -47,7 +47,7 @@ test("close resolves after the release", async ({ name }) => {
   await assert.rejects(closing.lock(name, assert.fail), ClosedError);
 });
 
-test("calls share a login", async (t) => {
+test("a burst shares a login and a few connections", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] }); // no call gives up on another's login
   let logins = 0;
   const member = createServer((request, response) =>
@@ -61,8 +61,30 @@ test("calls share a login", async (t) => {
     timeoutMs: 120_000,
   });
   t.after(() => shared.close().then(() => member.close()));
-  await Promise.all(Array.from({ length: 20 }, () => shared.verify("token")));
+  let connections = 0;
+  member.on("connection", () => connections++);
+  await Promise.all(Array.from({ length: 100 }, () => shared.verify("token", "name")));
   assert.equal(logins, 1);
+  assert.ok(connections <= 16, `${connections} connections`);
+});
+
+test("calls that wait to begin end with an abort or an outage", async (t) => {
+  const member = createServer(() => {}); // it never answers
+  await once(member.listen(0, "127.0.0.1"), "listening");
+  t.after(() => member.close());
+  const stalled = new Client({ endpoints: `127.0.0.1:${member.address().port}`, timeoutMs: 300 });
+  const calls = Array.from({ length: 30 }, () => assert.rejects(stalled.lock("a", assert.fail), UnavailableError));
+  const caller = new AbortController();
+  calls.push(assert.rejects(stalled.lock("a", { signal: caller.signal }, assert.fail), /enough/));
+  caller.abort(new Error("enough"));
+  await Promise.all(calls);
+});
+
+test("verify denies what is no token of the name", async ({ name }) => {
+  await client.lock(name, async ({ token }) => {
+    assert.equal(await client.verify(token, "another"), false);
+    assert.equal(await client.verify("abc", name), false);
+  });
 });
 
 test("bad input", async () => {

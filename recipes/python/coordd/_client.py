@@ -7,14 +7,32 @@ import math
 import os
 import socket
 import ssl
+import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import datetime, timezone
 from pathlib import Path
+from typing import Any
 
 from ._errors import BusyError, ClosedError, Error, LostError, RefusedError, UnavailableError
 from ._session import Hold, Session
 from ._transport import ALREADY_EXISTS, JSON, NOT_FOUND, Access, Transport, now
+
+
+class _Block(AbstractContextManager[Hold]):
+    """Serves one with statement. It is no decorator: that would release the lock of a coroutine before it runs."""
+
+    def __init__(self, manager: AbstractContextManager[Hold]) -> None:
+        self._manager = manager
+        self._used = threading.Lock()
+
+    def __enter__(self) -> Hold:
+        if not self._used.acquire(blocking=False):
+            raise RuntimeError("each with statement needs its own call of lock, semaphore or lead")
+        return self._manager.__enter__()
+
+    def __exit__(self, *error: Any) -> bool | None:
+        return self._manager.__exit__(*error)
 
 
 class Client:
@@ -48,7 +66,7 @@ class Client:
         if endpoints is not None and not isinstance(endpoints, str):
             endpoints = ",".join(endpoints)
         access = Access(endpoints, Path(credentials).absolute() if credentials else None, user, password, tls)
-        self._transport = Transport(access, patience=min(ttl / 8, timeout / 4, 2))
+        self._transport = Transport(access, member_timeout=min(ttl / 8, timeout / 4, 2))
         self._ttl = int(ttl)
         self._timeout = timeout
         self._identity = identity
@@ -69,19 +87,19 @@ class Client:
         After wait seconds it raises BusyError; None waits for ever. If the lock has not lasted to the end of the
         block, it raises LostError there, unless the block raises another error.
         """
-        return self._hold(name, {"shared_lock" if shared else "lock": name, "reason": reason}, wait)
+        return _Block(self._hold(name, {"shared_lock" if shared else "lock": name, "reason": reason}, wait))
 
     def semaphore(
         self, name: str, *, limit: int = 0, weight: int = 1, wait: float | None = None, reason: str = ""
     ) -> AbstractContextManager[Hold]:
         """Hold weight slots of a semaphore, like lock. limit applies only if the semaphore has none yet."""
-        return self._hold(name, {"semaphore": name, "limit": limit, "weight": weight, "reason": reason}, wait)
+        return _Block(self._hold(name, {"semaphore": name, "limit": limit, "weight": weight, "reason": reason}, wait))
 
     def lead(
         self, name: str, value: str = "", *, wait: float | None = None, reason: str = ""
     ) -> AbstractContextManager[Hold]:
         """Lead an election, like lock. Others read value, such as an address, with leader."""
-        return self._hold(name, {"election": name, "value": value, "reason": reason}, wait)
+        return _Block(self._hold(name, {"election": name, "value": value, "reason": reason}, wait))
 
     def leader(self, name: str) -> str | None:
         """Return the value of an election's leader, or None if nobody leads."""
@@ -97,13 +115,11 @@ class Client:
     ) -> bool:
         """Run job under a lock, unless it has run for the scheduled time or a later one. Return whether it ran here.
 
-        A job that raises an Exception has run. One that was interrupted has not, and the next caller runs it: after
-        a loss of the lock, close, KeyboardInterrupt or SystemExit. So does one that could not be recorded.
+        A job that raises an Exception has run. The next caller runs it again after KeyboardInterrupt or SystemExit,
+        and if the lock is lost or the client is closed before the run is recorded, even if the job has returned.
         """
         if scheduled.utcoffset() is None:
             raise ValueError("scheduled needs a time zone, so that all hosts mean the same time")
-        if inspect.iscoroutinefunction(job):
-            raise TypeError("job must not be async: it would be recorded without having run")
         with self.lock(name, wait=wait) as hold:
             run = {"token": hold.token, "name": name, "scheduled": scheduled.astimezone(timezone.utc).isoformat()}
             if not hold._session.call("sessions/beginrun", run).get("due"):
@@ -115,17 +131,24 @@ class Client:
 
             hold.check()
             try:
-                job(hold)
+                result = job(hold)
             except Exception:
                 with suppress(Error):  # the job's error matters more
                     finish()
                 raise
+            if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError(f"the job has not run: it returned {result!r}; give a function that does the work")
             finish()
             return True
 
-    def verify(self, token: str, name: str = "") -> bool:
-        """Ask the cluster whether a token is held now. A name longer than about 70 bytes must be given."""
-        return self._call("holds/verify", {"token": token, "name": name}).get("standing") == "STANDING_CURRENT"
+    def verify(self, token: str, name: str) -> bool:
+        """Ask the cluster whether a token holds the lock, semaphore or election of this name now."""
+        try:
+            return self._call("holds/verify", {"token": token, "name": name}).get("standing") == "STANDING_CURRENT"
+        except RefusedError as refusal:
+            if "no token of that" in str(refusal) or "malformed token" in str(refusal):
+                return False
+            raise
 
     def close(self) -> None:
         """End all waits with ClosedError, and tell holders to stop. Each keeps its hold until its block has ended.
@@ -143,7 +166,7 @@ class Client:
 
     def _call(self, method: str, request: JSON) -> JSON:
         self._check_open()
-        return self._transport.call(method, request, self._timeout)[0]
+        return self._transport.begin(method, request, self._timeout)[0]
 
     def _check_open(self) -> None:
         if self._closed:

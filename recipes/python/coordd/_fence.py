@@ -91,7 +91,7 @@ class Guard:
     """Refuses former holders of one resource, such as "/coordd/locks/report". Threads may share it.
 
     It keeps its marks in memory, so it protects only data that end with the process. For a semaphore, name its slots.
-    confirm, usually Client.verify, is asked before a token raises a mark. Without it, one made-up
+    confirm must return True before a token raises a mark; usually it calls Client.verify. Without it, one made-up
     token locks all holders out.
     """
 
@@ -112,7 +112,7 @@ class Guard:
         if token.slot not in self._marks:
             raise TokenError(f"{self._resource} has no slot {token.slot!r}", "incomparable")
         mark = self._marks[token.slot]  # without the lock, so that a slow confirmation does not stop the holder
-        if self._confirm and mark.after(token) != mark and not self._confirm(text):
+        if self._confirm and mark.after(token) != mark and self._confirm(text) is not True:
             raise TokenError(f"stale token {token.sort_key}: the cluster does not confirm it", "stale")
         with self._locks[token.slot]:
             self._marks[token.slot] = self._marks[token.slot].after(token)

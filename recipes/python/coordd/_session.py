@@ -32,7 +32,7 @@ class Session:
         self._changed = threading.Condition()  # guards _deadline and _lost
         self._lost = ""  # why; final
         self._failure = ""  # of the last renewal
-        answer, sent = transport.call("sessions/open", {"ttl_seconds": ttl}, timeout)
+        answer, sent = transport.begin("sessions/open", {"ttl_seconds": ttl}, timeout)
         self.id: str = answer["session"]
         self._validity: float = answer["valid_for_ms"] / 1000
         self._deadline = sent + self._validity
@@ -40,6 +40,8 @@ class Session:
 
     def remaining(self) -> float:
         """Return the seconds of validity. A session that was invalid for a moment stays so."""
+        if self._inherited():
+            return 0
         with self._changed:
             left = self._deadline - now()
             if left <= 0:
@@ -52,15 +54,21 @@ class Session:
             self._changed.notify_all()
 
     def interrupt(self) -> None:
+        if self._inherited():
+            return
         with self._changed:
             self.interrupted = True
             self._changed.notify_all()
 
     def loss(self) -> LostError | None:
+        if self._inherited():
+            return LostError(f"{self.name} is held by the parent of this process")
         return None if self.remaining() else LostError(f"lost {self.name}: {self._lost}")
 
     def wait(self, seconds: float, *, interruptible: bool) -> None:
         """Sleep while the session is valid."""
+        if self._inherited():
+            return
         end = now() + seconds
         with self._changed:
             while (left := min(end - now(), self.remaining())) > 0 and not (interruptible and self.interrupted):
@@ -83,7 +91,7 @@ class Session:
         With confirm, the cluster is asked whether the hold was broken since the last renewal. If no member answers,
         the session ends with its TTL.
         """
-        if self._pid != os.getpid():  # the hold belongs to the parent of this fork
+        if self._inherited():
             return None
         loss, end = self.loss(), now() + min(self._timeout, self.remaining())
         try:
@@ -96,6 +104,10 @@ class Session:
             with suppress(Error):
                 self._transport.call("sessions/close", {"session": self.id}, max(end - now(), 1))
         return loss
+
+    def _inherited(self) -> bool:
+        """Report whether this is a fork. It hears of no renewal or release, and may find _changed locked for ever."""
+        return self._pid != os.getpid()
 
     def _keep_alive(self) -> None:
         while True:

@@ -24,7 +24,8 @@ JSON = dict[str, Any]
 
 NOT_FOUND, ALREADY_EXISTS, FAILED_PRECONDITION, ABORTED, UNAUTHENTICATED = 5, 6, 9, 10, 16
 _REFUSALS = {3, NOT_FOUND, ALREADY_EXISTS, 7, FAILED_PRECONDITION, ABORTED, 11, UNAUTHENTICATED}
-_MAX_IDLE_CONNECTIONS = 8
+_MAX_BEGINNING_CALLS = 8
+_MAX_IDLE_CONNECTIONS = 32
 _MAX_ANSWER_BYTES = 8 << 20
 
 
@@ -75,7 +76,6 @@ class _Connection:
 
     def __init__(self, url: SplitResult, access: Access, turn: int) -> None:
         self.turn = turn
-        self.pid = os.getpid()
         self.answered = False  # the last request, in full
         self._prefix = url.path.rstrip("/")
         self.http = (
@@ -118,18 +118,42 @@ def _wants_login(refusal: RefusedError) -> bool:
 class Transport:
     """Stays with one member until it fails. Threads, signal handlers and forks may share it."""
 
-    def __init__(self, access: Access, patience: float) -> None:
+    def __init__(self, access: Access, member_timeout: float) -> None:
         self._access = access
-        self._patience = patience  # seconds after which a silent member is left
+        self._member_timeout = member_timeout  # seconds after which a silent member is left
         self._urls = access.urls()
         access.login()  # a folder that lacks a file fails now
         if any(url.scheme == "https" for url in self._urls) and access.folder and not access.tls:
             (access.folder / "ca.pem").read_bytes()
         self._turn = 0  # how many members were left; it selects the present one
-        self._idle: deque[_Connection] = deque()
         self._token: str | None = None  # None before the login; "" if none is needed
-        self._logging_in = threading.Lock()
         self._closed = False
+        self._progress = 0.0  # when a call of begin was last answered
+        self._outage = "no member answers"  # what the last call that was not answered said
+        self._idle: deque[_Connection] = deque()
+        self._enter_process()
+
+    def _enter_process(self) -> None:
+        """Drop what a fork must not share with its parent: connections, and locks that other threads held."""
+        self._take(turn=-1)
+        self._logging_in = threading.Lock()
+        self._beginning = threading.Semaphore(_MAX_BEGINNING_CALLS)
+        self._pid = os.getpid()
+
+    def begin(self, method: str, request: JSON, timeout: float) -> tuple[JSON, float]:
+        """Make a call that begins new work. Only a few run at a time, or the handshakes of a burst would time out.
+
+        Waiting counts against the timeout only while the calls ahead get no answers.
+        """
+        if self._pid != os.getpid():
+            self._enter_process()
+        start = now()
+        with self._beginning:
+            if (left := max(start, self._progress) + timeout - now()) <= 0:
+                raise UnavailableError(self._outage)
+            result = self.call(method, request, left)
+            self._progress = now()
+            return result
 
     def call(self, method: str, request: JSON, timeout: float, takes: float = 0) -> tuple[JSON, float]:
         """Call a method of coord.v1 that is safe to repeat. Return the answer, and when its request was sent.
@@ -146,11 +170,14 @@ class Transport:
                 break
             turn, sent = self._turn, now()
             try:
-                return self._try(turn, method, request, min(deadline, sent + takes + self._patience * 2**rounds)), sent
+                return self._try(
+                    turn, method, request, min(deadline, sent + takes + self._member_timeout * 2**rounds)
+                ), sent
             except (OSError, http.client.HTTPException) as error:
                 failures.setdefault(self._urls[turn % len(self._urls)].geturl(), str(error))
                 self._leave(turn)
-        raise UnavailableError("no member answers: " + "; ".join(f"{url}: {why}" for url, why in failures.items()))
+        self._outage = "no member answers: " + "; ".join(f"{url}: {why}" for url, why in failures.items())
+        raise UnavailableError(self._outage)
 
     def close(self) -> None:
         """Close the idle connections, and keep none from now on."""
@@ -168,10 +195,10 @@ class Transport:
                 connection.http.close()
 
     def _take(self, turn: int) -> _Connection | None:
-        """Return an idle connection of this turn and this process, and close the others that it finds."""
+        """Return an idle connection of this turn, and close the others that it finds."""
         with suppress(IndexError):
             while connection := self._idle.pop():
-                if connection.turn == turn and connection.pid == os.getpid():
+                if connection.turn == turn:
                     return connection
                 connection.http.close()
         return None
@@ -205,7 +232,7 @@ class Transport:
 
     def _replace_token(self, refused: str | None, connection: _Connection, deadline: float) -> str:
         """Log in once for all threads, because a login costs the member a password hash. None of them waits long."""
-        locked = self._logging_in.acquire(timeout=self._patience / 2)
+        locked = self._logging_in.acquire(timeout=self._member_timeout / 2)
         try:
             if self._token is None or self._token == refused:
                 self._token = self._log_in(connection, deadline)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
@@ -37,8 +38,9 @@ class ClientTest(unittest.TestCase):
             if child := os.fork():
                 self.assertEqual(os.waitpid(child, 0)[1], 0)
                 self.assertTrue(self.client.verify(hold.token, self.id()))
+            believed = hold.valid
         if not child:
-            os._exit(0 if self.client.verify(hold.token, self.id()) else 1)
+            os._exit(0 if not believed and self.client.verify(hold.token, self.id()) else 1)
 
     def test_hold_that_was_invalid_for_a_moment_stays_so(self) -> None:
         with self.assertRaisesRegex(coordd.LostError, "not renewed in time"), self.client.lock(self.id()) as hold:
@@ -58,6 +60,40 @@ class ClientTest(unittest.TestCase):
             self.client.run_once(self.id(), due, lambda _: signal.raise_signal(signal.SIGINT))
         self.assertTrue(self.client.run_once(self.id(), due, lambda _: None, wait=0))
 
+    def test_job_that_only_returns_its_work_is_not_recorded(self) -> None:
+        due, coroutine = datetime(2024, 1, 1, tzinfo=timezone.utc), asyncio.sleep(0)
+        self.addCleanup(coroutine.close)
+        self.assertRaises(TypeError, self.client.run_once, self.id(), due, lambda _: coroutine)
+        self.assertRaises(TypeError, self.client.run_once, self.id(), due, lambda _: (step for step in "ab"))
+        self.assertTrue(self.client.run_once(self.id(), due, lambda _: None))
+
+    def test_block_serves_one_with_statement(self) -> None:
+        block = self.client.lock(self.id())
+        self.assertFalse(callable(block))
+        with block as hold:
+            self.assertRaisesRegex(RuntimeError, "its own call", block.__enter__)
+            hold.check()
+
+    def test_verify_denies_what_is_no_token_of_the_name(self) -> None:
+        with self.client.lock(self.id()) as hold:
+            self.assertFalse(self.client.verify(hold.token, "another"))
+            self.assertFalse(self.client.verify(hold.token.rpartition(":")[0] + ":abc", self.id()))
+            self.assertFalse(self.client.verify("abc", self.id()))
+
+    def test_burst_begins_a_few_calls_at_a_time(self) -> None:
+        running, most = [], []
+
+        def call(*_: object) -> tuple[dict[str, Any], float]:
+            running.append(1)
+            most.append(len(running))
+            time.sleep(0.01)
+            running.pop()
+            return {}, 0
+
+        with mock.patch("coordd._transport.Transport.call", call), ThreadPoolExecutor(50) as pool:
+            list(pool.map(self.client.verify, "t" * 100, "n" * 100))
+        self.assertLessEqual(max(most), 8)
+
     def test_bad_input(self) -> None:
         options: list[dict[str, Any]] = [
             {"ttl": 0},
@@ -70,7 +106,6 @@ class ClientTest(unittest.TestCase):
         ]
         for bad in options:
             self.assertRaises(ValueError, coordd.Client, **bad)
-        self.assertRaises(TypeError, self.client.run_once, "a", datetime.now(timezone.utc), asyncio.sleep)
         self.assertRaises(FileNotFoundError, coordd.Client, credentials="missing")
         self.assertRaises(ValueError, self.client.lock("a", wait=-1).__enter__)
         self.assertRaises(coordd.RefusedError, self.client.lock("").__enter__)

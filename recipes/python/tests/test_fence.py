@@ -62,3 +62,7 @@ class FenceTest(unittest.TestCase):
     def test_holder_writes_while_a_higher_token_is_being_confirmed(self) -> None:
         guard: Guard = Guard("/r", confirm=lambda token: token == token_of(1) or result_of(guard, token_of(1)) == "ok")
         self.assertEqual([result_of(guard, token_of(revision)) for revision in (1, 2, 1)], ["ok", "ok", "stale"])
+
+    def test_only_true_confirms(self) -> None:
+        guard = Guard("/r", confirm=lambda _: object())  # type: ignore[arg-type, return-value]  # like a coroutine
+        self.assertEqual(result_of(guard, token_of(1)), "stale")
