@@ -1,6 +1,6 @@
 # Every target needs Go, git and make alone, but where it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries released play demo test test-long race mutants sim sim-night crash-states fuzz lint lint-libraries vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries released play demo test test-long race mutants sim sim-night crash-states fuzz lint lint-libraries vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release test-adapters clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -111,6 +111,9 @@ on-etcd/recipes: SKIP := TestWaiterTakesOneCall
 on-etcd/cmd/internal/locksmith/agent: SKIP := Explore
 on-etcd/%:
 	@$(TEST) ./$* -on-etcd -skip $(SKIP)
+
+test-adapters: ## lints and tests recipes/examples/adapters; the first run compiles the client of Kubernetes for minutes
+	cd recipes/examples/adapters && $(TEST) . && $(GOLANGCI_LINT) run
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip, make clients and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
