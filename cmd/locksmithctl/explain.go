@@ -48,7 +48,7 @@ var meanings = map[plan.Progress]string{
 func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meanings[m.Standing])
 	for _, field := range []struct{ name, text string }{
-		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", string(m.Phase)}, {"Wanted", m.Wanted},
+		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
 		{"Kernel", beforeAndAfter(m.KernelBefore, m.Kernel)}, {"System", beforeAndAfter(m.OSBefore, m.OS)},
 	} {
 		if field.text != "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -77,6 +78,9 @@ and the --reason.
 			what := fmt.Sprintf("the record of %s: %v\n", damage.ID, damage)
 			return s.did(s.group.RemoveDamaged(ctx, damage, operator(), reason, time.Now()), record, "Would remove "+what, "Removed "+what)
 		}
+		if errors.Is(err, slots.ErrNotHeld) {
+			return s.notHeld(ctx, id)
+		}
 		if err != nil {
 			return err
 		}
@@ -91,4 +95,19 @@ and the --reason.
 	cmd.Flags().BoolVar(&force, "force", false, "also remove a record that cannot be read")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")
 	return cmd
+}
+
+// notHeld returns the error of unlock for a machine without a slot in the group. It may have that of a restart.
+func (s *session) notHeld(ctx context.Context, name string) error {
+	state, err := s.group.State(ctx)
+	if err != nil {
+		return slots.ErrNotHeld
+	}
+	for _, r := range state.AlsoDown {
+		if !r.IsAbsent() && (r.ID == name || slots.SameHost(r.Name(), name)) {
+			hint := fmt.Sprintf("The machine has a slot of group %s, for the %s; %s", r.Group, r.Reason, r.HowToRelease())
+			return &failure{text: "Error unlocking: holder does not exist", hint: line.Printable(hint)}
+		}
+	}
+	return slots.ErrNotHeld
 }

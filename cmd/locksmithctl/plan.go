@@ -82,6 +82,10 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 				line.Printable(p.By), p.Since.Local().Format(time.DateTime), line.Printable(p.Reason))
 		}
 	}
+	if len(p.Outdated) > 0 {
+		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
+			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
+	}
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
 	if count[plan.Missing] > 0 {
@@ -106,13 +110,18 @@ func printMachines(w io.Writer, machines []plan.Machine, all bool) {
 
 // stateText returns the text for the column STATE.
 func stateText(m plan.Machine) string {
-	if m.Holder != nil && m.Holder.Home != "" {
-		return "holds (restart)"
-	}
 	if m.Standing == plan.Holds {
-		return "holds (" + string(m.Phase) + ")"
+		return "holds (" + phaseText(m) + ")"
 	}
 	return cmp.Or(map[plan.Progress]string{plan.Kept: "blocked", plan.Settled: "idle"}[m.Standing], string(m.Standing))
+}
+
+// phaseText returns the phase of a machine. A restart has those of a reboot, which would mislead.
+func phaseText(m plan.Machine) string {
+	if m.Holder != nil && m.Holder.Home != "" {
+		return "restart"
+	}
+	return string(m.Phase)
 }
 
 const maxDamageShown = 5

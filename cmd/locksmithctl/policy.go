@@ -132,7 +132,7 @@ func newSetMaxCommand(s *session) *cobra.Command {
 		Use:   "set-max N",
 		Short: "Set how many machines may hold a slot at the same time",
 		Long: fmt.Sprintf(`set-max sets how many machines may hold a slot at the same time, 0 to %d. 0 stops all
-reboots. Machines that already hold a slot keep it.`, slots.MaxSlots),
+reboots, as a pause does. Above 0, machines that already hold a slot keep it.`, slots.MaxSlots),
 		Example: `  locksmithctl set-max 2
   locksmithctl -group web set-max 0`,
 		Args: cobra.MaximumNArgs(1),

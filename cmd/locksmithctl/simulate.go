@@ -36,7 +36,8 @@ group and the flags, and assumes that each machine is down for --each. It ignore
 and failures, and changes nothing.
 
 It takes the machines whose agents respond, or with --fleet those of a file: a YAML or JSON list with
-an id and optional hostname, zone, stage, priority and member for each. --fleet needs no store.`,
+an id and optional hostname, zone, stage, priority and member for each. --fleet needs no store.
+With --count-missing, or such a policy, the machines that do not respond stay down.`,
 		Example: `  locksmithctl simulate --max 3 --per-zone 1
   locksmithctl simulate --fleet machines.yaml --zones 1 --max 10 --each 4m`,
 		Args: cobra.NoArgs,
@@ -44,7 +45,7 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 			if each <= 0 {
 				return &failure{text: fmt.Sprintf("--each %v: it must be above 0.", each)}
 			}
-			rules, machines, err := s.simulated(cmd, fleetFile)
+			rules, machines, absent, err := s.simulated(cmd, fleetFile)
 			if err != nil {
 				return err
 			}
@@ -55,7 +56,10 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 			if len(machines) == 0 {
 				return &failure{text: "No agent of group " + s.groupName() + " responds.", hint: "To simulate without agents, use --fleet FILE."}
 			}
-			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC())
+			if !rules.Group.CountMissing {
+				absent = nil
+			}
+			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC(), absent...)
 			return s.show(rollout, func(w io.Writer) { printRollout(w, rollout, len(machines)) })
 		},
 	}
@@ -65,12 +69,13 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 	return cmd
 }
 
-func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.Rules, machines []slots.Record, err error) {
+// simulated returns the machines that reboot, and those that do not respond.
+func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.Rules, machines, absent []slots.Record, err error) {
 	if fleetFile != "" {
 		if machines, err = readFleet(cmd.InOrStdin(), fleetFile, s.groupName()); err != nil {
-			return nil, nil, &failure{text: "Error reading the fleet: " + err.Error()}
+			return nil, nil, nil, &failure{text: "Error reading the fleet: " + err.Error()}
 		}
-		return &slots.Rules{}, machines, nil
+		return &slots.Rules{}, machines, nil, nil
 	}
 	err = s.ask(cmd, "simulating", func(ctx context.Context) error {
 		snapshot, err := s.group.Snapshot(ctx)
@@ -84,9 +89,12 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 				known[a.ID], machines = true, append(machines, a.Record())
 			}
 		}
+		for _, a := range snapshot.Absent(s.groupName()) {
+			absent = append(absent, a.Record())
+		}
 		return nil
 	})
-	return rules, machines, err
+	return rules, machines, absent, err
 }
 
 func readFleet(in io.Reader, name, group string) ([]slots.Record, error) {

@@ -27,6 +27,9 @@ func newStatusCommand(s *session) *cobra.Command {
 		if p := state.Pause; p != nil && !s.json() { // scripts read the output, and do not know pauses
 			fmt.Fprintf(s.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
 		}
+		if len(state.AlsoDown) > 0 && !s.json() {
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Down besides the holders: %s\n", line.Printable(state.WhoElseIsDown()))
+		}
 		return s.show(state, func(w io.Writer) {
 			fmt.Fprintf(w, "Available: %d\nMax: %d\n", state.Available, state.Max)
 			if len(state.Holders) > 0 {

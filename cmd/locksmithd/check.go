@@ -152,6 +152,9 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 		return
 	}
 	say("slot", "%d of %d free, %d machines waiting", state.Available, state.Max, state.Waiting)
+	if len(state.AlsoDown) > 0 {
+		say("slot", "down besides the holders: %s", state.WhoElseIsDown())
+	}
 	if state.Pause != nil {
 		say("slot", "paused by %s: %s", state.Pause.By, state.Pause.Reason)
 	}

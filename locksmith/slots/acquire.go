@@ -89,10 +89,7 @@ func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.
 }
 
 func (g *Group) grants(want Record) []clientv3.Op {
-	return []clientv3.Op{
-		putJSON(g.holderKey(want.ID), want),
-		g.putRecordEvent(want, Granted, want.TakenBy, want.Reason, want.PhaseSince),
-	}
+	return append(g.putHolder(want), g.putRecordEvent(want, Granted, want.TakenBy, want.Reason, want.PhaseSince))
 }
 
 // releaseDead returns the writes that release one slot of the group whose machine is dead by the group's
@@ -116,11 +113,10 @@ func (g *Group) releaseDead(t *operation, v *Snapshot, now time.Time) ([]clientv
 		}
 		t.require(clientv3.Compare(clientv3.ModRevision(g.holderKey(r.ID)), "=", r.modified))
 		why := fmt.Sprintf("%s did not come back: %s since %s", r.Name(), r.Phase, r.PhaseSince.UTC().Format(time.RFC3339))
-		return []clientv3.Op{
-			clientv3.OpDelete(g.holderKey(r.ID)),
+		return append(g.deleteHolder(r),
 			putJSON(g.standingKey(), terms.Standing.fail(terms.Policy, why, now)),
 			g.putRecordEvent(r, Ended, string(terms.Policy.DeadHolder), why, now),
-		}, nil
+		), nil
 	}
 	return nil, nil
 }

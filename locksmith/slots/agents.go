@@ -37,8 +37,8 @@ type Status struct {
 	// PreviousBoot is the boot id before this one, if the agent knows it. By it the list recognizes a machine that has
 	// rebooted with another name or group.
 	PreviousBoot string `json:"previous_boot,omitempty"`
-	// Listing is set by Report. An agent of an earlier release lacks it: that agent waits for neither missing machines, nor
-	// restarts, nor canaries outside the queue.
+	// Listing is set by Report. An agent of an earlier release lacks it: that agent waits for neither missing machines nor
+	// canaries outside the queue.
 	Listing bool `json:"listing,omitempty"`
 	// Spent says that the machine has had its reboot for Wanted, so that later stages do not wait for it.
 	Spent bool `json:"spent,omitempty"`

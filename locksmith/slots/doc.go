@@ -32,8 +32,8 @@
 // granted a slot since. [Snapshot.Turns] decides. The list of machines is read during
 // the call, and is not compared: a crash or a request after that is concurrent with the grant.
 //
-// Earlier releases do not read the last four kinds of key. They share the slots, but count
-// neither missing machines nor the restarts in other groups.
+// Earlier releases do not read the last four kinds of key. They share the slots, but do not
+// count missing machines. For them, a restart has a second holder key in its machine's group.
 //
 // Every change is a loop of three steps: read the state, decide, and commit on
 // the condition that every key that was read is unchanged. A commit without an answer is

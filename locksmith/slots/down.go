@@ -16,6 +16,16 @@ type Absence struct {
 	Missing bool
 }
 
+// Record returns the machine as the rules see it if it counts as down.
+func (a *Absence) Record() Record {
+	r := a.record()
+	r.Phase, r.Since, r.PhaseSince, r.Reason = Silent, a.Seen, a.Seen, "its agent does not respond"
+	if a.Missing {
+		r.Phase = Missing
+	}
+	return r
+}
+
 // Absent returns the silent and the missing machines of a group, in key order.
 func (s *Snapshot) Absent(group string) []Absence { return s.census().absent(group) }
 
@@ -158,12 +168,7 @@ func (c *census) down() []Record {
 			continue
 		}
 		for _, a := range c.absent(name) {
-			r := a.record()
-			r.Phase, r.Since, r.PhaseSince, r.Reason = Silent, a.Seen, a.Seen, "its agent does not respond"
-			if a.Missing {
-				r.Phase = Missing
-			}
-			down = append(down, r)
+			down = append(down, a.Record())
 		}
 	}
 	return down

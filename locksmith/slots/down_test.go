@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/coordd/coorddtest"
 )
 
@@ -117,6 +119,51 @@ func testRestartExcludes(t *testing.T, g *Group) {
 	}
 	must(t, reboot.SetPhase(t.Context(), Back, "2", ""))
 	grant(t, unit, restartOn(g, "a"))
+}
+
+func testStandIn(t *testing.T, g *Group) {
+	wantKeys := func(want int64) {
+		t.Helper()
+		if found, err := g.client.Get(t.Context(), g.HoldersPrefix(), clientv3.WithPrefix()); err != nil || found.Count != want {
+			t.Fatalf("an earlier release finds the holders %v, %v, want %d", found, err, want)
+		}
+	}
+	unit, m := sibling(g, "unit"), newFakeMonitor(t, g)
+	setPolicy(t, g, Policy{Max: at(3)})
+	restart := grant(t, unit, restartOn(g, "a"))
+	m.run(time.Second)
+	wantKeys(1)
+	if state, err := g.State(t.Context()); err != nil || state.Available != 2 || len(state.Holders) != 0 || len(state.AlsoDown) != 1 {
+		t.Errorf("the state is %+v, %v, want that the restart counts once", state, err)
+	}
+	release(t, restart)
+	wantKeys(0)
+
+	unlock := func() { // as an earlier release does
+		_, err := g.client.Delete(t.Context(), unit.holderKey("a"))
+		must(t, err)
+	}
+	grant(t, unit, restartOn(g, "a"))
+	unlock()
+	due := m.review(snapshot(t, g))
+	grant(t, unit, restartOn(g, "a"))
+	must(t, due[0](t.Context()))
+	wantKeys(1)
+	unlock()
+	m.run(time.Second)
+	wantKeys(0)
+}
+
+func testLimitZeroStops(t *testing.T, g *Group) {
+	setPolicy(t, g, Policy{Max: at(2)})
+	slot := acquire(t, g, "a")
+	acquire(t, g, "b")
+	setPolicy(t, g, Policy{Max: at(1)})
+	must(t, slot.Paused(t.Context()))
+	setPolicy(t, g, Policy{Max: at(0)})
+	if err := slot.Paused(t.Context()); !errors.Is(err, ErrRefused) {
+		t.Errorf("Paused returned %v, want a refusal", err)
+	}
 }
 
 func testFailWithoutSlot(t *testing.T, g *Group) {

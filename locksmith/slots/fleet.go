@@ -29,7 +29,6 @@ type Snapshot struct {
 
 	modified int64 // revision of the last change to a policy, a standing or the history; 1 if there was none
 	more     bool  // a limited read has left out keys
-	counted  int64 // keys in the range of the last read
 }
 
 // GroupView is a group in a [Snapshot].
@@ -41,6 +40,7 @@ type GroupView struct {
 
 	Machines []Machine              // the list, in key order
 	marks    map[string]missingMark // by the path of the machine
+	standIns []Record               // of restarts, which are not among the holders
 }
 
 // Stops returns the damage that blocks all grants in a group, or nil. That is a damaged
@@ -63,9 +63,9 @@ func (s *Snapshot) Rules(group string) *Rules {
 
 // States returns the states of all groups, by name.
 func (s *Snapshot) States() []*State {
-	all := []*State{}
+	all, down := []*State{}, s.Down()
 	for _, name := range slices.Sorted(maps.Keys(s.Groups)) {
-		all = append(all, s.state(name))
+		all = append(all, s.state(name, down))
 	}
 	return all
 }
@@ -176,7 +176,7 @@ func (s *Snapshot) sort() {
 
 // add adds the values of one answer.
 func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
-	s.more, s.counted = s.more || page.More, page.Count
+	s.more = s.more || page.More
 	for _, kv := range page.Kvs {
 		if damage := s.addValue(strings.TrimPrefix(string(kv.Key), prefix), kv); damage != nil {
 			s.Damaged = append(s.Damaged, damage)
@@ -202,7 +202,7 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	case isTerms:
 		err = decodeJSON(kv, &s.terms(group).Standing)
 	case part == holders:
-		err = collect(&s.group(group).Holders, kv, DecodeHolder)
+		err = s.group(group).addHolder(kv)
 	case part == queues:
 		err = collect(&s.group(group).Queue, kv, decodeQueued)
 	case part == agents:
@@ -220,6 +220,18 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 		damage.Group, damage.terms = group, isTerms
 	}
 	return damage
+}
+
+func (g *GroupView) addHolder(kv *mvccpb.KeyValue) error {
+	switch r, err := DecodeHolder(kv); {
+	case err != nil:
+		return err
+	case r.StandsFor != "":
+		g.standIns = append(g.standIns, r)
+	default:
+		g.Holders = append(g.Holders, r)
+	}
+	return nil
 }
 
 func (g *GroupView) addStatus(group string, kv *mvccpb.KeyValue) error {

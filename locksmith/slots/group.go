@@ -195,15 +195,39 @@ type State struct {
 	Holders   []Record `json:"holders"`         // in ascending order of machine id, never nil
 	Waiting   int      `json:"waiting"`         // machines in the queue
 	Revision  int64    `json:"revision"`
+
+	// AlsoDown are the machines that take a slot without being holders of the group: restarts and missing machines.
+	AlsoDown []Record `json:"also_down,omitempty"`
 }
 
-func (s *Snapshot) state(group string) *State {
+// state returns the state of a group, given [Snapshot.Down].
+func (s *Snapshot) state(group string, down []Record) *State {
 	g := s.group(group)
-	limit := g.Policy.MaxOr(DefaultMax)
-	return &State{
-		Available: max(0, limit-len(g.Holders)), Group: group, Max: limit, Pause: cmp.Or(g.Standing.Pause, s.Standing.Pause),
+	state := &State{
+		Group: group, Max: g.Policy.MaxOr(DefaultMax), Pause: cmp.Or(g.Standing.Pause, s.Standing.Pause),
 		Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision,
 	}
+	counted := &usage{}
+	for i := range g.Holders {
+		counted.add(&g.Holders[i])
+	}
+	for i, r := range down {
+		if cmp.Or(r.Home, r.Group) == group && !counted.has(&r) {
+			counted.add(&down[i])
+			state.AlsoDown = append(state.AlsoDown, r)
+		}
+	}
+	state.Available = max(0, state.Max-len(counted.records))
+	return state
+}
+
+// WhoElseIsDown names the machines of AlsoDown, and why they count.
+func (s *State) WhoElseIsDown() string {
+	var names nameList
+	for _, r := range s.AlsoDown {
+		names = append(names, r.nameAndCause())
+	}
+	return names.String()
 }
 
 // HolderOf returns the record of a machine from the holders of one group.
@@ -215,15 +239,28 @@ func HolderOf(holders []Record, id string) (Record, bool) {
 	return holders[i], true
 }
 
-// State reads the group, linearizably.
+// State reads the group, linearizably. A holder of another group that cannot be read is no error.
 func (g *Group) State(ctx context.Context) (*State, error) {
-	s, err := g.begin(ctx, "read state").view(g.HoldersPrefix(),
-		clientv3.OpGet(g.queuePrefix(), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	t := g.begin(ctx, "read state")
+	found, revision, err := t.read(slices.Concat(
+		[]clientv3.Op{g.countQueue(), clientv3.OpGet(g.allHolders(), clientv3.WithPrefix())}, g.Fleet.gets(), g.gets())...)
 	if err != nil {
 		return nil, err
 	}
-	state := s.state(g.group)
-	state.Waiting = int(s.counted)
+	s := newSnapshot(revision)
+	for _, answer := range found[1:] {
+		s.add(g.prefix, answer)
+	}
+	s.sort()
+	s.Damaged = slices.DeleteFunc(s.Damaged, func(d *DamagedError) bool { return d.ID != "" && d.Group != g.group })
+	if damage := s.Stops(g.group); damage != nil {
+		return nil, t.wrap(damage)
+	}
+	if err := (&decision{group: g, want: Record{Group: g.group}}).addList(t, s); err != nil {
+		return nil, err
+	}
+	state := s.state(g.group, s.Down())
+	state.Waiting = int(found[0].Count)
 	return state, nil
 }
 

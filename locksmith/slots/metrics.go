@@ -76,7 +76,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 // queue, because every agent calls it.
 func (g *Group) measure(ctx context.Context, missing map[string]int64) ([]int64, error) {
 	found, _, err := g.begin(ctx, "read metrics").read(slices.Concat([]clientv3.Op{
-		clientv3.OpGet(g.queuePrefix(), clientv3.WithPrefix(), clientv3.WithCountOnly()),
+		g.countQueue(),
 		clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithCountOnly()),
 		clientv3.OpGet(g.prefix+missingMarks, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(maxMarksShown)),
 		clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()),

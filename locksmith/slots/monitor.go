@@ -167,6 +167,7 @@ func (m *monitor) review(s *Snapshot) (due []listWrite) {
 			}
 		}
 		due = append(due, m.reviewAbsent(g, view, c.absent(name), unsaved)...)
+		due = append(due, orphans(g, view, c.holders)...)
 	}
 	m.heard, m.unsaved = heard, unsaved
 	return due

@@ -41,6 +41,9 @@ type Record struct {
 	// Home is for the restart of a unit, whose slot is in a group of its own: the group of the machine's agent. The machine
 	// is down in both, and the pauses and limits of both apply.
 	Home string `json:"home,omitempty"`
+	// StandsFor marks a record that only earlier releases count, in the group that a restart names as its Home. It is the key
+	// of that restart's slot.
+	StandsFor string `json:"stands_for,omitempty"`
 
 	BootID     string    `json:"boot_id,omitempty" yaml:"boot_id"`   // boot under which the phase was entered
 	TakenBy    string    `json:"taken_by,omitempty" yaml:"taken_by"` // program that took the slot

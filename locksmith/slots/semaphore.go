@@ -44,7 +44,7 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 	if err != nil {
 		return "", 0, err
 	}
-	state := v.state(g.group)
+	state := v.state(g.group, nil)
 	shown := semaphore{Free: state.Available, Max: state.Max, Holders: []string{}}
 	if state.Pause != nil {
 		shown.Free = 0
@@ -168,7 +168,7 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 			down = append(down, r)
 			continue
 		}
-		ops = append(ops, clientv3.OpDelete(g.holderKey(r.ID)), g.putRecordEvent(r, Unlocked, takenByV2, "released through the v2 API", now))
+		ops = append(append(ops, g.deleteHolder(r)...), g.putRecordEvent(r, Unlocked, takenByV2, "released through the v2 API", now))
 	}
 	for _, id := range to.Holders {
 		if _, holds := HolderOf(own.Holders, id); holds {

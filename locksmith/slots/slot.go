@@ -77,8 +77,8 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 	return s.read(s.group.begin(ctx, "verify "+s.Record.ID))
 }
 
-// Paused is Verify that also returns a [*RefusedError] if the cluster, the group or the group in Home is paused. It is for
-// the last moment before the machine goes down.
+// Paused is Verify that also returns a [*RefusedError] if the cluster, the group or the group in Home is paused or has the
+// limit 0. It is for the last moment before the machine goes down.
 func (s *Slot) Paused(ctx context.Context) error {
 	g := s.group
 	t := g.begin(ctx, "verify "+s.Record.ID)
@@ -93,7 +93,7 @@ func (s *Slot) Paused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return v.Rules(g.group).refusesPaused(&s.Record)
+	return v.Rules(g.group).Refuses(nil, s.Record)
 }
 
 // read is readHolder for this grant only.
@@ -233,7 +233,7 @@ func (s *Slot) end(
 		if err != nil {
 			return nil, err
 		}
-		ops := []clientv3.Op{clientv3.OpDelete(s.group.holderKey(r.ID)), t.putRecordEvent(r, kind, by, cmp.Or(reason, r.Note), now)}
+		ops := append(s.group.deleteHolder(r), t.putRecordEvent(r, kind, by, cmp.Or(reason, r.Note), now))
 		if r.TakenBy == TakenByAgent { // an entry left in the queue by a delayed Enqueue would hold up others
 			ops = append(ops, clientv3.OpDelete(s.group.queueKey(r)))
 		}

@@ -93,9 +93,9 @@ func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
 // countQueue updates a metric and nothing else, so it ignores errors.
 func (a *Agent) countQueue(ctx context.Context) {
 	_ = a.inStore(ctx, func(ctx context.Context) error {
-		s, err := a.Group.State(ctx)
+		n, err := a.Group.Waiting(ctx)
 		if err == nil {
-			a.Metrics.waiting.Set(float64(s.Waiting))
+			a.Metrics.waiting.Set(float64(n))
 		}
 		return err
 	})

@@ -71,6 +71,9 @@ type Plan struct {
 	Machines []Machine             `json:"machines"` // in the order in which they reboot
 	Damaged  []*slots.DamagedError `json:"damaged,omitempty"`
 	Revision int64                 `json:"revision"`
+
+	// Outdated names the machines whose agents are of an earlier release, and may not follow this plan.
+	Outdated []string `json:"outdated,omitempty"`
 }
 
 // Digest returns the same value for plans that differ only in their revision.
@@ -115,6 +118,11 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	}
 	b.addAlive(Settled)
 	p.Machines = b.machines
+	for _, a := range g.Agents {
+		if !a.Listing && (a.Stage > 0 || g.Policy.CountMissing) {
+			p.Outdated = append(p.Outdated, cmp.Or(a.Hostname, a.ID))
+		}
+	}
 	return p
 }
 
@@ -201,12 +209,7 @@ func (b *builder) addQueue(turns *slots.Turns, damaged *slots.DamagedError) {
 		if damaged != nil {
 			refused = damaged
 		}
-		a := b.agentOf(r)
-		m := waiting(r, a, refused)
-		if a != nil && !a.Listing && refused != nil && (r.Stage > 0 || b.group.Policy.CountMissing) {
-			m.Why = append(m.Why, "its agent is of an earlier release, and waits only for machines in the queue or with a slot")
-		}
-		b.add(m)
+		b.add(waiting(r, b.agentOf(r), refused))
 	}
 }
 
@@ -239,7 +242,9 @@ func absent(a slots.Absence, counts bool) Machine {
 func holder(r slots.Record, a *slots.Status) Machine {
 	m := of(r, Holds)
 	m.Holder, m.Wanted, m.Down = &r, r.Reason, true
-	if r.Failed != "" {
+	if r.Failed != "" && r.TakenBy == slots.TakenByRestart {
+		m.Why = append(m.Why, "not healthy after its restart: "+r.Failed)
+	} else if r.Failed != "" {
 		m.Why = append(m.Why, "not healthy after its reboot: "+r.Failed)
 	}
 	if a != nil {

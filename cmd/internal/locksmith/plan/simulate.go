@@ -24,10 +24,10 @@ type Rollout struct {
 }
 
 // Simulate lets all machines of one group request a reboot at the same moment. Each
-// machine is down for the time each, and no other machines hold slots. The machines go in
+// machine is down for the time each, and no others are down but the absent ones. The machines go in
 // the order of stages, priorities and of the slice.
-func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, from time.Time) *Rollout {
-	s := &simulation{rules: rules, each: each, now: from}
+func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, from time.Time, absent ...slots.Record) *Rollout {
+	s := &simulation{rules: rules, each: each, now: from, stuck: absent}
 	for i, m := range machines {
 		m.Since, m.Fence, m.Phase = from, int64(i+1), slots.Waiting
 		s.queue = append(s.queue, &m)
@@ -36,13 +36,13 @@ func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, fr
 	rollout := &Rollout{}
 	for back, goes := range s.steps {
 		rollout.Took = s.now.Sub(from)
-		step := Step{After: rollout.Took, Back: back, Down: len(s.down)}
+		step := Step{After: rollout.Took, Back: back, Down: len(s.down) + len(absent)}
 		for _, r := range goes {
 			step.Goes = append(step.Goes, r.Name())
 		}
 		rollout.Steps = append(rollout.Steps, step)
 	}
-	turns := s.rules.Turns(s.down, s.now)
+	turns := s.rules.Turns(absent, s.now)
 	for _, r := range s.queue {
 		_, refused := turns.Next(r)
 		rollout.Never = append(rollout.Never, waiting(*r, nil, refused))

@@ -73,6 +73,7 @@
 //	          is of another group: give that one to unlock
 //	policy    the limits that were set. Without max, one machine may be down
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
+//	outdated  machines whose agents are of an earlier release, and may not follow the plan
 //	damaged   missing if every record can be read. One with an id stops all grants until unlock with force
 //
 // watch returns one plan per line: the present one at once, and a new one after each change. Many

@@ -1,0 +1,65 @@
+package slots
+
+import (
+	"context"
+	"slices"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// Agents of earlier releases count only the holders of their own group. So a restart also has a stand-in there: a second
+// holder key, which is written and deleted with its slot. This release leaves stand-ins out wherever it reads holders.
+
+// hasStandIn reports whether the slot of r is in another group than its machine.
+func (r *Record) hasStandIn() bool { return r.Home != "" && r.Home != r.Group }
+
+// standInOf returns the key and the record of the stand-in for a slot.
+func (s *Scope) standInOf(r Record) (key string, standIn Record) {
+	standIn = Record{
+		ID: r.ID + " " + r.Group, Group: r.Home, Hostname: r.Hostname, Zone: r.Zone, Phase: Held, Since: r.Since, PhaseSince: r.PhaseSince,
+		Reason: r.Reason, StandsFor: groupOf(s.client, s.prefix, r.Group).holderKey(r.ID),
+		Stage:   MaxStage,        // no stage waits for it
+		TakenBy: TakenByOperator, // no policy releases it
+	}
+	return groupOf(s.client, s.prefix, r.Home).holderKey(standIn.ID), standIn
+}
+
+// putHolder returns the writes of a new slot.
+func (g *Group) putHolder(r Record) []clientv3.Op {
+	ops := []clientv3.Op{putJSON(g.holderKey(r.ID), r)}
+	if r.hasStandIn() {
+		ops = append(ops, putJSON(g.standInOf(r)))
+	}
+	return ops
+}
+
+// deleteHolder returns the writes that end a slot.
+func (g *Group) deleteHolder(r Record) []clientv3.Op {
+	ops := []clientv3.Op{clientv3.OpDelete(g.holderKey(r.ID))}
+	if r.hasStandIn() {
+		key, _ := g.standInOf(r)
+		ops = append(ops, clientv3.OpDelete(key))
+	}
+	return ops
+}
+
+// orphans returns the writes that delete the stand-ins of a group whose slots an earlier release has ended.
+func orphans(g *Group, view *GroupView, holders []Record) (due []listWrite) {
+	for _, standIn := range view.standIns {
+		isOf := func(r Record) bool { return groupOf(g.client, g.prefix, r.Group).holderKey(r.ID) == standIn.StandsFor }
+		if slices.ContainsFunc(holders, isOf) {
+			continue
+		}
+		due = append(due, func(ctx context.Context) error {
+			t, key := g.begin(ctx, "delete the stand-in of "+standIn.Name()), g.holderKey(standIn.ID)
+			return t.change(func() ([]clientv3.Op, error) {
+				kv, err := t.get(key)
+				if kv.GetModRevision() != standIn.modified { // a new slot has written it again
+					return nil, err
+				}
+				return []clientv3.Op{clientv3.OpDelete(key)}, nil
+			})
+		})
+	}
+	return due
+}
