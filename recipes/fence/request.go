@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"errors"
 	"fmt"
 )
 
@@ -22,7 +23,16 @@ type Request struct {
 
 // Begin returns the request of a token, or the error of Mark.Admit or of Confirm. The caller must call End. A confirmed
 // token raises the mark at once. The returned context ends if the request, being outdated, keeps a Do from running.
+// The error is for a sender who may be a stranger, so it does not contain the holder's token.
 func (g *Guard) Begin(ctx context.Context, t Token) (context.Context, *Request, error) {
+	ctx, r, err := g.begin(ctx, t)
+	if _, namesMark := errors.AsType[*StaleError](err); namesMark {
+		err = fmt.Errorf("%w: %s", ErrStale, t)
+	}
+	return ctx, r, err
+}
+
+func (g *Guard) begin(ctx context.Context, t Token) (context.Context, *Request, error) {
 	if err := g.confirmIfHigher(ctx, t); err != nil {
 		return nil, nil, err
 	}

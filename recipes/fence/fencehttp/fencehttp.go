@@ -50,7 +50,9 @@ func Handler(guard *fence.Guard, next http.Handler) http.Handler {
 		defer request.End()
 		answer := &response{ResponseWriter: w, request: request}
 		next.ServeHTTP(answer, r.WithContext(ctx))
-		_ = answer.begin(http.StatusOK) // if next has written nothing; begin sends its own error
+		if r.Context().Err() == nil { // an empty answer is a success, unless next has only seen that the sender left
+			_ = answer.begin(http.StatusOK) // it sends its own error
+		}
 	})
 }
 

@@ -1,6 +1,7 @@
 package fencehttp_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -142,6 +143,30 @@ func TestHandlerForgetsTheTokenOfARefusedSender(t *testing.T) {
 		if err := guard.Check(granted(t, lock, 8)); (err != nil) != c.kept {
 			t.Errorf("%s: afterwards a lower token gets %v", what, err)
 		}
+	}
+}
+
+func TestSenderWhoHangsUpLeavesNoMark(t *testing.T) {
+	guard := fence.NewGuard(lock)
+	ctx, hangUp := context.WithCancel(t.Context())
+	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
+	r.Header.Set(fencehttp.Header, granted(t, lock, 9).String())
+	fencehttp.Handler(guard, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { hangUp() })).ServeHTTP(httptest.NewRecorder(), r)
+	if err := guard.Check(granted(t, lock, 8)); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestRefusalDoesNotShowTheHoldersToken(t *testing.T) {
+	guard, holder := fence.NewGuard(lock), granted(t, lock, 9)
+	if err := guard.Advance(holder); err != nil {
+		t.Fatal(err)
+	}
+	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+	r.Header.Set(fencehttp.Header, granted(t, lock, 1).String())
+	fencehttp.Handler(guard, http.NotFoundHandler()).ServeHTTP(w, r)
+	if w.Code != http.StatusPreconditionFailed || strings.Contains(w.Body.String(), holder.String()) {
+		t.Errorf("the answer is %d %q", w.Code, w.Body)
 	}
 }
 
