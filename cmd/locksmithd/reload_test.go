@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
@@ -275,4 +276,27 @@ func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %q and no password", route, body, err, want)
 		}
 	}
+}
+
+// TestFileThatIsBeingWritten has the agent read its file at the moment when an editor has emptied it.
+func TestFileThatIsBeingWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &following{process: &process{T: t}, dir: t.TempDir(), store: "strategy: reboot\nmachine: {id: m1}\n"}
+		f.set(freeze)
+		r := &reloader{input: config.Input{Root: f.dir, File: f.dir + "/own.yaml"}, log: discardLog(), serve: func(*agentSetup) error { return nil }}
+		r.seen = read(r.input)
+		first, err := newAgentSetup(new(r.seen.config), r.log, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.current.Store(first)
+		f.set("")
+		time.AfterFunc(settleTime/2, func() { f.set(freeze) })
+		if p, _ := r.refresh(); len(p.Settings.Blackouts) == 0 {
+			t.Error("the agent has lost its blackout")
+		}
+		if p, invalid := r.refresh(); p != first || invalid != nil {
+			t.Errorf("the file is as before, but the settings are others, or invalid: %v", invalid)
+		}
+	})
 }
