@@ -178,7 +178,7 @@ func warnUnused(logs *logs, flags *pflag.FlagSet, unknown []string) {
 	if len(unknown) > 0 {
 		logs.Warn("ignoring environment variables that match no flag", "variables", unknown)
 	}
-	isRead := func(name string) bool { return name == "coordd.env" }
+	isRead := func(name string) bool { return name == "coordd.env" || name == "backup.env" } // the latter is for coordd-backup.service
 	for _, warning := range setting.Unread("/etc/coordd", "coordd.env", isRead, os.Environ()) {
 		logs.Warn(warning)
 	}

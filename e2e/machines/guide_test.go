@@ -227,6 +227,9 @@ func TestGuide(t *testing.T) {
 		if got, want := execute(t, m, "cat", hookLog), fmt.Sprintf("before %s false\nafter %[1]s true", m.Name); got != want {
 			t.Errorf("the hooks of %s wrote %q, want %q", m.Name, got, want)
 		}
+		if log, err := m.Journal(t.Context(), ""); err != nil || strings.Contains(log, " is not read") {
+			t.Errorf("a service of %s warns of a file of the packages or the guide: %v\n%s", m.Name, err, log)
+		}
 		if got := show(t, m, "locksmithd.service", "CapabilityBoundingSet"); got != "cap_dac_read_search cap_setgid cap_setuid" {
 			t.Errorf("the agent of %s has the capabilities %s", m.Name, got)
 		}
