@@ -192,7 +192,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 2, 20 // per step, at most: see reconcile and wait
+	const checks, exchanges = 2, 22 // per step, at most: see reconcile and wait
 	d := checks*checkTimeout + exchanges*storeTimeout
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:

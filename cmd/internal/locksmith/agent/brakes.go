@@ -28,13 +28,13 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 		return &stop{BackingOff, storeErr}, nil
 	}
 	a.refresh() // the store may have taken seconds, and the other brakes work without it
-	if !a.isOpen(clock()) {
-		return &stop{Idle, errors.New(windowClosed)}, nil
+	if why := a.whyClosed(clock()); why != "" {
+		return &stop{Idle, errors.New(why)}, nil
 	}
 	switch cancelled, err := a.isCancelled(ctx); {
 	case err != nil:
 		return nil, fmt.Errorf("cannot find out whether the reboot was cancelled: %w", err)
-	case cancelled:
+	case cancelled, a.cancelledUntil(clock()).After(clock()):
 		return &stop{BackingOff, errCancelled}, nil
 	}
 	return nil, storeErr
@@ -47,6 +47,34 @@ func (a *Agent) isStopped(ctx context.Context, clock func() time.Time) (bool, er
 		a.abort(clock(), s.next, s.why)
 	}
 	return s != nil || err != nil, err
+}
+
+// cancellation is a shutdown -c. It is persisted, because an upgrade of the package restarts the agent.
+type cancellation struct {
+	BootID string    `json:"boot_id"`
+	At     time.Time `json:"at"`
+}
+
+func (a *Agent) setCancelled(now time.Time) {
+	a.persisted.Cancelled = cancellation{a.bootID, now}
+	a.persist()
+}
+
+// endPlaceholder is removePlaceholder that remembers a cancellation, also of an attempt that ends for another reason.
+func (a *Agent) endPlaceholder(ctx context.Context, now time.Time) {
+	if cancelled, err := a.isCancelled(ctx); cancelled && err == nil {
+		a.setCancelled(now)
+	}
+	a.removePlaceholder(ctx)
+}
+
+// cancelledUntil returns the end of the back-off after the last cancellation in this boot, or zero.
+func (a *Agent) cancelledUntil(now time.Time) time.Time {
+	c := a.persisted.Cancelled
+	if c.BootID != a.bootID || c.At.After(now) { // the clock may have been ahead
+		return time.Time{}
+	}
+	return c.At.Add(a.Settings.Reboot.BackOff)
 }
 
 func (a *Agent) hasPlaceholder() bool { return a.persisted.Placeholder == a.bootID && a.bootID != "" }

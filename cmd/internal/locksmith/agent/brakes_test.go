@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
@@ -48,7 +49,7 @@ func TestBrakes(t *testing.T) {
 	}{
 		"a pause of the group":   {func(w *world) { w.pause(&w.group.Scope) }, Idle, "a bad kernel"},
 		"a pause of the cluster": {func(w *world) { w.pause(w.group.Fleet) }, Idle, "a bad kernel"},
-		"a blackout":             {(*world).blackout, Idle, "window is closed"},
+		"a blackout":             {(*world).blackout, Idle, "the window is closed: blackout until"},
 		"shutdown -c":            {func(w *world) { w.machine.placeholder = false }, BackingOff, "shutdown -c"},
 	}
 	moments := map[string][]State{
@@ -127,6 +128,41 @@ func TestCancelledWhileTheAgentRestarts(t *testing.T) {
 				w.restart()
 				w.steps(Rebooting)
 				w.staysUp(BackingOff, "shutdown -c")
+			})
+		})
+	}
+}
+
+// TestCancellationOutlastsTheAgent: a restart does not shorten the back-off, whenever it comes.
+func TestCancellationOutlastsTheAgent(t *testing.T) {
+	for name, lead := range map[string]func(w *world){
+		"during the back-off": func(w *world) { w.steps(GivingUp, BackingOff) },
+		"during the undrain": func(w *world) {
+			w.steps(GivingUp)
+			w.machine.after = errors.New("killed")
+			_, _ = w.agent.Step(w.Context(), w.now) // it fails
+			w.machine.after = nil
+		},
+		"after a blackout has ended the attempt": func(w *world) { w.blackout(); w.steps(GivingUp, Idle) },
+		"after logind was asked": func(w *world) {
+			w.machine.placeholder, w.machine.refuse = true, bus.ErrCancelled
+			w.steps(Rebooting, GivingUp, BackingOff)
+			w.machine.reboots, w.machine.refuse = 0, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withState(t, func(w *world) {
+				w.toLastMoment()
+				w.machine.placeholder = false
+				lead(w)
+				w.restart()
+				w.runFor(time.Minute, 5*time.Second, nil)
+				w.neverRebooted()
+				w.why("shutdown -c")
+				w.runFor(time.Minute, 5*time.Second, w.boot)
+				if w.machine.reboots != 1 {
+					t.Errorf("%d reboots after the back-off, want 1", w.machine.reboots)
+				}
 			})
 		})
 	}

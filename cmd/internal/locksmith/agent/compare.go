@@ -107,7 +107,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		return false, nil
 	}
 	a.compared = now
-	a.removePlaceholder(ctx) // of an agent that has crashed
+	a.endPlaceholder(ctx, now) // of an earlier agent
 	a.checkScheduledShutdown(ctx)
 	if a.Group == nil {
 		return false, nil

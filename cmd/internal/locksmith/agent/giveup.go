@@ -12,6 +12,9 @@ import (
 
 // abort ends an attempt to reboot. failure is why the machine stays up.
 func (a *Agent) abort(now time.Time, next State, failure error) {
+	if errors.Is(failure, bus.ErrCancelled) {
+		a.setCancelled(now)
+	}
 	a.failure, a.afterAbort = failure, next
 	a.transition(GivingUp, now, failure.Error())
 }
@@ -92,7 +95,7 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) error {
 	if err := a.unwarn(ctx); err != nil {
 		return err
 	}
-	a.removePlaceholder(ctx)
+	a.endPlaceholder(ctx, now)
 	if err := a.staysUp(ctx); err != nil {
 		return err
 	}

@@ -82,9 +82,12 @@ func (a *Agent) endRowIfQuiet(now time.Time) {
 }
 
 // refusesRepeat returns why the agent does not try again for the current requests, or the zero Reason.
-func (a *Agent) refusesRepeat() host.Reason {
+func (a *Agent) refusesRepeat(now time.Time) host.Reason {
 	if !a.handled.isZero() {
 		return host.Reason{Blocker: "spent", Why: "the machine has already rebooted for this request: " + a.requests}
+	}
+	if until := a.cancelledUntil(now); until.After(now) {
+		return host.Reason{Blocker: "cancelled", Why: fmt.Sprintf("%v; the agent waits until %s", errCancelled, until.UTC().Format(time.RFC3339))}
 	}
 	if why := a.undone.refuses(); why != "" {
 		return host.Reason{Blocker: "drain", Why: why}

@@ -66,14 +66,14 @@ func TestBlockerBeforeTheDrain(t *testing.T) {
 	})
 }
 
-// rebootsForAnHour runs the agent for an hour. boot is what happens when the machine goes down.
-func (w *world) rebootsForAnHour(boot func()) {
+// runFor runs the agent for d, with one step each tick. boot is what happens when the machine goes down.
+func (w *world) runFor(d, tick time.Duration, boot func()) {
 	w.Helper()
-	for end := w.now.Add(time.Hour); w.now.Before(end); w.now = w.now.Add(30 * time.Second) {
+	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(tick) {
 		if _, err := w.agent.Step(w.Context(), w.now); err != nil {
 			w.Fatal(err)
 		}
-		if w.agent.State() == Gone {
+		if w.agent.State() == Gone && boot != nil {
 			boot()
 		}
 	}
@@ -111,7 +111,7 @@ func TestRebootLoops(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withState(t, func(w *world) {
-				w.rebootsForAnHour(func() { boot(w) })
+				w.runFor(time.Hour, 30*time.Second, func() { boot(w) })
 				if w.machine.reboots != maxRebootsInARow || w.machine.isDrained() {
 					t.Fatalf("%d reboots, want %d and an undrain: %q", w.machine.reboots, maxRebootsInARow, w.machine.calls)
 				}
@@ -132,7 +132,7 @@ func TestRebootLoops(t *testing.T) {
 // TestRebootLoopOverTheNetwork: each boot begins with an empty state directory, so the count comes from the slot.
 func TestRebootLoopOverTheNetwork(t *testing.T) {
 	withState(t, func(w *world) {
-		w.rebootsForAnHour(func() {
+		w.runFor(time.Hour, 30*time.Second, func() {
 			w.state = t.TempDir()
 			if err := host.StateDir(w.state).Write(claimFile, w.agent.claim); err != nil { // in memory, it would have made no claim
 				t.Fatal(err)
@@ -155,9 +155,9 @@ func TestNoRebootLoop(t *testing.T) {
 	t.Parallel()
 	withState(t, func(w *world) {
 		w.machine.refuse = errRefused
-		w.rebootsForAnHour(nil)
+		w.runFor(time.Hour, 30*time.Second, nil)
 		w.machine.refuse = nil
-		w.rebootsForAnHour(w.boot)
+		w.runFor(time.Hour, 30*time.Second, w.boot)
 		for range maxRebootsInARow {
 			w.machine.wanted = []string{"a new kernel"}
 			w.steps(Queued, Holding, Draining, Rebooting, Rebooting, Gone)

@@ -43,9 +43,10 @@ type persistedState struct {
 	Claims  []string `json:"claims,omitempty"`  // of the last slots, in order
 	Drained string   `json:"drained,omitempty"` // the boot in which the programs before a reboot ran; "": those after it have run since
 
-	Placeholder string  `json:"placeholder,omitempty"` // the boot in which logind got one, until the agent removes it
-	Failed      string  `json:"failed,omitempty"`      // the last boot whose return has failed
-	Upgrade     upgrade `json:"upgrade,omitzero"`      // from the request for a reboot until the machine is back and healthy
+	Placeholder string       `json:"placeholder,omitempty"` // the boot in which logind got one, until the agent removes it
+	Cancelled   cancellation `json:"cancelled,omitzero"`    // the last one
+	Failed      string       `json:"failed,omitempty"`      // the last boot whose return has failed
+	Upgrade     upgrade      `json:"upgrade,omitzero"`      // from the request for a reboot until the machine is back and healthy
 }
 
 const (

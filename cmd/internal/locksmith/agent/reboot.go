@@ -29,12 +29,12 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 	case a.wanted == "":
 		return Idle, []string{"the reboot is no longer requested"}, nil
 	}
-	if r := a.refusesRepeat(); r.Why != "" {
+	if r := a.refusesRepeat(now); r.Why != "" {
 		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
 		return Blocked, []string{r.Why}, nil
 	}
-	if !a.isOpen(now) {
-		return Closed, []string{windowClosed}, nil
+	if why := a.whyClosed(now); why != "" {
+		return Closed, []string{why}, nil
 	}
 	if a.state == Idle { // later stages must not pass while slow blockers are asked
 		a.reportOrWarn(ctx, now)
@@ -73,15 +73,16 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-const windowClosed = "the window is closed"
-
-func (a *Agent) isOpen(now time.Time) bool {
+// whyClosed returns why the schedule forbids a reboot now, or "".
+func (a *Agent) whyClosed(now time.Time) string {
 	v := a.Schedule.At(now, a.wantedSince)
 	a.opens = v.Next
-	if !v.Open {
-		a.Metrics.blocked.WithLabelValues("window").Inc()
+	if v.Open {
+		return ""
 	}
-	return v.Open
+	a.Metrics.blocked.WithLabelValues("window").Inc()
+	why, _, _ := strings.Cut(v.Why, "; opens ") // the time that is left would change at every check
+	return "the window is " + why
 }
 
 // wait is the step of Idle, Closed, Blocked and Queued.
