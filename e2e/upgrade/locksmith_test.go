@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const releasedLocksmithctl = "bin/released/locksmithctl"
@@ -30,6 +31,7 @@ func TestMixedGroup(t *testing.T) {
 			g := newMixedGroup(t, program)
 			g.run(harness.Locksmithctl, "policy", "--count-missing") // the release must still read and write the policy
 			g.run(releasedLocksmithctl, "policy", "--breaker", "5")
+			g.holdByRestart()
 			g.holdEverybody()
 			g.rebootInTurn()
 			g.upgradeDuringReboot()
@@ -101,6 +103,19 @@ func (g *mixedGroup) wantRefusals(while string) {
 			g.Fatalf("%s grants a slot while %s", z.BaseURL, while)
 		}
 	}
+}
+
+// holdByRestart takes the slot of a unit's group for a machine of this group.
+func (g *mixedGroup) holdByRestart() {
+	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{g.store}})
+	harness.Must(g.T, err)
+	defer client.Close()
+	unit, err := slots.NewGroup(client, slots.DefaultPrefix, "unit-nginx.service")
+	harness.Must(g.T, err)
+	slot, err := unit.Acquire(harness.Context(g.T), slots.Record{ID: "new", Home: "default", TakenBy: slots.TakenByRestart})
+	harness.Must(g.T, err)
+	g.wantRefusals("a machine restarts a unit")
+	harness.Must(g.T, slot.Release(harness.Context(g.T)))
 }
 
 // holdEverybody lets each FleetLock server and each command take the slot, and another release it. In the end the group

@@ -126,7 +126,7 @@ func TestWaitingIsCheap(t *testing.T) {
 		turn(t, own, want, noon, refusal)
 		read.Store(0)
 		turn(t, own, want, noon, refusal)
-		if n := read.Load(); n > 3*firstAhead { // with copies of slow requests
+		if n := read.Load(); n > size/10 {
 			t.Errorf("machine %s has read %d keys for the refusal %q", want.ID, n, refusal)
 		}
 	}

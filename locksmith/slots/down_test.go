@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/recipes"
 )
 
 // wantRefusal checks that a machine gets no slot outside the queue.
@@ -233,7 +234,7 @@ func testCanarySoaks(t *testing.T, g *Group) {
 
 func testStagesAfterOutage(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{SoakSeconds: 600})
-	w := &Waiter{Group: g, Foreign: func(Record) string { return "" }}
+	w := &Waiter{Group: g, Options: &recipes.SessionOptions{TTLSeconds: 600}, Foreign: func(Record) string { return "" }}
 	defer w.Detach()
 	must(t, w.Report(t.Context(), Status{ID: "web", Stage: 1}))
 	w.Session.Detach() // as in an outage, during which the soak time passes

@@ -70,6 +70,14 @@ func snapshot(t *testing.T, g *Group) *Snapshot {
 	return s
 }
 
+// lastWrite returns the revision of the last put below the group's prefix. That of the store also rises when leases of other tests end.
+func lastWrite(t *testing.T, g *Group) int64 {
+	t.Helper()
+	found, err := g.client.Get(t.Context(), g.prefix+"/", clientv3.WithLastRev()...)
+	must(t, err)
+	return found.Kvs[0].ModRevision
+}
+
 // wantAbsent checks the absent machines of a group, given as "a silent, b missing".
 func wantAbsent(t *testing.T, g *Group, want string) {
 	t.Helper()
@@ -128,9 +136,9 @@ func testEntry(t *testing.T, g *Group) {
 		t.Errorf("HasMachines of a new group returned %v, %v", has, err)
 	}
 	a := boot(t, g, Status{ID: "a", Zone: "z", Stage: 2, Kernel: "6.1", OS: "12"})
-	written := snapshot(t, g).Revision
+	written := lastWrite(t, g)
 	a.report()
-	if now := snapshot(t, g).Revision; now != written {
+	if now := lastWrite(t, g); now != written {
 		t.Errorf("the same status was written again: revision %d, then %d", written, now)
 	}
 	a.crash()

@@ -51,10 +51,10 @@ func testMonitorConfirms(t *testing.T, g *Group) {
 	holder.crash()
 	m, standby := newFakeMonitor(t, g), newFakeMonitor(t, g)
 	m.run(2 * statusTTL)
-	written := snapshot(t, g).Revision
+	written := lastWrite(t, g)
 	m.run(statusTTL)
 	standby.run(2 * statusTTL)
-	if now := snapshot(t, g).Revision; now != written || standby.session != nil {
+	if now := lastWrite(t, g); now != written || standby.session != nil {
 		t.Errorf("while nothing changed, the revision went from %d to %d; the second monitor has the session %v", written, now, standby.session)
 	}
 	alive := m.clock.Add(-statusTTL)
