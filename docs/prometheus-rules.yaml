@@ -54,8 +54,8 @@ groups:
         expr: increase(locksmithd_reboots_total{result="refused"}[1d]) > 2
         labels: {severity: warning}
         annotations:
-          summary: logind of {{ $labels.instance }} refuses to reboot the machine
-          action: journalctl -u locksmithd on the machine shows logind's error.
+          summary: "{{ $labels.instance }} tries to reboot again and again"
+          action: journalctl -u locksmithd on the machine shows why the drain fails, or logind refuses.
       - alert: RebootAgentCutOff
         # Also if the agent was restarted since, or Prometheus cannot reach the machine either. An agent that has never had
         # an answer stays in the state starting; in another state it needs no store.

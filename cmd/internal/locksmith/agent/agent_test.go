@@ -232,6 +232,23 @@ func (w *world) history(kind slots.Kind, reason string) {
 	}
 }
 
+// values returns the values of a counter or a gauge.
+func (w *world) values(c prometheus.Collector) (values []float64) {
+	w.Helper()
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(c)
+	families, err := registry.Gather()
+	if err != nil {
+		w.Fatal(err)
+	}
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			values = append(values, m.GetCounter().GetValue()+m.GetGauge().GetValue())
+		}
+	}
+	return values
+}
+
 func (w *world) waiting(want int) {
 	w.Helper()
 	if s, err := w.group.State(w.Context()); err != nil || s.Waiting != want {

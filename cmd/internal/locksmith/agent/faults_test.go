@@ -45,6 +45,10 @@ func TestFaultIsShown(t *testing.T) {
 		if got := shown(); got != "" {
 			t.Errorf("the status still shows %q after the fault", got)
 		}
+		w.machine.wantErr = errors.New("needrestart is broken again")
+		if _, err := w.agent.Step(t.Context(), w.now); err == nil || w.values(w.agent.Metrics.wanted) != nil {
+			t.Errorf("the metric says whether a reboot is wanted, although the step returned %v", err)
+		}
 	})
 }
 

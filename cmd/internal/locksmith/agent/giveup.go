@@ -23,6 +23,7 @@ func (a *Agent) abort(now time.Time, next State, failure error) {
 func (a *Agent) abortBlocked(now time.Time, why string) {
 	if a.state == Rebooting {
 		a.undone.add(now, why, a.Settings)
+		a.Metrics.reboots.WithLabelValues("refused").Inc()
 	}
 	if last := a.undone.refuses(); last != "" {
 		a.Metrics.reboots.WithLabelValues("failed").Inc()

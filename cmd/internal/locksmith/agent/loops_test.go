@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -49,6 +50,30 @@ func TestDrainTripsABlocker(t *testing.T) {
 				w.machine.did = nil
 				retry(w)
 				w.steps(Queued, Holding, Draining, Rebooting, Rebooting, Gone)
+			})
+		})
+	}
+}
+
+// TestUndoneDrainsAreCounted: the agent retries a drain that fails, so an alert must be able to see it. A brake is no fault.
+func TestUndoneDrainsAreCounted(t *testing.T) {
+	for name, test := range map[string]struct {
+		cause func(w *world)
+		path  []State
+		want  float64
+	}{
+		"a hook fails":      {func(w *world) { w.machine.before = errors.New("pods are left") }, []State{GivingUp}, 1},
+		"a blocker objects": {func(w *world) { w.machine.blocks = inhibited }, []State{Rebooting, GivingUp}, 1},
+		"a blackout":        {(*world).blackout, []State{GivingUp}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.steps(Idle, Queued, Holding, Draining)
+				test.cause(w)
+				w.steps(test.path...)
+				if got := w.values(w.agent.Metrics.reboots.WithLabelValues("refused"))[0]; got != test.want {
+					t.Errorf("%v reboots were refused, want %v", got, test.want)
+				}
 			})
 		})
 	}

@@ -13,7 +13,7 @@ import (
 // Metrics are the metrics of an agent. Only the agent writes them.
 type Metrics struct {
 	state       *prometheus.GaugeVec
-	wanted      *prometheus.GaugeVec // without labels; it has no value until the triggers were asked
+	wanted      *prometheus.GaugeVec // without labels; it has no value while the answer is unknown
 	blocked     *prometheus.GaugeVec
 	waiting     prometheus.Gauge
 	reboots     *prometheus.CounterVec

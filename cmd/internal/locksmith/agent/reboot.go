@@ -54,6 +54,9 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	requests, err := a.Machine.Wanted(ctx)
 	if a.decided = len(requests) > 0 || err == nil; !a.decided {
+		if a.wanted == "" {
+			a.Metrics.wanted.Reset()
+		}
 		return err
 	}
 	a.warn("cannot check all triggers", err)
@@ -239,6 +242,7 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 		return nil
 	})
 	if s == nil && err != nil {
+		a.Metrics.reboots.WithLabelValues("refused").Inc()
 		return &stop{BackingOff, err}
 	}
 	return s

@@ -108,8 +108,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: agents, instance: refuses, result: refused, severity: warning}
             exp_annotations:
-              summary: logind of refuses refuses to reboot the machine
-              action: journalctl -u locksmithd on the machine shows logind's error.
+              summary: refuses tries to reboot again and again
+              action: journalctl -u locksmithd on the machine shows why the drain fails, or logind refuses.
 
   - name: agents and the store
     interval: 1m
