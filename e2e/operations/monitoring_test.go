@@ -97,7 +97,7 @@ func usesMetrics(t *testing.T, known []string, what, expr string) {
 // metricsOf returns the names of the metrics in the source files of a directory.
 func metricsOf(t *testing.T, dir string) (names []string) {
 	t.Helper()
-	whole, rest := regexp.MustCompile(`"(locksmithd?_[a-z0-9_]+)"`), regexp.MustCompile(`newDesc\("([a-z0-9_]+)"`)
+	whole := regexp.MustCompile(`"(locksmithd?_[a-z0-9_]+)"`)
 	err := filepath.WalkDir(dir, func(path string, _ os.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
@@ -105,9 +105,6 @@ func metricsOf(t *testing.T, dir string) (names []string) {
 		text := string(harness.ReadFile(t, path))
 		for _, m := range whole.FindAllStringSubmatch(text, -1) {
 			names = append(names, m[1])
-		}
-		for _, m := range rest.FindAllStringSubmatch(text, -1) {
-			names = append(names, "locksmith_slots_"+m[1])
 		}
 		return nil
 	})

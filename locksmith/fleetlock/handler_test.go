@@ -375,6 +375,10 @@ func testMetrics(t *testing.T, h *Handler) {
 	if got := scrape(t, h); !slices.Equal(got, want) {
 		t.Errorf("metrics:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
+	wide := newHandler(t, Config{Client: h.Client, Prefix: h.Prefix, Groups: []string{"default", AnyGroup}})
+	if got := scrape(t, wide); !slices.Equal(got, want[4:]) {
+		t.Errorf("metrics of any group:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want[4:], "\n"))
+	}
 }
 
 // scrape returns the series of a handler.

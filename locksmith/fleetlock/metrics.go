@@ -11,7 +11,7 @@ import (
 const maxShownGroups = 64 // configured groups that have metrics
 
 // Collectors returns the handler's metrics: its requests, and those of [slots.NewCollector] for the first 64
-// configured groups.
+// configured groups. With AnyGroup they are those of [slots.NewFleetCollector].
 func (h *Handler) Collectors() []prometheus.Collector {
 	var groups []*slots.Group
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(h.Groups))) {
@@ -19,6 +19,9 @@ func (h *Handler) Collectors() []prometheus.Collector {
 			group, _ := slots.NewGroup(h.Client, h.Prefix, name) // New has checked the name
 			groups = append(groups, group)
 		}
+	}
+	if slices.Contains(h.Groups, AnyGroup) {
+		return []prometheus.Collector{h.requests, slots.NewFleetCollector(slots.NewFleet(h.Client, h.Prefix), groups...)}
 	}
 	return []prometheus.Collector{h.requests, slots.NewCollector(groups...)}
 }

@@ -13,20 +13,29 @@ import (
 )
 
 const (
-	scrapeTimeout = time.Second // for the store, which may have no quorum
-	maxMarksShown = 100         // missing machines of other groups that a scrape reads
+	scrapeTimeout  = time.Second // for the store, which may have no quorum
+	maxMarksShown  = 100         // missing machines of other groups that a scrape reads
+	maxGroupsShown = 64          // of a fleet: clients may create any number
 )
 
 // NewCollector returns the metrics of groups, which it reads at each scrape. They are left out if the store does not answer
 // within a second. A restart counts in its own group and in that of its machine.
 //
 // Missing machines are also reported for other groups, up to 100 of them: such a group may have no agent left to report them.
-func NewCollector(groups ...*Group) prometheus.Collector {
+func NewCollector(groups ...*Group) prometheus.Collector { return newCollector(groups, nil) }
+
+// NewFleetCollector is NewCollector that adds the groups of the fleet that have a holder, a policy or a standing at the time of
+// the scrape, up to 64 groups in all.
+func NewFleetCollector(fleet *Scope, groups ...*Group) prometheus.Collector {
+	return newCollector(groups, fleet)
+}
+
+func newCollector(groups []*Group, fleet *Scope) *collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, []string{"group"}, nil)
 	}
 	return &collector{
-		groups: groups,
+		groups: groups, fleet: fleet,
 		gauges: []*prometheus.Desc{
 			desc("locksmith_slots_held", "Reboot slots in use."),
 			desc("locksmith_slots_max", "Reboot slots in total."),
@@ -41,6 +50,7 @@ func NewCollector(groups ...*Group) prometheus.Collector {
 
 type collector struct {
 	groups  []*Group
+	fleet   *Scope             // whose groups are added; may be nil
 	gauges  []*prometheus.Desc // in the order of valuesOf
 	missing *prometheus.Desc
 }
@@ -58,7 +68,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	missing := map[string]int64{}
-	for _, g := range c.groups {
+	for _, g := range c.shown(ctx) {
 		values, err := g.measure(ctx, missing)
 		if err != nil {
 			break
@@ -70,6 +80,33 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	for group, n := range missing {
 		out <- prometheus.MustNewConstMetric(c.missing, prometheus.GaugeValue, float64(n), group)
 	}
+}
+
+// shown returns the groups of a scrape.
+func (c *collector) shown(ctx context.Context) []*Group {
+	if c.fleet == nil {
+		return c.groups
+	}
+	groups := slices.Clone(c.groups)
+	for _, part := range []string{holders, termsOfGroups} {
+		prefix := c.fleet.prefix + part
+		found, _ := c.fleet.begin(ctx, "list groups").list( // after an error, the groups cannot be read either
+			clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(snapshotPage)))
+		for _, kv := range found.GetKvs() {
+			name, ok := groupIn(kv.Key, prefix)
+			if ok && len(groups) < maxGroupsShown && !slices.ContainsFunc(groups, func(g *Group) bool { return g.group == name }) {
+				groups = append(groups, groupOf(c.fleet.client, c.fleet.prefix, name))
+			}
+		}
+	}
+	return groups
+}
+
+// groupIn returns the name that follows a prefix in a key, and whether a group can have it.
+func groupIn(key []byte, prefix string) (name string, ok bool) {
+	escaped, _, _ := strings.Cut(strings.TrimPrefix(string(key), prefix), "/")
+	name, err := url.QueryUnescape(escaped)
+	return name, err == nil && checkName("group", name) == nil
 }
 
 // measure returns the values of the group's gauges, and adds the missing machines by group. It reads neither the list nor the
@@ -90,8 +127,7 @@ func (g *Group) measure(ctx context.Context, missing map[string]int64) ([]int64,
 	}
 	counted := map[string]int64{}
 	for _, kv := range marks {
-		escaped, _, _ := strings.Cut(strings.TrimPrefix(string(kv.Key), g.prefix+missingMarks), "/")
-		if group, err := url.QueryUnescape(escaped); err == nil && checkName("group", group) == nil {
+		if group, ok := groupIn(kv.Key, g.prefix+missingMarks); ok {
 			counted[group]++
 			missing[group] = max(missing[group], counted[group])
 		}
