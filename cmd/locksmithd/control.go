@@ -33,13 +33,16 @@ func (c *controller) private() http.Handler {
 	mux.Handle("GET /settings", answer(func(context.Context) any {
 		p := c.settings.current.Load()
 		s := control.SettingsOf(p.Settings)
-		if p.store.client != nil { // root need not open a file that another user names
+		if p.store.login.client.Password != "" { // root need not open a file that another user names
 			s.Password, s.Store.PasswordFile = p.store.login.client.Password, ""
 		}
 		return s
 	}))
 	mux.Handle("POST /reload", answer(func(context.Context) any {
-		if err := c.settings.reload(); err != nil {
+		switch err := c.settings.reload(); {
+		case errors.Is(err, errNoLogin):
+			return control.Report{Text: "The settings apply when the agent has logged in. No reboot begins until then: " + err.Error() + "\n"}
+		case err != nil:
 			return control.Report{Invalid: err.Error()}
 		}
 		return control.Report{Text: "The agent uses the settings in its files.\n"}
@@ -65,7 +68,7 @@ func (c *controller) check(ctx context.Context) (report control.Report) {
 	current, invalid := c.settings.refresh()
 	status := c.supervisor.last()
 	sayTo(&text)("agent", "running, and these checks run in it; it is %s", describe(status))
-	p, err := newAgentSetup(current.Settings, discardLog(), current)
+	p, err := newAgentSetup(current.host.Settings, discardLog(), current) // without a login, they lack the user
 	if err != nil {
 		return control.Report{Text: text.String(), Invalid: errors.Join(invalid, err).Error()}
 	}
@@ -73,7 +76,10 @@ func (c *controller) check(ctx context.Context) (report control.Report) {
 		defer p.store.close()
 	}
 	if invalid != nil {
-		p.Machine, report.Invalid = blockedHost{p.host, whyInvalid(invalid)}, invalid.Error()
+		p.Machine = blockedHost{p.host, whyInvalid(invalid)}
+	}
+	if invalid != nil && !errors.Is(invalid, errNoLogin) {
+		report.Invalid = invalid.Error()
 	}
 	p.check(ctx, &text)
 	report.Text = text.String()

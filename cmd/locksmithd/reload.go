@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -26,7 +27,7 @@ const (
 	// written may be valid, and lack its windows.
 	settleTime = time.Second
 	// retryTime is how long the agent waits before it tries settings again that are valid but did not work.
-	retryTime = 15 * time.Second
+	retryTime = 10 * time.Second
 	// reloadTimeout is below the time that systemd gives a reload.
 	reloadTimeout = time.Minute
 )
@@ -89,6 +90,26 @@ func (r *reading) equal(other *reading) bool {
 	return fmt.Sprint(r.err) == fmt.Sprint(other.err) && reflect.DeepEqual(r.config, other.config) && reflect.DeepEqual(r.login, other.login)
 }
 
+// start makes the first setup. A store that does not answer the login is no reason to end: an agent that does not
+// run reports nothing. Its setup then has a client without the user, until a login succeeds.
+func (r *reloader) start(c *config.Config) (p *agentSetup, err error) {
+	r.seen = reading{config: *c}
+	if r.seen.login, err = loginOf(c); err != nil {
+		return nil, err
+	}
+	if p, err = newAgentSetup(c, r.log, nil); errors.Is(err, errNoLogin) {
+		r.invalid, r.triedAt = err, time.Now()
+		anonymous := *c
+		anonymous.Store.Username, anonymous.Store.Password, anonymous.Store.PasswordFile = "", "", ""
+		if p, err = newAgentSetup(&anonymous, r.log, nil); err == nil {
+			p.Settings = c
+			p.Log.Warn("retrying", "error", r.invalid)
+		}
+	}
+	r.current.Store(p)
+	return p, err
+}
+
 // reload applies the files now. It returns why they are invalid.
 func (r *reloader) reload() error {
 	r.mu.Lock()
@@ -129,7 +150,10 @@ func (r *reloader) try(now reading) {
 			p.Log.Warn(warning)
 		}
 		p.Log.Info("reloaded the settings")
-	case fmt.Sprint(r.invalid) != err.Error():
+	case fmt.Sprint(r.invalid) == err.Error(): // it has been logged
+	case errors.Is(err, errNoLogin):
+		r.current.Load().Log.Warn("retrying", "error", err)
+	default:
 		r.current.Load().Log.Error("the new settings are invalid; keeping the last valid ones, and beginning no reboot", "error", err)
 	}
 	r.seen, r.triedAt, r.invalid = now, time.Now(), err
@@ -187,6 +211,9 @@ func (r *reloader) closeRetired(inUse *slots.Group, next *store) {
 // would keep its slot. And the invalid setting may be a blackout.
 func whyInvalid(err error) host.Reason {
 	text := line.Of(strings.ReplaceAll(err.Error(), "\n", "; "), maxLine/2)
+	if errors.Is(err, errNoLogin) {
+		return host.Reason{Blocker: "settings", Why: text}
+	}
 	return host.Reason{Blocker: "settings", Why: "the agent keeps its last valid settings and begins no reboot, because of: " + text}
 }
 

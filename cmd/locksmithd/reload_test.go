@@ -117,6 +117,17 @@ func (f *following) group(name string) *slots.Group {
 	return g
 }
 
+// proxy returns another address of the store.
+func (f *following) proxy() *local.Proxy {
+	f.Helper()
+	p, err := local.StartProxy(strings.TrimPrefix(f.endpoint, "http://"))
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Cleanup(p.Close)
+	return p
+}
+
 // awaitState waits until a group has so many holders and so many machines in its queue.
 func (f *following) awaitState(group string, holders, waiting int) {
 	f.Helper()
@@ -198,15 +209,7 @@ func TestChangedGroupLosesNoSlot(t *testing.T) {
 }
 
 func TestSlotFollowsNewEndpoints(t *testing.T) {
-	var old *local.Proxy
-	f := follow(t, slowDrain, func(f *following) {
-		var err error
-		if old, err = local.StartProxy(strings.TrimPrefix(f.endpoint, "http://")); err != nil {
-			f.Fatal(err)
-		}
-		f.Cleanup(old.Close)
-		f.store = "store: {endpoints: ['http://" + old.Address() + "']}\n"
-	})
+	f := follow(t, slowDrain, func(f *following) { f.store = "store: {endpoints: ['http://" + f.proxy().Address() + "']}\n" })
 	f.beginDrain()
 	f.store = "store: {endpoints: ['" + f.endpoint + "']}\n"
 	f.reload(slowDrain)
@@ -215,6 +218,22 @@ func TestSlotFollowsNewEndpoints(t *testing.T) {
 	if f.has("undrained") {
 		t.Error("the machine gave up its slot, though the store is the same")
 	}
+}
+
+func TestStartsWhileTheStoreDoesNotAnswerTheLogin(t *testing.T) {
+	var network *local.Proxy
+	f := follow(t, "", func(f *following) {
+		network = f.proxy()
+		network.Hold(local.Requests)
+		f.store = "store: {endpoints: ['http://" + network.Address() + "'], username: machines, password: sesame, timeout: 2s}\n"
+	})
+	f.write("wanted", "")
+	if out, err := f.command("reload"); err != nil || !strings.Contains(out, "does not answer the login") {
+		t.Errorf("reload: %q, %v; want no error, and the reason", out, err)
+	}
+	network.Heal()
+	f.reload("")
+	f.await("the reboot", func() bool { return f.has("rebooted") })
 }
 
 func TestHangupMovesMetricsAndEndsAgent(t *testing.T) {

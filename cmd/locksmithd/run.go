@@ -32,7 +32,8 @@ func run(ctx context.Context, in config.Input, c *config.Config, log *slog.Logge
 		notify(daemon.SdNotifyReady, "STATUS=off") // otherwise systemd would start it again
 		return nil
 	}
-	p, err := newAgentSetup(c, log, nil)
+	settings := &reloader{input: in.ForReload(), log: log}
+	p, err := settings.start(c)
 	if err != nil {
 		return err
 	}
@@ -40,11 +41,7 @@ func run(ctx context.Context, in config.Input, c *config.Config, log *slog.Logge
 	defer beside.stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	settings := &reloader{
-		input: in.ForReload(), log: log, seen: reading{config: *c, login: p.store.login},
-		serve: func(p *agentSetup) error { return beside.adapt(ctx, p) },
-	}
-	settings.current.Store(p)
+	settings.serve = func(p *agentSetup) error { return beside.adapt(ctx, p) }
 	first := p.Config
 	first.Metrics, first.OnStatus, first.Latest = agent.NewMetrics(beside.registry, p.Schedule), beside.report, settings.latest
 	if err := beside.adapt(ctx, p); err != nil {

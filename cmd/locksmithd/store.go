@@ -1,10 +1,16 @@
 package main
 
 import (
+	"context"
 	"crypto/sha256"
+	"errors"
+	"fmt"
 	"os"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -39,15 +45,29 @@ type store struct {
 	group  *slots.Group     // nil: the machine reboots without a slot
 }
 
+// errNoLogin says nothing against the credentials.
+var errNoLogin = errors.New("the store does not answer the login")
+
 func openStore(l login) (s *store, err error) {
 	s = &store{login: l}
 	if len(l.client.Endpoints) > 0 {
 		s.client, err = slots.NewClient(l.client)
 	}
+	if isSilence(err) {
+		return s, fmt.Errorf("%w: %w", errNoLogin, err)
+	}
 	if err == nil && l.group != "" {
 		s.group, err = slots.NewGroup(s.client, l.prefix, l.group)
 	}
 	return s, err
+}
+
+func isSilence(err error) bool {
+	code := status.Code(err)
+	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		code = answer.Code()
+	}
+	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 
 func (s *store) close() {
