@@ -113,7 +113,7 @@ func (r *fixture) askGRPC(ctx context.Context, at *member, way, request string, 
 	}
 	response, err := calls.Invoke(ctx, at.conn, method, message, func(m proto.Message) bool {
 		event, ok := m.(*coordv1.HoldEvent)
-		return ok && event.GetWaiting() != nil
+		return ok && (event.GetWaiting() != nil || event.GetEnded() != nil)
 	})
 	if w, ok := response.(*pb.WatchResponse); ok && err == nil && w.Canceled {
 		return canceled(w.CancelReason)
@@ -196,10 +196,11 @@ type gatewayMessage struct {
 		Canceled     bool
 		CancelReason string `json:"cancel_reason"`
 		Waiting      json.RawMessage
+		Ended        json.RawMessage
 	}
 }
 
-// readJSON reads the first message other than coord.v1.Waiting.
+// readJSON reads the first message other than coord.v1.Waiting and Ended.
 func readJSON(body io.Reader) reply {
 	for d := json.NewDecoder(body); ; {
 		var m gatewayMessage
@@ -218,7 +219,7 @@ func readJSON(body io.Reader) reply {
 		switch {
 		case m.Result.Canceled:
 			return canceled(m.Result.CancelReason)
-		case m.Result.Waiting == nil:
+		case m.Result.Waiting == nil && m.Result.Ended == nil:
 			return reply{code: m.Code, text: m.Message}
 		}
 	}

@@ -140,7 +140,7 @@ func (r *fixture) hold(t *testing.T) {
 	}
 	r.names["plain"] = plain.Session
 	r.take(t, []step{
-		{"coord.v1.Sessions/Acquire", `{"session": "$plain", "attempt": "first", "lock": "plain"}`},
+		{"coord.v1.Sessions/Acquire", `{"session": "$plain", "attempt": "first", "lock": "/b/plain"}`},
 		{"coord.v1.Sessions/BeginRun", `{"token": "$lock", "scheduled": "2026-01-31T03:00:00Z"}`},
 	})
 }

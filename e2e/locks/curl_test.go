@@ -29,6 +29,7 @@ type coordEvent struct {
 		}
 		Renewed      *struct{}
 		ReleaseAsked *struct{ Identity, Reason string } `json:"release_asked"`
+		Ended        *struct{ Reason string }
 
 		Leader *struct{ Value, Attempt string }
 		Nobody *struct{}
@@ -110,11 +111,18 @@ func (c *curl) granted() (token fence.Token, contender acquisition) {
 	}
 }
 
-// wantEnd checks the status code at the end of the stream. No other event may come before.
+// wantEnd checks the status code at the end of the stream. Only the event with its reason may come before.
 func (c *curl) wantEnd(want codes.Code) {
 	c.t.Helper()
 	got := codes.OK
-	switch e, ok := c.next(); {
+	e, ok := c.next()
+	if ended := e.Result.Ended; (ended != nil && ended.Reason == "END_REASON_RELEASED") != (want == codes.OK) {
+		c.t.Errorf("the stream is to end with %v, but its last event is %s", want, c.lines.Text())
+	}
+	if e.Result.Ended != nil {
+		e, ok = c.next()
+	}
+	switch {
 	case !ok:
 		harness.Must(c.t, c.cmd.Wait())
 	case e.Error == nil:

@@ -237,9 +237,10 @@ func (h *holder) ended(hold *recipes.Hold) error {
 }
 
 // close ends a session that began with this call. A resumed session stays until its TTL ends: it may hold other
-// things that this call does not know.
+// things that this call does not know. So does one that has expired: the cluster does not answer this member, and the caller
+// must not wait for another request before it hears of the loss.
 func (h *holder) close() {
-	if h.ctx.Err() == nil && !h.resumed {
+	if h.ctx.Err() == nil && !h.resumed && !errors.Is(h.session.Valid(), recipes.ErrSessionExpired) {
 		_ = h.session.Close() // if this fails, the session ends with its TTL
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
@@ -80,5 +81,20 @@ func TestStreamsAreNeverSilentForLong(t *testing.T) {
 	_, _ = plainObserver.Recv()
 	if got, err := plainObserver.Recv(); got.GetLeader() == nil {
 		t.Errorf("an observer that wants no heartbeats got %v, %v; want the next change", got, err)
+	}
+}
+
+// The session expires before the member notices that it has lost its majority. The holder must hear of that at once, not
+// after a request that nobody answers.
+func TestStreamEndsWithItsSession(t *testing.T) {
+	t.Parallel()
+	r := newHarness(t, func(c *rpc.Config) { c.ElectionTimeout, c.RequestTimeout = time.Hour, time.Hour })
+	holder := r.Acquire(t, apitest.Minute(t), &coordv1.LockRequest{Name: "l", TtlSeconds: 4})
+	holder.Granted()
+	if _, err := r.Client.MemberAdd(t.Context(), []string{"http://127.0.0.1:2"}); err != nil { // it never answers
+		t.Fatal(err)
+	}
+	if last, err := holder.Next(); last.GetEnded().GetReason() != coordv1.EndReason_END_REASON_LOST {
+		t.Errorf("the holder got %v, %v; want the loss", last, err)
 	}
 }

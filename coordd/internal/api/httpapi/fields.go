@@ -9,7 +9,10 @@ import (
 	"strings"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // unknownField returns a sentence about the first field of a JSON object that its message does not have, or "". It also
@@ -52,6 +55,20 @@ func knownFields(fields protoreflect.FieldDescriptors) string {
 		names = append(names, fields.Get(i).TextName())
 	}
 	return "the fields are " + strings.Join(names, ", ")
+}
+
+// storesDefault reports whether a request lacks the field that says what to store, or where. If that field was misspelled,
+// the call would close a semaphore, erase a leader's value or limit all keys.
+func storesDefault(request proto.Message) bool {
+	switch r := request.(type) {
+	case *coordv1.SetLimitRequest:
+		return r.GetLimit() == 0
+	case *coordv1.ProclaimRequest:
+		return r.GetValue() == ""
+	case *coordv1.LimitRequest:
+		return len(r.GetPrefix()) == 0
+	}
+	return false
 }
 
 // warningMarshaler adds the member "warning" to the first object of a response, whether that is a result or an error.

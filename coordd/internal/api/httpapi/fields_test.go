@@ -49,7 +49,11 @@ func TestUnknownFieldsAreNamed(t *testing.T) {
 	}{
 		{"/coord.v1/locks/acquire", `{"name": "l", "ttl": 5}`, 200, `"warning":"ignored unknown field \"ttl\"; the fields are name, shared, try, ttl_seconds`},
 		{"/coord.v1/locks/acquire", `{"name": "l", "ttlSeconds": 5, "wait_ms": 1}`, 200, ""},
-		{"/coord.v1/semaphores/setlimit", `{"name": "s", "limt": 5}`, 200, `{"warning":"ignored unknown field \"limt\"`},
+		{"/coord.v1/semaphores/setlimit", `{"name": "s", "limit": 5, "why": ""}`, 200, `{"warning":"ignored unknown field \"why\"`},
+		{"/coord.v1/semaphores/setlimit", `{"name": "s", "limit": 0}`, 200, ""},
+		{"/coord.v1/semaphores/setlimit", `{"name": "s", "limt": 5}`, 400, `unknown field \"limt\"`},
+		{"/coord.v1/elections/proclaim", `{"token": "t", "valeu": "v"}`, 400, `unknown field \"valeu\"`},
+		{"/coord.v1/space/limit", `{"prefx": "YQ==", "max_keys": 5}`, 400, `unknown field \"prefx\"`},
 		{"/coord.v1/sessions/open", `{"ttl": 5}`, 400, `unknown field \"ttl\"; the fields are ttl_seconds`},
 		{"/coord.v1/sessions/open", ``, 200, ""},
 		{"/coord.v1/sessions/renew", `{"holds": [{"token": "t"}, {"tokn": "t"}]}`, 400, `unknown field \"tokn\"; the fields are token, name`},

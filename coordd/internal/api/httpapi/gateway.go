@@ -110,7 +110,7 @@ func (t route) forward(in runtime.Marshaler, out *warningMarshaler, w http.Respo
 	if err != nil {
 		return err
 	}
-	if out.warning, err = t.checkFields(body); err != nil {
+	if out.warning, err = t.checkFields(body, request); err != nil {
 		return err
 	}
 	ctx = runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{})
@@ -139,15 +139,15 @@ func (t route) forward(in runtime.Marshaler, out *warningMarshaler, w http.Respo
 func (t route) isCoordV1() bool { return t.method.ParentFile().Package() == "coord.v1" }
 
 // checkFields names an unknown field in a request of coord.v1. Sessions refuses it. The other services have callers that
-// may send one, so these only get a warning.
-func (t route) checkFields(body json.RawMessage) (warning string, err error) {
+// may send one, so these only get a warning, unless the missing field does harm.
+func (t route) checkFields(body json.RawMessage, request proto.Message) (warning string, err error) {
 	if !t.isCoordV1() {
 		return "", nil
 	}
 	switch unknown := unknownField(body, t.method.Input()); {
 	case unknown == "":
 		return "", nil
-	case t.method.Parent().Name() == "Sessions":
+	case t.method.Parent().Name() == "Sessions", storesDefault(request):
 		return "", status.Error(codes.InvalidArgument, "coordd: "+unknown)
 	default:
 		return "ignored " + unknown, nil
