@@ -46,7 +46,11 @@ var meanings = map[plan.Progress]string{
 }
 
 func printExplanation(w io.Writer, group string, m *plan.Explanation) {
-	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meanings[m.Standing])
+	meaning := meanings[m.Standing]
+	if m.Undecided {
+		meaning = "may need a reboot: its agent cannot tell"
+	}
+	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaning)
 	for _, field := range []struct{ name, text string }{
 		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
 		{"Kernel", beforeAndAfter(m.KernelBefore, m.Kernel)}, {"System", beforeAndAfter(m.OSBefore, m.OS)},

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
@@ -45,9 +46,10 @@ type Machine struct {
 	Opens    time.Time     `json:"opens,omitzero"`   // when its window opens, if it waits for that
 	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot; that of a restart is of another group
 
-	Down         bool      `json:"down,omitempty"`     // the limits count it
-	LastSeen     time.Time `json:"last_seen,omitzero"` // of a missing machine
-	Rebooted     time.Time `json:"rebooted,omitzero"`  // when it was first seen after its last reboot
+	Down         bool      `json:"down,omitempty"`      // the limits count it
+	Undecided    bool      `json:"undecided,omitempty"` // its agent does not know whether it needs a reboot
+	LastSeen     time.Time `json:"last_seen,omitzero"`  // of a missing machine
+	Rebooted     time.Time `json:"rebooted,omitzero"`   // when it was first seen after its last reboot
 	Kernel       string    `json:"kernel,omitempty"`
 	OS           string    `json:"os,omitempty"`
 	KernelBefore string    `json:"kernel_before,omitempty"` // before the last reboot
@@ -169,7 +171,18 @@ func (b *builder) add(m Machine) {
 			m.Kernel, m.OS, m.KernelBefore, m.OSBefore, m.Rebooted = e.Kernel, e.OS, e.KernelBefore, e.OSBefore, e.Rebooted
 		}
 	}
+	m.Why = withoutRepeats(m.Why)
 	b.machines = append(b.machines, m)
+}
+
+// withoutRepeats leaves out the reasons that an earlier one contains. An agent may give one both as a blocker and as a note.
+func withoutRepeats(reasons []string) (kept []string) {
+	for _, why := range reasons {
+		if !slices.ContainsFunc(kept, func(earlier string) bool { return strings.Contains(earlier, why) }) {
+			kept = append(kept, why)
+		}
+	}
+	return kept
 }
 
 // holding returns the machine of r if it is in the plan with a slot, or nil.
@@ -281,7 +294,7 @@ func of(r slots.Record, standing Progress) Machine {
 func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
 	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
-	m.spent = a.Spent
+	m.spent, m.Undecided = a.Spent, a.Undecided && a.Wanted == ""
 	return m
 }
 

@@ -20,6 +20,7 @@ const standings = {
   settled: ["up to date", "", "It needs no reboot."],
   missing: ["missing", "bad", "Its agent does not respond."],
   silent: ["silent", "warn", "Its agent does not respond. That may be due to the store."],
+  unknown: ["unknown", "warn", "Its agent cannot tell whether it needs a reboot."],
   absent: ["absent", "", "Only the history knows it."],
 };
 const phases = {held: "still up", draining: "moves its work elsewhere", rebooting: "down", back: "back", verifying: "back, checks its health"};
@@ -99,7 +100,7 @@ function machines({group, machines: all = []}, chosen, forecast) {
   const turnOf = (m) => ["next", "waits", "kept"].includes(m.standing) &&
     forecast.view(({each_ns: each}) => expected(turns.get(`${m.id} ${m.hostname}`), each));
   return table("cards", ["Machine", "Now", "Why", term("turn", "Expected turn"), ""], all.map((m) => {
-    const [text, kind, meaning] = standings[m.standing] ?? [m.standing, "", ""];
+    const [text, kind, meaning] = standingOf(m);
     return el("tr", {class: fromText(m.id) === chosen && "chosen"},
       el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, m.zone))),
@@ -113,6 +114,7 @@ function machines({group, machines: all = []}, chosen, forecast) {
   }));
 }
 
+const standingOf = (m) => standings[m.undecided ? "unknown" : m.standing] ?? [m.standing, "", ""];
 const phaseOf = ({phase, record}) => record?.home ? "restarts a service" : phases[phase] ?? phase;
 const release = (name, now, before) => now && el("p", {}, `${name}: `, el("bdi", {}, now),
   before && el("span", {class: "note"}, "; before its last reboot ", el("bdi", {}, before)));
@@ -127,7 +129,7 @@ function panel(explained, group) {
   return el("section", {class: "panel", "aria-label": "Chosen machine"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, explained.value ? nameOf(explained.value) : "Machine")),
       el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
-    explained.view((m) => [el("p", {}, (standings[m.standing] ?? [])[2]), reasons(m).map((why) => el("p", {}, el("bdi", {}, why))),
+    explained.view((m) => [el("p", {}, standingOf(m)[2]), reasons(m).map((why) => el("p", {}, el("bdi", {}, why))),
       release("Kernel", m.kernel, m.kernel_before), release("System", m.os, m.os_before),
       m.last_seen && el("p", {}, `Last seen ${moment(m.last_seen)}.`),
       el("h3", {}, "What happened to it"), list(m.history ?? [])]));
