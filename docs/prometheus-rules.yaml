@@ -50,6 +50,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has needed a reboot for two weeks"
           action: locksmithctl explain shows why it waits.
+      - alert: RebootTriggerFails
+        # locksmithd_reboot_wanted has no value while a trigger gives no answer.
+        expr: locksmithd_state{state="idle"} == 1 unless on (job, instance) locksmithd_reboot_wanted
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot find out whether it needs a reboot"
+          action: locksmithd check on the machine shows the trigger's error.
       - alert: RebootRefused
         expr: increase(locksmithd_reboots_total{result="refused"}[1d]) > 2
         labels: {severity: warning}

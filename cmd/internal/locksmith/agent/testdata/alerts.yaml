@@ -78,6 +78,24 @@ tests:
               summary: Machines of group stands have waited for a day, and none got a slot
               action: locksmithctl --group stands plan shows what blocks each machine.
 
+  - name: triggers
+    interval: 5m
+    input_series:
+      - {series: 'locksmithd_state{job="agents", instance="healthy", state="idle"}', values: 1x30}
+      - {series: 'locksmithd_reboot_wanted{job="agents", instance="healthy"}', values: 0x5 stale 0x24}
+      - {series: 'locksmithd_state{job="agents", instance="starting", state="idle"}', values: 0x30}
+      - {series: 'locksmithd_state{job="agents", instance="broken", state="idle"}', values: 1x30}
+      - {series: 'locksmithd_reboot_wanted{job="agents", instance="broken"}', values: 0 stale}
+    alert_rule_test:
+      - {alertname: RebootTriggerFails, eval_time: 55m}
+      - alertname: RebootTriggerFails
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {job: agents, instance: broken, state: idle, severity: warning}
+            exp_annotations:
+              summary: broken cannot find out whether it needs a reboot
+              action: locksmithd check on the machine shows the trigger's error.
+
   - name: requests for a reboot
     interval: 1h
     input_series:
