@@ -2,6 +2,7 @@ package languages
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
+	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -25,6 +27,7 @@ var scenarios = map[string]func(*testing.T, stage){
 	"broken lock":     testBrokenLock,
 	"frozen waiter":   testFrozenWaiter,
 	"shutdown":        testShutdown,
+	"etcd's lock":     testEtcdLock,
 	"shared lock":     testSharedLock,
 	"semaphore":       testSemaphore,
 	"election":        testElection,
@@ -119,6 +122,21 @@ func testShutdown(t *testing.T, s stage) {
 	holder.ask(t, "sleep", "ClosedError")
 	holder.exits(t)
 	s.wantPlaces(t, 0)
+}
+
+// testEtcdLock: a user who may also write the keys of etcd's layout excludes etcd's locks.
+func testEtcdLock(t *testing.T, s stage) {
+	user := "both-" + s.language.name
+	harness.AddUser(t, s.root, user, s.lock+"/", authpb.READWRITE)
+	_, err := s.root.UserGrantRole(harness.Context(t), user, "app")
+	harness.Must(t, err)
+	s.start(t, task{Credentials: newCredentials(t, user, s.Endpoints()...)}).holds(t)
+	session, err := concurrency.NewSession(s.root)
+	harness.Must(t, err)
+	defer session.Close()
+	if err := concurrency.NewMutex(session, s.lock).TryLock(harness.Context(t)); !errors.Is(err, concurrency.ErrLocked) {
+		t.Errorf("TryLock of etcd's library: %v, want ErrLocked", err)
+	}
 }
 
 func testSharedLock(t *testing.T, s stage) {

@@ -1,6 +1,7 @@
 // Locks, semaphores, elections and jobs that run once.
 
 import { hostname } from "node:os";
+import { checkOptions, checkResult, type Kinds } from "./arguments.js";
 import { BusyError, ClosedError, LostError, RefusedError, UnavailableError } from "./errors.js";
 import { type Granted, type Hold, Session } from "./session.js";
 import { type Access, Code, isRefusal, now, Transport } from "./transport.js";
@@ -40,16 +41,26 @@ export type Work<T> = (hold: Hold) => T | Promise<T>;
 
 type Arguments<Options, T> = [work: Work<T>] | [options: Options, work: Work<T>];
 
-function split<Options, T>(args: Arguments<Options, T>): [Partial<Options>, Work<T>] {
-  const [options, work] = args.length === 1 ? [{}, args[0]] : args;
-  if (typeof work !== "function") throw new TypeError("the last argument must be the function that does the work");
-  return [options ?? {}, work];
-}
+const clientKinds = {
+  endpoints: "String Array",
+  credentials: "String",
+  user: "String",
+  password: "String",
+  tls: "Object",
+  ttlSeconds: "Number",
+  timeoutMs: "Number",
+  identity: "String",
+};
+const pem = "String Uint8Array";
 
-/** Names a misspelled option, which would otherwise wait for ever or use a default. */
-function refuseOthers(options: object): void {
-  const [unknown] = Object.keys(options);
-  if (unknown) throw new TypeError(`unknown option ${unknown}; times are waitMs, timeoutMs and ttlSeconds`);
+/** Returns the checked options and work of a call. `kinds` has the options besides those of `AcquireOptions`. */
+function split<Options, T>(args: Arguments<Options, T>, kinds: Kinds = {}): [Partial<Options>, Work<T>] {
+  const [options = {}, work] = args.length === 1 ? [{}, args[0]] : args;
+  if (typeof work !== "function" || args.length > 2) {
+    throw new TypeError("the last argument must be the function that does the work");
+  }
+  checkOptions(options, { waitMs: "Number", signal: "AbortSignal", reason: "String", ...kinds });
+  return [options as Partial<Options>, work];
 }
 
 /** A client of one cluster. It connects on first use. */
@@ -62,10 +73,9 @@ export class Client {
   #closed: ClosedError | undefined;
 
   constructor(options: ClientOptions = {}) {
-    if (typeof options !== "object") throw new TypeError("give options such as { endpoints }");
+    checkOptions(options, clientKinds);
+    checkOptions(options.tls ?? {}, { ca: pem, cert: pem, key: pem });
     const { ttlSeconds = 10, timeoutMs = 10_000, identity = `${hostname()}/${process.pid}`, ...access } = options;
-    const { endpoints, credentials, user, password, tls, ...others } = access;
-    refuseOthers(others);
     if (!Number.isInteger(ttlSeconds) || ttlSeconds < 1 || ttlSeconds > 86_400) {
       throw new RangeError(`ttlSeconds is ${ttlSeconds}; give whole seconds from 1 to 86400`);
     }
@@ -81,13 +91,13 @@ export class Client {
    * `LostError`, unless the work throws an error of its own. The lock is not reentrant.
    */
   async lock<T>(name: string, ...args: Arguments<LockOptions, T>): Promise<T> {
-    const [{ shared, ...options }, work] = split(args);
+    const [{ shared, ...options }, work] = split(args, { shared: "Boolean" });
     return this.#run(name, { [shared ? "shared_lock" : "lock"]: name }, options, (hold) => work(hold));
   }
 
   /** Runs work with slots of a semaphore, like `lock`. */
   async semaphore<T>(name: string, ...args: Arguments<SemaphoreOptions, T>): Promise<T> {
-    const [{ limit, weight, ...options }, work] = split(args);
+    const [{ limit, weight, ...options }, work] = split(args, { limit: "Number", weight: "Number" });
     return this.#run(name, { semaphore: name, limit, weight }, options, (hold) => work(hold));
   }
 
@@ -123,12 +133,14 @@ export class Client {
         hold.signal.throwIfAborted();
         await session.insist("sessions/finishrun", run);
       };
+      let result: unknown;
       try {
-        await job(hold);
+        result = await job(hold);
       } catch (error) {
         await finish().catch(() => {}); // the job's error matters more
         throw error;
       }
+      checkResult(result);
       await finish();
       return true;
     });
@@ -165,9 +177,8 @@ export class Client {
 
   /** Runs one acquisition, which `close` and the caller's signal can interrupt. */
   async #run<T>(name: string, what: object, options: AcquireOptions, work: SessionWork<T>): Promise<T> {
-    const { waitMs = Infinity, signal, reason, ...others } = options;
-    refuseOthers(others);
-    if (typeof waitMs !== "number" || !(waitMs >= 0)) throw new RangeError(`waitMs is ${waitMs}; give a number from 0`);
+    const { waitMs = Infinity, signal, reason } = options;
+    if (!(waitMs >= 0)) throw new RangeError(`waitMs is ${waitMs}; give a number from 0`);
     if (this.#closed) throw this.#closed;
     signal?.throwIfAborted();
     const request = { ...what, reason, identity: this.#identity, attempt: "1", keep_place: waitMs > 0 };
@@ -193,7 +204,7 @@ export class Client {
         signal.throwIfAborted();
         const hold = await this.#acquire(session, request, end);
         if (!hold) continue;
-        const result = await work(hold, session);
+        const result = checkResult(await work(hold, session));
         await session.confirm();
         return result;
       } catch (error) {

@@ -1,6 +1,7 @@
 // The check of fencing tokens, as docs/FENCING.md specifies it.
 
 import { createHash } from "node:crypto";
+import { checkOptions, checkResult } from "./arguments.js";
 import { TokenError } from "./errors.js";
 
 const maxSlot = 48;
@@ -88,7 +89,7 @@ export interface GuardOptions {
   /** The slots of a semaphore: "0", "1" and so on. */
   slots?: readonly string[];
   /**
-   * Is asked before a token raises a mark; usually it calls `Client.verify`. Without it, one made-up
+   * Must return true before a token raises a mark; usually it calls `Client.verify`. Without it, one made-up
    * token locks all holders out.
    */
   confirm?: (token: string) => Promise<boolean>;
@@ -103,10 +104,12 @@ export class Guard {
   readonly #confirm: GuardOptions["confirm"];
   readonly #slots: Map<string, { mark?: Mark; queue: Promise<unknown> }>;
 
-  constructor(resource: string, { slots = [""], confirm }: GuardOptions = {}) {
+  constructor(resource: string, options: GuardOptions = {}) {
+    checkOptions(options, { slots: "Array", confirm: "Function" });
+    const { slots = [""], confirm } = options;
     this.#resource = canonical(resource, maxResource);
     this.#confirm = confirm;
-    this.#slots = new Map(slots.map((slot) => [canonical(slot, maxSlot), { queue: Promise.resolve() }]));
+    this.#slots = new Map(slots.map((slot) => [canonical(String(slot), maxSlot), { queue: Promise.resolve() }]));
   }
 
   /** Raises the mark to a token and runs `write`, or rejects with a `TokenError`. One runs at a time for each slot. */
@@ -118,12 +121,12 @@ export class Guard {
     const slot = this.#slots.get(token.slot);
     if (!slot) throw new TokenError(`${this.#resource} has no slot "${token.slot}"`, "incomparable");
     // Outside the queue, so that a slow confirmation does not stop the holder.
-    if (this.#confirm && raise(slot.mark, token) !== slot.mark && !(await this.#confirm(text))) {
+    if (this.#confirm && raise(slot.mark, token) !== slot.mark && (await this.#confirm(text)) !== true) {
       throw new TokenError(`stale token ${token.sortKey}: the cluster does not confirm it`, "stale");
     }
-    const result = slot.queue.then(() => {
+    const result = slot.queue.then(async () => {
       slot.mark = raise(slot.mark, token);
-      return write(token);
+      return checkResult(await write(token));
     });
     slot.queue = result.catch(() => {}); // the caller gets the error
     return result;

@@ -5,7 +5,7 @@ const { once } = require("node:events");
 const { createServer } = require("node:http");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { BusyError, Client, ClosedError, RefusedError, UnavailableError } = require("coordd");
+const { BusyError, Client, ClosedError, Guard, RefusedError, UnavailableError } = require("coordd");
 
 const connect = () => new Client({ credentials: process.env.CREDENTIALS, ttlSeconds: 600, timeoutMs: 120_000 });
 const client = connect();
@@ -87,6 +87,16 @@ test("verify denies what is no token of the name", async ({ name }) => {
   });
 });
 
+test("a generator is no work", async ({ name }) => {
+  async function* steps() {}
+  await assert.rejects(client.lock(name, steps), TypeError);
+  await assert.rejects(
+    client.runOnce(name, new Date(1e12), () => steps()),
+    TypeError,
+  );
+  assert.equal(await client.runOnce(name, new Date(1e12), () => {}), true);
+});
+
 test("bad input", async () => {
   for (const options of [
     "http://127.0.0.1:2379",
@@ -97,12 +107,23 @@ test("bad input", async () => {
     { endpoints: "ftp://127.0.0.1" },
     { endpoints: "http://user:secret@127.0.0.1" },
     { endpoints: "http://127.0.0.1", tls: {} },
+    { tls: { cacert: "" } },
     { credentials: "missing" },
   ]) {
     assert.throws(() => new Client(options), Error, JSON.stringify(options));
   }
   await assert.rejects(client.lock("a", { wait: 2 }, assert.fail), /unknown option wait/);
   await assert.rejects(client.lock("a", { waitMs: -1 }, assert.fail), RangeError);
-  await assert.rejects(client.lock("a", {}), TypeError);
+  for (const args of [
+    [{}],
+    [{ shared: "false" }, assert.fail],
+    [AbortSignal.abort(), assert.fail],
+    [2000, assert.fail],
+  ]) {
+    await assert.rejects(client.lock("a", ...args), TypeError);
+  }
+  for (const options of [{ verify: assert.fail }, assert.fail, { confirm: true }, { slots: 3 }]) {
+    assert.throws(() => new Guard("/r", options), TypeError);
+  }
   await assert.rejects(client.lock("", assert.fail), RefusedError);
 });

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import math
 import os
 import socket
@@ -14,6 +13,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
+from ._callbacks import check_callback, check_result
 from ._errors import BusyError, ClosedError, Error, LostError, RefusedError, UnavailableError
 from ._session import Hold, Session
 from ._transport import ALREADY_EXISTS, JSON, NOT_FOUND, Access, Transport, now
@@ -87,6 +87,8 @@ class Client:
         After wait seconds it raises BusyError; None waits for ever. If the lock has not lasted to the end of the
         block, it raises LostError there, unless the block raises another error.
         """
+        if not isinstance(shared, bool):
+            raise TypeError(f"shared is {shared!r}; give True or False")
         return _Block(self._hold(name, {"shared_lock" if shared else "lock": name, "reason": reason}, wait))
 
     def semaphore(
@@ -118,6 +120,7 @@ class Client:
         A job that raises an Exception has run. The next caller runs it again after KeyboardInterrupt or SystemExit,
         and if the lock is lost or the client is closed before the run is recorded, even if the job has returned.
         """
+        check_callback("the job", job, arguments=1)
         if scheduled.utcoffset() is None:
             raise ValueError("scheduled needs a time zone, so that all hosts mean the same time")
         with self.lock(name, wait=wait) as hold:
@@ -136,8 +139,7 @@ class Client:
                 with suppress(Error):  # the job's error matters more
                     finish()
                 raise
-            if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-                raise TypeError(f"the job has not run: it returned {result!r}; give a function that does the work")
+            check_result("the job", result)
             finish()
             return True
 
@@ -174,7 +176,7 @@ class Client:
 
     @contextmanager
     def _hold(self, name: str, request: JSON, wait: float | None) -> Iterator[Hold]:
-        if wait is not None and not wait >= 0:
+        if wait is not None and (wait is True or not wait >= 0):
             raise ValueError(f"wait is {wait!r}; give seconds from 0, or None")
         end = now() + (math.inf if wait is None else wait)
         request = request | {"identity": self._identity or f"{socket.gethostname()}/{os.getpid()}"}

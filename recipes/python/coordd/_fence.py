@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from ._callbacks import check_callback
 from ._errors import TokenError
 
 _MAX_SLOT, _MAX_RESOURCE, _MAX_KEY = 48, 90, 52
@@ -98,6 +99,8 @@ class Guard:
     def __init__(
         self, resource: str, *, slots: Iterable[str] = ("",), confirm: Callable[[str], bool] | None = None
     ) -> None:
+        if confirm is not None:
+            check_callback("confirm", confirm, arguments=1)
         self._resource = _canonical(resource, _MAX_RESOURCE)
         self._confirm = confirm
         self._marks = {_canonical(slot, _MAX_SLOT): _Mark() for slot in slots}

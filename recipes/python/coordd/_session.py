@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 
+from ._callbacks import check_callback, check_result
 from ._errors import ClosedError, Error, LostError, RefusedError
 from ._transport import ABORTED, JSON, Transport, now
 
@@ -25,7 +26,9 @@ class Session:
         self.token = ""  # of the hold, once it is granted
         self.release_asked = threading.Event()
         self.interrupted = False  # the work must stop, but the session lasts until it has
-        self.closed = False
+        self.closed = False  # the work has ended
+        self._released = False  # the callbacks of on_stop too, and so the renewals
+        self._watchers: list[threading.Thread] = []
         self._transport = transport
         self._timeout = timeout
         self._pid = os.getpid()
@@ -46,7 +49,7 @@ class Session:
             left = self._deadline - now()
             if left <= 0:
                 self.lose("it was not renewed in time" + self._failure)
-            return 0 if self._lost or self.closed else left
+            return 0 if self._lost or self._released else left
 
     def lose(self, why: str) -> None:
         with self._changed:
@@ -66,13 +69,25 @@ class Session:
         return None if self.remaining() else LostError(f"lost {self.name}: {self._lost}")
 
     def wait(self, seconds: float, *, interruptible: bool) -> None:
-        """Sleep while the session is valid."""
+        """Sleep while the session is valid. If interruptible, only while the work may go on."""
         if self._inherited():
             return
         end = now() + seconds
         with self._changed:
-            while (left := min(end - now(), self.remaining())) > 0 and not (interruptible and self.interrupted):
+            while (left := min(end - now(), self.remaining())) > 0:
+                if interruptible and (self.interrupted or self.closed):
+                    return
                 self._changed.wait(min(left, 1))  # its clock stands still while the machine is suspended
+
+    def on_stop(self, callback: Callable[[], object]) -> None:
+        def watch() -> None:
+            self.wait(math.inf, interruptible=True)
+            if self.interrupted or self.loss():
+                check_result("the callback of on_stop", callback())
+
+        watcher = threading.Thread(target=watch, name=f"coordd {self.name} on_stop", daemon=True)
+        watcher.start()
+        self._watchers.append(watcher)
 
     def call(self, method: str, request: JSON, takes: float = 0, *, insist: bool = False) -> JSON:
         """Make a call that needs the session or its hold. With insist, it tries for as long as the session is valid."""
@@ -96,10 +111,16 @@ class Session:
         loss, end = self.loss(), now() + min(self._timeout, self.remaining())
         try:
             if confirm and not loss and (why := self._renew(end - now())):
-                loss = LostError(f"lost {self.name}: {why}")
-        finally:
+                self.lose(why)
+                loss = self.loss()
             with self._changed:
                 self.closed = True
+                self._changed.notify_all()
+            for watcher in self._watchers:  # a callback stops the work, so the release waits for it
+                watcher.join()
+        finally:
+            with self._changed:
+                self.closed = self._released = True
                 self._changed.notify_all()
             with suppress(Error):
                 self._transport.call("sessions/close", {"session": self.id}, max(end - now(), 1))
@@ -151,7 +172,7 @@ class Hold:
     @property
     def valid(self) -> bool:
         """Whether the work may go on. It reads the clock, so it is also right just after a pause of the process."""
-        return self._session.remaining() > 0 and not self._session.interrupted
+        return self._session.remaining() > 0 and not (self._session.interrupted or self._session.closed)
 
     def check(self) -> None:
         """Raise LostError or ClosedError if the work must stop."""
@@ -168,11 +189,11 @@ class Hold:
         self.check()
 
     def on_stop(self, callback: Callable[[], object]) -> None:
-        """Call a function on another thread if the work must stop before the block ends, for work that cannot check."""
+        """Call a function once, on another thread, if the work must stop. It is for work that cannot check.
 
-        def watch() -> None:
-            self._session.wait(math.inf, interruptible=True)
-            if not self._session.closed:
-                callback()
-
-        threading.Thread(target=watch, name=f"coordd {self._session.name} on_stop", daemon=True).start()
+        The end of the block waits for the function, and only then releases the hold.
+        """
+        check_callback("the callback of on_stop", callback, arguments=0)
+        if self._session.closed:
+            raise ClosedError(f"{self._session.name} was released")
+        self._session.on_stop(callback)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -43,10 +44,13 @@ class ClientTest(unittest.TestCase):
             os._exit(0 if not believed and self.client.verify(hold.token, self.id()) else 1)
 
     def test_hold_that_was_invalid_for_a_moment_stays_so(self) -> None:
+        stopped = threading.Event()
         with self.assertRaisesRegex(coordd.LostError, "not renewed in time"), self.client.lock(self.id()) as hold:
+            hold.on_stop(stopped.set)
             with mock.patch("coordd._session.now", return_value=now() + 600):
                 self.assertFalse(hold.valid)
             self.assertFalse(hold.valid)
+        self.assertTrue(stopped.is_set())
 
     def test_hold_ends_with_its_block(self) -> None:
         with self.client.lock(self.id()) as hold:
@@ -66,6 +70,34 @@ class ClientTest(unittest.TestCase):
         self.assertRaises(TypeError, self.client.run_once, self.id(), due, lambda _: coroutine)
         self.assertRaises(TypeError, self.client.run_once, self.id(), due, lambda _: (step for step in "ab"))
         self.assertTrue(self.client.run_once(self.id(), due, lambda _: None))
+
+    def test_job_that_cannot_begin_is_not_recorded(self) -> None:
+        due = datetime(2024, 1, 1, tzinfo=timezone.utc)
+        for job in (None, lambda: None, lambda _a, _b: None, asyncio.sleep):
+            self.assertRaises(TypeError, self.client.run_once, self.id(), due, job)
+        self.assertTrue(self.client.run_once(self.id(), due, lambda _: None))
+
+    def test_on_stop_has_run_before_the_release(self) -> None:
+        held = []
+
+        def stop() -> None:
+            time.sleep(0.1)  # the block ends first
+            held.append(self.client.verify(hold.token, self.id()))
+
+        with self.client.lock(self.id()) as hold:
+            hold.on_stop(stop)
+            for bad in (None, asyncio.Event().wait, lambda _: None):
+                self.assertRaises(TypeError, hold.on_stop, bad)
+        self.assertEqual(held, [])
+        self.assertRaises(coordd.ClosedError, hold.on_stop, stop)
+
+        closing = coordd.Client(credentials=os.environ["CREDENTIALS"], ttl=600, timeout=120)
+        with self.assertRaises(coordd.ClosedError), closing.lock(self.id()) as hold:
+            hold.on_stop(stop)
+            closing.close()
+            hold.on_stop(stop)
+            hold.sleep()
+        self.assertEqual(held, [True, True])
 
     def test_block_serves_one_with_statement(self) -> None:
         block = self.client.lock(self.id())
@@ -107,6 +139,9 @@ class ClientTest(unittest.TestCase):
         for bad in options:
             self.assertRaises(ValueError, coordd.Client, **bad)
         self.assertRaises(FileNotFoundError, coordd.Client, credentials="missing")
-        self.assertRaises(ValueError, self.client.lock("a", wait=-1).__enter__)
+        for wait in (-1, True):
+            self.assertRaises(ValueError, self.client.lock("a", wait=wait).__enter__)
+        self.assertRaises(TypeError, self.client.lock, "a", shared="false")
+        self.assertRaises(TypeError, coordd.Guard, "/r", confirm=self.client.verify)
         self.assertRaises(coordd.RefusedError, self.client.lock("").__enter__)
         self.assertRaisesRegex(ValueError, "time zone", self.client.run_once, "a", datetime.now(), print)  # noqa: DTZ005
