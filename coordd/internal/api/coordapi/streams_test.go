@@ -1,16 +1,19 @@
 package coordapi
 
 import (
+	"context"
 	"errors"
 	"io"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
@@ -84,17 +87,36 @@ func TestStreamsAreNeverSilentForLong(t *testing.T) {
 	}
 }
 
-// The session expires before the member notices that it has lost its majority. The holder must hear of that at once, not
-// after a request that nobody answers.
+// cutOff is the lease service of a member that has lost its majority after the grant.
+type cutOff struct {
+	pb.LeaseClient
+	t *testing.T
+}
+
+func (cutOff) LeaseKeepAlive(context.Context, ...grpc.CallOption) (pb.Lease_LeaseKeepAliveClient, error) {
+	return nil, rpctypes.ErrGRPCTimeout
+}
+
+func (c cutOff) LeaseRevoke(context.Context, *pb.LeaseRevokeRequest, ...grpc.CallOption) (*pb.LeaseRevokeResponse, error) {
+	c.t.Error("the holder waits for a revocation that nobody will answer, while the next one has the lock")
+	return &pb.LeaseRevokeResponse{}, nil
+}
+
+// The session expires before the member notices that it is cut off.
 func TestStreamEndsWithItsSession(t *testing.T) {
 	t.Parallel()
-	r := newHarness(t, func(c *rpc.Config) { c.ElectionTimeout, c.RequestTimeout = time.Hour, time.Hour })
-	holder := r.Acquire(t, apitest.Minute(t), &coordv1.LockRequest{Name: "l", TtlSeconds: 4})
-	holder.Granted()
-	if _, err := r.Client.MemberAdd(t.Context(), []string{"http://127.0.0.1:2"}); err != nil { // it never answers
+	r := newHarness(t, nil)
+	client, leases := r.etcd.ClientFor(t.Context())
+	defer client.Close()
+	session, err := recipes.NewSession(t.Context(), client, &recipes.SessionOptions{TTLSeconds: 2, Leases: cutOff{leases, t}})
+	if err != nil {
 		t.Fatal(err)
 	}
-	if last, err := holder.Next(); last.GetEnded().GetReason() != coordv1.EndReason_END_REASON_LOST {
-		t.Errorf("the holder got %v, %v; want the loss", last, err)
+	defer session.Detach()
+	<-session.Context().Done()
+	h := holder{ctx: t.Context(), session: session}
+	h.close()
+	if reason := endReason(session.Valid()); reason != coordv1.EndReason_END_REASON_LOST {
+		t.Errorf("the stream ends with %v", reason)
 	}
 }
