@@ -28,8 +28,9 @@ func electCommand(f *pflag.FlagSet) command {
 proposal; a listener prints those of each leader. etcdctl and etcd's client library can take part in the election.
 A leader that crashes is replaced after 60 s.
 
-With --etcd-layout=false, programs with recipes.NewElection take part instead. You can then ask the leader to resign, with
-coordctl locks ask NAME --kind election. It prints the request, and resigns if it has --yield.`,
+The elections of recipes.NewElection, coord.v1 and the Python and Node libraries are separate ones, even under the same
+name: join them with --etcd-layout=false. You can then ask the leader to resign, with coordctl locks ask NAME --kind
+election. It prints the request, and resigns if it has --yield.`,
 		example: `  coordctl elect scheduler 10.0.0.7:9000
   coordctl elect --listen scheduler
   coordctl elect --etcd-layout=false --yield scheduler 10.0.0.7:9000`,
