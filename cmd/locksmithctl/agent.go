@@ -146,6 +146,9 @@ const maxGroupsShown = 10
 // if other groups have agents, and only on a terminal or on a machine with an agent.
 func (s *session) warnIfEmpty() {
 	use := groupUseOf(s.cmd)
+	if use != ignoresGroup && restart.IsGroup(s.groupName()) && restart.TemplateOf(s.groupName()) == s.groupName() {
+		s.warnOfInstances()
+	}
 	isScript := use == keepsDefault && s.agent.Source == control.FromDefaults && !logging.IsTerminal(s.cmd.ErrOrStderr())
 	if use == ignoresGroup || isScript || restart.IsGroup(s.groupName()) {
 		return
@@ -163,6 +166,18 @@ func (s *session) warnIfEmpty() {
 		s.warn("group %s has no machines. These groups have: %s. Choose one with -group.", s.groupName(), line.Few(others, ", ", maxGroupsShown))
 	} else if use != keepsDefault {
 		s.warn("group %s has no machines: no agent uses the prefix %s of this store.", s.groupName(), s.prefix())
+	}
+}
+
+// warnOfInstances names the slots that count against the limit of a template's group. They are in other groups.
+func (s *session) warnOfInstances() {
+	ctx, cancel := context.WithTimeout(s.cmd.Context(), emptyTimeout)
+	defer cancel()
+	holders, _ := s.group.AllHolders(ctx) // without an answer there is no warning
+	for _, r := range holders {
+		if r.Group != s.groupName() && restart.TemplateOf(r.Group) == s.groupName() {
+			s.warn("%s", line.Printable(fmt.Sprintf("%s holds a slot of this template (%s); %s", r.Name(), cmp.Or(r.Failed, r.Reason), r.HowToRelease())))
+		}
 	}
 }
 

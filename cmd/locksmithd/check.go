@@ -21,6 +21,9 @@ import (
 // checkTimeout limits all checks together.
 const checkTimeout = 2 * time.Minute
 
+// slowCheck is when check says that it is waiting.
+const slowCheck = 5 * time.Second
+
 // newCheckCommand runs the checks of the agent once, and changes nothing.
 func newCheckCommand(environ []string) *cobra.Command {
 	return withSettings(&cobra.Command{
@@ -37,7 +40,12 @@ ask it, or if a flag or a variable gives a setting, check does it itself. The li
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout+reloadTimeout)
 		defer cancel()
-		switch report, err := control.Check(ctx, environ); {
+		slow := time.AfterFunc(slowCheck, func() {
+			fmt.Fprintf(cmd.ErrOrStderr(), "The agent is still checking: a command or the store is slow. This takes at most %v.\n", checkTimeout)
+		})
+		report, err := control.Check(ctx, environ)
+		slow.Stop()
+		switch {
 		case err == nil:
 			return printReport(cmd, report)
 		case !errors.Is(err, control.ErrNoAgent):

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -72,6 +73,7 @@ type reloader struct {
 type reading struct {
 	config   config.Config
 	login    login
+	hostname string // of the system: the default of a setting
 	warnings []string
 	err      error
 }
@@ -81,22 +83,27 @@ func read(in config.Input) reading {
 	if err != nil {
 		return reading{err: err}
 	}
-	r := reading{config: loaded.Config, warnings: loaded.Warnings}
-	r.login, r.err = loginOf(&r.config)
+	r := readingOf(&loaded.Config)
+	r.warnings = loaded.Warnings
+	return r
+}
+
+func readingOf(c *config.Config) reading {
+	r := reading{config: *c}
+	r.hostname, _ = os.Hostname() // the setup reports the error
+	r.login, r.err = loginOf(c)
 	return r
 }
 
 func (r *reading) equal(other *reading) bool {
-	return fmt.Sprint(r.err) == fmt.Sprint(other.err) && reflect.DeepEqual(r.config, other.config) && reflect.DeepEqual(r.login, other.login)
+	return fmt.Sprint(r.err) == fmt.Sprint(other.err) && r.hostname == other.hostname &&
+		reflect.DeepEqual(r.config, other.config) && reflect.DeepEqual(r.login, other.login)
 }
 
 // start makes the first setup. A store that does not answer the login is no reason to end: an agent that does not
 // run reports nothing. Its setup then has a client without the user, until a login succeeds.
 func (r *reloader) start(c *config.Config) (p *agentSetup, err error) {
-	r.seen = reading{config: *c}
-	if r.seen.login, err = loginOf(c); err != nil {
-		return nil, err
-	}
+	r.seen = readingOf(c)
 	if p, err = newAgentSetup(c, r.log, nil); errors.Is(err, errNoLogin) {
 		r.invalid, r.triedAt = err, time.Now()
 		anonymous := *c

@@ -297,7 +297,8 @@ func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
 	}
 }
 
-// TestFileThatIsBeingWritten has the agent read its file at the moment when an editor has emptied it.
+// TestFileThatIsBeingWritten has the agent read its file at the moment when an editor has emptied it. Then
+// the machine is renamed.
 func TestFileThatIsBeingWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &following{process: &process{T: t}, dir: t.TempDir(), store: "strategy: reboot\nmachine: {id: m1}\n"}
@@ -316,6 +317,10 @@ func TestFileThatIsBeingWritten(t *testing.T) {
 		}
 		if p, invalid := r.refresh(); p != first || invalid != nil {
 			t.Errorf("the file is as before, but the settings are others, or invalid: %v", invalid)
+		}
+		r.seen.hostname = "an earlier name"
+		if p, invalid := r.refresh(); p == first || invalid != nil {
+			t.Errorf("the agent keeps its setup after a change of the host name: %v", invalid)
 		}
 	})
 }
