@@ -119,18 +119,14 @@ func TestRunWakesForAPause(t *testing.T) {
 
 // TestCancelledWhileTheAgentRestarts: shutdown -c counts, although the agent that could have seen it has ended.
 func TestCancelledWhileTheAgentRestarts(t *testing.T) {
-	for name, end := range map[string]func(*Agent){"killed": func(*Agent) {}, "stopped": (*Agent).end} {
-		t.Run(name, func(t *testing.T) {
-			withState(t, func(w *world) {
-				w.toLastMoment()
-				w.machine.placeholder = false
-				end(w.agent)
-				w.restart()
-				w.steps(Rebooting)
-				w.staysUp(BackingOff, "shutdown -c")
-			})
-		})
-	}
+	withState(t, func(w *world) {
+		w.toLastMoment()
+		w.agent.end()
+		w.machine.placeholder = false
+		w.restart()
+		w.steps(Rebooting)
+		w.staysUp(BackingOff, "shutdown -c")
+	})
 }
 
 // TestCancellationOutlastsTheAgent: a restart does not shorten the back-off, whenever it comes.
@@ -168,13 +164,14 @@ func TestCancellationOutlastsTheAgent(t *testing.T) {
 	}
 }
 
-// TestStoppedAgentLeavesNoPlaceholder: its removal is no cancellation for the next agent.
-func TestStoppedAgentLeavesNoPlaceholder(t *testing.T) {
+// TestStoppedHolder: until the next agent continues, shutdown -c has something to cancel, and the machine is not absent.
+func TestStoppedHolder(t *testing.T) {
 	withState(t, func(w *world) {
 		w.toLastMoment()
+		w.listed()
 		w.agent.end()
-		if w.machine.placeholder {
-			t.Error("the placeholder remains")
+		if _, alive, err := w.group.StatusOf(t.Context(), "m1"); !alive || err != nil || !w.machine.placeholder {
+			t.Errorf("status %t, placeholder %t, want both: %v", alive, w.machine.placeholder, err)
 		}
 		w.restart()
 		w.steps(Rebooting, Rebooting, Gone)

@@ -77,6 +77,19 @@ func TestFaultIsLoggedOnce(t *testing.T) {
 	})
 }
 
+// TestFailedMachineIsLoggedOnce: the time since the boot is no news.
+func TestFailedMachineIsLoggedOnce(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.leadTo(Failed)
+		var out bytes.Buffer
+		w.agent.Log = slog.New(slog.NewTextHandler(&out, nil))
+		w.runFor(time.Minute, 10*time.Second, nil)
+		if n := strings.Count(out.String(), "nginx is not running"); n != 1 {
+			t.Errorf("%d messages about one failure, want 1: %s", n, &out)
+		}
+	})
+}
+
 // TestBrokenTriggerIsLogged: one trigger is broken while another requests the reboot.
 func TestBrokenTriggerIsLogged(t *testing.T) {
 	inWorld(t, func(w *world) {

@@ -13,6 +13,7 @@ import (
 type healthTracker struct {
 	booted    time.Time
 	passing   time.Time // since when all checks have passed; zero: the last ones have not
+	failure   string    // of the last checks that did not pass
 	instances string    // of the units at the last check
 	checked   bool      // there was a check
 	unbroken  bool      // all checks have passed, including the first
@@ -28,7 +29,7 @@ type healthTracker struct {
 func (w *healthTracker) observe(c *config.Health, now time.Time, instances string, failed error) (result State, why string) {
 	switch {
 	case failed != nil:
-		w.passing, w.unbroken = time.Time{}, false
+		w.passing, w.unbroken, w.failure = time.Time{}, false, failed.Error()
 	case w.passing.IsZero(), now.Before(w.passing), instances != w.instances:
 		w.passing, w.unbroken = now, !w.checked
 	}

@@ -37,7 +37,7 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 		return Closed, []string{why}, nil
 	}
 	if a.state == Idle { // later stages must not pass while slow blockers are asked
-		a.reportOrWarn(ctx, now)
+		a.announceWish(ctx, now)
 	}
 	for _, r := range a.Machine.Blocks(checkCtx) {
 		why = append(why, r.String())

@@ -150,10 +150,12 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, a.release(ctx, now)
 	case result == Failed && a.state == Verifying:
 		return 0, a.fail(ctx, now, why)
-	case a.health.passing.IsZero():
-		a.waits(why)
-	default: // without the elapsed time, which would change at every check
+	case !a.health.passing.IsZero(): // without the elapsed time, which would change at every check
 		a.waits(fmt.Sprintf("all checks pass; they must pass for %v", a.Settings.Health.StableFor))
+	case a.state == Failed: // likewise
+		a.waits("not healthy after the boot: " + a.health.failure)
+	default:
+		a.waits(why)
 	}
 	if a.state == Failed {
 		return a.Settings.Poll, nil

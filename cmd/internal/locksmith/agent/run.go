@@ -97,18 +97,15 @@ func (a *Agent) leaveQueue(ctx context.Context) error {
 // shutdownTimeout limits the last requests of an agent that ends. It leaves time to try another member.
 const shutdownTimeout = 3 * time.Second
 
-// end cleans up in the store. If the machine goes down, its status remains until the
-// lease ends. If only the agent ends, the machine leaves the queue at once.
+// end cleans up in the store: the machine leaves the queue at once. If it goes down or has a slot, its status remains
+// until the lease ends, because a holder without one may lose its slot. The placeholder remains for the next agent.
 func (a *Agent) end() {
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
-	defer cancel()
-	if cancelled, err := a.isCancelled(ctx); err == nil && !cancelled { // otherwise the next agent must notice it
-		a.removePlaceholder(ctx)
-	}
-	if a.waiter.Session == nil || a.state == Gone {
+	if a.waiter.Session == nil || a.state == Gone || a.slot != nil {
 		a.waiter.Detach()
 		return
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
 	if a.state == Queued {
 		a.warn("cannot leave the queue; the entry ends with its lease", a.leaveQueue(ctx))
 	}

@@ -70,6 +70,14 @@ func (a *Agent) reportOrWarn(ctx context.Context, now time.Time) {
 	}
 }
 
+// announceWish shows a new request in the middle of a step. It does not wait long for a store that is down.
+func (a *Agent) announceWish(ctx context.Context, now time.Time) {
+	a.notifyStatus(a.stepTimeout())
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	a.reportOrWarn(ctx, now)
+}
+
 // report writes the status to the store, and with it the machine's entry in the list of its group. If the store cannot tell which
 // member runs here, report writes everything else and returns the error.
 func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
