@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -45,10 +46,20 @@ var meanings = map[plan.Progress]string{
 	plan.Absent:  "appears only in the history",
 }
 
+// keptMeanings are for the states of an agent in which neither the window nor a blocker keeps it from the queue.
+var keptMeanings = map[string]string{
+	agent.Draining.String():   "has lost its slot; it finishes the running hook, then undoes its drain",
+	agent.GivingUp.String():   "has lost its slot, and undoes its drain",
+	agent.BackingOff.String(): "needs a reboot, and waits for reboot.back_off after its last attempt",
+}
+
 func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	meaning := meanings[m.Standing]
 	if m.Undecided {
 		meaning = "may need a reboot: its agent cannot tell"
+	}
+	if instead := keptMeanings[m.State]; meaning == meanings[plan.Kept] && instead != "" {
+		meaning = instead
 	}
 	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaning)
 	for _, field := range []struct{ name, text string }{
