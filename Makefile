@@ -112,8 +112,9 @@ on-etcd/cmd/internal/locksmith/agent: SKIP := Explore
 on-etcd/%:
 	@$(TEST) ./$* -on-etcd -skip $(SKIP)
 
+# staticcheck and govet would also analyze all of the client of Kubernetes, for minutes.
 test-adapters: ## lints and tests recipes/examples/adapters; the first run compiles the client of Kubernetes for minutes
-	cd recipes/examples/adapters && $(TEST) . && $(GOLANGCI_LINT) run
+	cd recipes/examples/adapters && $(TEST) . && $(GOLANGCI_LINT) run --disable staticcheck,govet
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip, make clients and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release

@@ -102,6 +102,7 @@ func TestClientGo(t *testing.T) {
 		var working atomic.Int32
 		for _, identity := range []string{"a", "b", "c"} {
 			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
 			client := server.NewClient(t)
 			clients[identity], stops[identity] = client, stop
 			go func() {
