@@ -61,6 +61,8 @@ linters:
             - pkg: github.com/coordd/coordd/coordd
             - pkg: github.com/coordd/coordd/kvcore
             - pkg: github.com/coordd/coordd/proto/coordpb
+          allow:
+            - github.com/coordd/coordd/coordd/secret
         coordctl: # coordctl does not contain the server.
           list-mode: lax
           files: ["!$test", "${config-path}/cmd/coordctl/**", "${config-path}/cmd/internal/**"]
@@ -120,6 +122,7 @@ linters:
             - pkg: github.com/coordd/coordd/
           allow:
             - github.com/coordd/coordd/coordd/certs
+            - github.com/coordd/coordd/coordd/secret
             - github.com/coordd/coordd/coordd/internal/storage/disk
             - github.com/coordd/coordd/coordd/internal/transport/clientconn
         shipped: # Programs contain no tools of tests.
