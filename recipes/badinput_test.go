@@ -21,8 +21,8 @@ type refusal struct {
 // refuse makes the calls. Each must soon return an error and store nothing.
 func (f *fixture) refuse(calls []refusal) {
 	f.Helper()
-	at := f.revision()
 	for _, c := range calls {
+		at := f.revision()
 		ctx, cancel := context.WithTimeout(f.Context(), 20*time.Second)
 		err := c.call(ctx)
 		switch {
@@ -34,9 +34,8 @@ func (f *fixture) refuse(calls []refusal) {
 			f.Errorf("%s: %v, want %v", c.what, err, c.want)
 		}
 		cancel()
-		if now := f.revision(); now != at {
-			f.Errorf("%s: the call changed the store %d times", c.what, now-at)
-			at = now
+		if commits := f.commitsSince(at); commits != 0 {
+			f.Errorf("%s: the call changed the store %d times", c.what, commits)
 		}
 	}
 }
@@ -221,8 +220,8 @@ func TestBadLocks(t *testing.T) {
 			}, nil},
 		})
 		at := f.revision()
-		if err := gone.Unlock(ctx); err != nil || f.revision() != at {
-			f.Errorf("second Unlock: %v; it changed the store %d times", err, f.revision()-at)
+		if err := gone.Unlock(ctx); err != nil || f.commitsSince(at) != 0 {
+			f.Errorf("second Unlock: %v; it changed the store %d times", err, f.commitsSince(at))
 		}
 		for what, h := range map[string]*Hold{"read": r, "mutex": m, "write": w, "of another session": foreign} {
 			if err := h.Verify(ctx); err != nil {

@@ -65,7 +65,7 @@ func TestD2LosingTryLockDisturbsNobody(t *testing.T) {
 	if _, err := m.TryLock(t.Context()); !errors.Is(err, ErrLocked) {
 		t.Fatal(err)
 	}
-	if after := f.queue(m); strings.Join(after, " ") != strings.Join(before, " ") || f.revision() != revision {
+	if after := f.queue(m); strings.Join(after, " ") != strings.Join(before, " ") || f.commitsSince(revision) != 0 {
 		t.Fatalf("TryLock changed the queue from %v to %v", before, after)
 	}
 	f.unlock(holder)

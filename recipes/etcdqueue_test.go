@@ -325,7 +325,7 @@ func TestBothLayoutsTakeOneCommit(t *testing.T) {
 			for range pairs {
 				f.unlock(f.lock(m))
 			}
-			if commits := f.revision() - before; commits != 2*pairs {
+			if commits := f.commitsSince(before); commits != 2*pairs {
 				f.Errorf("%d locks and unlocks took %d commits, want %d", pairs, commits, 2*pairs)
 			}
 		}

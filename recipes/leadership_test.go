@@ -32,7 +32,7 @@ func TestCandidatesLeadInTurn(t *testing.T) {
 		e, ctx := f.election(f.session), f.Context()
 		at := f.revision()
 		first := f.campaign(e, "a")
-		if took := f.revision() - at; took != 1 {
+		if took := f.commitsSince(at); took != 1 {
 			f.Errorf("an election without others took %d commits, want 1", took)
 		}
 		other := f.election(openSession(f.T, f.client, 60))

@@ -29,7 +29,7 @@ func TestResumedSessionKeepsItsHold(t *testing.T) {
 		defer second.Close()
 		at := f.revision()
 		after := f.mustHold(NewMutex(second, "one", options).Lock(ctx))
-		if after.Token() != before.Token() || f.revision() != at {
+		if after.Token() != before.Token() || f.commitsSince(at) != 0 {
 			f.Errorf("the resumed token is %s, want %s without a commit", after.Token(), before.Token())
 		}
 		if _, err := NewMutex(f.session, "one", options).Lock(ctx); !errors.Is(err, ErrAttemptTaken) {

@@ -41,11 +41,10 @@ func TestCommits(t *testing.T) {
 	at := f.revision()
 	expect := func(what string, commits int64) {
 		t.Helper()
-		now := f.revision()
-		if now-at != commits {
-			t.Errorf("%s took %d commits, want %d", what, now-at, commits)
+		if took := f.commitsSince(at); took != commits {
+			t.Errorf("%s took %d commits, want %d", what, took, commits)
 		}
-		at = now
+		at = f.revision()
 	}
 	holder := f.lock(m)
 	expect("an uncontended Lock", 1)

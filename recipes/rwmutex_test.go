@@ -106,7 +106,7 @@ func TestDowngradeLetsReadersInAndNoWriter(t *testing.T) {
 		f.awaitQueue(f.mutex(f.session, "one"), 5)
 		at := f.revision()
 		r := f.mustHold(rw.Downgrade(ctx, w))
-		if took := f.revision() - at; took != 1 {
+		if took := f.commitsSince(at); took != 1 {
 			f.Errorf("a downgrade took %d commits, want 1", took)
 		}
 		if !errors.Is(w.Valid(), ErrUnlocked) {
@@ -137,7 +137,7 @@ func TestTryUpgrade(t *testing.T) {
 		f.unlock(b)
 		at := f.revision()
 		w := f.mustHold(rw.TryUpgrade(ctx, a))
-		if took := f.revision() - at; took != 1 {
+		if took := f.commitsSince(at); took != 1 {
 			f.Errorf("an upgrade took %d commits, want 1", took)
 		}
 		if w.Token().Revision() <= b.Token().Revision() || w.Token().Fields().Mode != fence.Exclusive {

@@ -37,7 +37,7 @@ func TestSemaphoreAdmitsItsLimitInOrder(t *testing.T) {
 		s, ctx := f.semaphore(f.session, 3), f.Context()
 		at := f.revision()
 		a, b := f.mustHold(s.Acquire(ctx, 2)), f.mustHold(s.Acquire(ctx, 1))
-		if took := f.revision() - at; took != 2 {
+		if took := f.commitsSince(at); took != 2 {
 			f.Errorf("two acquisitions of free slots took %d commits, want 2", took)
 		}
 		if got := strings.Join(tokensOf(a), " ") + "; " + strings.Join(tokensOf(b), " "); got != "0 1; 2" {

@@ -91,6 +91,7 @@ type fixture struct {
 	client  *clientv3.Client
 	session *Session
 	options *MutexOptions
+	began   int64 // the revision before the test; 0 in a store of its own
 }
 
 func newFixture(t *testing.T, opts ...grpc.DialOption) *fixture {
@@ -101,6 +102,7 @@ func newFixtureOn(t *testing.T, store string, opts ...grpc.DialOption) *fixture 
 	t.Helper()
 	f := &fixture{T: t, client: dial(t, startStore(t, store), opts...), options: &MutexOptions{Prefix: "/" + t.Name() + "/" + newAttemptID()}}
 	f.session = openSession(t, f.client, 60)
+	f.began = currentRevision(t, f.client.Endpoints()[0])
 	if store == "coordd" {
 		f.session.awaitStore(t)
 	}
@@ -170,6 +172,44 @@ func (f *fixture) revision() int64 {
 		f.Fatal(err)
 	}
 	return resp.Header.Revision
+}
+
+// currentRevision asks with a client of its own, so that tests which count or disturb requests do not see it.
+func currentRevision(t *testing.T, endpoint string) int64 {
+	t.Helper()
+	resp, err := dial(t, endpoint).Get(t.Context(), "/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.Header.Revision
+}
+
+// commitsSince counts the commits after a revision. It leaves out those that only delete keys of earlier tests, whose
+// leases can expire at any time.
+func (f *fixture) commitsSince(revision int64) int64 {
+	f.Helper()
+	now := f.revision()
+	if now == revision {
+		return 0
+	}
+	ctx, cancel := context.WithCancel(f.Context())
+	defer cancel()
+	commits := map[int64]bool{}
+	client := dial(f.T, f.client.Endpoints()[0])
+	for resp := range client.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(revision+1), clientv3.WithPrevKV()) {
+		var last int64
+		for _, e := range resp.Events {
+			last = e.Kv.ModRevision
+			if last <= now && (e.Type == clientv3.EventTypePut || e.PrevKv.GetCreateRevision() > f.began) {
+				commits[last] = true
+			}
+		}
+		if last >= now {
+			return int64(len(commits))
+		}
+	}
+	f.Fatalf("the watch ended before revision %d", now)
+	return 0
 }
 
 // queue returns the queue's keys, oldest first.

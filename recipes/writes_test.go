@@ -152,7 +152,7 @@ func (f *fixture) commits(what string, want int64, do func() error) {
 	if err := do(); err != nil {
 		f.Fatalf("%s: %v", what, err)
 	}
-	if got := f.revision() - at; got != want {
+	if got := f.commitsSince(at); got != want {
 		f.Errorf("%s took %d commits, want %d", what, got, want)
 	}
 }
