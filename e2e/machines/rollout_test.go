@@ -168,7 +168,8 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 	names, phases := r.names(), map[string]string{}
 	r.follow(slotsPrefix, func(c history.Event) bool {
 		var record struct {
-			Phase string `json:"phase"`
+			Phase     string `json:"phase"`
+			StandsFor string `json:"stands_for"` // the second key of a restart, for earlier releases
 		}
 		name := names.Of(c.Key)
 		switch {
@@ -177,7 +178,9 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 			delete(phases, name)
 		default:
 			harness.Must(r.T, json.Unmarshal([]byte(c.Value), &record))
-			phases[name] = record.Phase
+			if record.StandsFor == "" {
+				phases[name] = record.Phase
+			}
 		}
 		return wanted(phases)
 	}, func() string { return fmt.Sprintf("wait for %s: the holders are %v", what, phases) })

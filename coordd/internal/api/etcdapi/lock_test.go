@@ -125,10 +125,10 @@ func TestCanceledLockLeavesNothing(t *testing.T) {
 		}
 		r.AwaitQueue(t, "l", 1)
 	}
-	leases, err := r.Client.Leases(t.Context())
-	if err != nil || len(leases.Leases) != 2 {
-		t.Errorf("%d leases exist, want the 2 that the test granted: %v", len(leases.Leases), err)
-	}
+	apitest.Eventually(apitest.Minute(t), t, func() bool { // the member revokes its lease after the caller has gone
+		leases, err := r.Client.Leases(t.Context())
+		return err == nil && len(leases.Leases) == 2 // those that the test has granted
+	})
 }
 
 // TestWaiterWhoseLeaseEndsFails checks that a waiter fails at once when its lease is revoked.

@@ -89,7 +89,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 			waiter := r.Acquire(t, ctx, request)
 			session := lease.ID(waiter.Begun().Session)
 			return func() error {
-				_, err := waiter.Next()
+				err := waiter.Ended()
 				if _, kept := r.Store.Leases().Lookup(session); !kept {
 					t.Error("the session is gone, so the caller cannot resume it")
 				}
