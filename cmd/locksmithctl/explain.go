@@ -55,6 +55,9 @@ var keptMeanings = map[string]string{
 
 func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	meaning := meanings[m.Standing]
+	if m.Failed && !m.IsAbsent() {
+		meaning = "is not healthy after its reboot, and has no slot"
+	}
 	if m.Undecided {
 		meaning = "may need a reboot: its agent cannot tell"
 	}

@@ -30,6 +30,7 @@ func newPlanCommand(s *session) *cobra.Command {
   blocked  needs a reboot, but its window or a blocker forbids it ("kept" in JSON)
   missing  its agent does not respond; it stays listed until it returns or is forgotten
   silent   likewise, but no other agent has confirmed yet that the store could be reached
+  failed   is not healthy after its reboot, and was unlocked; only later stages wait for it
   unknown  its agent cannot tell whether it needs a reboot; counted as idle
   idle     needs no reboot ("settled" in JSON); listed with --all`,
 		Example: `  locksmithctl plan
@@ -111,6 +112,9 @@ func printMachines(w io.Writer, machines []plan.Machine, all bool) {
 
 // stateText returns the text for the column STATE.
 func stateText(m plan.Machine) string {
+	if m.Failed && !m.IsAbsent() {
+		return "failed"
+	}
 	if m.Undecided {
 		return "unknown"
 	}

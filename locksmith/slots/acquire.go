@@ -113,6 +113,9 @@ func (g *Group) releaseDead(t *operation, v *Snapshot, now time.Time) ([]clientv
 		}
 		t.require(clientv3.Compare(clientv3.ModRevision(g.holderKey(r.ID)), "=", r.modified))
 		why := fmt.Sprintf("%s did not come back: %s since %s", r.Name(), r.Phase, r.PhaseSince.UTC().Format(time.RFC3339))
+		if r.Phase == Held || r.Phase == Draining {
+			why = fmt.Sprintf("%s has held its slot for too long: %s since %s", r.Name(), r.Phase, r.PhaseSince.UTC().Format(time.RFC3339))
+		}
 		return append(g.deleteHolder(r),
 			putJSON(g.standingKey(), terms.Standing.fail(terms.Policy, why, now)),
 			g.putRecordEvent(r, Ended, string(terms.Policy.DeadHolder), why, now),

@@ -43,7 +43,7 @@ func (s *Snapshot) turns(rules *Rules, group string, now time.Time) *Turns {
 	t := rules.Turns(c.down(), now)
 	g := s.group(group)
 	for _, a := range g.Agents {
-		if a.Wanted != "" && !a.Spent || a.Undecided || a.State == verifyingState {
+		if a.Wanted != "" && !a.Spent || a.Undecided || a.State == verifyingState || a.State == failedState {
 			r := a.Record()
 			r.Note = strings.Join(a.Blocked, "; ")
 			t.Await(&r)
@@ -52,7 +52,7 @@ func (s *Snapshot) turns(rules *Rules, group string, now time.Time) *Turns {
 	for _, m := range c.unheard(group) {
 		r := m.record()
 		r.Phase, r.PhaseSince = Silent, m.Rebooted
-		if m.Wanted != "" {
+		if m.Wanted != "" || m.Failed {
 			t.Await(&r)
 		} else if last := t.lost[m.Stage]; last == nil || m.Rebooted.After(last.PhaseSince) {
 			t.lost[m.Stage] = &r

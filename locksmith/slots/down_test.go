@@ -202,8 +202,12 @@ func testCanaryOutsideQueue(t *testing.T, g *Group) {
 	canary.Undecided, canary.State = false, verifyingState
 	canary.report()
 	waits("comes before")
-	canary.State = "idle"
+	canary.State = failedState // and unlocked
 	canary.report()
+	waits("comes before")
+	canary.crash()
+	waits("does not respond")
+	canary = boot(t, g, Status{ID: "canary"})
 	release(t, turn(t, g, web.queue(), noon, ""))
 
 	put(t, g, g.agentKey("old"), `{"id":"old","state":"closed","wanted":"a kernel"}`)

@@ -245,8 +245,8 @@ func (t *Turns) Await(r *Record) {
 	}
 }
 
-// refusesStage lets the canaries go first. A machine waits while a machine of an earlier stage wants a reboot or is down, and
-// for the soak time after the last return in an earlier stage. It also waits for the soak time after its own request, because a
+// refusesStage lets the canaries go first. A machine waits while a machine of an earlier stage wants a reboot, is down or is
+// not healthy, and for the soak time after the last return in an earlier stage. It also waits for the soak time after its own request, because a
 // canary may learn of the reboot later.
 func (t *Turns) refusesStage(want *Record) error {
 	if want.Stage == 0 {

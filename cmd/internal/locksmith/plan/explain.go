@@ -95,8 +95,9 @@ func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, er
 		return nil, err
 	}
 	var ids []string
-	for _, r := range snapshot.Holders() {
-		if r.Group == g.Name() && (slots.SameHost(r.Name(), name) || line.Printable(r.Name()) == name) {
+	isMeant := func(text string) bool { return slots.SameHost(text, name) || line.Printable(text) == name }
+	for _, m := range Of(snapshot, g.Name(), time.Now()).Machines {
+		if r := m.Holder; r != nil && r.Group == g.Name() && (isMeant(r.Name()) || isMeant(m.Name())) { // it may have been renamed
 			ids = append(ids, r.ID)
 		}
 	}

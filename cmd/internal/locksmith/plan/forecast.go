@@ -76,7 +76,7 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 // heldUp returns the machines that want a reboot, and that a blocker or their absence keeps from it.
 func heldUp(s *slots.Snapshot, group string) (found []slots.Record) {
 	for _, m := range Of(s, group, time.Time{}).Machines {
-		if m.Undecided || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
+		if m.Undecided || m.Failed || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
 			found = append(found, slots.Record{ID: m.ID, Group: group, Stage: m.Stage})
 		}
 	}

@@ -47,6 +47,7 @@ type Machine struct {
 	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot; that of a restart is of another group
 
 	Down         bool      `json:"down,omitempty"`      // the limits count it
+	Failed       bool      `json:"failed,omitempty"`    // it is not healthy after its reboot, although it has no slot
 	Undecided    bool      `json:"undecided,omitempty"` // its agent does not know whether it needs a reboot
 	LastSeen     time.Time `json:"last_seen,omitzero"`  // of a missing machine
 	Rebooted     time.Time `json:"rebooted,omitzero"`   // when it was first seen after its last reboot
@@ -145,6 +146,10 @@ func newBuilder(g *slots.GroupView) *builder {
 	for i, a := range g.Agents {
 		b.agents[a.ID] = append(b.agents[a.ID], &g.Agents[i])
 	}
+	for i, a := range g.Agents { // the status of a machine that has rebooted into another name remains until its lease ends
+		follows := func(next *slots.Status) bool { return a.BootID != "" && next.PreviousBoot == a.BootID }
+		b.taken[&g.Agents[i]] = a.State == "gone" && slices.ContainsFunc(b.agents[a.ID], follows)
+	}
 	for i, m := range g.Machines {
 		b.entries[m.ID] = append(b.entries[m.ID], &g.Machines[i])
 	}
@@ -153,12 +158,16 @@ func newBuilder(g *slots.GroupView) *builder {
 
 func mayBeSameHost(a, b string) bool { return a == "" || b == "" || slots.SameHost(a, b) }
 
-// agentOf returns the status of a machine once, or nil if its agent does not respond.
+// agentOf returns the status of a machine once, or nil if its agent does not respond. The machine may have been renamed.
 func (b *builder) agentOf(r slots.Record) *slots.Status {
-	for _, a := range b.agents[r.ID] {
-		if !b.taken[a] && mayBeSameHost(a.Hostname, r.Hostname) {
-			b.taken[a] = true
-			return a
+	hasName := func(a *slots.Status) bool { return mayBeSameHost(a.Hostname, r.Hostname) }
+	hasBoot := func(a *slots.Status) bool { return r.BootID != "" && a.BootID == r.BootID }
+	for _, fits := range []func(*slots.Status) bool{hasName, hasBoot} {
+		for _, a := range b.agents[r.ID] {
+			if !b.taken[a] && fits(a) {
+				b.taken[a] = true
+				return a
+			}
 		}
 	}
 	return nil
@@ -237,7 +246,8 @@ func (b *builder) addAlive(standing Progress) {
 
 func absent(a slots.Absence, counts bool) Machine {
 	m := Machine{
-		ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Standing: Silent, Wanted: a.Wanted, Down: counts,
+		ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Standing: Silent, Wanted: a.Wanted,
+		Down: counts, Failed: a.Failed,
 		Why: []string{"its agent does not respond; no other agent has confirmed yet that it is missing"},
 	}
 	if a.Missing {
@@ -261,6 +271,9 @@ func holder(r slots.Record, a *slots.Status) Machine {
 		m.Why = append(m.Why, "not healthy after its reboot: "+r.Failed)
 	}
 	if a != nil {
+		if !mayBeSameHost(a.Hostname, r.Hostname) {
+			m.Hostname = a.Hostname
+		}
 		m.State = a.State
 		m.Why = slices.Concat(m.Why, a.Blocked, a.Notes)
 	} else if r.TakenBy == slots.TakenByAgent {
@@ -294,7 +307,8 @@ func of(r slots.Record, standing Progress) Machine {
 func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
 	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
-	m.spent, m.Undecided = a.Spent, a.Undecided && a.Wanted == ""
+	m.spent, m.Failed = a.Spent, a.State == "failed"
+	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed
 	return m
 }
 

@@ -65,6 +65,7 @@
 //	          missing: its agent does not respond; silent: likewise, but that may be due to the store
 //	down      true if the limits count the machine: it has a slot, or is silent or missing with count_missing in the policy
 //	undecided true if it is settled only because its agent cannot tell whether it needs a reboot
+//	failed    true if it is not healthy after its reboot, although it has no slot
 //	last_seen of a missing machine: when its agent was last known to be alive
 //	kernel    its release, and os that of the system; kernel_before and os_before are from before the reboot at "rebooted"
 //	state     what its agent does; missing if the agent does not respond

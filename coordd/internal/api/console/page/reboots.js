@@ -20,6 +20,7 @@ const standings = {
   settled: ["up to date", "", "It needs no reboot."],
   missing: ["missing", "bad", "Its agent does not respond."],
   silent: ["silent", "warn", "Its agent does not respond. That may be due to the store."],
+  failed: ["failed", "bad", "It is not healthy after its reboot."],
   unknown: ["unknown", "warn", "Its agent cannot tell whether it needs a reboot."],
   absent: ["absent", "", "Only the history knows it."],
 };
@@ -114,7 +115,7 @@ function machines({group, machines: all = []}, chosen, forecast) {
   }));
 }
 
-const standingOf = (m) => standings[m.undecided ? "unknown" : m.standing] ?? [m.standing, "", ""];
+const standingOf = (m) => standings[m.undecided ? "unknown" : m.failed && !isAbsent(m) ? "failed" : m.standing] ?? [m.standing, "", ""];
 const phaseOf = ({phase, record}) => record?.home ? "restarts a service" : phases[phase] ?? phase;
 const release = (name, now, before) => now && el("p", {}, `${name}: `, el("bdi", {}, now),
   before && el("span", {class: "note"}, "; before its last reboot ", el("bdi", {}, before)));
