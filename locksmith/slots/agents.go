@@ -45,6 +45,16 @@ type Status struct {
 	// Undecided says that the agent does not know yet whether a reboot is requested. Later stages wait, and Report keeps
 	// what the list says.
 	Undecided bool `json:"undecided,omitempty"`
+	// Rollouts is nil if the agent is of a release without rollouts.
+	Rollouts *Consent `json:"rollouts,omitempty"`
+}
+
+// Consent says what rollouts may ask of a machine. Its agent decides by its own settings; this copy is for operators.
+type Consent struct {
+	Reboot       bool     `json:"reboot,omitempty"`
+	Restart      []string `json:"restart,omitempty"`       // full names of units
+	WithoutUsers bool     `json:"without_users,omitempty"` // also if the store has no users
+	Obstacle     string   `json:"obstacle,omitempty"`      // why the agent cannot follow any, whatever it allows
 }
 
 // Record returns the machine as the rules see it.

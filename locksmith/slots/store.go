@@ -53,6 +53,14 @@ func (s *Scope) begin(ctx context.Context, what string) *operation {
 	return &operation{Scope: s, ctx: ctx, what: what, delay: minBackoff}
 }
 
+// Txn commits a transaction of your own as this package does: it sends it again, through the loss of members, until one answers
+// or ctx ends. So the transaction must be safe to repeat. Errors begin with what.
+func Txn(ctx context.Context, c *clientv3.Client, what string, conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	t := (&Scope{client: c}).begin(ctx, what)
+	t.conditions = conditions
+	return t.commit(ops)
+}
+
 // change commits the writes that decide returns, on the condition that each single key that decide has
 // read is unchanged. For a range, decide must call require. If another writer was faster, or an attempt
 // without an answer, change calls decide again. It ends when decide returns no writes.
@@ -173,6 +181,9 @@ func (t *operation) backOff(err error) error {
 }
 
 func (t *operation) wrap(err error) error {
+	if t.base == "" { // of Txn
+		return fmt.Errorf("%s: %w", t.what, err)
+	}
 	if t.group == "" {
 		return fmt.Errorf("slots: cluster: %s: %w", t.what, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -145,4 +146,12 @@ func UnitName(name string) string {
 		return name
 	}
 	return name + ".service"
+}
+
+// unitName matches the characters of a unit's name, which has at most 255.
+var unitName = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
+
+// IsUnit reports whether a name is the full name of a unit. The service manager knows no names without a type.
+func IsUnit(name string) bool {
+	return strings.LastIndexByte(name, '.') > 0 && UnitName(name) == name && unitName.MatchString(name)
 }

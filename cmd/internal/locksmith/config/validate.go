@@ -103,7 +103,7 @@ func CompileAnchored(expression string) (*regexp.Regexp, error) {
 
 func (c *Health) validate(f *setting.Errors) {
 	for i, unit := range c.Units {
-		f.If(!isUnit(unit), fmt.Sprintf("health.units[%d]", i), "%q is not a full unit name such as nginx.service", unit)
+		f.If(!bus.IsUnit(unit), fmt.Sprintf("health.units[%d]", i), "%q is not a full unit name such as nginx.service", unit)
 	}
 	for i, h := range c.HTTP {
 		_, err := fetch.ParseURL(h.URL)
@@ -119,12 +119,4 @@ func (c *Health) validate(f *setting.Errors) {
 	f.Timeout("health.timeout", c.Timeout)
 	f.If(c.StableFor < 0, "health.stable_for", "%v must not be negative", c.StableFor)
 	f.If(c.Deadline < 0, "health.deadline", "%v must not be negative", c.Deadline)
-}
-
-// unitName matches the characters of a unit's name, which has at most 255.
-var unitName = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
-
-// isUnit reports whether a name is the full name of a unit. The service manager knows no names without a type.
-func isUnit(name string) bool {
-	return strings.LastIndexByte(name, '.') > 0 && bus.UnitName(name) == name && unitName.MatchString(name)
 }

@@ -1,0 +1,184 @@
+package rollout
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func (d *Decision) check() error {
+	if err := checkText(d.Reason); err != nil {
+		return errorf(ErrInvalid, "reason: %v", err)
+	}
+	if err := checkText(d.By); err != nil {
+		return errorf(ErrInvalid, "by: %v", err)
+	}
+	return nil
+}
+
+// checkNotEnded returns [ErrConflict] if no change can make a machine act.
+func (r *Rollout) checkNotEnded(now time.Time) error {
+	if why := r.Ended(now); why != "" {
+		return errorf(ErrConflict, "rollout %s is over: %s", r.ID, why)
+	}
+	return nil
+}
+
+func (r *Rollout) checkActive(now time.Time) error {
+	if r.Pending == 0 {
+		return errorf(ErrConflict, "rollout %s is over: it is done", r.ID)
+	}
+	return r.checkNotEnded(now)
+}
+
+// Cancel ends a rollout for good. A machine that has asked for its reboot or restart goes on. To cancel again changes nothing.
+func (s *Store) Cancel(ctx context.Context, id string, d Decision) (*Rollout, error) {
+	if err := d.check(); err != nil {
+		return nil, err
+	}
+	return s.change(coordv1.WithReserve(ctx), id, func(r *Rollout) error {
+		if r.Canceled != nil {
+			return nil
+		}
+		err := r.checkActive(d.At)
+		r.Canceled = &d
+		return err
+	})
+}
+
+// Pause keeps further machines from acting until Resume. It replaces an earlier pause. The rollout expires nevertheless.
+func (s *Store) Pause(ctx context.Context, id string, d Decision) (*Rollout, error) {
+	if err := d.check(); err != nil {
+		return nil, err
+	}
+	return s.change(coordv1.WithReserve(ctx), id, func(r *Rollout) error {
+		r.Paused = &d
+		return r.checkActive(d.At)
+	})
+}
+
+// Resume ends a pause, if there is one.
+func (s *Store) Resume(ctx context.Context, id string, now time.Time) (*Rollout, error) {
+	return s.change(ctx, id, func(r *Rollout) error {
+		r.Paused = nil
+		return r.checkNotEnded(now)
+	})
+}
+
+// change applies edit to the current record, and returns the result. It may call edit several times.
+func (s *Store) change(ctx context.Context, id string, edit func(*Rollout) error) (*Rollout, error) {
+	for {
+		r, err := s.Find(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		before := encode(r)
+		if err := edit(r); err != nil {
+			return nil, err
+		}
+		if encode(r) == before {
+			return r, nil
+		}
+		ok, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.recordKey(r), r.modified)}, clientv3.OpPut(s.recordKey(r), encode(r)))
+		if ok || err != nil {
+			return r, err
+		}
+	}
+}
+
+// Skip takes machines of v.Targets out of the rollout, so that later stages and its end do not wait for them. It does not release
+// their slots. It returns [ErrConflict] for a machine that is done.
+func (s *Store) Skip(ctx context.Context, v *View, machines []Machine, d Decision) error {
+	if err := d.check(); err != nil {
+		return err
+	}
+	machines = distinct(machines)
+	for i := range machines {
+		m := &machines[i]
+		if m.Progress.State == Done {
+			return errorf(ErrConflict, "%s is done", m.Name())
+		}
+		m.Skipped = &d
+	}
+	return s.putMachines(coordv1.WithReserve(ctx), v, machines, d.At)
+}
+
+// Retry lets machines of v.Targets that have failed act once more, and takes back those that were skipped. It returns
+// [ErrConflict] for any other machine, also for one that has recovered since v was read.
+func (s *Store) Retry(ctx context.Context, v *View, machines []Machine, now time.Time) error {
+	machines = distinct(machines)
+	for i := range machines {
+		switch m := &machines[i]; {
+		case m.Progress.State == Failed:
+			m.Attempt, m.BootID, m.Skipped = m.Attempt+1, m.Progress.BootID, nil
+		case m.Skipped != nil:
+			m.Skipped = nil
+		default:
+			return errorf(ErrConflict, "%s has neither failed nor been skipped: its state is %s", m.Name(), m.Progress.State)
+		}
+	}
+	return s.putMachines(ctx, v, machines, now)
+}
+
+// distinct returns a copy that has each machine once.
+func distinct(machines []Machine) []Machine {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(slices.Clone(machines), func(m Machine) bool {
+		isRepeated := seen[m.path()]
+		seen[m.path()] = true
+		return isRepeated
+	})
+}
+
+// putMachines writes changed targets, unless they have changed since v was read. For a retry, that includes their progress. It
+// writes in batches: after an error, the first ones may be stored.
+func (s *Store) putMachines(ctx context.Context, v *View, machines []Machine, now time.Time) error {
+	if err := v.checkNotEnded(now); err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(machines, maxOps/2) {
+		conditions := []clientv3.Cmp{exists(s.recordKey(&v.Rollout))}
+		ops := []clientv3.Op{clientv3.OpPut(s.recordKey(&v.Rollout), "", clientv3.WithIgnoreValue())} // wakes the agents
+		for _, m := range batch {
+			key, pending := s.targets(v.ID)+m.path(), clientv3.OpPut(s.pendingKey(v.ID, &m.Target), "")
+			if m.Skipped != nil || m.Progress.State == Done {
+				pending = clientv3.OpDelete(s.pendingKey(v.ID, &m.Target))
+			}
+			conditions = append(conditions, unchanged(key, m.modified))
+			if m.Skipped == nil {
+				conditions = append(conditions, unchanged(s.progress(v.ID)+m.path(), m.reported))
+			}
+			ops = append(ops, clientv3.OpPut(key, encode(m.Target)), pending)
+		}
+		ok, err := s.commit(ctx, conditions, ops...)
+		if err == nil && !ok {
+			err = s.checkWritten(ctx, v.ID, batch)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkWritten returns [ErrConflict] unless the store has these targets, as after an attempt that got no answer.
+func (s *Store) checkWritten(ctx context.Context, id string, batch []Machine) error {
+	var gets []clientv3.Op
+	for _, m := range batch {
+		gets = append(gets, clientv3.OpGet(s.targets(id)+m.path()))
+	}
+	resp, err := s.read(ctx, gets...)
+	if err != nil {
+		return err
+	}
+	for i, m := range batch {
+		if string(first(resp, i).GetValue()) != encode(m.Target) {
+			return errorf(ErrConflict, "a machine has changed meanwhile: look at the status, and try again")
+		}
+	}
+	return nil
+}

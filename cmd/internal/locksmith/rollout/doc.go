@@ -1,0 +1,19 @@
+// Package rollout stores requests to reboot a fixed list of machines, or to restart a unit on them.
+//
+// A rollout is only a trigger. Each agent finds its own part, and takes a slot by the usual rules. No process coordinates them.
+//
+//	<prefix>-rollouts/records/<group>/<id>                   a [Rollout]
+//	<prefix>-rollouts/targets/<id>/<machine id>/<host>       a [Target]
+//	<prefix>-rollouts/drafts/<id>                            a rollout whose targets are being written
+//	<prefix>/rollouts/<id>/progress/<machine id>/<host>      a [Progress]
+//	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done or skipped
+//
+// Operators write the first three kinds of key, and agents only read them. So an agent cannot make another one act. It can forge
+// progress, and so let a later stage begin early, as it can release the slots of others.
+//
+// Thousands of targets do not fit into one transaction. So they are written first, and mean nothing without their record. Every
+// later change of a target also touches the record: agents watch only the records of their group.
+//
+// A rollout names the cluster and the epoch in which it was started, and ends with them. A restore that keeps both can bring back
+// a rollout that was canceled after the backup. Agents that have seen it end remember that; for the others, only the expiry helps.
+package rollout
