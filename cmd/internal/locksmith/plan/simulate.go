@@ -120,10 +120,8 @@ type kind struct {
 	isMember bool
 }
 
-// admit grants all slots that can be granted now. In a long queue it asks the rules only
-// once for each kind.
-func (s *simulation) admit() (goes []slots.Record) {
-	holders := slices.Concat(s.down, s.stuck)
+// turns starts at the front of the queue.
+func (s *simulation) turns(holders []slots.Record) *slots.Turns {
 	turns := s.rules.Turns(holders, s.now)
 	for i := range s.awaited {
 		turns.Await(&s.awaited[i])
@@ -131,28 +129,39 @@ func (s *simulation) admit() (goes []slots.Record) {
 	for _, r := range s.closed {
 		turns.Await(r)
 	}
+	return turns
+}
+
+// admit grants all slots that can be granted now. In a long queue it asks the rules only
+// once for each kind.
+func (s *simulation) admit() (goes []slots.Record) {
+	holders := slices.Concat(s.down, s.stuck)
+	turns := s.turns(holders)
 	isDown := map[string]bool{} // by zone
 	for _, r := range holders {
 		isDown[r.Zone] = true
 	}
 	refused := map[kind]bool{}
-	isOver, noOtherZone := false, false
-	s.queue = slices.DeleteFunc(s.queue, func(r *slots.Record) bool {
+	noOtherZone := false
+	for i := 0; i < len(s.queue); i++ {
+		r := s.queue[i]
 		k := kind{r.Zone, r.Stage, r.Member != ""}
-		if isOver || noOtherZone && !isDown[r.Zone] || refused[k] {
-			return false
+		if noOtherZone && !isDown[r.Zone] || refused[k] {
+			continue
 		}
 		if _, err := turns.Next(r); err == nil {
 			r.PhaseSince, isDown[r.Zone] = s.now, true
 			s.down, goes = append(s.down, *r), append(goes, *r)
-			return true
+			copy(s.queue[1:], s.queue[:i]) // few are ahead, and thousands behind
+			s.queue, i = s.queue[1:], i-1
+			continue
 		}
 		e, ok := errors.AsType[*slots.RefusedError](turns.Refuses(r))
-		// Otherwise no slot is left, or the later stages have to wait.
-		isOver = !ok || e.Kind != slots.RefusedZone && e.Kind != slots.RefusedMember
+		if !ok || e.Kind != slots.RefusedZone && e.Kind != slots.RefusedMember {
+			break // no slot is left, or the later stages have to wait
+		}
 		refused[k] = true
-		noOtherZone = noOtherZone || !isOver && e.Kind == slots.RefusedZone && !isDown[r.Zone]
-		return false
-	})
+		noOtherZone = noOtherZone || e.Kind == slots.RefusedZone && !isDown[r.Zone]
+	}
 	return goes
 }
