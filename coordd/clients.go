@@ -121,6 +121,7 @@ func (c *clients) newRPC() (*api.Server, error) {
 		SlowRequest:         c.cfg.WarningUnaryRequestDuration,
 		Extensive:           c.cfg.Metrics == "extensive",
 		Quota:               c.replica.Quota,
+		RebootSlots:         c.cfg.RebootSlots,
 		Defragment:          c.replica.Defragment,
 		Logger:              c.replica.Logger,
 		Unfit:               c.replica.Unfit,

@@ -24,6 +24,9 @@ func (c *Config) unprotected(hasUsers bool) (all []string) {
 	for _, address := range c.ListenPeerURLs {
 		u, err := url.Parse(address)
 		switch {
+		case err == nil && isSecure(u) && c.PeerTLS.verifies() && c.peersAcceptClients():
+			all = append(all, fmt.Sprintf("Every client with a certificate can copy and replace the whole store at %s: that port trusts the CA of the clients. "+
+				"Give --peer-trusted-ca-file a CA that signs only members. %s", address, page))
 		case err != nil || isSecure(u) && c.PeerTLS.verifies():
 		case !isLocal(u):
 			all = append(all, fmt.Sprintf("Anyone who reaches %s can replace the whole store: members need no certificate. %s", address, page))

@@ -8,6 +8,7 @@ import (
 // TestUnprotected checks that a member names each port that others than its users can use, and no other one.
 func TestUnprotected(t *testing.T) {
 	certified := TLS{CertFile: "c.pem", KeyFile: "k.pem", TrustedCAFile: "ca.pem"}
+	members := TLS{CertFile: "c.pem", KeyFile: "k.pem", TrustedCAFile: "peer-ca.pem"}
 	encrypted := TLS{CertFile: "c.pem", KeyFile: "k.pem"}
 	for name, c := range map[string]struct {
 		client, peer       string
@@ -21,7 +22,8 @@ func TestUnprotected(t *testing.T) {
 		"TLS without certificates":       {client: "https://10.0.0.1:2379", peer: "https://[::]:2380", clientTLS: encrypted, peerTLS: encrypted, want: []string{"change all keys", "replace the whole store"}},
 		"users without TLS":              {client: "http://10.0.0.1:2379", peer: "http://127.0.0.1:2380", users: true, want: []string{"without TLS"}},
 		"users with TLS":                 {client: "https://10.0.0.1:2379", peer: "http://127.0.0.1:2380", clientTLS: encrypted, users: true},
-		"certificates":                   {client: "https://10.0.0.1:2379", peer: "https://10.0.0.1:2380", clientTLS: certified, peerTLS: certified},
+		"certificates":                   {client: "https://10.0.0.1:2379", peer: "https://10.0.0.1:2380", clientTLS: certified, peerTLS: members},
+		"one CA for both ports":          {client: "https://10.0.0.1:2379", peer: "https://127.0.0.1:2380", clientTLS: certified, peerTLS: certified, want: []string{"CA of the clients"}},
 		"certificates on one of two":     {client: "https://10.0.0.1:2379", peer: "http://10.0.0.1:2380", clientTLS: certified, want: []string{"replace the whole store"}},
 		"certificates only from clients": {client: "https://10.0.0.1:2379", peer: "http://127.0.0.1:2380", clientTLS: certified, want: []string{"copy the whole store"}},
 	} {

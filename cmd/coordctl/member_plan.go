@@ -18,6 +18,7 @@ var memberPlanCommand = command{
 	short: "Show what the cluster does next to keep its voters, and why",
 	long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers with --join.
 The leader plans every two seconds. 'coordctl member keep' sets how many voters there are.
+Only users who may read all reboot slots see who holds one.
 
 Without a majority, it shows who is missing, who has the newest data, and what to do.`,
 	example: `  coordctl member plan`,

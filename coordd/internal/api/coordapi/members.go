@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
@@ -22,10 +23,11 @@ func (s *server) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStr
 	var shownAt time.Time
 	for ctx.Err() == nil {
 		now, next := s.PollMembers()
-		if _, _, err := s.Authorize(ctx, &pb.StatusRequest{}); err != nil {
+		id, users, err := s.Authorize(ctx, &pb.StatusRequest{})
+		if err != nil {
 			return err
 		}
-		if now != shown || time.Since(shownAt) >= keepaliveInterval {
+		if now = s.redact(now, id, users); !proto.Equal(now, shown) || time.Since(shownAt) >= keepaliveInterval {
 			if err := stream.Send(now); err != nil {
 				return err
 			}

@@ -79,6 +79,11 @@ func (s *server) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.P
 		return nil, err
 	}
 	now := s.plannedView(ctx)
+	id, users, err := s.Authorize(ctx, &pb.StatusRequest{}) // the permissions must be as new as the view
+	if err != nil {
+		return nil, err
+	}
+	now = s.redact(now, id, users)
 	response := &coordv1.PlanResponse{
 		Policy: s.Store.VoterPolicy(), Plan: roster.Plan(now), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters(),
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/cluster/autopilot"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -163,6 +164,40 @@ func TestReach(t *testing.T) {
 	for id, want := range map[uint64]bool{1: true, 2: true, 3: false, 4: false} {
 		if err := r.server.Reach(t.Context(), &coordpb.Member{Id: id}, call); (err == nil) != want {
 			t.Errorf("observer %d: %v; want reached %t", id, err, want)
+		}
+	}
+}
+
+// TestPlanHidesReboots checks that only a user who may read all slots learns from the plan who reboots.
+func TestPlanHidesReboots(t *testing.T) {
+	t.Parallel()
+	for keys, aliceSees := range map[[2]string]bool{{"mine/slots/", "mine/slots0"}: true, {"slots/", "slots0"}: false, {"mine/", "n"}: false} {
+		r := newAuthHarness(t, func(c *rpc.Config) {
+			c.RebootSlots.Keys, c.RebootSlots.KeysEnd = keys[0], keys[1]
+			c.AddState = func(s *coordv1.MemberState) {
+				s.Plan = &coordv1.VoterPlan{
+					Step: "move the leadership", Reason: autopilot.WhyTransfer, UnknownSlots: []string{"db-7"},
+					Members: []*coordv1.PlannedMember{{Id: apitest.MemberID, Answers: true, Rebooting: true}},
+				}
+			}
+		})
+		root, alice := r.WithAlice(t)
+		for _, user := range []struct {
+			ctx  context.Context
+			sees bool
+		}{{alice, aliceSees}, {root, true}} {
+			answer, err := coordv1.NewVotersClient(r.Conn).Plan(user.ctx, &coordv1.PlanRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			view := awaitMember(t, r.observeMembers(t, user.ctx), apitest.MemberID, func(*coordv1.MemberView) bool { return true })
+			for _, plan := range []*coordv1.VoterPlan{answer.GetPlan(), view.GetState().GetPlan()} {
+				for _, tells := range []bool{plan.Members[0].Rebooting, len(plan.UnknownSlots) > 0, plan.Reason == autopilot.WhyTransfer, plan.Step != ""} {
+					if tells != user.sees {
+						t.Errorf("with the slots in %q, a user who may read them (%t) gets %v", keys, user.sees, plan)
+					}
+				}
+			}
 		}
 	}
 }

@@ -91,6 +91,8 @@ type Config struct {
 	ProxyURL string
 
 	Quota *maintenance.Quota
+	// RebootSlots has the keys that a user must be able to read to learn which members reboot.
+	RebootSlots maintenance.RebootSlots
 	// AddState fills in what other parts know of the member's state: its observers, its zone, the plan and so on.
 	AddState func(*coordv1.MemberState)
 	// BackupReported gets each report of a continuous backup.

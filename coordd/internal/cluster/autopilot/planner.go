@@ -15,6 +15,9 @@ const (
 	learnerTimeout = time.Minute
 )
 
+// WhyTransfer is the reason of each [TransferLeadership].
+const WhyTransfer = "the machine of the leader reboots or leaves"
+
 // Next returns the next step towards the wanted voters, or [None] with the reason to wait.
 func Next(s State) Step {
 	c := count(s)
@@ -26,7 +29,7 @@ func Next(s State) Step {
 	case c.up <= len(c.voters)/2:
 		return Step{Why: "there is no quorum"}
 	case c.transferee() != nil:
-		return Step{TransferLeadership, c.transferee().ID, "the machine of the leader reboots or leaves"}
+		return Step{TransferLeadership, c.transferee().ID, WhyTransfer}
 	case len(c.voters) > s.Voters:
 		return c.shrink()
 	}

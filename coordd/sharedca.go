@@ -1,0 +1,43 @@
+package coordd
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"os"
+)
+
+// peersAcceptClients reports whether a certificate for the client port also passes as that of a member. It reads the
+// files each time, because they may be replaced.
+func (c *Config) peersAcceptClients() bool {
+	clients, peers := &c.ClientTLS, &c.PeerTLS
+	switch {
+	case !clients.verifies(), len(peers.AllowedCN)+len(peers.AllowedHostname) > 0:
+		return false
+	case clients.TrustedCAFile == peers.TrustedCAFile: // also if both trust the system's CAs
+		return true
+	}
+	trusted := readCAs(peers.TrustedCAFile)
+	for _, ca := range readCAs(clients.TrustedCAFile) {
+		for _, peerCA := range trusted {
+			if ca.CheckSignatureFrom(peerCA) == nil || sameKey(ca, peerCA) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func sameKey(a, b *x509.Certificate) bool {
+	return string(a.RawSubjectPublicKeyInfo) == string(b.RawSubjectPublicKeyInfo)
+}
+
+// readCAs returns the usable certificates of a PEM file. Package tlsconfig reports the faults of that file.
+func readCAs(file string) (all []*x509.Certificate) {
+	text, _ := os.ReadFile(file)
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, ca)
+		}
+	}
+	return all
+}
