@@ -12,6 +12,7 @@ import (
 // limit of turns, so it also tells which machines never get a slot.
 type Scenario struct {
 	Group   string                   // of the slots
+	Home    string                   // for restarts: the group of the machines, whose soak time applies
 	Each    time.Duration            // how long a machine holds its slot; above 0
 	Asking  []slots.Record           // join the queue at PhaseSince; of equal ones, the first goes first
 	Awaited []slots.Record           // want a reboot and never join the queue
@@ -21,7 +22,15 @@ type Scenario struct {
 // Run returns when machines get a slot, the earliest first, and those that get none, with the reason.
 func (sc *Scenario) Run(snapshot *slots.Snapshot, now time.Time) (turns []Turn, never []Machine) {
 	s := &simulation{rules: *snapshot.Rules(sc.Group), each: sc.Each, now: now, awaited: sc.Awaited}
+	if sc.Home != "" {
+		s.rules.Group.SoakSeconds = snapshot.Rules(sc.Home).Group.SoakSeconds
+	}
+	damage := snapshot.Stops(sc.Group)
 	for i, r := range sc.Asking {
+		if damage != nil {
+			never = append(never, waiting(r, nil, damage))
+			continue
+		}
 		r.Group, r.Fence, r.Phase = sc.Group, int64(i+1), slots.Waiting
 		s.closed = append(s.closed, &r)
 	}

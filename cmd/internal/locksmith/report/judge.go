@@ -1,0 +1,346 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const (
+	assumedUsual = time.Minute // stands in for an unknown duration: who gets a slot at all does not depend on it
+	maxNames     = 5           // in a sentence
+)
+
+// judge completes the report of a rollout that is not over. It finds the machines that have a problem, and simulates the
+// others by the rules of the slots. The rollout is stuck if none of them gets any further.
+type judge struct {
+	*Report
+	view       *rollout.View // its targets are in the order of the report's
+	fleet      *slots.Snapshot
+	stuckAfter time.Duration
+
+	plan      *plan.Plan
+	planned   map[string]*plan.Machine // by key
+	pending   map[string]*Machine      // by key: the machines that are neither done nor skipped
+	monitored bool                     // some agent is alive, and confirms that silent machines are missing
+
+	scenario plan.Scenario
+	goesOn   bool     // some machine needs nobody
+	tooLate  []string // machines that cannot begin before the expiry
+}
+
+func key(id, hostname string) string { return id + "/" + strings.ToLower(hostname) }
+
+// slotGroup returns the group whose slots the machines of a rollout take.
+func slotGroup(r *rollout.Rollout) string {
+	if r.Unit != "" {
+		return restart.GroupOf(r.Unit)
+	}
+	return r.Group
+}
+
+func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
+	j := &judge{
+		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
+		plan: plan.Of(fleet, v.Group, r.Now), planned: map[string]*plan.Machine{}, pending: map[string]*Machine{},
+	}
+	j.scenario = plan.Scenario{Group: slotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual)}
+	if v.Unit != "" {
+		j.scenario.Home = v.Group
+	}
+	j.scenario.IsStuck = func(down *slots.Record) bool { return j.diagnoseDown(down) != nil }
+	for i, m := range j.plan.Machines {
+		j.planned[key(m.ID, m.Hostname)] = &j.plan.Machines[i]
+	}
+	for _, g := range fleet.Groups {
+		j.monitored = j.monitored || slices.ContainsFunc(g.Agents, func(a slots.Status) bool { return a.Listing })
+	}
+	return j
+}
+
+func (j *judge) run() {
+	members := j.members()
+	for i := range j.Targets {
+		if m := &j.Targets[i]; m.State != rollout.Done && m.State != Skipped {
+			j.pending[key(m.ID, m.Hostname)] = m
+			j.add(m, &j.view.Targets[i].Progress, members[key(m.ID, m.Hostname)])
+		}
+	}
+	awaited := j.awaitOthers()
+	if never := j.foresee(); len(never) > 0 {
+		j.blame(never, awaited)
+	}
+	if len(j.tooLate) > 0 {
+		j.Problems = append(j.Problems, Problem{
+			Kind: KindStuck, Why: "the rollout expires before the turn of " + line.Few(j.tooLate, ", ", maxNames),
+			Advice: []Advice{{"to see why", "locksmithctl --group " + word(j.Group) + " plan"}, {"to start another with a later --expires", "locksmithctl rollout cancel " + j.ID}},
+		})
+	}
+	switch {
+	case j.State == Paused:
+		j.ExpectedEnd = time.Time{}
+	case j.goesOn:
+	case slices.ContainsFunc(j.Problems, func(p Problem) bool { return p.Kind == KindFailed }):
+		j.State = Failed
+	default:
+		j.State = Stuck
+	}
+}
+
+// members returns which members of the store the machines run, by key. They reboot one at a time.
+func (j *judge) members() map[string]string {
+	members := map[string]string{}
+	if g := j.fleet.Groups[j.Group]; g != nil && j.Unit == "" {
+		for _, m := range g.Machines {
+			if m.Member != "" {
+				members[key(m.ID, m.Hostname)] = m.Member
+			}
+		}
+	}
+	return members
+}
+
+// add diagnoses a pending machine, and gives it its part in the scenario.
+func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
+	seen := j.planned[key(m.ID, m.Hostname)]
+	r := slots.Record{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: member, Group: j.scenario.Group, Home: j.scenario.Home}
+	if p := j.diagnose(m, progress, seen); p != nil {
+		j.record(m, p)
+		j.scenario.Awaited = append(j.scenario.Awaited, r)
+		return
+	}
+	if why := strings.Join(seen.Why, "; "); why != "" && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
+		m.Why = why
+	}
+	if hasSlot := seen.Holder != nil && seen.Holder.Group == r.Group && seen.Holder.TakenBy != slots.TakenByOperator; hasSlot || m.IsActive() {
+		j.goesOn = true
+		j.expect(later(j.Now, j.beginning(m, seen).Add(j.Usual)))
+		return
+	}
+	r.Priority, r.Since, r.PhaseSince = seen.Priority, j.Begins, later(j.Now, j.Begins)
+	if j.Unit == "" {
+		r.PhaseSince = later(r.PhaseSince, seen.Opens)
+	}
+	if !r.PhaseSince.Before(j.Expires) {
+		j.tooLate = append(j.tooLate, m.Name)
+		j.scenario.Awaited = append(j.scenario.Awaited, r)
+		return
+	}
+	j.scenario.Asking = append(j.scenario.Asking, r)
+}
+
+// beginning returns since when a machine acts.
+func (j *judge) beginning(m *Machine, seen *plan.Machine) time.Time {
+	switch {
+	case seen.Holder != nil:
+		return seen.Holder.Since
+	case len(m.Steps) > 0:
+		return m.Steps[0].At
+	}
+	return j.Now
+}
+
+// expect notes that a machine will be done at some time.
+func (j *judge) expect(end time.Time) {
+	if j.Usual > 0 {
+		j.ExpectedEnd = later(j.ExpectedEnd, end.UTC())
+	}
+}
+
+// diagnose returns the problem of a pending machine, or nil. seen is the machine in the plan; only with a problem it may be nil.
+func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Machine) *Problem {
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname}
+	var general *Problem
+	if seen != nil {
+		general = Diagnose(j.Group, seen, j.stuckAfter, j.Now)
+	}
+	switch {
+	case m.State == rollout.Failed:
+		p = failure(m)
+		if general != nil && seen.Holder != nil {
+			p.Advice = general.Advice
+		}
+	case seen == nil:
+		p.Kind, p.Why = KindMissing, "it has left group "+j.Group+": it was forgotten, or has another name or group"
+	case general != nil && seen.Holder != nil:
+		return general
+	case m.IsActive():
+		return j.diagnoseStep(m)
+	case general != nil && general.Kind == KindMissing:
+		return general
+	case m.State == rollout.Refused:
+		p.Kind, p.Why = KindRefused, m.Why
+	case general != nil && general.Kind == KindStuck && j.Unit == "":
+		return general
+	default:
+		return j.diagnoseWait(m, progress, seen)
+	}
+	return p
+}
+
+// diagnoseStep finds a step that takes too long, also of a machine whose slot has been released.
+func (j *judge) diagnoseStep(m *Machine) *Problem {
+	if len(m.Steps) == 0 {
+		return nil
+	}
+	limit := m.Steps[len(m.Steps)-1].At.Add(j.stuckAfter)
+	if !j.Now.After(limit) {
+		return nil
+	}
+	why := withReasons(fmt.Sprintf("it has been %s for more than %s", m.State, Duration(j.stuckAfter)), m.Why)
+	return &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Why: why, Since: limit}
+}
+
+// diagnoseWait finds a machine that will not ask for a slot.
+func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.Machine) *Problem {
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: later(j.Started, seen.Since).Add(j.stuckAfter)}
+	switch {
+	case !j.Now.After(p.Since), seen.Holder != nil:
+		return nil
+	case seen.Standing == plan.Silent && !j.monitored:
+		p.Kind, p.Why = KindMissing, "its agent does not respond, nor does any other"
+	case seen.State == agentFailed && j.Unit == "":
+		p.Why = withReasons("it is not healthy since an earlier reboot", seen.Why...)
+	case seen.Standing == plan.Settled && progress.Waiting.IsZero() && m.Attempt == 1:
+		p.Why = withReasons("its agent does not report on the rollout: see its log", seen.Why...)
+	default:
+		return nil
+	}
+	return p
+}
+
+// record adds the problem of a machine of the rollout.
+func (j *judge) record(m *Machine, p *Problem) {
+	if m.State == rollout.Failed {
+		p.Advice = append(p.Advice, Advice{"to try again", command("rollout retry --id "+j.ID, m.Name)})
+	} else {
+		m.Stuck = true
+		m.Steps = append(m.Steps, Step{stuckStep, later(p.Since, j.Begins)})
+	}
+	if p.Kind == KindMissing && !j.plan.Policy.CountMissing { // to forget it would not help the rollout
+		p.Advice = nil
+	}
+	p.Advice = append(p.Advice, Advice{"to go on without it", command("rollout skip --id "+j.ID, m.Name)})
+	m.Why = p.Why
+	j.Problems = append(j.Problems, *p)
+}
+
+// diagnoseDown returns the problem of a machine that the limits count, or nil if it will come back.
+func (j *judge) diagnoseDown(r *slots.Record) *Problem {
+	switch {
+	case r.Phase == slots.Missing:
+		return Diagnose(r.Group, &plan.Machine{ID: r.ID, Hostname: r.Hostname, Standing: plan.Missing, Since: r.Since}, j.stuckAfter, j.Now)
+	case r.Phase == slots.Silent:
+		return nil
+	}
+	seen := j.planned[key(r.ID, r.Hostname)]
+	return diagnoseSlot(r, seen == nil || seen.State != "", j.stuckAfter, j.Now)
+}
+
+// awaited is a machine outside the rollout for which later stages wait.
+type awaited struct {
+	stage   int
+	problem *Problem
+}
+
+// awaitOthers adds to the scenario the other machines of the group that have a problem, and want a reboot or have not soaked.
+func (j *judge) awaitOthers() (all []awaited) {
+	if j.Unit != "" {
+		return nil
+	}
+	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
+	for i, m := range j.plan.Machines {
+		diedSoaking := m.IsAbsent() && soak > 0 && m.Rebooted.Add(soak).After(j.Begins)
+		if j.pending[key(m.ID, m.Hostname)] != nil || m.Holder != nil || m.Wanted == "" && !diedSoaking {
+			continue
+		}
+		if p := Diagnose(j.Group, &j.plan.Machines[i], j.stuckAfter, j.Now); p != nil {
+			j.scenario.Awaited = append(j.scenario.Awaited, slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.Group, Stage: m.Stage})
+			all = append(all, awaited{m.Stage, p})
+		}
+	}
+	return all
+}
+
+// foresee runs the scenario, and returns the machines that get no slot.
+func (j *judge) foresee() (never []plan.Machine) {
+	turns, never := j.scenario.Run(j.fleet, j.Now)
+	if len(turns) > 0 && !turns[0].At.Before(j.Expires) {
+		for _, t := range turns {
+			j.tooLate = append(j.tooLate, j.pending[key(t.ID, t.Hostname)].Name)
+		}
+		return never
+	}
+	for _, t := range turns {
+		j.goesOn = true
+		j.expect(t.At.Add(j.Usual))
+		if j.Usual > 0 && j.State != Paused {
+			j.pending[key(t.ID, t.Hostname)].Expected = t.At
+		}
+	}
+	for _, n := range never {
+		m := j.pending[key(n.ID, n.Hostname)]
+		m.Why = cmp.Or(strings.Join(n.Why, "; "), m.Why)
+	}
+	return never
+}
+
+// blame adds the causes outside the rollout for which some of its machines get no slot.
+func (j *judge) blame(never []plan.Machine, others []awaited) {
+	j.Problems = append(j.Problems, j.groupProblems()...)
+	for _, r := range j.fleet.Down() {
+		if p := j.diagnoseDown(&r); p != nil && j.pending[key(r.ID, r.Hostname)] == nil && j.competes(&r) {
+			j.Problems = append(j.Problems, *p)
+		}
+	}
+	last := slices.MaxFunc(never, func(a, b plan.Machine) int { return cmp.Compare(a.Stage, b.Stage) }).Stage
+	for _, a := range others {
+		if isListed := a.problem.Kind == KindMissing && j.plan.Policy.CountMissing; a.stage < last && !isListed {
+			j.Problems = append(j.Problems, *a.problem)
+		}
+	}
+	if len(j.Problems) == 0 && len(j.tooLate) == 0 {
+		j.Problems = append(j.Problems, Problem{
+			Kind: KindStuck, Why: withReasons(never[0].Name()+" gets no slot", never[0].Why...),
+			Advice: []Advice{{"to see the limits", "locksmithctl --group " + word(j.Group) + " policy"}},
+		})
+	}
+}
+
+// competes reports whether a machine that is down counts against a limit of the rollout's machines.
+func (j *judge) competes(r *slots.Record) bool {
+	return r.Group == j.Group || r.Group == j.scenario.Group || r.Home == j.Group || r.Member != "" || j.fleet.Policy != slots.Policy{}
+}
+
+// groupProblems returns the pauses and the damage that stop all grants.
+func (j *judge) groupProblems() (all []Problem) {
+	if d := j.fleet.Stops(j.scenario.Group); d != nil {
+		all = append(all, Problem{
+			Kind: KindStuck, Why: "no machine gets a slot while this key is unreadable: " + d.Key,
+			Advice: []Advice{{"for details", "locksmithctl --group " + word(j.Group) + " plan"}},
+		})
+	}
+	addPause := func(what, flags string, pause *slots.Pause) {
+		if pause != nil {
+			all = append(all, Problem{
+				Kind: KindPaused, Why: withReasons(what+" is paused by "+pause.By, pause.Reason), Since: pause.Since,
+				Advice: []Advice{{"to go on", "locksmithctl resume " + flags}},
+			})
+		}
+	}
+	addPause("the cluster", "--cluster", j.fleet.Standing.Pause)
+	for _, name := range slices.Compact([]string{j.Group, j.scenario.Group}) {
+		if g := j.fleet.Groups[name]; g != nil {
+			addPause("group "+name, "--group "+word(name), g.Standing.Pause)
+		}
+	}
+	return all
+}

@@ -1,0 +1,132 @@
+package report
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Reader reads the reports of the rollouts below one prefix.
+type Reader struct {
+	client *clientv3.Client
+	prefix string
+	store  *rollout.Store
+}
+
+// NewReader returns a reader, given the prefix of the slots.
+func NewReader(c *clientv3.Client, prefix string) *Reader {
+	return &Reader{c, prefix, rollout.NewStore(c, prefix)}
+}
+
+// Fleet reads the slots and the machines of all groups.
+func (rd *Reader) Fleet(ctx context.Context) (*slots.Snapshot, error) {
+	return slots.NewFleet(rd.client, rd.prefix).Snapshot(ctx)
+}
+
+// Read returns the report of a rollout as it is now.
+func (rd *Reader) Read(ctx context.Context, r *rollout.Rollout) (*Report, error) {
+	fleet, err := rd.Fleet(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return rd.ReadWith(ctx, r, fleet, time.Now())
+}
+
+// ReadWith is Read for a caller that has just read the fleet.
+func (rd *Reader) ReadWith(ctx context.Context, r *rollout.Rollout, fleet *slots.Snapshot, now time.Time) (*Report, error) {
+	v, err := rd.store.Read(ctx, r, fleet)
+	if err != nil {
+		return nil, err
+	}
+	return rd.Of(ctx, v, fleet, now)
+}
+
+// Of is the function [Of], with the usual duration from the history. Without that, the report only lacks the expected times.
+func (rd *Reader) Of(ctx context.Context, v *rollout.View, fleet *slots.Snapshot, now time.Time) (*Report, error) {
+	g, err := slots.NewGroup(rd.client, rd.prefix, slotGroup(&v.Rollout))
+	if err != nil {
+		return nil, err
+	}
+	usual, _ := plan.ReadUsual(ctx, g) // 0 after an error, which must not hide that a rollout has started
+	return Of(v, fleet, usual, now), nil
+}
+
+// List returns the rollouts of a group or, with "", of all groups, the newest first.
+func (rd *Reader) List(ctx context.Context, group string) ([]Brief, error) {
+	all, err := rd.store.List(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	var fleet *slots.Snapshot
+	briefs, now := []Brief{}, time.Now()
+	for _, r := range slices.Backward(all) {
+		if !r.IsActive(now) {
+			briefs = append(briefs, briefOf(r, now))
+			continue
+		}
+		if fleet == nil {
+			if fleet, err = rd.Fleet(ctx); err != nil {
+				return nil, err
+			}
+		}
+		report, err := rd.ReadWith(ctx, r, fleet, now)
+		if _, isDamaged := errors.AsType[*slots.DamagedError](err); isDamaged { // the list must show what to cancel
+			report = &Report{Brief: briefOf(r, now)}
+		} else if err != nil {
+			return nil, err
+		}
+		briefs = append(briefs, report.Brief)
+	}
+	return briefs, nil
+}
+
+// Choose returns the rollout that a person means: the one with this ID or, without an ID, the one that is not over or else the
+// newest. group "" is any group. It returns [rollout.ErrNotFound], or [rollout.ErrConflict] if several are not over.
+func (rd *Reader) Choose(ctx context.Context, group, id string) (*rollout.Rollout, error) {
+	if id != "" {
+		r, err := rd.store.Find(ctx, id)
+		if err == nil && group != "" && r.Group != group {
+			return nil, &choiceError{rollout.ErrNotFound, fmt.Sprintf("rollout %s is of group %s, not of group %s", id, r.Group, group)}
+		}
+		return r, err
+	}
+	all, err := rd.store.List(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		if group == "" {
+			return nil, &choiceError{rollout.ErrNotFound, "there is no rollout"}
+		}
+		return nil, &choiceError{rollout.ErrNotFound, "group " + group + " has no rollout"}
+	}
+	chosen, now := all[len(all)-1], time.Now()
+	var active []string
+	for _, r := range all {
+		if r.IsActive(now) {
+			chosen, active = r, append(active, fmt.Sprintf("%s (%s, group %s)", r.ID, r.Action(), r.Group))
+		}
+	}
+	if len(active) > 1 {
+		return nil, &choiceError{rollout.ErrConflict, "several rollouts are not over; give the ID of one: " + strings.Join(active, ", ")}
+	}
+	return chosen, nil
+}
+
+// choiceError is an error of package rollout with a text of its own.
+type choiceError struct {
+	kind error
+	text string
+}
+
+func (e *choiceError) Error() string { return e.text }
+func (e *choiceError) Unwrap() error { return e.kind }
