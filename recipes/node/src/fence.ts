@@ -100,6 +100,7 @@ export interface GuardOptions {
  * only data that end with the process.
  */
 export class Guard {
+  readonly #name: string;
   readonly #resource: string;
   readonly #confirm: GuardOptions["confirm"];
   readonly #slots: Map<string, { mark?: Mark; queue: Promise<unknown> }>;
@@ -107,6 +108,7 @@ export class Guard {
   constructor(resource: string, options: GuardOptions = {}) {
     checkOptions(options, { slots: "Array", confirm: "Function" });
     const { slots = [""], confirm } = options;
+    this.#name = resource;
     this.#resource = canonical(resource, maxResource);
     this.#confirm = confirm;
     this.#slots = new Map(slots.map((slot) => [canonical(String(slot), maxSlot), { queue: Promise.resolve() }]));
@@ -116,10 +118,10 @@ export class Guard {
   async admit<T>(text: string, write: (token: Token) => T | Promise<T>): Promise<T> {
     const token = parseToken(text);
     if (token.resource !== this.#resource) {
-      throw new TokenError(`the token is for ${token.resource}, not for ${this.#resource}`, "incomparable");
+      throw new TokenError(`the token is for ${token.resource}, not for ${this.#name}`, "incomparable");
     }
     const slot = this.#slots.get(token.slot);
-    if (!slot) throw new TokenError(`${this.#resource} has no slot "${token.slot}"`, "incomparable");
+    if (!slot) throw new TokenError(`${this.#name} has no slot "${token.slot}"`, "incomparable");
     // Outside the queue, so that a slow confirmation does not stop the holder.
     if (this.#confirm && raise(slot.mark, token) !== slot.mark && (await this.#confirm(text)) !== true) {
       throw new TokenError(`stale token ${token.sortKey}: the cluster does not confirm it`, "stale");

@@ -37,6 +37,10 @@ test("names", async () => {
   }
 });
 
+test("a refusal names the resource as it was given", async () => {
+  await assert.rejects(new Guard("/job(1)").admit(tokenOf(1), assert.fail), /not for \/job\(1\)$/);
+});
+
 test("checks", async () => {
   for (const { name, steps } of vectors.checks) {
     const { resource, slot } = parseToken(steps[0].token);

@@ -101,6 +101,7 @@ class Guard:
     ) -> None:
         if confirm is not None:
             check_callback("confirm", confirm, arguments=1)
+        self._name = resource
         self._resource = _canonical(resource, _MAX_RESOURCE)
         self._confirm = confirm
         self._marks = {_canonical(slot, _MAX_SLOT): _Mark() for slot in slots}
@@ -111,9 +112,9 @@ class Guard:
         """Raise the mark to a token and run the block, or raise TokenError. One block runs at a time for each slot."""
         token = Token.parse(text)
         if token.resource != self._resource:
-            raise TokenError(f"the token is for {token.resource}, not for {self._resource}", "incomparable")
+            raise TokenError(f"the token is for {token.resource}, not for {self._name}", "incomparable")
         if token.slot not in self._marks:
-            raise TokenError(f"{self._resource} has no slot {token.slot!r}", "incomparable")
+            raise TokenError(f"{self._name} has no slot {token.slot!r}", "incomparable")
         mark = self._marks[token.slot]  # without the lock, so that a slow confirmation does not stop the holder
         if self._confirm and mark.after(token) != mark and self._confirm(text) is not True:
             raise TokenError(f"stale token {token.sort_key}: the cluster does not confirm it", "stale")

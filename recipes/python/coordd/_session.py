@@ -156,7 +156,10 @@ class Session:
 
 
 class Hold:
-    """What a block of Client.lock, semaphore or lead holds. Any thread may use it."""
+    """What a block of Client.lock, semaphore or lead holds. Any thread may use it.
+
+    It has the attributes token, sort_key, slot_tokens and release_asked.
+    """
 
     def __init__(self, session: Session, granted: JSON) -> None:
         self._session = session

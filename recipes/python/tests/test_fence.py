@@ -40,6 +40,10 @@ class FenceTest(unittest.TestCase):
         for v in VECTORS["names"]:
             self.assertEqual(result_of(Guard(v["name"]), token_of(1, v["resource"])), "ok", v)
 
+    def test_refusal_names_the_resource_as_it_was_given(self) -> None:
+        with self.assertRaisesRegex(TokenError, r"not for /job\(1\)$"), Guard("/job(1)").admit(token_of(1)):
+            pass
+
     def test_checks(self) -> None:
         for v in VECTORS["checks"]:
             first = Token.parse(v["steps"][0]["token"])
