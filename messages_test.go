@@ -13,14 +13,12 @@ import (
 
 // ofOthers are messages in docs/TROUBLESHOOTING.md that etcd's packages, gRPC, Go or the kernel write.
 var ofOthers = []string{
-	"connection refused", "context deadline exceeded", "no space left on device", "input/output error", "read-only file system",
-	"address already in use", "cannot assign requested address",
+	"context deadline exceeded", "no space left on device", "input/output error", "read-only file system",
 	"etcdserver: ", "too many operations in txn request", "not enough started members", "required revision has been compacted",
-	"authentication failed, invalid user ID or password", "revision of auth store is old", "too_many_pings",
-	"certificate signed by unknown authority", "client didn't provide a certificate", "tls: bad certificate",
+	"revision of auth store is old", "too_many_pings",
+	"certificate signed by unknown authority", "tls: bad certificate",
 	"first record does not look like a TLS handshake", "active block inhibitor",
 	"certificate has expired or is not yet valid", "expired certificate", "certificate is valid for", "doesn't contain any IP SANs",
-	"private key does not match public key", "certificate required",
 }
 
 // TestMessagesExist: docs/TROUBLESHOOTING.md quotes messages as the programs write them.

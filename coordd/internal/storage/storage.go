@@ -1,17 +1,3 @@
-// Package storage opens the data of a machine: the log and the store of a member, or the copy of an observer. It asks the
-// other machines where the data alone do not tell who this one is, and it refuses data that must not vote. Package datadir
-// documents the files.
-//
-//	storage.go   Open, which chooses among the cases below
-//	create.go    the first start of a member with etcd's flags
-//	recover.go   every later start; damage
-//	owner.go     whether the data are those of this machine
-//	move.go      a member with --join at another address; machine.go what it tells the others
-//	force.go     --force-new-cluster
-//	copy.go      the copy of an observer
-//	role.go      the first data of a machine with --join, and its changes between observer and member
-//	rebuild.go   --rebuild-from-peers with a sound log; replace.go without one
-//	snapshot.go  stores that the running machine receives; defragment.go
 package storage
 
 import (
