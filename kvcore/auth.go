@@ -38,7 +38,8 @@ func (s *Store) admit(req proto.Message) (proto.Message, error) {
 		}
 	}
 	s.author.user = id.User
-	return req, s.Permit(s.current.auth, id, req)
+	a := authorizer{table: s.current.auth, leases: s.leases, id: id}
+	return req, a.check(req)
 }
 
 // isInternal reports whether members make such requests without a user.

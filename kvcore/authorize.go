@@ -14,7 +14,7 @@ import (
 // Permit checks whether a user may make a request, by the users and roles of table and
 // the current leases. It fails with one of package auth's errors.
 func (s *Store) Permit(table *auth.Table, id auth.Identity, req proto.Message) error {
-	a := authorizer{table: table, leases: s.leases, id: id}
+	a := authorizer{table: table, leases: s.leases, id: id, exceptions: true}
 	return a.check(req)
 }
 
@@ -24,6 +24,8 @@ type authorizer struct {
 	table  *auth.Table
 	leases *lease.Table
 	id     auth.Identity
+
+	exceptions bool // count too. They never do for a replicated command: see auth.Table.CheckExceptions
 }
 
 // check returns why the user may not make a request. Those that it does not list are for administrators.
@@ -139,7 +141,10 @@ func (a *authorizer) requireUser() error { return a.table.CheckKnown(a.id) }
 func (a *authorizer) requireAdmin() error { return a.table.CheckAdmin(a.id) }
 
 func (a *authorizer) requireKeys(kind authpb.Permission_Type, key, rangeEnd []byte) error {
-	return a.table.Permit(a.id, kind, key, rangeEnd)
+	if err := a.table.Permit(a.id, kind, key, rangeEnd); err != nil || !a.exceptions || kind != authpb.Permission_WRITE {
+		return err
+	}
+	return a.table.CheckExceptions(a.id, key, rangeEnd)
 }
 
 // requireLease requires an administrator, or a user with this permission for all keys of the lease.

@@ -19,6 +19,7 @@ type permissions struct {
 	revision    uint64 // of the table that they come from
 	root        bool
 	read, write ranges
+	exceptions  []exception
 }
 
 func (r *permissions) allow(kind authpb.Permission_Type, key, rangeEnd []byte) bool {
@@ -47,6 +48,7 @@ func (u *user) permissionsBy(t *Table) *permissions {
 		}
 	}
 	r := &permissions{revision: t.revision, root: slices.Contains(u.Roles, Root), read: merge(read), write: merge(write)}
+	r.exceptions = t.exceptionsOf(u.Roles)
 	u.permissions.Store(r)
 	return r
 }
