@@ -1,0 +1,183 @@
+// Package credentials reads the folders that `coordctl credentials new` makes for clients of a cluster with a secret.
+//
+//	user        the name of a user of the store
+//	password    its password
+//	endpoints   the https URLs of the members, separated by commas
+//	ca.pem      the CAs of the members' certificates
+//
+// Any etcd library can use these files. Most Go programs need only recipes.Connect.
+package credentials
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"unicode"
+	"unicode/utf8"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	grpccredentials "google.golang.org/grpc/credentials"
+)
+
+// The files of a folder.
+const (
+	UserFile      = "user"
+	PasswordFile  = "password"
+	EndpointsFile = "endpoints"
+	CAFile        = "ca.pem"
+)
+
+const (
+	serverName   = "coordd" // is in the certificate of every member
+	maxFileBytes = 64 << 10
+)
+
+// Folder is the content of a folder at one moment.
+type Folder struct {
+	Dir       string
+	User      string
+	Password  string
+	Endpoints []string
+
+	roots *x509.CertPool
+}
+
+// Read reads a folder. Its errors wrap an [fs.PathError], and never quote the password.
+func Read(dir string) (*Folder, error) {
+	f, err := read(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("credentials: %w; give a folder that 'coordctl credentials new' has made", err)
+	} else if err != nil {
+		return nil, fmt.Errorf("credentials: %w", err)
+	}
+	return f, nil
+}
+
+func read(dir string) (f *Folder, err error) {
+	if _, err := os.Stat(dir); err != nil { // also of "", which Join would take for the working directory
+		return nil, err
+	}
+	f = &Folder{Dir: dir}
+	if f.User, err = readFile(dir, UserFile, parseLine); err != nil {
+		return nil, err
+	}
+	if f.Password, err = readFile(dir, PasswordFile, parseLine); err != nil {
+		return nil, err
+	}
+	if f.Endpoints, err = readFile(dir, EndpointsFile, parseEndpoints); err != nil {
+		return nil, err
+	}
+	if f.roots, err = readFile(dir, CAFile, parseCAs); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+func readFile[T any](dir, name string, parse func(string) (T, error)) (value T, err error) {
+	path := filepath.Join(dir, name)
+	info, err := os.Stat(path) // opening a pipe would block
+	if err != nil {
+		return value, err
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxFileBytes {
+		return value, &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf("it must be a regular file of at most %d bytes", maxFileBytes)}
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return value, err
+	}
+	const byteOrderMark = "\ufeff" // some editors add it
+	if value, err = parse(strings.TrimSpace(strings.TrimPrefix(string(content), byteOrderMark))); err != nil {
+		return value, &fs.PathError{Op: "read", Path: path, Err: err}
+	}
+	return value, nil
+}
+
+func parseLine(text string) (string, error) {
+	if text == "" || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
+		return "", errors.New("it must have one line of text")
+	}
+	return text, nil
+}
+
+func parseEndpoints(text string) ([]string, error) {
+	endpoints := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	if len(endpoints) == 0 {
+		return nil, errors.New("it has no endpoint")
+	}
+	for i, endpoint := range endpoints {
+		u, err := url.Parse(endpoint)
+		if err != nil || u.Hostname() == "" || u.Port() == "" || strings.TrimSuffix(endpoint, "/") != "https://"+u.Host {
+			return nil, fmt.Errorf("endpoint %d does not have the form https://HOST:PORT", i+1)
+		}
+	}
+	return endpoints, nil
+}
+
+func parseCAs(text string) (*x509.CertPool, error) {
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(text)) {
+		return nil, errors.New("it has no certificate")
+	}
+	return roots, nil
+}
+
+// String names the folder and its user, so that printing a Folder shows no password.
+func (f *Folder) String() string { return fmt.Sprintf("credentials of %s in %s", f.User, f.Dir) }
+
+// Config returns the configuration of a client. Each connection reads the CAs again, and each login the user and the
+// password, so a running program follows their renewal. Append to its DialOptions; do not replace them.
+func (f *Folder) Config() clientv3.Config {
+	secure := f.tls()
+	return clientv3.Config{
+		Endpoints: f.Endpoints, Username: f.User, Password: f.Password, TLS: secure,
+		DialOptions: append(RequireTLS(secure), grpc.WithChainUnaryInterceptor(f.renewLogin)),
+	}
+}
+
+// tls checks a name that all members have, and no address. So it also works through tunnels.
+func (f *Folder) tls() *tls.Config {
+	var last atomic.Pointer[x509.CertPool]
+	last.Store(f.roots)
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, ServerName: serverName,
+		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it, with the CAs of that moment
+		VerifyConnection: func(state tls.ConnectionState) error {
+			if roots, err := readFile(f.Dir, CAFile, parseCAs); err == nil { // otherwise somebody is replacing the file
+				last.Store(roots)
+			}
+			cert := state.PeerCertificates[0] // a server always has one
+			if _, err := cert.Verify(x509.VerifyOptions{Roots: last.Load(), DNSName: serverName}); err != nil {
+				return fmt.Errorf("%s does not accept its certificate, which is from %q: it belongs to another cluster, or the secret has changed and the folder needs the new %s",
+					filepath.Join(f.Dir, CAFile), cert.Issuer.CommonName, CAFile)
+			}
+			return nil
+		},
+	}
+}
+
+// renewLogin is a gRPC interceptor. It gives logins with the folder's password the one that is there now.
+func (f *Folder) renewLogin(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if login, ok := request.(*pb.AuthenticateRequest); ok && login.Name == f.User && login.Password == f.Password {
+		if now, err := read(f.Dir); err == nil {
+			request = &pb.AuthenticateRequest{Name: now.User, Password: now.Password}
+		}
+	}
+	return invoke(ctx, method, request, reply, conn, opts...)
+}
+
+// RequireTLS returns dial options with which etcd's client asks every endpoint for secure.ServerName, over TLS. Without
+// them it asks for the endpoint's host, and sends passwords in the clear to an endpoint that begins with http://.
+func RequireTLS(secure *tls.Config) []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithTransportCredentials(grpccredentials.NewTLS(secure)), grpc.WithAuthority(secure.ServerName)}
+}
