@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // groupUse is how a command treats the group of the machine's agent.
@@ -56,10 +56,17 @@ func (s *session) follow(environ []string) error {
 	if !flags.Changed("timeout") {
 		s.client.Timeout = store.Timeout
 	}
+	if s.client.Credentials != "" || s.client.SecretFile != "" {
+		return s.useOwnAccess()
+	}
 	if !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, store.Endpoints) {
 		if err := environment.SetBy(flags, "endpoint", strings.Join(store.Endpoints, ","), "the settings of locksmithd"); err != nil {
 			return err
 		}
+	}
+	if store.IsProtected() {
+		s.useAgentsAccess()
+		return nil
 	}
 	isOther := func(endpoint string) bool { return !slices.ContainsFunc(store.Endpoints, sameEndpoint(endpoint)) }
 	if !slices.ContainsFunc(s.client.Endpoints, isOther) {
@@ -68,6 +75,38 @@ func (s *session) follow(environ []string) error {
 		s.withheld = "The credentials of locksmithd are only for its endpoints: " + strings.Join(store.Endpoints, ", ") + "."
 	}
 	return nil
+}
+
+// useOwnAccess finds the endpoints for -credentials or -secret-file.
+func (s *session) useOwnAccess() error {
+	c, store := &s.client, &s.agent.Store
+	switch {
+	case s.cmd.Flags().Changed("endpoint"):
+	case c.Credentials != "":
+		folder, err := credentials.Read(c.Credentials)
+		if err != nil {
+			return s.explain("logging in", err)
+		}
+		c.Endpoints = folder.Endpoints
+	case store.SecretFile == c.SecretFile:
+		c.Endpoints = store.Endpoints
+	default:
+		c.Endpoints = []string{config.LocalMember}
+	}
+	return nil
+}
+
+// useAgentsAccess takes the agent's folder or secret, unless flags describe another store. They are safe for any endpoint,
+// because they accept only members of their own cluster.
+func (s *session) useAgentsAccess() {
+	c, store := &s.client, &s.agent.Store
+	if c.CAFile != "" || c.CertFile != "" || environment.HasPlain(c.Endpoints) {
+		return
+	}
+	c.Credentials, c.SecretFile = store.Credentials, store.SecretFile
+	if c.Username == "" && c.Password == "" && s.agent.Password != "" {
+		c.Username, c.Password = store.Username, s.agent.Password
+	}
 }
 
 func sameEndpoint(a string) func(string) bool {
@@ -83,7 +122,7 @@ func (s *session) useCredentials() {
 	if c.CertFile != "" || c.KeyFile != "" {
 		return
 	}
-	if isReadable(store.CertFile) && isReadable(store.KeyFile) {
+	if environment.IsReadable(store.CertFile) && environment.IsReadable(store.KeyFile) {
 		c.CertFile, c.KeyFile = store.CertFile, store.KeyFile
 	} else if store.CertFile != "" {
 		s.withheld = forbidden
@@ -98,11 +137,6 @@ func (s *session) useCredentials() {
 	} else {
 		s.withheld = forbidden
 	}
-}
-
-func isReadable(path string) bool {
-	file, err := os.Open(path)
-	return err == nil && file.Close() == nil
 }
 
 // checkSettings reports settings of the agent that could not be read. A command that changes the machine's group, or

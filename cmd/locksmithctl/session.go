@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"runtime"
@@ -191,6 +192,12 @@ func (s *session) explain(doing string, err error) error {
 			fmt.Sprintf("  locksmithctl -group '%s' unlock --force --reason WHY '%s'", damaged.Group, damaged.ID)
 	case isDamaged:
 		hint = fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", damaged.Key)
+	case s.client.Credentials != "" && errors.Is(err, rpctypes.ErrAuthFailed):
+		hint = "The user was deleted, or has another password than that in " + s.client.Credentials + ". Run 'coordctl credentials new' or 'renew' on a member."
+	case s.client.Credentials != "" && errors.Is(err, rpctypes.ErrPermissionDenied):
+		hint = "The credentials in " + s.client.Credentials + " do not permit this. Run it on a member, or give -credentials with the role operator."
+	case errors.Is(err, fs.ErrPermission) && s.client.Credentials+s.client.SecretFile != "":
+		hint = "Run this as root, or give your own -credentials."
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		hint = "Check -etcd-username and -etcd-password."
 	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrUserEmpty):

@@ -33,8 +33,8 @@ func (c *controller) private() http.Handler {
 	mux.Handle("GET /settings", answer(func(context.Context) any {
 		p := c.settings.current.Load()
 		s := control.SettingsOf(p.Settings)
-		if p.store.login.client.Password != "" { // root need not open a file that another user names
-			s.Password, s.Store.PasswordFile = p.store.login.client.Password, ""
+		if login := p.store.login.client; login.Password != "" { // root need not send a file that another user names
+			s.Store.Username, s.Password, s.Store.PasswordFile = login.Username, login.Password, ""
 		}
 		return s
 	}))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 const (
@@ -108,6 +110,9 @@ func (r *reloader) start(c *config.Config) (p *agentSetup, err error) {
 		r.invalid, r.triedAt = err, time.Now()
 		anonymous := *c
 		anonymous.Store.Username, anonymous.Store.Password, anonymous.Store.PasswordFile = "", "", ""
+		if c.Store.Credentials != "" {
+			anonymous.Store.Credentials, anonymous.Store.CAFile = "", filepath.Join(c.Store.Credentials, credentials.CAFile)
+		}
 		if p, err = newAgentSetup(&anonymous, r.log, nil); err == nil {
 			p.Settings = c
 			p.Log.Warn("retrying", "error", r.invalid)

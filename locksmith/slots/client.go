@@ -17,8 +17,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // ClientConfig is the address of the store and the credentials for it.
@@ -30,38 +32,70 @@ type ClientConfig struct {
 	Username  string   // empty: no user authentication
 	Password  string
 	Timeout   time.Duration // of authentication; 0: no limit
+
+	// For a cluster with a secret, one of these replaces CAFile, CertFile and KeyFile. It also names the user, unless
+	// Username does.
+	Credentials string // a folder of `coordctl credentials new`; it also has Endpoints, if those are empty
+	SecretFile  string // the cluster's secret; its holder is root
 }
 
 // NewClient returns a client that notices dead members and switches to others.
 // It connects on first use; with a username it authenticates at once.
 func NewClient(c ClientConfig) (*clientv3.Client, error) {
-	switch {
-	case len(c.Endpoints) == 0:
-		return nil, errors.New("slots: no endpoint")
-	case (c.CertFile == "") != (c.KeyFile == ""):
-		return nil, errors.New("slots: a client certificate needs its key, and a key its certificate")
-	case c.Username == "" && c.Password != "":
-		return nil, errors.New("slots: a password needs a username")
-	}
-	tlsConfig, err := c.TLS()
+	config, err := c.access()
 	if err != nil {
 		return nil, err
 	}
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints:            c.Endpoints,
-		TLS:                  tlsConfig,
-		Username:             c.Username,
-		Password:             c.Password,
-		DialTimeout:          c.Timeout,
-		DialKeepAliveTime:    5 * time.Second,
-		DialKeepAliveTimeout: 3 * time.Second,
-		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(addDialError), reconnectSoon(), recipes.HedgeLogins(c.Endpoints)},
-		Logger:               zap.NewNop(), // errors are returned; the default logger would print them as well
-	})
+	if len(c.Endpoints) > 0 {
+		config.Endpoints = c.Endpoints
+	}
+	if c.Username != "" {
+		config.Username, config.Password = c.Username, c.Password
+	}
+	switch {
+	case len(config.Endpoints) == 0:
+		return nil, errors.New("slots: no endpoint")
+	case c.Username == "" && c.Password != "":
+		return nil, errors.New("slots: a password needs a username")
+	}
+	config.DialTimeout, config.DialKeepAliveTime, config.DialKeepAliveTimeout = c.Timeout, 5*time.Second, 3*time.Second
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError), reconnectSoon(), recipes.HedgeLogins(config.Endpoints))
+	config.Logger = zap.NewNop() // errors are returned; the default logger would print them as well
+	client, err := clientv3.New(config)
 	if err != nil {
-		return nil, fmt.Errorf("slots: open client of %s: %w", strings.Join(c.Endpoints, ","), err)
+		return nil, fmt.Errorf("slots: open client of %s: %w", strings.Join(config.Endpoints, ","), err)
 	}
 	return client, nil
+}
+
+// access returns the part of a client's configuration that comes from files.
+func (c *ClientConfig) access() (config clientv3.Config, err error) {
+	switch {
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return config, errors.New("slots: a client certificate needs its key, and a key its certificate")
+	case c.Credentials == "" && c.SecretFile == "":
+		config.TLS, err = c.readCertificates()
+		return config, err
+	case c.Credentials != "" && c.SecretFile != "", c.CAFile != "", c.CertFile != "":
+		return config, errors.New("slots: credentials, a secret and certificates exclude each other")
+	case slices.ContainsFunc(c.Endpoints, func(endpoint string) bool { return strings.HasPrefix(endpoint, "http://") }):
+		return config, errors.New("slots: credentials and secrets need TLS: write https:// in the endpoints")
+	case c.Credentials != "":
+		folder, err := credentials.Read(c.Credentials)
+		if err != nil {
+			return config, err
+		}
+		return folder.Config(), nil
+	case c.Username != "":
+		config.TLS, err = secret.ClientConfig(c.SecretFile)
+	default:
+		config.TLS, err = secret.RootConfig(c.SecretFile)
+	}
+	if err != nil {
+		return config, fmt.Errorf("slots: secret: %w", err)
+	}
+	config.DialOptions = credentials.RequireTLS(config.TLS)
+	return config, nil
 }
 
 // reconnectSoon shortens gRPC's pause between attempts to connect. After an outage it would be two minutes, in which the
@@ -75,6 +109,11 @@ func reconnectSoon() grpc.DialOption {
 // TLS returns nil if no setting asks for TLS. CAFile alone verifies the server;
 // CertFile alone identifies the client.
 func (c *ClientConfig) TLS() (*tls.Config, error) {
+	config, err := c.access()
+	return config.TLS, err
+}
+
+func (c *ClientConfig) readCertificates() (*tls.Config, error) {
 	isHTTPS := func(endpoint string) bool { return strings.HasPrefix(endpoint, "https://") }
 	if c.CAFile == "" && c.CertFile == "" && !slices.ContainsFunc(c.Endpoints, isHTTPS) {
 		return nil, nil

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // Input has the sources for Load.
@@ -86,6 +89,7 @@ func Load(in Input) (*Loaded, error) {
 	}
 	d.checkCoreOSWindow()
 	d.flags(in.Flags)
+	d.completeStore(in.Root)
 	if _, said := d.Origins["blockers.quorum"]; d.Config.Strategy == StrategyReboot && !said {
 		d.Config.Blockers.Quorum = false // a machine that takes no slot needs no store
 	}
@@ -140,6 +144,9 @@ func (d *decoder) warnOfSecrets() {
 	store := &d.Config.Store
 	if store.PasswordFile != "" && readableByOthers(store.PasswordFile) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.password_file: %s can be read by every user: chmod o-r it", store.PasswordFile))
+	}
+	if password := filepath.Join(store.Credentials, credentials.PasswordFile); store.Credentials != "" && readableByOthers(password) {
+		d.Warnings = append(d.Warnings, fmt.Sprintf("store.credentials: %s can be read by every user: chmod o-r it", password))
 	}
 	origin := d.Origins["store.password"] // of a file, with the line
 	if path := origin[:max(strings.LastIndex(origin, ":"), 0)]; store.Password != "" && readableByOthers(path) {

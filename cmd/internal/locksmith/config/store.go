@@ -3,17 +3,22 @@ package config
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // Store is the address of the store and the credentials for it.
 type Store struct {
 	Endpoints    []string      `yaml:"endpoints"`     // http:// or https:// URLs, or host:port
+	Credentials  string        `yaml:"credentials"`   // a folder of `coordctl credentials new`
+	SecretFile   string        `yaml:"secret_file"`   // the cluster's secret, on a member
 	CAFile       string        `yaml:"ca_file"`       // PEM; empty: the system's CAs
 	CertFile     string        `yaml:"cert_file"`     // PEM; needs KeyFile
 	KeyFile      string        `yaml:"key_file"`      // PEM; needs CertFile
@@ -29,6 +34,7 @@ func (s *Store) validate(f *setting.Errors) {
 	for i, e := range s.Endpoints {
 		f.Add(fmt.Sprintf("store.endpoints[%d]", i), endpoint(e))
 	}
+	s.validateProtected(f)
 	f.IfSet("store.ca_file", s.CAFile, setting.Absolute)
 	f.IfSet("store.cert_file", s.CertFile, setting.Absolute)
 	f.IfSet("store.key_file", s.KeyFile, setting.Absolute)
@@ -45,14 +51,71 @@ func (s *Store) validate(f *setting.Errors) {
 	f.Between("store.timeout", s.Timeout, 100*time.Millisecond, 10*time.Minute)
 }
 
+// validateProtected checks the settings for a cluster with a secret.
+func (s *Store) validateProtected(f *setting.Errors) {
+	f.IfSet("store.credentials", s.Credentials, setting.Absolute)
+	f.IfSet("store.secret_file", s.SecretFile, setting.Absolute)
+	f.If(s.Credentials != "" && s.SecretFile != "", "store.secret_file", "store.credentials is also set: remove one")
+	name := "store.credentials"
+	if s.Credentials == "" {
+		name = "store.secret_file"
+	}
+	if s.IsProtected() {
+		f.If(s.hasOwnAccess(), name, "it replaces store.ca_file, store.cert_file and store.username: remove those")
+		f.If(environment.HasPlain(s.Endpoints), name, "it needs TLS: write https:// in store.endpoints")
+	}
+}
+
+// IsProtected reports whether the store is a cluster with a secret. That serves no stranger, also while users are off.
+func (s *Store) IsProtected() bool { return s.Credentials != "" || s.SecretFile != "" }
+
+func (s *Store) hasOwnAccess() bool { return s.CAFile != "" || s.CertFile != "" || s.Username != "" }
+
+const defaultCredentials = "/etc/locksmith/credentials" //nolint:gosec // a path
+
+// LocalMember is the default endpoint of a machine that has the secret.
+const LocalMember = "https://127.0.0.1:2379"
+
+// completeStore adds the defaults for a cluster with a secret, unless the settings describe another store.
+func (d *decoder) completeStore(root string) {
+	s := &d.Config.Store
+	_, hasEndpoints := d.Origins["store.endpoints"]
+	folder, secretFile := filepath.Join(root, defaultCredentials), filepath.Join(root, environment.SecretFile)
+	switch {
+	case s.IsProtected(), s.hasOwnAccess(), hasEndpoints && environment.HasPlain(s.Endpoints):
+	case !isMissing(folder):
+		s.Credentials = folder
+	case environment.IsReadable(secretFile):
+		s.SecretFile = secretFile
+	}
+	if !s.IsProtected() && !isMissing(folder) {
+		d.Warnings = append(d.Warnings, folder+" is not used: remove store.ca_file, store.cert_file, store.username and endpoints with http://")
+	}
+	if hasEndpoints || !s.IsProtected() {
+		return
+	}
+	s.Endpoints = []string{LocalMember}
+	if read, err := credentials.Read(s.Credentials); err == nil { // otherwise there are none, or ClientConfig reports the error
+		s.Endpoints, d.Origins["store.endpoints"] = read.Endpoints, filepath.Join(s.Credentials, credentials.EndpointsFile)
+	}
+}
+
 const maxPasswordFileBytes = 4 << 10
 
 // ClientConfig returns s for [slots.NewClient]. It reads the password from
-// PasswordFile.
+// PasswordFile or Credentials.
 func (s *Store) ClientConfig() (slots.ClientConfig, error) {
 	c := slots.ClientConfig{
 		Endpoints: s.Endpoints, CAFile: s.CAFile, CertFile: s.CertFile, KeyFile: s.KeyFile,
 		Username: s.Username, Password: string(s.Password), Timeout: s.Timeout,
+		Credentials: s.Credentials, SecretFile: s.SecretFile,
+	}
+	if s.Credentials != "" {
+		folder, err := credentials.Read(s.Credentials)
+		if err != nil {
+			return slots.ClientConfig{}, fmt.Errorf("store.%w", err) // it begins with "credentials"
+		}
+		c.Username, c.Password = folder.User, folder.Password
 	}
 	if s.PasswordFile == "" {
 		return c, nil

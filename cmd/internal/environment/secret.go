@@ -1,0 +1,23 @@
+package environment
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// SecretFile is where a member keeps the cluster's secret. Clients use it if they can read it, unless their settings
+// describe another store.
+const SecretFile = "/etc/coordd/secret" //nolint:gosec // a path
+
+// IsReadable reports whether this process can open a file.
+func IsReadable(path string) bool {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe without a writer would block
+	return err == nil && file.Close() == nil
+}
+
+// HasPlain reports whether one of the endpoints rules out TLS.
+func HasPlain(endpoints []string) bool {
+	return slices.ContainsFunc(endpoints, func(endpoint string) bool { return strings.HasPrefix(endpoint, "http://") })
+}
