@@ -21,7 +21,8 @@ var authCommand = command{
 		long: `Enable authentication: from now on the cluster accepts only requests of known users.
 
 Create the user root first, with a password. If root does not have the role root, which permits everything, this command
-creates and grants it. Without a password, root needs a TLS client certificate with the common name root.`,
+creates and grants it. Without a password, root needs a TLS client certificate with the common name root.
+The holder of a cluster's secret is root, and need not create it.`,
 		example: `  coordctl user add root
   coordctl auth enable`,
 		formats: allFormats,
@@ -56,16 +57,27 @@ func enableAuth(r request) error {
 	resp, err := r.AuthEnable(r.ctx)
 	if errors.Is(err, rpctypes.ErrRootRoleNotExist) {
 		resp, err = enableWithRootRole(r)
+	} else if errors.Is(err, rpctypes.ErrRootUserNotExist) && r.secretFile != "" {
+		resp, err = enableWithRoot(r)
 	}
 	if err := r.printUnless(done((*pb.AuthEnableResponse)(resp), "Authentication Enabled"), err); err != nil {
 		return err
 	}
 	if _, err := r.Authenticate(r.ctx, "root", ""); err == nil {
 		r.notef("Warning: the password of root is empty, so anybody can log in as root.")
-	} else if strings.Contains(err.Error(), "no password user") {
+	} else if strings.Contains(err.Error(), "no password user") && r.secretFile == "" {
 		r.notef("Warning: root has no password. Only a client whose TLS certificate has the common name root can now administer users and the cluster.")
 	}
 	return nil
+}
+
+// enableWithRoot is for the holder of a secret. It first adds the user root, who then needs no password.
+func enableWithRoot(r request) (*clientv3.AuthEnableResponse, error) {
+	_, err := r.UserAddWithOptions(r.ctx, "root", "", &clientv3.UserAddOptions{NoPassword: true})
+	if err != nil && !errors.Is(err, rpctypes.ErrUserAlreadyExist) {
+		return nil, err
+	}
+	return enableWithRootRole(r)
 }
 
 // enableWithRootRole first gives the user root the role root. The role may already exist without being granted.

@@ -106,7 +106,7 @@ func (s *session) dialForBackup(ctx context.Context, endpoint string) (grpc.Clie
 	if err != nil {
 		return nil, err
 	}
-	if cfg.TLS, err = s.readTLS(); err != nil {
+	if err := s.readAccess(&cfg); err != nil {
 		return nil, err
 	}
 	c, err := s.clientWith(cfg, endpoint)

@@ -95,7 +95,7 @@ func (c command) execute(r request) error {
 		defer r.untilRefused(diagnose.RestartGrace, r.endpoints...)()
 		r.cmd.SetContext(r.ctx)
 	}
-	return r.explain(c.checkAndRun(r))
+	return r.explainRefusal(r.explain(c.checkAndRun(r)))
 }
 
 func (c command) checkAndRun(r request) error {

@@ -35,6 +35,7 @@ func makeMirrorCommand(f *pflag.FlagSet) command {
 	f.UintVar(&c.maxTxnOps, "max-txn-ops", 128, "maximum number of operations in a transaction of the destination")
 	f.StringVar(&c.destPrefix, "dest-prefix", "", "prefix in the destination that replaces --prefix")
 	noDestPrefix := f.Bool("no-dest-prefix", false, "remove --prefix from the keys in the destination")
+	f.StringVar(&destination.folder, "dest-credentials", "", "`folder` with credentials for the destination")
 	f.StringVar(&destination.secure.Cert, "dest-cert", "", "TLS client certificate file for the destination")
 	f.StringVar(&destination.secure.Key, "dest-key", "", "key file of that certificate")
 	f.StringVar(&destination.secure.Cacert, "dest-cacert", "", "CA certificate file that verifies the destination")
@@ -62,7 +63,7 @@ Every %v the command prints how many keys it has written or deleted so far.`, mi
 			case !*noDestPrefix:
 				c.destPrefix = cmp.Or(c.destPrefix, c.prefix)
 			}
-			destination.spec = r.spec // the timeouts and size limits
+			destination.endpoints, destination.spec = r.args, r.spec // the timeouts and size limits
 			destination.readOnce(r.cmd, "Destination Password: ")
 			return r.connect(r.endpoints, func(r request) error { return c.run(r, destination) })
 		},

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"syscall"
 
@@ -94,21 +93,4 @@ func findCoordd(self string) (string, error) {
 		return "", fmt.Errorf("there is no coordd beside coordctl (%s) or in PATH: install it, or build both with 'make build'", beside)
 	}
 	return found, err
-}
-
-// openBrowser opens a page in a browser if this machine has a display. It ignores failures, because the address was
-// printed.
-func openBrowser(url string) {
-	opener := "xdg-open"
-	switch {
-	case runtime.GOOS == "darwin":
-		opener = "open"
-	case os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "":
-		return
-	}
-	browser := exec.Command(opener, url)
-	ownGroup(browser) // Ctrl-C ends the playground, not the browser
-	if browser.Start() == nil {
-		_ = browser.Process.Release() // nobody waits for it
-	}
 }

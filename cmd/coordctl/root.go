@@ -60,12 +60,12 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 		withFlags(historyCommand), withFlags(undoCommand), leaseCommand(), withFlags(compactionCommand),
 		withFlags(duCommand), withFlags(limitCommand))
 	group("cluster", "Cluster:",
-		withFlags(endpointCommand), memberCommand, moveLeaderCommand, alarmCommand, withFlags(defragCommand),
+		withFlags(endpointCommand), withFlags(consoleCommand), memberCommand, moveLeaderCommand, alarmCommand, withFlags(defragCommand),
 		downgradeCommand, snapshotCommand, backupCommand, withFlags(convertCommand), debugCommand)
 	group("coordination", "Coordination:",
 		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand,
 		latchCommand(), withFlags(locksCommand), epochCommand)
-	group("auth", "Users and roles:", authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
+	group("auth", "Users and roles:", credentialsCommand, authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
 	group("other", "Other:",
 		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand, optionsCommand, completionCommand(), versionCommand)
 	root.SetHelpCommandGroupID("other")

@@ -19,7 +19,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
@@ -34,6 +33,8 @@ type session struct {
 	commandTimeout time.Duration
 	spec           clientv3.Config // only timeouts and size limits
 	secure         clientv3.SecureConfig
+	folder         string // --credentials
+	secretFile     string
 	user           string
 	password       string
 	token          string
@@ -57,6 +58,8 @@ func (s *session) bind(fs *pflag.FlagSet) {
 	fs.IntVar(&s.spec.MaxCallSendMsgSize, "max-request-bytes", 0, "largest request to send, in bytes; 0 means 2 MiB")
 	fs.IntVar(&s.spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "largest response to accept, in bytes; 0 means no limit")
 
+	fs.StringVar(&s.folder, "credentials", "", "`folder` from 'coordctl credentials new', with a user, its password, the CA and the endpoints")
+	fs.StringVar(&s.secretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default "+environment.SecretFile+" if it can be read, unless TLS flags or http:// name another store)")
 	fs.BoolVar(&s.secure.InsecureTransport, "insecure-transport", true, "allow connections without TLS; false uses TLS with the system's CAs even without --cacert")
 	fs.BoolVar(&s.secure.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify the server's certificate; for tests only")
 	fs.StringVar(&s.secure.Cert, "cert", "", "file with the client's TLS certificate")
@@ -95,10 +98,11 @@ func (s *session) readOnce(cmd *cobra.Command, prompt string) {
 			encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
 			cfg.Logger = zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
 		}
-		if err = s.readCredentials(cmd, prompt); err == nil {
-			cfg.Username, cfg.Password, cfg.Token = s.user, s.password, s.token
-			cfg.TLS, err = s.readTLS()
+		if err := s.readCredentials(cmd, prompt); err != nil {
+			return cfg, err
 		}
+		cfg.Username, cfg.Password, cfg.Token = s.user, s.password, s.token
+		err = s.readAccess(&cfg)
 		return cfg, err
 	})
 }
@@ -121,7 +125,7 @@ func (s *session) readEnvironment(cmd *cobra.Command) error {
 			}
 		}
 	}
-	for _, name := range []string{"cert", "key", "cacert"} {
+	for _, name := range []string{"cert", "key", "cacert", "credentials", "secret-file"} {
 		// An empty value is usually an unset shell variable. Stop instead of connecting without TLS.
 		if f := flags.Lookup(name); f.Changed && f.Value.String() == "" {
 			return badArguments("--%s is empty; name a file or leave the flag out", name)
@@ -143,7 +147,8 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 }
 
 func (s *session) clientWith(cfg clientv3.Config, endpoints ...string) (*clientv3.Client, error) {
-	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{recipes.HedgeLogins(endpoints), skipWaitingMachines(len(endpoints), s.longRunning)}
+	cfg.Endpoints = endpoints
+	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), recipes.HedgeLogins(endpoints), skipWaitingMachines(len(endpoints), s.longRunning))
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})
@@ -204,9 +209,9 @@ func (s *session) lacksPassword() bool {
 	return s.user != "" && s.password == "" && !strings.Contains(s.user, ":")
 }
 
-// discover replaces the endpoints if --discovery-srv names a domain. As etcd's clients do, it looks up the SRV records
+// discoverSRV replaces the endpoints if --discovery-srv names a domain. As etcd's clients do, it looks up the SRV records
 // _etcd-client-ssl._tcp and _etcd-client._tcp.
-func (r request) discover() error {
+func (r request) discoverSRV() error {
 	if r.srvDomain == "" {
 		return nil
 	}

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -75,7 +75,7 @@ func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 		return problems + "; check --endpoints"
 	}
 	cfg.Endpoints, cfg.Username, cfg.Password = s.endpoints, "", "" // a login needs a quorum
-	cfg.DialOptions = []grpc.DialOption{skipWaitingMachines(1, false)}
+	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), skipWaitingMachines(1, false))
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return ""

@@ -139,6 +139,7 @@ var notRun = map[string][]string{
 	},
 	"asks Kubernetes; see e2e/kubernetes": {"coordctl tls-secrets"},
 	"starts its own cluster":              {"coordctl play"},
+	"needs a secret; see TestCredentials": {"coordctl console", "coordctl credentials new", "coordctl credentials renew"},
 	"prints nothing; see cmd/coordctl":    {"coordctl make-mirror"},
 	"needs systemd; see e2e/machines":     {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload"},
 }

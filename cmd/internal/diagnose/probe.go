@@ -26,25 +26,32 @@ const (
 // Probe connects to an endpoint as a client does; secure is the configuration if the endpoint uses TLS. It returns nil
 // if the server speaks HTTP/2, which gRPC needs, and otherwise an error that says what to do.
 func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
-	if err := checkForm(endpoint); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := dial(ctx, endpoint)
+	conn, err := Dial(ctx, endpoint, secure, "h2")
 	if err != nil {
 		return err
 	}
 	defer conn.Close() // nothing else is sent on it
-	if isEncrypted(endpoint, secure) {
-		config := cmp.Or(secure.Clone(), new(tls.Config))
-		if config.ServerName == "" {
-			config.ServerName, _, _ = net.SplitHostPort(Address(endpoint)) // the address has a port: dial succeeded
-		}
-		config.NextProtos = []string{"h2"}
-		conn = tls.Client(conn, config)
-	}
 	return adviseTLS(handshake(conn, Address(endpoint)))
+}
+
+// Dial connects to an endpoint as a client does. secure is as for Probe, and protocol is offered in the TLS handshake, which
+// has not begun.
+func Dial(ctx context.Context, endpoint string, secure *tls.Config, protocol string) (net.Conn, error) {
+	if err := checkForm(endpoint); err != nil {
+		return nil, err
+	}
+	conn, err := dial(ctx, endpoint)
+	if err != nil || !isEncrypted(endpoint, secure) {
+		return conn, err
+	}
+	config := cmp.Or(secure.Clone(), new(tls.Config))
+	if config.ServerName == "" {
+		config.ServerName, _, _ = net.SplitHostPort(Address(endpoint)) // the address has a port: dial succeeded
+	}
+	config.NextProtos = []string{protocol}
+	return tls.Client(conn, config), nil
 }
 
 // ProbeAll probes endpoints. It returns those that answer, and what is wrong with the others.
@@ -118,7 +125,7 @@ func handshake(conn net.Conn, address string) error {
 		return errors.New("the server accepts the connection but does not answer")
 	}
 	if _, encrypted := conn.(*tls.Conn); !encrypted && (err != nil || first[0] != 0) {
-		return fmt.Errorf("the server does not accept connections without TLS: write https://%s and give --cacert", address)
+		return fmt.Errorf("the server does not accept connections without TLS: write https://%s and give --cacert; if the cluster has a secret, give --credentials, or be root on a member", address)
 	}
 	return err
 }

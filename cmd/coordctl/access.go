@@ -1,0 +1,91 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/recipes/credentials"
+)
+
+// discover completes the endpoints, and finds the secret of a member. Offline commands need neither.
+func (r request) discover() error {
+	if r.folder != "" && !r.changed("endpoints") {
+		folder, err := credentials.Read(r.folder)
+		if err != nil {
+			return badArguments("--%w", err) // it begins with "credentials"
+		}
+		r.endpoints = folder.Endpoints
+	}
+	if err := r.discoverSRV(); err != nil {
+		return err
+	}
+	if !r.isProtected() && !r.hasTLSFlags() && !environment.HasPlain(r.endpoints) && environment.IsReadable(environment.SecretFile) {
+		r.secretFile = environment.SecretFile
+	}
+	return nil
+}
+
+// isProtected reports whether the session is for a cluster with a secret.
+func (s *session) isProtected() bool { return s.folder != "" || s.secretFile != "" }
+
+func (s *session) hasTLSFlags() bool {
+	return s.secure != clientv3.SecureConfig{InsecureTransport: true}
+}
+
+// readAccess adds TLS to cfg: by the folder, the secret or the TLS flags. The first two also name the user, unless cfg has
+// one.
+func (s *session) readAccess(cfg *clientv3.Config) (err error) {
+	hasUser := cfg.Username != "" || cfg.Token != ""
+	switch {
+	case !s.isProtected():
+		cfg.TLS, err = s.readTLS()
+		return err
+	case s.folder != "" && s.secretFile != "":
+		return badArguments("give either --credentials or --secret-file")
+	case s.secure.Cacert+s.secure.Cert+s.secure.Key != "" || s.secure.InsecureSkipVerify:
+		return badArguments("--credentials and --secret-file exclude --cacert, --cert, --key and --insecure-skip-tls-verify")
+	case environment.HasPlain(s.endpoints):
+		return badArguments("--credentials and --secret-file need TLS: write https:// in --endpoints")
+	case s.folder != "":
+		folder, err := credentials.Read(s.folder)
+		if err != nil {
+			return badArguments("--%w", err)
+		}
+		own := folder.Config()
+		cfg.TLS, cfg.DialOptions = own.TLS, own.DialOptions
+		if !hasUser {
+			cfg.Username, cfg.Password = own.Username, own.Password
+		}
+		return nil
+	case hasUser:
+		cfg.TLS, err = secret.ClientConfig(s.secretFile)
+	default:
+		cfg.TLS, err = secret.RootConfig(s.secretFile)
+	}
+	if err != nil {
+		return badArguments("--secret-file: %w", err)
+	}
+	cfg.DialOptions = credentials.RequireTLS(cfg.TLS)
+	return nil
+}
+
+// explainRefusal replaces the advice about --user if the user comes from a folder.
+func (s *session) explainRefusal(err error) error {
+	if _, explained := errors.AsType[*advisedError](err); explained || s.folder == "" || s.user != "" {
+		return err
+	}
+	switch {
+	case errors.Is(err, rpctypes.ErrAuthFailed):
+		return &advisedError{err, fmt.Sprintf("the user was deleted, or has another password than that in %s; run `coordctl credentials new` or `renew` on a member", s.folder)}
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		return &advisedError{err, fmt.Sprintf("no role of the user in %s permits it; run this on a member, or give other --credentials", s.folder)}
+	case errors.Is(err, rpctypes.ErrUserEmpty):
+		return &advisedError{err, "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"}
+	}
+	return err
+}

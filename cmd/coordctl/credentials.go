@@ -1,0 +1,323 @@
+package main
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/credentials"
+)
+
+var credentialsCommand = command{
+	use:   "credentials",
+	short: "Give a machine, a program or a person access to a cluster with a secret",
+	long: `Credentials are a user with a random password, in a folder with the files user, password, endpoints and ca.pem.
+'coordctl user list' shows the users. 'coordctl user delete NAME' ends the access of one at once.`,
+	example: `  coordctl credentials new web-7 --role reboots
+  coordctl credentials renew web-7`,
+	sub: []command{withFlags(newCredentialsCommand), withFlags(renewCredentialsCommand)},
+}
+
+func newCredentialsCommand(f *pflag.FlagSet) command {
+	var i issuer
+	var wanted rights
+	wanted.bind(f)
+	i.bind(f)
+	return command{
+		use:   "new NAME",
+		short: "Create a user, and a folder with its credentials",
+		long: `Create the user NAME and the folder NAME. Run it on a member, or with --secret-file, or with credentials of role root.
+The first use turns users on. After a failure, run the same command again.
+
+  --role reboots    a machine with locksmithd. It takes slots, and only reads policies, holds and rollouts
+  --role operator   a person or script that also changes those
+  --role root       everything. The backup needs it, and so does managing members and users
+  --prefix /shop/   reading and writing the keys that begin with /shop/
+  --locks           all locks, elections and queues. 'coordctl lock NAME' and 'run' also need --prefix NAME/
+
+Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
+--credentials.`,
+		example: `  coordctl credentials new web-7 --role reboots
+  coordctl credentials new shop --prefix /shop/ --locks
+  coordctl credentials new backup --role root --dir /etc/coordd/backup`,
+		formats: plainFormats,
+		args:    oneNonEmpty("the name of a user"),
+		check:   wanted.check,
+		run:     func(r request) error { return i.run(r, func(r request) error { return i.create(r, wanted.roles()) }) },
+	}
+}
+
+func renewCredentialsCommand(f *pflag.FlagSet) command {
+	var i issuer
+	i.bind(f)
+	return command{
+		use:   "renew NAME",
+		short: "Give a user a new password, and write its folder again",
+		long: `Give the user NAME a new password, and write its folder with the present CA and endpoints. The roles stay.
+
+The old password stops working at once. Running programs use the new one as soon as their folder has it.`,
+		example: `  coordctl credentials renew web-7`,
+		formats: plainFormats,
+		args:    oneNonEmpty("the name of a user"),
+		run:     func(r request) error { return i.run(r, i.renew) },
+	}
+}
+
+// issuer makes the credentials of one user.
+type issuer struct {
+	folder   newFolder
+	isMoving bool // a member still serves clients without credentials
+	usersOn  bool
+}
+
+func (i *issuer) bind(f *pflag.FlagSet) {
+	f.StringVar(&i.folder.dir, "dir", "", "`folder` to write (default ./NAME)")
+	f.StringSliceVar(&i.folder.endpoints, "client-urls", nil, "`URLs` at which the client reaches the cluster (default those of the members)")
+}
+
+var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$`)
+
+// run checks the arguments, looks at the cluster, calls issue and prints the result.
+func (i *issuer) run(r request, issue func(request) error) error {
+	i.folder.user, i.folder.dir = r.args[0], cmp.Or(i.folder.dir, r.args[0])
+	if err := i.check(r); err != nil {
+		return err
+	}
+	return r.connect(r.endpoints, func(r request) (err error) {
+		if i.folder.cas, err = r.readCAs(); err != nil {
+			return err
+		}
+		if err := r.timed(i.inspect); err != nil {
+			return err
+		}
+		if err := issue(r); err != nil {
+			return err
+		}
+		return r.print(i.result())
+	})
+}
+
+func (i *issuer) check(r request) error {
+	switch {
+	case !userName.MatchString(i.folder.user):
+		return badArguments("%q cannot name a user and a folder: begin with a letter or digit, and use at most 128 of those and . _ @ -", i.folder.user)
+	case i.folder.user == auth.Root:
+		return badArguments("the user root belongs to the secret; choose another name, and give it --role root")
+	case r.changed("dir") && r.cmd.Flag("dir").Value.String() == "":
+		return badArguments("--dir is empty; name a folder or leave the flag out")
+	case !r.isProtected():
+		return &advisedError{badArguments("credentials are for a cluster with a secret, and %s is not in use", environment.SecretFile),
+			"run this as root on a member, or give --secret-file; for other clusters, use `coordctl user add`"}
+	}
+	for _, url := range i.folder.endpoints {
+		if address, ok := strings.CutPrefix(url, "https://"); !ok || strings.ContainsAny(address, "/@?#") || setting.HostPort(address) != nil {
+			return badArguments("--client-urls: %q does not have the form https://HOST:PORT", url)
+		}
+	}
+	return nil
+}
+
+// readCAs returns the content of ca.pem.
+func (s *session) readCAs() ([]byte, error) {
+	if s.folder != "" {
+		return os.ReadFile(filepath.Join(s.folder, credentials.CAFile))
+	}
+	keyring, err := secret.Load(s.secretFile)
+	if err != nil {
+		return nil, err
+	}
+	return keyring.ClientCAsPEM(), nil
+}
+
+func (i *issuer) inspect(r request) error {
+	_, err := r.UserGet(r.ctx, auth.Root) // only administrators may
+	if err != nil && !errors.Is(err, rpctypes.ErrUserNotFound) {
+		return err
+	}
+	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(r.ctx, &coordv1.ObserveMembersRequest{})
+	if err != nil {
+		return err
+	}
+	view, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	i.isMoving = slices.ContainsFunc(view.GetMembers(), func(m *coordv1.MemberView) bool {
+		return len(m.GetState().GetUnprotected()) > 0
+	})
+	if len(i.folder.endpoints) == 0 {
+		i.folder.endpoints = clientURLs(view.GetMembers())
+	}
+	if len(i.folder.endpoints) == 0 {
+		return badArguments("no member advertises a host and port; give --client-urls")
+	}
+	status, err := r.AuthStatus(r.ctx)
+	i.usersOn = err == nil && status.Enabled
+	return err
+}
+
+// clientURLs returns where clients reach the members with TLS. It has loopback addresses only if there are no others.
+func clientURLs(members []*coordv1.MemberView) []string {
+	var remote, local []string
+	for _, m := range members {
+		for _, url := range m.GetClientUrls() {
+			address := diagnose.Address(url)
+			switch host, _, _ := net.SplitHostPort(address); {
+			case !strings.HasPrefix(url, "http"): // a Unix socket
+			case isLoopback(host):
+				local = append(local, "https://"+address)
+			default:
+				remote = append(remote, "https://"+address)
+			}
+		}
+	}
+	if len(remote) == 0 {
+		remote = local
+	}
+	return slices.Compact(slices.Sorted(slices.Values(remote)))
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// create makes a new user. Its password gets its place in the folder last, so a folder that has one is complete. A password
+// that was handed out is never used again: that would bring a deleted user back.
+func (i *issuer) create(r request, roles []role) error {
+	earlier, err := i.folder.checkUnused()
+	if err != nil {
+		return err
+	}
+	if err := r.timed(func(r request) error { return i.freeName(r, earlier) }); err != nil {
+		return err
+	}
+	for _, role := range roles {
+		if err := role.ensure(r); err != nil {
+			return err
+		}
+	}
+	password := rand.Text()
+	if err := i.folder.begin(password); err != nil {
+		return err
+	}
+	steps := []func(request) error{
+		i.turnUsersOn,
+		func(r request) error { return errorOf(r.UserAdd(r.ctx, i.folder.user, password)) },
+		func(r request) error { return setRandomPassword(r, i.folder.user, password) },
+	}
+	for _, role := range roles {
+		steps = append(steps, func(r request) error { return errorOf(r.UserGrantRole(r.ctx, i.folder.user, role.name)) })
+	}
+	for _, step := range steps {
+		if err := r.timed(step); err != nil {
+			return fmt.Errorf("%s is not complete, so run the command again: %w", i.folder.dir, err)
+		}
+	}
+	return i.folder.finish(password)
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// freeName fails if the user exists, unless an attempt that failed has created it. The password of that attempt, earlier,
+// proves that. While users are off, no login can, and the unfinished folder must do.
+func (i *issuer) freeName(r request, earlier string) error {
+	name := i.folder.user
+	if _, err := r.UserGet(r.ctx, name); errors.Is(err, rpctypes.ErrUserNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if earlier != "" {
+		if _, err := r.Authenticate(r.ctx, name, earlier); err == nil || errors.Is(err, rpctypes.ErrAuthNotEnabled) {
+			return errorOf(r.UserDelete(r.ctx, name))
+		} else if unreachable(err) {
+			return err
+		}
+	}
+	return &advisedError{fmt.Errorf("the user %s exists", name),
+		fmt.Sprintf("`coordctl credentials renew %s` gives it a new password and folder; `coordctl user delete %[1]s` frees the name", name)}
+}
+
+func (i *issuer) turnUsersOn(r request) error {
+	if i.usersOn {
+		return nil
+	}
+	if i.isMoving {
+		r.notef("Users stay off, because a member still serves clients without TLS. When all clients have credentials, run: coordctl auth enable")
+		return nil
+	}
+	if _, err := enableWithRoot(r); err != nil {
+		return err
+	}
+	r.notef("Turned users on.")
+	return nil
+}
+
+// setRandomPassword sets a password that nobody can guess. Its hash has the lowest cost, since all clients of a member
+// that restarts log in at once.
+func setRandomPassword(r request, user, password string) error {
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+	if err != nil {
+		return err
+	}
+	change := &pb.AuthUserChangePasswordRequest{Name: user, HashedPassword: base64.StdEncoding.EncodeToString(hash)}
+	_, err = clientv3.RetryAuthClient(r.Client).UserChangePassword(r.ctx, change)
+	return clientv3.ContextError(r.ctx, err)
+}
+
+// renew finds out whether it can write the folder before it ends the old password.
+func (i *issuer) renew(r request) error {
+	name, password := i.folder.user, rand.Text()
+	if err := i.folder.checkOwner(); err != nil {
+		return err
+	}
+	if err := r.timed(func(r request) error { return errorOf(r.UserGet(r.ctx, name)) }); err != nil {
+		return err
+	}
+	if err := i.folder.begin(password); err != nil {
+		return err
+	}
+	if err := r.timed(func(r request) error { return setRandomPassword(r, name, password) }); err != nil {
+		return fmt.Errorf("the old password may have ended, so run the command again: %w", err)
+	}
+	if err := i.folder.finish(password); err != nil {
+		return err
+	}
+	err := r.timed(func(r request) error { return errorOf(r.Authenticate(r.ctx, name, password)) })
+	if err != nil && !errors.Is(err, rpctypes.ErrAuthNotEnabled) { // such as for a user with --no-password
+		return fmt.Errorf("try the new password: %w", err)
+	}
+	return nil
+}
+
+func (i *issuer) result() result {
+	shown := struct {
+		User      string   `json:"user"`
+		Dir       string   `json:"dir"`
+		Endpoints []string `json:"endpoints"`
+	}{i.folder.user, i.folder.dir, i.folder.endpoints}
+	return result{json: shown, text: func(t *text) {
+		t.linef("Wrote the credentials of %s to the folder %s, for %s", shown.User, shown.Dir, strings.Join(shown.Endpoints, ","))
+		t.quoted("User", shown.User)
+		t.quoted("Dir", shown.Dir)
+		t.names("Endpoints", shown.Endpoints)
+	}}
+}
