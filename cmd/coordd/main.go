@@ -14,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"time"
+	_ "time/tzdata" // the windows of FleetLock clients name time zones, and not every machine has their rules
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"

@@ -64,6 +64,9 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	if instead := keptMeanings[m.State]; meaning == meanings[plan.Kept] && instead != "" {
 		meaning = instead
 	}
+	if meaning == meanings[plan.Kept] && m.Hold != nil {
+		meaning = "needs a reboot, but is on hold"
+	}
 	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaning)
 	for _, field := range []struct{ name, text string }{
 		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
@@ -87,6 +90,12 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	}
 	for _, why := range m.Why {
 		fmt.Fprintf(w, "  %-11s %s\n", "Because:", line.Printable(why))
+	}
+	if !m.Opens.IsZero() {
+		fmt.Fprintf(w, "  %-11s %s\n", "Not before:", m.Opens.Local().Format(time.DateTime))
+	}
+	if m.Hold != nil {
+		fmt.Fprintf(w, "To end its hold, run: locksmithctl --group '%s' unhold '%s'\n", group, line.Printable(m.Name()))
 	}
 	if m.Holder != nil && m.Holder.Failed != "" && m.Holder.Group == group {
 		fmt.Fprintf(w, "It keeps its slot until its health checks pass, or 'locksmithctl unlock %s'.\n", m.ID)
@@ -118,7 +127,7 @@ func newHistoryCommand(s *session) *cobra.Command {
 	cmd := s.command(&cobra.Command{
 		Use:   "history",
 		Short: "Show the events of the group",
-		Long: `history shows grants, reboots, returns, failures, unlocks and pauses, oldest first. The store
+		Long: `history shows grants, reboots, returns, failures, unlocks, pauses and holds, oldest first. The store
 keeps the last 1,000 events of a group. They are in the order of the store; the times are from the
 clocks of the machines.`,
 		Example: `  locksmithctl history

@@ -27,7 +27,7 @@ func newPlanCommand(s *session) *cobra.Command {
   holds    has a slot; the phase follows in parentheses, or "restart" for that of a unit
   next     gets the next slot
   waits    is in the queue
-  blocked  needs a reboot, but its window or a blocker forbids it ("kept" in JSON)
+  blocked  needs a reboot, but a window, a hold or a blocker forbids it ("kept" in JSON)
   missing  its agent does not respond; it stays listed until it returns or is forgotten
   silent   likewise, but no other agent has confirmed yet that the store could be reached
   failed   is not healthy after its reboot, and was unlocked; only later stages wait for it
@@ -88,6 +88,15 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
 			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
 	}
+	if p.Closed != "" {
+		fmt.Fprintf(w, "Note: %s\n", line.Printable(p.Closed))
+	}
+	for _, h := range p.Schedule.Holds {
+		if !slices.ContainsFunc(p.Machines, func(m plan.Machine) bool { return m.ID == h.ID }) { // the table has the others
+			fmt.Fprintf(w, "%s is %s\n", dash(h.Name()), dash(h.String()))
+		}
+	}
+	printUnscheduled(w, p.Unscheduled)
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
 	if count[plan.Missing] > 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -54,10 +55,11 @@ func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.
 
 func newPolicyCommand(s *session) *cobra.Command {
 	var apply func(*slots.Policy) bool
+	var applySchedule func(*slots.Schedule) bool
 	var cluster bool
 	cmd := s.command(&cobra.Command{
 		Use:   "policy",
-		Short: "Show or change the limits of the group",
+		Short: "Show or change the limits and windows of the group",
 		Long: `policy shows the limits of the group. Flags change them; other limits stay as they are. --cluster
 is for all groups together and has only --max, --per-zone and --zones.
 
@@ -70,31 +72,50 @@ holds a slot, has failed, or is a canary that others wait for.
   release-after      releases it after --dead-after
   release-if-absent  releases it after --dead-after if the agent does not respond
 The last two compare the clocks of machines. A machine that is back but not healthy, and a slot
-that an operator took, are never released this way.`,
+that an operator took, are never released this way.
+
+--window and --blackout replace the whole list; none empties it. A reboot needs both the group's window
+and the machine's own. They and --pause-between also bind restarts and FleetLock clients, but not 'lock'
+and 'reboot'. The days are as in locksmithd's settings, and the time zone is required:
+  --window '23:30 1h UTC' --window 'Mon..Fri 02:00 3h Europe/Berlin' --window 'first sat 02:00 6h UTC'
+  --blackout '2026-12-20..2027-01-02 Europe/Berlin holidays'    until 2 January, 00:00
+  --blackout '2027-03-05 18:00..2027-03-08 06:00 UTC'`,
 		Example: `  locksmithctl policy
   locksmithctl policy --max 3 --per-zone 1 --breaker 2
   locksmithctl policy --dead-holder release-if-absent --dead-after 2h
   locksmithctl policy --count-missing --forget-after 720h
+  locksmithctl policy --window 'Sat,Sun 02:00 3h Europe/Berlin' --pause-between 10m
   locksmithctl policy --cluster --zones 1`,
 		Args: cobra.NoArgs,
 	}, "setting the policy", func(ctx context.Context, _ []string) error {
 		what, _ := s.scope(cluster)
 		t, err := what.Terms(ctx)
-		p := t.Policy
-		if apply(&p) && err == nil {
-			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { apply(p) })
-		}
 		if err != nil {
 			return err
 		}
-		return s.show(p, func(w io.Writer) { printPolicy(w, p, cluster) })
+		if apply(&t.Policy) || applySchedule(&t.Schedule) {
+			var old slots.Terms
+			if old, t, err = what.ChangeTerms(ctx, func(p *slots.Policy, s *slots.Schedule) { apply(p); applySchedule(s) }); err != nil {
+				return err
+			}
+			s.noteReplaced(&old.Schedule, &t.Schedule)
+		}
+		shown := shownPolicy{t.Policy, plan.Current(t.Schedule, time.Now())}
+		s.warnIfUnscheduled(ctx, shown.Schedule)
+		return s.show(shown, func(w io.Writer) { printPolicy(w, shown, cluster) })
 	})
-	apply = policyFlags(cmd.Flags())
+	apply, applySchedule = policyFlags(cmd.Flags()), scheduleFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "limits of all groups together")
 	return cmd
 }
 
-func printPolicy(w io.Writer, p slots.Policy, cluster bool) {
+// shownPolicy is all that policy sets.
+type shownPolicy struct {
+	slots.Policy
+	Schedule slots.Schedule `json:"schedule,omitzero"`
+}
+
+func printPolicy(w io.Writer, p shownPolicy, cluster bool) {
 	count := func(n int) string {
 		if n == 0 {
 			return "no limit"
@@ -125,6 +146,7 @@ func printPolicy(w io.Writer, p slots.Policy, cluster bool) {
 		forgotten = fmt.Sprint("after ", time.Duration(p.ForgetAfterSeconds)*time.Second)
 	}
 	fmt.Fprintf(w, "Missing machines:\t%s\nForgotten:\t%s\n", missing, forgotten)
+	printSchedule(w, &p.Schedule)
 }
 
 func newSetMaxCommand(s *session) *cobra.Command {

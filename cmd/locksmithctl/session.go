@@ -182,6 +182,9 @@ func (s *session) explain(doing string, err error) error {
 		}
 	case isRefused:
 		text = refused.Why
+		if refused.Kind == slots.RefusedOnHold {
+			text, hint = line.Printable("the machine is "+refused.Why), "To end the hold, run: locksmithctl --group '"+s.groupName()+"' unhold HOST"
+		}
 		if refused.Kind == slots.RefusedPaused {
 			hint = "To end the pause of a group, run: locksmithctl resume -group '" + s.groupName() + "'\nTo end that of the cluster, run: locksmithctl resume --cluster"
 		}

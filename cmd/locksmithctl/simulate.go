@@ -26,14 +26,15 @@ const (
 
 func newSimulateCommand(s *session) *cobra.Command {
 	var apply func(*slots.Policy) bool
+	var applySchedule func(*slots.Schedule) bool
 	var fleetFile string
 	var each time.Duration
 	cmd := &cobra.Command{
 		Use:   "simulate",
 		Short: "Show in which order all machines would reboot",
 		Long: `simulate shows when each machine would reboot if all needed a reboot now. It uses the policy of the
-group and the flags, and assumes that each machine is down for --each. It ignores windows, blockers
-and failures, and changes nothing.
+group with its windows and holds, and the flags, and assumes that each machine is down for --each. It
+ignores the machines' own settings for windows, blockers and failures, and changes nothing.
 
 It takes the machines whose agents respond, or with --fleet those of a file: a YAML or JSON list with
 an id and optional hostname, zone, stage, priority and member for each. --fleet needs no store.
@@ -50,7 +51,8 @@ With --count-missing, or such a policy, the machines that do not respond stay do
 				return err
 			}
 			apply(&rules.Group)
-			if err := rules.Group.Check(true); err != nil {
+			applySchedule(&rules.Schedule)
+			if err := errors.Join(rules.Group.Check(true), rules.Schedule.Check()); err != nil {
 				return &failure{text: "Error simulating: " + err.Error()}
 			}
 			if len(machines) == 0 {
@@ -59,11 +61,11 @@ With --count-missing, or such a policy, the machines that do not respond stay do
 			if !rules.Group.CountMissing {
 				absent = nil
 			}
-			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC(), absent...)
+			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC().Truncate(time.Second), absent...)
 			return s.show(rollout, func(w io.Writer) { printRollout(w, rollout, len(machines)) })
 		},
 	}
-	apply = policyFlags(cmd.Flags())
+	apply, applySchedule = policyFlags(cmd.Flags()), scheduleFlags(cmd.Flags())
 	cmd.Flags().StringVar(&fleetFile, "fleet", "", "file with machines, - for standard input")
 	cmd.Flags().DurationVar(&each, "each", 5*time.Minute, "how long each machine is down")
 	return cmd

@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 func newStatusCommand(s *session) *cobra.Command {
@@ -26,6 +29,9 @@ func newStatusCommand(s *session) *cobra.Command {
 		}
 		if p := state.Pause; p != nil && !s.json() { // scripts read the output, and do not know pauses
 			fmt.Fprintf(s.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
+		}
+		if closed, ok := errors.AsType[*slots.RefusedError](state.Schedule.Refuses(time.Now())); ok && !s.json() {
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Note: %s\n", line.Printable(closed.Why))
 		}
 		if len(state.AlsoDown) > 0 && !s.json() {
 			fmt.Fprintf(s.cmd.ErrOrStderr(), "Down besides the holders: %s\n", line.Printable(state.WhoElseIsDown()))

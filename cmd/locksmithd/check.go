@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/locksmith/line"
@@ -165,6 +166,12 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	}
 	if state.Pause != nil {
 		say("slot", "paused by %s: %s", state.Pause.By, state.Pause.Reason)
+	}
+	if !state.Schedule.IsZero() {
+		say("schedule", "with that of the group: %s", agent.Window(p.Schedule, &state.Schedule, p.Self.ID, time.Now(), time.Time{}).Why)
+	}
+	if pause := state.Schedule.PauseBetweenSeconds; pause > 0 {
+		say("schedule", "the group waits %v between machines", time.Duration(pause)*time.Second)
 	}
 	if r, holds := slots.HolderOf(state.Holders, p.Self.ID); holds {
 		say("slot", "this machine holds one: %s since %s, taken by %s: %s", r.Phase, r.PhaseSince.Local().Format(time.RFC3339), r.TakenBy, r.Reason)

@@ -45,6 +45,8 @@ type Status struct {
 	// Undecided says that the agent does not know yet whether a reboot is requested. Later stages wait, and Report keeps
 	// what the list says.
 	Undecided bool `json:"undecided,omitempty"`
+	// Notifies says that the agent has a webhook, and so can tell people about its group.
+	Notifies bool `json:"notifies,omitempty"`
 	// Rollouts is nil if the agent is of a release without rollouts.
 	Rollouts *Consent `json:"rollouts,omitempty"`
 }

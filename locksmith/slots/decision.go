@@ -50,7 +50,7 @@ func (d *decision) view(t *operation, also ...clientv3.Op) (*Snapshot, error) {
 func (d *decision) refuses(t *operation, v *Snapshot) (refused, err error) {
 	t = d.group.begin(t.ctx, t.what) // a grant compares none of the further reads
 	returned := d.group.skew.correct(v.group(d.want.Group), d.now)
-	if refused := v.Rules(d.want.Group).Refuses(v.Holders(), d.want); refused != nil {
+	if refused := d.refusesAlone(v, v.Holders(), returned); refused != nil {
 		return refused, nil
 	}
 	for limit := int64(firstAhead); d.inTurn; {
@@ -92,12 +92,21 @@ func (d *decision) readAhead(t *operation, v *Snapshot, limit int64) error {
 	return nil
 }
 
+// refusesAlone applies the rules that do not depend on other machines' wishes.
+func (d *decision) refusesAlone(v *Snapshot, down []Record, returned map[int]time.Time) error {
+	rules := v.Rules(d.want.Group)
+	rules.Standing.Returned = returned
+	timing := rules.at(d.now)
+	timing.isManual = !d.inTurn && (d.want.TakenBy == TakenByOperator || d.want.TakenBy == TakenByAgent) // an agent would queue
+	return timing.refuses(newDownCounts(down), &d.want)
+}
+
 // judge applies the rules to what v has.
 func (d *decision) judge(v *Snapshot, returned map[int]time.Time) error {
-	rules := v.Rules(d.want.Group)
 	if !d.inTurn {
-		return rules.Refuses(v.Down(), d.want)
+		return d.refusesAlone(v, v.Down(), returned)
 	}
+	rules := v.Rules(d.want.Group)
 	rules.Standing.Returned = returned
 	turns := v.turns(rules, d.want.Group, d.now)
 	var awaited *string
@@ -139,7 +148,7 @@ func (d *decision) addHints(t *operation, v *Snapshot) error {
 func (d *decision) hintReads(v *Snapshot) (reads []clientv3.Op) {
 	g, queued := d.group, append([]Record{d.want}, v.group(d.want.Group).Queue...)
 	if d.want.isRestart() || slices.ContainsFunc(queued, func(r Record) bool { return r.Home != "" }) {
-		reads = append(reads, clientv3.OpGet(g.prefix+termsOfGroups, clientv3.WithPrefix()))
+		reads = append(reads, clientv3.OpGet(g.prefix+termsOfGroups, clientv3.WithPrefix()), clientv3.OpGet(g.prefix+schedules, clientv3.WithPrefix()))
 	}
 	switch own := &v.terms(g.group).Policy; {
 	case v.countsOtherGroups(queued):

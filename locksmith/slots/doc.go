@@ -17,6 +17,7 @@
 //	<prefix>/machines/<group>/<id>/<host>     {"kernel":…,"wanted":…}  a [Machine]; it has no lease
 //	<prefix>/missing/<group>/<id>/<host>      {…,"seen":…}             the machine is missing
 //	<prefix>/slots/missing/<group>            {"count_missing":true}   the rest of the group's policy
+//	<prefix>/slots/schedules/<group>          {"windows":…,"holds":…}  a [Schedule], set by the operator
 //	<prefix>/monitor                          web-7                    who runs [Group.Monitor], with a lease
 //
 // Group and id are escaped as in a URL query, so that no name is a prefix of
@@ -27,13 +28,13 @@
 // a record checks the fence. So a client that has lost its slot changes nothing,
 // even if the same machine has got another slot since.
 //
-// A grant is one transaction over all groups. It compares that the policies and
+// A grant is one transaction over all groups. It compares that the policies, schedules and
 // standings on which the decision is based are unchanged, and that no group has
 // granted a slot since. [Snapshot.Turns] decides. The list of machines is read during
 // the call, and is not compared: a crash or a request after that is concurrent with the grant.
 //
-// Earlier releases do not read the last four kinds of key. They share the slots, but do not
-// count missing machines. For them, a restart has a second holder key in its machine's group.
+// Earlier releases do not read the last five kinds of key. They share the slots, but ignore
+// schedules and missing machines. For them, a restart has a second holder key in its machine's group.
 //
 // Every change is a loop of three steps: read the state, decide, and commit on
 // the condition that every key that was read is unchanged. A commit without an answer is

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Errors for errors.Is.
@@ -17,6 +18,7 @@ var (
 	ErrName      = errors.New("invalid name")                // of a group or a machine
 
 	ErrNotMissing = errors.New("machine is not missing") // so it cannot be forgotten
+	ErrNotOnHold  = errors.New("machine is not on hold")
 )
 
 // DamagedError says that a value in the store cannot be read.
@@ -45,12 +47,20 @@ const (
 	RefusedStage   Refusal = "stage"   // machines of an earlier stage go first, or the soak time is not over
 	RefusedQueue   Refusal = "queue"   // it is another machine's turn
 	RefusedBusy    Refusal = "busy"    // the machine would restart a unit and reboot at the same time
+
+	// The [Schedule] of the machine's group refuses.
+
+	RefusedClosed  Refusal = "closed"   // no window is open, or there is a blackout
+	RefusedOnHold  Refusal = "on hold"  // the machine is on hold
+	RefusedTooSoon Refusal = "too soon" // the pause between machines is not over
 )
 
 // RefusedError says why a machine cannot get a slot now.
 type RefusedError struct {
 	Kind Refusal
 	Why  string // for operators, with names and numbers
+
+	Until time.Time // when a refusal of the [Schedule] ends; zero for all others, and if it never does
 
 	// Only RefusedFull has the following fields.
 

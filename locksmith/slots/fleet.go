@@ -58,7 +58,7 @@ func (s *Snapshot) Stops(group string) *DamagedError {
 // Rules returns the rules for grants in the group.
 func (s *Snapshot) Rules(group string) *Rules {
 	t := s.terms(group)
-	return &Rules{Cluster: s.Policy, ClusterStanding: s.Standing, Group: t.Policy, Standing: t.Standing, homes: s.Groups}
+	return &Rules{Cluster: s.Policy, ClusterStanding: s.Standing, Group: t.Policy, Standing: t.Standing, Schedule: t.Schedule, homes: s.Groups}
 }
 
 // States returns the states of all groups, by name.
@@ -89,6 +89,7 @@ const (
 	histories      = "/history/"
 
 	missingPolicies = "/slots/missing/"
+	schedules       = "/slots/schedules/"
 	entries         = "/machines/"
 	missingMarks    = "/missing/"
 )
@@ -97,7 +98,7 @@ const snapshotPage = 1000 // keys
 
 // Snapshot reads the whole fleet, whichever scope s is. It reads in pages, all at one revision.
 func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
-	return s.begin(ctx, "read fleet").readParts(termsOfGroups, missingPolicies, holders, queues, agents, entries, missingMarks)
+	return s.begin(ctx, "read fleet").readParts(termsOfGroups, missingPolicies, schedules, holders, queues, agents, entries, missingMarks)
 }
 
 // readParts reads the terms of the cluster and some parts of the key space.
@@ -185,18 +186,21 @@ func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
 }
 
 func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
-	parts := []string{termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, entries, missingMarks}
+	parts := []string{termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, schedules, entries, missingMarks}
 	part := parts[slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(path, part) })]
 	escaped, _, _ := strings.Cut(path[len(part):], "/")
 	group, err := url.QueryUnescape(escaped)
 	if err != nil {
 		return damaged(kv, err)
 	}
-	isTerms := part == termsOfCluster || part == termsOfGroups || part == missingPolicies
+	isTerms := part == termsOfCluster || part == termsOfGroups || part == missingPolicies || part == schedules
 	if part == termsOfCluster {
 		group = ""
 	}
 	switch {
+	case part == schedules:
+		s.terms(group).Schedule = Schedule{}
+		err = decodeStrictly(kv, &s.terms(group).Schedule)
 	case part == missingPolicies, isTerms && strings.HasSuffix(path, "/policy"):
 		err = decodePolicy(kv, &s.terms(group).Policy, group != "")
 	case isTerms:
@@ -212,7 +216,7 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	case part == missingMarks:
 		err = s.group(group).addMark(path[len(part):], kv)
 	}
-	if isTerms && part != missingPolicies || part == histories { // the group's policy is written with that for missing machines
+	if part == termsOfCluster || part == termsOfGroups || part == histories { // only these can change a semaphore
 		s.modified = max(s.modified, kv.ModRevision)
 	}
 	damage, _ := errors.AsType[*DamagedError](err)

@@ -47,13 +47,14 @@ func (s *Scope) putPolicy(p Policy) []clientv3.Op {
 type Terms struct {
 	Policy   Policy   `json:"policy"`
 	Standing Standing `json:"standing"`
+	Schedule Schedule `json:"schedule,omitzero"` // only groups have one
 }
 
-// gets returns the reads of both.
+// gets returns the reads of the terms.
 func (s *Scope) gets() []clientv3.Op {
 	ops := []clientv3.Op{clientv3.OpGet(s.policyKey()), clientv3.OpGet(s.standingKey())}
 	if s.group != "" {
-		ops = append(ops, clientv3.OpGet(s.missingPolicyKey()))
+		ops = append(ops, clientv3.OpGet(s.missingPolicyKey()), clientv3.OpGet(s.scheduleKey()))
 	}
 	return ops
 }
@@ -75,6 +76,13 @@ func (s *Scope) Terms(ctx context.Context) (Terms, error) {
 // returns both. It may call change several times. It returns [ErrPolicy] or
 // [ErrMax] if the result is invalid.
 func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, changed Policy, err error) {
+	was, is, err := s.ChangeTerms(ctx, func(p *Policy, _ *Schedule) { change(p) })
+	return was.Policy, is.Policy, err
+}
+
+// ChangeTerms is ChangePolicy that changes the schedule too, in the same transaction. change must replace the lists of the
+// schedule, and not write to them.
+func (s *Scope) ChangeTerms(ctx context.Context, change func(*Policy, *Schedule)) (old, changed Terms, err error) {
 	t := s.begin(ctx, "set policy")
 	err = t.change(func() ([]clientv3.Op, error) {
 		was, err := t.readTerms()
@@ -82,19 +90,20 @@ func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, ch
 			return nil, err
 		}
 		if t.ambiguous == nil { // otherwise an earlier attempt may have written the current policy
-			old = was.Policy
+			old = was
 		}
-		changed = was.Policy
+		changed = was
 		t.class = startWrite
 		before := was.Policy.strictness(s.group != "") // change may write through the pointers of the policy
-		change(&changed)
-		if !before.exceeds(changed.strictness(s.group != "")) { // a stricter policy stops reboots
-			t.class = stopWrite
+		change(&changed.Policy, &changed.Schedule)
+		if !before.exceeds(changed.Policy.strictness(s.group != "")) && changed.Schedule.keeps(&was.Schedule) {
+			t.class = stopWrite // stricter terms stop reboots
 		}
-		if err := changed.Check(s.group != ""); err != nil {
+		if err := changed.Policy.Check(s.group != ""); err != nil {
 			return nil, err
 		}
-		return s.putPolicy(changed), nil
+		ops, err := s.putSchedule(was.Schedule, changed.Schedule)
+		return append(ops, s.putPolicy(changed.Policy)...), err
 	})
 	return old, changed, err
 }
@@ -195,6 +204,7 @@ type State struct {
 	Holders   []Record `json:"holders"`         // in ascending order of machine id, never nil
 	Waiting   int      `json:"waiting"`         // machines in the queue
 	Revision  int64    `json:"revision"`
+	Schedule  Schedule `json:"schedule,omitzero"`
 
 	// AlsoDown are the machines that take a slot without being holders of the group: restarts and missing machines.
 	AlsoDown []Record `json:"also_down,omitempty"`
@@ -205,7 +215,7 @@ func (s *Snapshot) state(group string, down []Record) *State {
 	g := s.group(group)
 	state := &State{
 		Group: group, Max: g.Policy.MaxOr(DefaultMax), Pause: cmp.Or(g.Standing.Pause, s.Standing.Pause),
-		Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision,
+		Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision, Schedule: g.Schedule,
 	}
 	counted := &usage{}
 	for i := range g.Holders {

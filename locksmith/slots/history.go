@@ -28,6 +28,8 @@ const (
 	Resumed  Kind = "resumed"
 
 	Forgotten Kind = "forgotten" // a missing machine was removed from the list
+	PutOnHold Kind = "hold"      // an operator has put a machine on hold
+	Unheld    Kind = "unhold"    // an operator has ended that early
 )
 
 // Event is an entry in the history of a group, written by the transaction that it describes.

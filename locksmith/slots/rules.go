@@ -14,12 +14,13 @@ type Rules struct {
 	ClusterStanding Standing
 	Group           Policy
 	Standing        Standing
+	Schedule        Schedule
 
 	homes map[string]*GroupView // for restarts: the groups of their machines
 }
 
 // Refuses returns why want gets no slot while these machines are down, as a [*RefusedError], or nil if it gets one: see
-// [Snapshot.Down]. It checks in this order: pauses; a restart and a reboot of the same machine; other members of the store
+// [Snapshot.Down]. It knows no time, and so no schedule. It checks in this order: pauses; a restart and a reboot of the same machine; other members of the store
 // that are down; the limits of the group and of the cluster; their zone limits. Machines without a zone share one zone
 // without a name. A further machine that is down never ends a refusal.
 func (r *Rules) Refuses(holders []Record, want Record) error {
@@ -152,7 +153,7 @@ func (p *Policy) refusesZone(what string, down *usage, zone string) error {
 	return nil
 }
 
-// Turn returns why it is not want's turn, or nil if it is. It applies [Rules.Refuses] to the
+// Turn returns why it is not want's turn, or nil if it is. It applies the [Schedule], and [Rules.Refuses] to the
 // holders and to those machines ahead in the queue that could get a slot now. While another
 // machine ahead waits for its zone, machines of other zones pass it.
 //
@@ -190,13 +191,14 @@ type Turns struct {
 	earliest map[string]*Record // by group: a machine of the earliest stage among those that are down, ahead or awaited
 	lost     map[int]*Record    // by stage: of the group's machines that do not respond, the one that has rebooted last, at PhaseSince
 	known    map[machine]bool   // the holders and the machines ahead
+	timing   *timing
 }
 
 // Turns starts at the front of a queue, with the machines of all groups that are down.
 func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 	t := &Turns{
 		rules: r, now: now, holders: newDownCounts(holders), then: newDownCounts(holders),
-		earliest: map[string]*Record{}, lost: map[int]*Record{}, known: map[machine]bool{},
+		earliest: map[string]*Record{}, lost: map[int]*Record{}, known: map[machine]bool{}, timing: r.at(now),
 	}
 	for i := range holders {
 		t.pass(&holders[i])
@@ -210,7 +212,7 @@ func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
 	if t.known[want.machine()] {
 		return true, nil
 	}
-	refused = t.rules.refuses(t.holders, want)
+	refused = t.timing.refuses(t.holders, want)
 	if refused == nil {
 		refused = t.refusesStage(want)
 	}

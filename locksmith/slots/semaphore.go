@@ -163,12 +163,18 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 		rules.Group.Max = new(max(to.Max, len(to.Holders)))
 	}
 	var down []Record
+	isBack := false
 	for _, r := range v.Down() {
 		if r.Group != g.group || r.IsAbsent() || slices.Contains(to.Holders, r.ID) {
 			down = append(down, r)
 			continue
 		}
 		ops = append(append(ops, g.deleteHolder(r)...), g.putRecordEvent(r, Unlocked, takenByV2, "released through the v2 API", now))
+		isBack = isBack || r.reportsNoReturn()
+	}
+	var terms []clientv3.Op
+	if isBack {
+		terms = g.putReturn(own.Terms, 0, now)
 	}
 	for _, id := range to.Holders {
 		if _, holds := HolderOf(own.Holders, id); holds {
@@ -178,7 +184,7 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 		if err := want.Check(); err != nil {
 			return nil, err
 		}
-		if err := rules.Refuses(down, want); err != nil {
+		if err := rules.at(now).refuses(newDownCounts(down), &want); err != nil {
 			return nil, err
 		}
 		down, ops = append(down, want), append(ops, g.grants(want)...)
@@ -188,7 +194,7 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 	}
 	if policy := own.Policy; to.Max != policy.MaxOr(DefaultMax) {
 		policy.Max = &to.Max
-		ops = append(ops, g.putPolicy(policy)...)
+		terms = append(terms, g.putPolicy(policy)...)
 	}
-	return ops, nil
+	return append(ops, terms...), nil
 }

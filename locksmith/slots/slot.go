@@ -78,7 +78,7 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 }
 
 // Paused is Verify that also returns a [*RefusedError] if the cluster, the group or the group in Home is paused or has the
-// limit 0. It is for the last moment before the machine goes down.
+// limit 0, if their windows are closed, or if the machine is on hold. It is for the last moment before the machine goes down.
 func (s *Slot) Paused(ctx context.Context) error {
 	g := s.group
 	t := g.begin(ctx, "verify "+s.Record.ID)
@@ -93,7 +93,11 @@ func (s *Slot) Paused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return v.Rules(g.group).Refuses(nil, s.Record)
+	rules := v.Rules(g.group)
+	if refused := rules.Refuses(nil, s.Record); refused != nil {
+		return refused
+	}
+	return rules.at(time.Now()).forbids(&s.Record)
 }
 
 // read is readHolder for this grant only.
@@ -236,6 +240,10 @@ func (s *Slot) end(
 		ops := append(s.group.deleteHolder(r), t.putRecordEvent(r, kind, by, cmp.Or(reason, r.Note), now))
 		if r.TakenBy == TakenByAgent { // an entry left in the queue by a delayed Enqueue would hold up others
 			ops = append(ops, clientv3.OpDelete(s.group.queueKey(r)))
+		}
+		if returns == nil && kind == Released && r.reportsNoReturn() {
+			pause, err := t.beginPause(r, now)
+			return append(ops, pause...), err
 		}
 		if returns == nil {
 			return ops, nil

@@ -219,16 +219,23 @@ func decodeJSON(kv *mvccpb.KeyValue, value any) error {
 	return nil
 }
 
-// decodePolicy rejects unknown fields: a limit of a newer version must not be ignored, or be
+// decodeStrictly rejects unknown fields: a limit of a newer version must not be ignored, or be
 // lost in the next change.
-func decodePolicy(kv *mvccpb.KeyValue, p *Policy, ofGroup bool) error {
-	if err := decodeJSON(kv, new(Policy)); err != nil { // Decode below would ignore data after the object
+func decodeStrictly[T any](kv *mvccpb.KeyValue, value *T) error {
+	if err := decodeJSON(kv, new(T)); err != nil { // Decode below would ignore data after the object
 		return err
 	}
 	d := json.NewDecoder(bytes.NewReader(kv.Value))
 	d.DisallowUnknownFields()
-	if err := d.Decode(p); err != nil {
+	if err := d.Decode(value); err != nil {
 		return damaged(kv, fmt.Errorf("%w (written by a newer version?)", err))
+	}
+	return nil
+}
+
+func decodePolicy(kv *mvccpb.KeyValue, p *Policy, ofGroup bool) error {
+	if err := decodeStrictly(kv, p); err != nil {
+		return err
 	}
 	if err := p.Check(ofGroup); err != nil {
 		return damaged(kv, err)

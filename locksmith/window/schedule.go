@@ -16,6 +16,7 @@ type Schedule struct {
 	machineID string
 	local     *time.Location
 	windows   []recurrence
+	outer     [][]recurrence // further sets of windows, none of them empty: one window of each must be open too
 	blackouts []span
 	expected  time.Duration
 	jitter    time.Duration
@@ -49,6 +50,20 @@ const (
 	chunk     = 28 * 24 * time.Hour
 	maxChunks = 20 * 27 // twenty years, in steps of half a chunk; blackouts do not count
 )
+
+// Within returns the schedule that is open only while both s and outer are. It has the expected duration and the jitter
+// of s: the reboot must fit into the time that both allow, and the jitter spreads the machines over it.
+func (s *Schedule) Within(outer *Schedule) *Schedule {
+	both := *s
+	both.blackouts, both.outer = slices.Concat(s.blackouts, outer.blackouts), slices.Concat(s.outer, outer.outer)
+	switch {
+	case len(s.windows) == 0:
+		both.windows = outer.windows
+	case len(outer.windows) > 0:
+		both.outer = append(both.outer, outer.windows)
+	}
+	return &both
+}
 
 // At says whether a reboot may start at now. wantedSince is when the reboot was
 // first requested. It only matters for the jitter of a schedule without
@@ -117,9 +132,18 @@ func (s *Schedule) openings(from, to time.Time) []span {
 	if len(s.windows) == 0 {
 		return s.withoutBlackouts([]span{{start: from, end: to, zone: s.local}})
 	}
+	open := union(s.windows, from, to)
+	for _, windows := range s.outer {
+		open = intersection(open, union(windows, from, to))
+	}
+	return s.withoutBlackouts(open)
+}
+
+// union returns the periods that overlap [from, to) in which one of the windows is open, in ascending order.
+func union(windows []recurrence, from, to time.Time) []span {
 	var all []span
-	for i := range s.windows {
-		all = s.windows[i].occurrences(all, from, to)
+	for i := range windows {
+		all = windows[i].occurrences(all, from, to)
 	}
 	slices.SortStableFunc(all, func(a, b span) int { return a.start.Compare(b.start) })
 	merged := all[:0]
@@ -131,7 +155,25 @@ func (s *Schedule) openings(from, to time.Time) []span {
 			merged[n-1].end = o.end
 		}
 	}
-	return s.withoutBlackouts(merged)
+	return merged
+}
+
+// intersection returns the periods that two results of union have in common.
+func intersection(a, b []span) (common []span) {
+	for len(a) > 0 && len(b) > 0 {
+		if b[0].end.Before(a[0].end) {
+			a, b = b, a
+		}
+		both := a[0] // it ends first
+		if b[0].start.After(both.start) {
+			both.start, both.zone = b[0].start, b[0].zone
+		}
+		if both.start.Before(both.end) {
+			common = append(common, both)
+		}
+		a = a[1:]
+	}
+	return common
 }
 
 // occurrences appends the occurrences of the window that overlap [from, to).

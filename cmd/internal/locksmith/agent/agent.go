@@ -98,6 +98,9 @@ type Agent struct {
 	why         []string        // what keeps the agent in its state
 	stepError   string          // why the last step failed; "": it did not fail
 
+	groupSchedule   slots.Schedule // see schedule.go
+	groupScheduleAt time.Time      // when it was read
+
 	member     string    // name of the store's member on this machine, "" if there is none
 	reportedAt time.Time // when the store last confirmed the status
 	memberAt   time.Time // when the store last confirmed member
@@ -192,7 +195,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 2, 22 // per step, at most: see reconcile and wait
+	const checks, exchanges = 2, 23 // per step, at most: see reconcile and wait
 	d := checks*checkTimeout + exchanges*storeTimeout
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:

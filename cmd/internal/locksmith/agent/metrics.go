@@ -49,7 +49,7 @@ func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 	m.schedule.Store(schedule)
 	in.NewGaugeFunc(gauge("locksmithd_slot_held_seconds",
 		"Time since this agent learned that its machine holds a slot; 0 without a slot."), m.heldSeconds)
-	in.NewGaugeFunc(gauge("locksmithd_window_open", "Whether windows and blackouts let this machine start a reboot: 1 or 0."), func() float64 {
+	in.NewGaugeFunc(gauge("locksmithd_window_open", "Whether its own windows and blackouts let this machine start a reboot: 1 or 0."), func() float64 {
 		return number(m.schedule.Load().At(time.Now(), time.Time{}).Open)
 	})
 	for s := range states {

@@ -33,6 +33,7 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
 		return Blocked, []string{r.Why}, nil
 	}
+	a.readGroupSchedule(ctx, now)
 	if why := a.whyClosed(now); why != "" {
 		return Closed, []string{why}, nil
 	}
@@ -74,18 +75,6 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	a.expect(requests, err)
 	a.Metrics.wants(a.wanted != "")
 	return nil
-}
-
-// whyClosed returns why the schedule forbids a reboot now, or "".
-func (a *Agent) whyClosed(now time.Time) string {
-	v := a.Schedule.At(now, a.wantedSince)
-	a.opens = v.Next
-	if v.Open {
-		return ""
-	}
-	a.Metrics.blocked.WithLabelValues("window").Inc()
-	why, _, _ := strings.Cut(v.Why, "; opens ") // the time that is left would change at every check
-	return "the window is " + why
 }
 
 // wait is the step of Idle, Closed, Blocked and Queued.

@@ -95,4 +95,5 @@ func (a *Agent) moveTo(next *Config) {
 	a.Group, a.Self, a.Log = next.Group, next.Self, next.Log
 	a.waiter = a.newWaiter()
 	a.compared, a.memberAt = time.Time{}, time.Time{}
+	a.groupSchedule, a.groupScheduleAt = slots.Schedule{}, time.Time{}
 }

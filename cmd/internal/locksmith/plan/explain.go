@@ -36,15 +36,7 @@ func Explain(ctx context.Context, g *slots.Group, name string, now time.Time) (*
 	if err != nil {
 		return nil, err
 	}
-	machines := Of(snapshot, g.Name(), now).Machines
-	for _, e := range events {
-		if e.ID != "" && !slices.ContainsFunc(machines, func(m Machine) bool { return m.ID == e.ID }) {
-			machines = append(machines, Machine{
-				ID: e.ID, Hostname: e.Hostname, Standing: Absent, Why: []string{"its agent does not respond"},
-			})
-		}
-	}
-	found := find(machines, name)
+	found := find(Of(snapshot, g.Name(), now).known(events, now), name)
 	switch len(found) {
 	case 0:
 		return nil, &NameError{0, fmt.Sprintf("no machine of the group is called %q", name)}
@@ -52,11 +44,34 @@ func Explain(ctx context.Context, g *slots.Group, name string, now time.Time) (*
 		others := func(e slots.Event) bool { return e.ID != found[0].ID }
 		return &Explanation{found[0], slices.DeleteFunc(events, others), snapshot.Damaged}, nil
 	}
+	return nil, ambiguous(name, found)
+}
+
+func ambiguous(name string, found []Machine) *NameError {
 	var names []string
 	for _, m := range found {
 		names = append(names, m.Name()+" ("+m.ID+")")
 	}
-	return nil, &NameError{len(found), fmt.Sprintf("%q may be any of %s", name, strings.Join(names, ", "))}
+	return &NameError{len(found), fmt.Sprintf("%q may be any of %s", name, strings.Join(names, ", "))}
+}
+
+// known returns the machines of the plan, and those that only events or holds name.
+func (p *Plan) known(events []slots.Event, now time.Time) []Machine {
+	machines := slices.Clone(p.Machines)
+	add := func(id, hostname string) {
+		if id != "" && !slices.ContainsFunc(machines, func(m Machine) bool { return m.ID == id }) {
+			m := Machine{ID: id, Hostname: hostname, Standing: Absent, Why: []string{"its agent does not respond"}}
+			m.addHold(p.Schedule.HoldOf(id, now))
+			machines = append(machines, m)
+		}
+	}
+	for _, e := range events {
+		add(e.ID, e.Hostname)
+	}
+	for _, h := range p.Schedule.Holds {
+		add(h.ID, h.Hostname)
+	}
+	return machines
 }
 
 func readWithHistory(ctx context.Context, g *slots.Group) (s *slots.Snapshot, events []slots.Event, err error) {

@@ -29,7 +29,7 @@ type Turn struct {
 }
 
 // ReadForecast simulates the rules of a group from its present state. It assumes that reboots take as long as the recent
-// ones, that a window stays open once it has opened, and that other groups keep the slots that they have. It leaves out
+// ones, that a machine's own window stays open once it has opened, and that other groups keep the slots that they have. It leaves out
 // the machines whose turn depends on a person or a blocker, such as those behind a pause or a failed machine.
 func ReadForecast(ctx context.Context, g *slots.Group, now time.Time) (*Forecast, error) {
 	snapshot, events, err := readWithHistory(ctx, g)
@@ -49,7 +49,7 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
 		s.queue = append(s.queue, &r)
 	}
-	s.awaited = heldUp(snapshot, group)
+	s.awaited = heldUp(snapshot, group, now)
 	for _, r := range snapshot.Down() {
 		if r.Group != group || r.IsAbsent() || r.Failed != "" || each == 0 || now.Sub(r.Since) > overdue*each {
 			s.stuck = append(s.stuck, r)
@@ -74,8 +74,8 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 }
 
 // heldUp returns the machines that want a reboot, and that a blocker or their absence keeps from it.
-func heldUp(s *slots.Snapshot, group string) (found []slots.Record) {
-	for _, m := range Of(s, group, time.Time{}).Machines {
+func heldUp(s *slots.Snapshot, group string, now time.Time) (found []slots.Record) {
+	for _, m := range Of(s, group, now).Machines {
 		if m.Undecided || m.Failed || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
 			found = append(found, slots.Record{ID: m.ID, Group: group, Stage: m.Stage})
 		}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -18,13 +17,10 @@ func Forget(ctx context.Context, g *slots.Group, name, by, reason string, now ti
 	if err != nil {
 		return nil, err
 	}
-	isMeant := func(id, hostname string) bool {
-		return id == name || hostname != "" && (slots.SameHost(hostname, name) || line.Printable(hostname) == name)
-	}
 	var found []slots.Machine
 	var names []string
 	for _, a := range s.Absent(g.Name()) {
-		if isMeant(a.ID, a.Hostname) {
+		if isCalled(a.ID, a.Hostname, name) {
 			found, names = append(found, a.Machine), append(names, a.Name()+" ("+a.ID+")")
 		}
 	}
@@ -36,7 +32,7 @@ func Forget(ctx context.Context, g *slots.Group, name, by, reason string, now ti
 	}
 	for _, m := range Of(s, g.Name(), now).Machines {
 		switch {
-		case !isMeant(m.ID, m.Hostname):
+		case !isCalled(m.ID, m.Hostname, name):
 		case m.Holder != nil:
 			return nil, fmt.Errorf("%w: %q holds a slot; %s", slots.ErrNotMissing, name, m.Holder.HowToRelease())
 		default:

@@ -46,6 +46,8 @@ type Machine struct {
 	Opens    time.Time     `json:"opens,omitzero"`   // when its window opens, if it waits for that
 	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot; that of a restart is of another group
 
+	Hold *slots.MachineHold `json:"hold,omitempty"` // of a machine that is on hold
+
 	Down         bool      `json:"down,omitempty"`      // the limits count it
 	Failed       bool      `json:"failed,omitempty"`    // it is not healthy after its reboot, although it has no slot
 	Undecided    bool      `json:"undecided,omitempty"` // its agent does not know whether it needs a reboot
@@ -77,6 +79,10 @@ type Plan struct {
 
 	// Outdated names the machines whose agents are of an earlier release, and may not follow this plan.
 	Outdated []string `json:"outdated,omitempty"`
+	// Unscheduled names the machines whose agents are of an earlier release, and ignore the schedule of the group.
+	Unscheduled []string `json:"unscheduled,omitempty"`
+	// Closed says why the windows and blackouts of the group forbid reboots now, and until when.
+	Closed string `json:"closed,omitempty"`
 }
 
 // Digest returns the same value for plans that differ only in their revision.
@@ -126,6 +132,7 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 			p.Outdated = append(p.Outdated, cmp.Or(a.Hostname, a.ID))
 		}
 	}
+	p.addSchedule(g, now)
 	return p
 }
 

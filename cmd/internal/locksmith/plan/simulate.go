@@ -59,6 +59,7 @@ type simulation struct {
 	down    []slots.Record // since PhaseSince
 	stuck   []slots.Record // hold a slot and never release it, or are missing
 	awaited []slots.Record // want a reboot and never join the queue
+	allowed []time.Time    // when the schedule ends the refusals of the last admit
 }
 
 // steps advances the time, and yields at each moment at which machines come back or go down.
@@ -82,7 +83,7 @@ func (s *simulation) steps(yield func(back []string, goes []slots.Record) bool) 
 			}
 			times = append(times, s.now.Add(soak), s.now.Add(s.each))
 		}
-		times = slices.DeleteFunc(times, func(at time.Time) bool { return !at.After(s.now) })
+		times = slices.DeleteFunc(append(times, s.allowed...), func(at time.Time) bool { return !at.After(s.now) })
 		if len(times) == 0 {
 			return
 		}
@@ -142,6 +143,7 @@ func (s *simulation) admit() (goes []slots.Record) {
 		isDown[r.Zone] = true
 	}
 	refused := map[kind]bool{}
+	s.allowed = nil
 	noOtherZone := false
 	for i := 0; i < len(s.queue); i++ {
 		r := s.queue[i]
@@ -149,12 +151,19 @@ func (s *simulation) admit() (goes []slots.Record) {
 		if noOtherZone && !isDown[r.Zone] || refused[k] {
 			continue
 		}
-		if _, err := turns.Next(r); err == nil {
+		_, err := turns.Next(r)
+		if err == nil {
 			r.PhaseSince, isDown[r.Zone] = s.now, true
 			s.down, goes = append(s.down, *r), append(goes, *r)
 			copy(s.queue[1:], s.queue[:i]) // few are ahead, and thousands behind
 			s.queue, i = s.queue[1:], i-1
 			continue
+		}
+		if e, ok := errors.AsType[*slots.RefusedError](err); ok && !e.Until.IsZero() {
+			if s.allowed = append(s.allowed, e.Until); e.Kind == slots.RefusedOnHold {
+				continue
+			}
+			break
 		}
 		e, ok := errors.AsType[*slots.RefusedError](turns.Refuses(r))
 		if !ok || e.Kind != slots.RefusedZone && e.Kind != slots.RefusedMember {

@@ -94,7 +94,7 @@
 //	[{"time":"2026-03-01T02:10:00Z", "group":"web", "event":"granted", "id":"4f2e", "hostname":"web-7",
 //	  "by":"locksmithd", "reason":"/run/reboot-required exists", "revision":77}]
 //
-//	event  granted, rebooting, back, failed, returned, released, ended, unlocked, paused, resumed, forgotten
+//	event  granted, rebooting, back, failed, returned, released, ended, unlocked, paused, resumed, forgotten, hold, unhold
 //
 // pause returns the new pause, resume the standing before it, set-max the old and the new limit, unlock the
 // record of the released slot or, if it could not be read, its error, and forget the machine's entry in the list. "by" is
@@ -106,6 +106,21 @@
 //	{"id":"4f2e", "group":"web", "hostname":"web-7", "phase":"held", …}
 //	{"id":"x", "error":"…"}
 //	{"id":"4f2e", "group":"web", "hostname":"web-7", "kernel":"6.12.9", "seen":"2026-03-01T02:00:00Z", …}
+//
+// # Schedules
+//
+//	POST /locksmith/v1/hold          {"group":"web","machine":"web-7","for":"7d","reason":"a migration"}
+//	POST /locksmith/v1/unhold        {"group":"web","machine":"web-7"}
+//	POST /locksmith/v1/set-schedule  {"group":"web","windows":["Sat 02:00 3h UTC"],"blackouts":[],"pause_between":"10m"}
+//
+// hold and unhold are those of locksmithctl, and return the hold. With "force":true, hold accepts an id that the store does
+// not know. set-schedule replaces the fields that it has, as 'locksmithctl policy' does, and returns the schedule:
+//
+//	{"id":"4f2e", "hostname":"web-7", "by":"admin@10.0.0.9", "reason":"a migration", "since":"…", "until":"…", "warnings":["…"]}
+//	{"windows":["Sat 02:00 3h UTC"], "blackouts":["2026-12-20..2027-01-02 UTC holidays"], "pause_between_seconds":600, "holds":[…]}
+//
+// A plan has it as "schedule". "closed" says why its windows and blackouts forbid reboots now, and "unscheduled" names the
+// agents of an earlier release, which ignore it. A machine has its "hold".
 //
 // # Errors
 //

@@ -32,7 +32,7 @@ func invalid(format string, args ...any) apiError {
 
 // Errors in requests that package slots does not check.
 var (
-	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max, unlock or forget below "+base)
+	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max, set-schedule, hold, unhold, unlock or forget below "+base)
 	errMethod    = apiError{http.StatusMethodNotAllowed, codes.Unimplemented, "wrong method: what changes something needs POST, and all else GET or POST"}
 	errTooLarge  = apiError{http.StatusRequestEntityTooLarge, codes.InvalidArgument, "the body is too large: shorten the reason"}
 	errNoMachine = invalid("machine is missing: give a machine id or a hostname")
@@ -61,7 +61,7 @@ func apiErrorOf(err error) apiError {
 	if errors.Is(err, slots.ErrNotMissing) {
 		return fail(codes.FailedPrecondition, "%v", err)
 	}
-	if errors.Is(err, slots.ErrName) || errors.Is(err, slots.ErrMax) { // their texts say what is allowed
+	if errors.Is(err, slots.ErrName) || errors.Is(err, slots.ErrMax) || errors.Is(err, slots.ErrPolicy) { // their texts say what is allowed
 		return invalid("%v", err)
 	}
 	for _, known := range []struct {
@@ -70,6 +70,7 @@ func apiErrorOf(err error) apiError {
 		next string
 	}{
 		{slots.ErrNotHeld, codes.NotFound, "see plan for the machines that hold one"},
+		{slots.ErrNotOnHold, codes.NotFound, "see plan for the holds"},
 		{rpctypes.ErrUserEmpty, codes.InvalidArgument, "log in at /v3/auth/authenticate, and send the token in the header Authorization"},
 		{rpctypes.ErrInvalidAuthToken, codes.Unauthenticated, "log in again"},
 		{rpctypes.ErrAuthOldRevision, codes.InvalidArgument, "log in again"},

@@ -72,6 +72,10 @@ var routes = map[string]route{
 	"set-max": {"POST", "group max", (*request).setMax},
 	"unlock":  {"POST", "group machine reason fence force", (*request).unlock},
 	"forget":  {"POST", "group machine reason", (*request).forget},
+
+	"hold":         {"POST", "group machine for reason force", (*request).hold},
+	"unhold":       {"POST", "group machine", (*request).unhold},
+	"set-schedule": {"POST", "group windows blackouts pause_between", (*request).setSchedule},
 }
 
 // Patterns returns the patterns of all routes for http.ServeMux.

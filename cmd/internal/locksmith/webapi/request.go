@@ -22,6 +22,7 @@ type request struct {
 	Max     *int   `json:"max"`
 	Fence   int64  `json:"fence"`
 	Force   bool   `json:"force"`
+	scheduleFields
 
 	by string       // who makes the request, see operator
 	in *slots.Group // Group
@@ -52,7 +53,7 @@ func parse(r *http.Request, allowed string) (*request, error) {
 		err = json.Unmarshal(text, q)
 	}
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, invalid("%s cannot be a %s", wrong.Field, wrong.Value)
+		return nil, invalid("%s cannot be a %s", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value) // without embedded types
 	}
 	if err != nil {
 		return nil, invalid("a field cannot be read: %v", err)

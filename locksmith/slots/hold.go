@@ -1,0 +1,114 @@
+package slots
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/setting"
+)
+
+// MachineHold keeps one machine from getting a slot for some time. Other machines pass it, but later stages wait for it.
+type MachineHold struct {
+	ID       string    `json:"id"`                 // it alone decides, so a new host name does not end the hold
+	Hostname string    `json:"hostname,omitempty"` // for operators
+	By       string    `json:"by"`
+	Reason   string    `json:"reason"`
+	Since    time.Time `json:"since"`
+	Until    time.Time `json:"until"`
+}
+
+// Name returns the host name or, without one, the machine id.
+func (h *MachineHold) Name() string { return cmp.Or(h.Hostname, h.ID) }
+
+func (h *MachineHold) String() string {
+	return fmt.Sprintf("on hold by %s until %s: %s", h.By, h.Until.UTC().Format(time.RFC3339), h.Reason)
+}
+
+func (h *MachineHold) check() error {
+	if err := checkName("machine id", h.ID); err != nil {
+		return err
+	}
+	if err := setting.Name(h.Reason); err != nil {
+		return fmt.Errorf("slots: reason of the hold: %w: %w", ErrPolicy, err)
+	}
+	if d := h.Until.Sub(h.Since); d < time.Second || d > maxSeconds*time.Second {
+		return fmt.Errorf("slots: length of the hold: %w: it must be from a second to 366 days", ErrPolicy)
+	}
+	return nil
+}
+
+// HoldOf returns the hold of a machine, or nil if it has none now.
+func (s *Schedule) HoldOf(id string, now time.Time) *MachineHold {
+	for i := range s.Holds {
+		if h := &s.Holds[i]; h.ID == id && now.Before(h.Until) {
+			return h
+		}
+	}
+	return nil
+}
+
+// without returns the schedule without the hold of one machine, and without those that have expired.
+func (s Schedule) without(id string, now time.Time) Schedule {
+	s.Holds = slices.DeleteFunc(slices.Clone(s.Holds), func(h MachineHold) bool { return h.ID == id || !now.Before(h.Until) })
+	return s
+}
+
+// PutOnHold stores a hold, which replaces an earlier one of that machine. An agent that has a slot gives it up, unless it has asked
+// for the reboot: see [Slot.Paused]. PutOnHold returns [ErrName] or [ErrPolicy] if the hold is invalid, or the group has too many.
+func (g *Group) PutOnHold(ctx context.Context, h MachineHold) error {
+	if err := h.check(); err != nil {
+		return err
+	}
+	why := fmt.Sprintf("until %s: %s", h.Until.UTC().Format(time.RFC3339), h.Reason)
+	event := Event{Time: h.Since, Kind: PutOnHold, ID: h.ID, Hostname: h.Hostname, By: h.By, Reason: why}
+	t := g.begin(ctx, "put "+h.Name()+" on hold")
+	t.class = stopWrite
+	return t.changeHolds(&event, func(s Schedule) (Schedule, error) {
+		s = s.without(h.ID, h.Since)
+		s.Holds = append(s.Holds, h)
+		return s, nil
+	})
+}
+
+// Unhold ends the hold of a machine, and returns it. It returns [ErrNotOnHold] if there is none.
+func (g *Group) Unhold(ctx context.Context, id, by string, now time.Time) (ended *MachineHold, err error) {
+	event := Event{Time: now, Kind: Unheld, ID: id, By: by}
+	err = g.begin(ctx, "end the hold of "+id).changeHolds(&event, func(s Schedule) (Schedule, error) {
+		if ended = s.HoldOf(id, now); ended == nil {
+			return s, ErrNotOnHold
+		}
+		event.Hostname = ended.Hostname
+		return s.without(id, now), nil
+	})
+	return ended, err
+}
+
+// changeHolds writes a changed schedule and its event, once.
+func (t *operation) changeHolds(event *Event, change func(Schedule) (Schedule, error)) error {
+	err := t.change(func() ([]clientv3.Op, error) {
+		if t.ambiguous != nil { // a second write would undo later changes by others
+			if noted, err := t.get(string(t.putEvent(*event).KeyBytes())); noted != nil || err != nil {
+				return nil, err
+			}
+		}
+		was, err := t.readTerms()
+		if err != nil {
+			return nil, err
+		}
+		changed, err := change(was.Schedule)
+		if err != nil {
+			return nil, err
+		}
+		ops, err := t.putSchedule(was.Schedule, changed)
+		return append(ops, t.putEvent(*event)), err
+	})
+	if t.wrote != 0 {
+		t.trim()
+	}
+	return err
+}

@@ -1,0 +1,184 @@
+package slots
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/locksmith/window"
+)
+
+// Schedule says when the machines of a group may go down, to reboot or to restart a unit. Slots that an operator takes
+// obey only its holds. It has a key of its own, because earlier releases refuse a [Policy] with fields that they do not know.
+type Schedule struct {
+	// Windows are optional days, a start, a length and a time zone: "Sat,Sun 02:00 3h Europe/Berlin". None: always.
+	Windows []string `json:"windows,omitempty"`
+	// Blackouts are a start, the first moment after, a time zone and an optional reason: "2026-12-20..2027-01-02 06:00 UTC sale".
+	Blackouts []string `json:"blackouts,omitempty"`
+	// PauseBetweenSeconds is how long no machine goes down after one has returned.
+	PauseBetweenSeconds int64 `json:"pause_between_seconds,omitempty"`
+	// Holds may include some that have expired. See [Group.PutOnHold].
+	Holds []MachineHold `json:"holds,omitempty"`
+}
+
+// Every waiting machine reads the schedule, so it is small.
+const (
+	maxWindows   = 20
+	maxBlackouts = 100
+	maxHolds     = 200
+)
+
+// IsZero reports whether the schedule allows everything.
+func (s Schedule) IsZero() bool {
+	return len(s.Windows)+len(s.Blackouts)+len(s.Holds) == 0 && s.PauseBetweenSeconds == 0
+}
+
+// Check returns [ErrPolicy] if the schedule cannot be used.
+func (s *Schedule) Check() error {
+	for _, list := range []struct {
+		name     string
+		n, limit int
+	}{{"windows", len(s.Windows), maxWindows}, {"blackouts", len(s.Blackouts), maxBlackouts}, {"machines on hold", len(s.Holds), maxHolds}} {
+		if list.n > list.limit {
+			return fmt.Errorf("slots: %d %s: %w: a group can have %d", list.n, list.name, ErrPolicy, list.limit)
+		}
+	}
+	if _, err := s.compile(); err != nil {
+		return fmt.Errorf("slots: %w: %w", ErrPolicy, err)
+	}
+	return inRange("pause_between_seconds of", s.PauseBetweenSeconds, maxSeconds, ErrPolicy)
+}
+
+// At says whether the windows and blackouts are open. They are closed if they cannot be read, as on a machine that lacks
+// their time zone.
+func (s *Schedule) At(now time.Time) window.Verdict {
+	open, err := s.compile()
+	if err != nil {
+		return window.Verdict{Why: "closed: " + err.Error()}
+	}
+	return open.At(now, time.Time{})
+}
+
+// For returns when one machine may begin a reboot: within its own schedule and that of the group, and after its hold.
+func (s *Schedule) For(id string, own *window.Schedule, now time.Time) (*window.Schedule, error) {
+	var onHold []window.Blackout
+	if h := s.HoldOf(id, now); h != nil {
+		until := h.Until.Add(time.Second - 1) // the format cuts fractions off
+		onHold = append(onHold, window.Blackout{From: "1970-01-01", To: until.Format(time.RFC3339), Reason: "on hold"})
+	}
+	open, err := s.compile(onHold...)
+	if err != nil {
+		return nil, err
+	}
+	return own.Within(open), nil
+}
+
+func (s *Schedule) compile(also ...window.Blackout) (*window.Schedule, error) {
+	all, err := window.New(window.Config{Blackouts: also}, "", time.UTC)
+	if err != nil {
+		return nil, err
+	}
+	var windows []window.Window
+	for _, text := range s.Windows {
+		w, err := parseWindow(text)
+		if err != nil {
+			return nil, fmt.Errorf("window %.300q: %w", text, err)
+		}
+		windows = append(windows, w)
+	}
+	var blackouts []window.Blackout
+	for _, text := range s.Blackouts {
+		b, err := parseBlackout(text)
+		if err != nil {
+			return nil, fmt.Errorf("blackout %.300q: %w", text, err)
+		}
+		blackouts = append(blackouts, b)
+	}
+	listed, err := window.New(window.Config{Windows: windows, Blackouts: blackouts}, "", time.UTC)
+	if err != nil {
+		return nil, err
+	}
+	return all.Within(listed), nil
+}
+
+// The time zone is required: the machines of a group, and its operators, may each have another.
+var (
+	windowPattern   = regexp.MustCompile(`^(.*\d:\d\d) +(\d\S*) +(\pL\S*)$`)
+	blackoutPattern = regexp.MustCompile(`^(\d[\d :TZ+-]*?) *\.\. *(\d\S*(?: +\d+:[\d:]+)?) +(\pL\S*)(?: +(.*))?$`)
+)
+
+func parseWindow(text string) (w window.Window, err error) {
+	parts, err := match(windowPattern, text, "days if any, start, length and time zone, such as 'Sat,Sun 02:00 3h Europe/Berlin'")
+	if err != nil {
+		return w, err
+	}
+	w = window.Window{Start: parts[1], Zone: parts[3]}
+	if w.Length, err = time.ParseDuration(parts[2]); err != nil {
+		return w, fmt.Errorf("%q is not a length such as 3h or 90m", parts[2])
+	}
+	return w, checkAlone(window.Config{Windows: []window.Window{w}})
+}
+
+func parseBlackout(text string) (b window.Blackout, err error) {
+	parts, err := match(blackoutPattern, text, "FROM..TO, time zone and reason if any, such as '2026-12-20..2027-01-02 Europe/Berlin holidays'")
+	if err != nil {
+		return b, err
+	}
+	b = window.Blackout{From: parts[1], To: parts[2], Zone: parts[3], Reason: parts[4]}
+	return b, checkAlone(window.Config{Blackouts: []window.Blackout{b}})
+}
+
+func match(pattern *regexp.Regexp, text, form string) ([]string, error) {
+	if err := setting.Text(text); err != nil {
+		return nil, err
+	}
+	parts := pattern.FindStringSubmatch(strings.TrimSpace(text))
+	if parts == nil {
+		return nil, errors.New("write " + form)
+	}
+	return parts, nil
+}
+
+// checkAlone returns the first mistake of one window or blackout, without its position in a list of settings.
+func checkAlone(c window.Config) error {
+	_, err := window.New(c, "", time.UTC)
+	if err == nil {
+		return nil
+	}
+	first, _, _ := strings.Cut(err.Error(), "\n")
+	_, mistake, _ := strings.Cut(first, "[0].")
+	return errors.New(mistake)
+}
+
+// keeps reports whether s evidently forbids all that was does.
+func (s *Schedule) keeps(was *Schedule) bool {
+	includes := func(all, some []string) bool {
+		return !slices.ContainsFunc(some, func(text string) bool { return !slices.Contains(all, text) })
+	}
+	isNarrower := len(was.Windows) == 0 || len(s.Windows) > 0 && includes(was.Windows, s.Windows)
+	return isNarrower && includes(s.Blackouts, was.Blackouts) && s.PauseBetweenSeconds >= was.PauseBetweenSeconds &&
+		slices.Equal(s.Holds, was.Holds)
+}
+
+func (s *Scope) scheduleKey() string { return s.prefix + schedules + url.QueryEscape(s.group) }
+
+// putSchedule returns the writes that change a schedule: none if it stays as it was.
+func (s *Scope) putSchedule(was, changed Schedule) ([]clientv3.Op, error) {
+	switch {
+	case reflect.DeepEqual(was, changed), was.IsZero() && changed.IsZero():
+		return nil, nil
+	case s.group == "":
+		return nil, fmt.Errorf("slots: policy of the cluster: %w: only groups have windows, blackouts and a pause between machines", ErrPolicy)
+	case changed.IsZero():
+		return []clientv3.Op{clientv3.OpDelete(s.scheduleKey())}, nil
+	}
+	return []clientv3.Op{putJSON(s.scheduleKey(), changed)}, changed.Check()
+}

@@ -1,0 +1,125 @@
+package slots
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// timing is [Rules] at one moment. It adds the schedules: that of the group and, for a restart, that of its machine's group.
+type timing struct {
+	rules    *Rules
+	now      time.Time
+	isManual bool             // an operator asks for the slot, so only holds apply
+	closed   map[string]error // by Record.Home, "" for the group itself: the windows are looked at once for a whole queue
+}
+
+func (r *Rules) at(now time.Time) *timing {
+	return &timing{rules: r, now: now, closed: map[string]error{}}
+}
+
+// refuses is [Rules.Refuses] with the schedules. The reasons that last longest come first.
+func (t *timing) refuses(down *downCounts, want *Record) error {
+	if err := t.rules.refusesPaused(want); err != nil {
+		return err
+	}
+	if err := t.forbids(want); err != nil {
+		return err
+	}
+	if err := t.rules.refuses(down, want); err != nil {
+		return err
+	}
+	return t.refusesTooSoon(want)
+}
+
+// forbids applies holds, windows and blackouts. Unlike the pause between machines, they also stop a machine that has its slot.
+func (t *timing) forbids(want *Record) error {
+	home := &t.rules.home(want).Schedule
+	for _, s := range []*Schedule{&t.rules.Schedule, home} {
+		if h := s.HoldOf(want.ID, t.now); h != nil {
+			return &RefusedError{Kind: RefusedOnHold, Why: h.String(), Until: h.Until}
+		}
+	}
+	if t.isManual {
+		return nil
+	}
+	if err := t.refusesClosed("", &t.rules.Schedule); err != nil || want.Home == "" {
+		return err
+	}
+	return t.refusesClosed(want.Home, home)
+}
+
+func (t *timing) refusesClosed(home string, s *Schedule) error {
+	refused, known := t.closed[home]
+	if !known {
+		refused = s.Refuses(t.now)
+		t.closed[home] = refused
+	}
+	return refused
+}
+
+// Refuses returns a [*RefusedError] while the windows and blackouts are closed. Its text stays the same until they open.
+func (s *Schedule) Refuses(now time.Time) error {
+	if len(s.Windows)+len(s.Blackouts) == 0 {
+		return nil
+	}
+	v := s.At(now)
+	if v.Open {
+		return nil
+	}
+	if i := strings.LastIndex(v.Why, ", in "); i >= 0 && !v.Next.IsZero() {
+		v.Why = v.Why[:i]
+	}
+	return &RefusedError{Kind: RefusedClosed, Why: "the group's window is " + v.Why, Until: v.Next}
+}
+
+// refusesTooSoon applies the pause between machines.
+func (t *timing) refusesTooSoon(want *Record) error {
+	home := t.rules.home(want)
+	pause := time.Duration(max(t.rules.Schedule.PauseBetweenSeconds, home.Schedule.PauseBetweenSeconds)) * time.Second
+	if pause == 0 || t.isManual {
+		return nil
+	}
+	var last time.Time
+	for _, returned := range []map[int]time.Time{t.rules.Standing.Returned, home.Standing.Returned} {
+		for _, at := range returned {
+			if at.After(last) {
+				last = at
+			}
+		}
+	}
+	if last.After(t.now) { // a clock was ahead
+		last = t.now
+	}
+	if until := last.Add(pause); t.now.Before(until) {
+		refused := refuse(RefusedTooSoon, "the group waits %v between machines, until %s", pause, until.UTC().Format(time.RFC3339))
+		refused.Until = until
+		return refused
+	}
+	return nil
+}
+
+// reportsNoReturn reports whether the slot is of another program, such as a FleetLock client. Its release is all that tells
+// of its return.
+func (r *Record) reportsNoReturn() bool {
+	return r.TakenBy != TakenByAgent && r.TakenBy != TakenByOperator && !r.isRestart()
+}
+
+// beginPause returns the writes that begin the pause between machines after such a release.
+func (t *operation) beginPause(r Record, now time.Time) ([]clientv3.Op, error) {
+	terms, err := t.readTerms()
+	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged { // no machine gets a slot
+		return nil, nil
+	}
+	return t.putReturn(terms, r.Stage, now), err
+}
+
+// putReturn returns the write of a return that only the pause between machines needs: none without one.
+func (s *Scope) putReturn(terms Terms, stage int, now time.Time) []clientv3.Op {
+	if terms.Schedule.PauseBetweenSeconds == 0 {
+		return nil
+	}
+	return []clientv3.Op{putJSON(s.standingKey(), terms.Standing.returnLate(stage, now.UTC()))}
+}
