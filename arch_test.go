@@ -35,6 +35,8 @@ var startsGoroutines = []string{
 	"coordd/local/proxy.go",
 	"coordd/local/server.go",
 	"cmd/locksmithd/services.go",
+	"cmd/internal/locksmith/agent/follow.go",
+	"cmd/internal/locksmith/agent/rolloutrestart.go",
 	"cmd/coordd/gateway.go",
 	"cmd/internal/play/play.go",
 	"cmd/internal/diagnose/probe.go",

@@ -6,19 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -121,21 +117,17 @@ func (s *session) restart(c *restart.Config, release bool) error {
 	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})
 }
 
-// addRules adds what the store's members and logind have to say about a restart.
-func (s *session) addRules(c *restart.Config) (err error) {
-	ctx, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
-	defer cancel()
-	member := cmp.Or(c.Member, s.usualMember(c.Unit))
-	if c.Member, err = host.Member(ctx, s.store, member); err != nil {
+func (s *session) site() *restart.Site {
+	return &restart.Site{
+		Store: s.store, Prefix: s.prefix(), Timeout: s.client.Timeout,
+		StoreMember: s.agent.Machine.StoreMember, Quorum: s.agent.Quorum && s.agent.Source != control.FromDefaults,
+	}
+}
+
+func (s *session) addRules(c *restart.Config) error {
+	if err := s.site().AddRules(s.cmd.Context(), c); err != nil {
 		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 	}
-	c.Blocked = func(ctx context.Context) ([]string, error) {
-		if down, err := (bus.Logind{}).IsShuttingDown(ctx); err == nil && down { // not every machine has logind
-			return []string{"this machine shuts down"}, nil
-		}
-		return host.WhyNotRestart(ctx, s.store, member, s.agent.Quorum && s.agent.Source != control.FromDefaults)
-	}
-	c.Inhibit = func(ctx context.Context) (func(), error) { return s.inhibit(ctx, c.Unit) }
 	return nil
 }
 
@@ -159,14 +151,14 @@ func (s *session) awaitGroups(c *restart.Config) error {
 }
 
 // findGroups sets the groups that limit a restart, beside its own.
-func (s *session) findGroups(ctx context.Context, c *restart.Config) (err error) {
-	if template := restart.TemplateOf(c.Unit); template != "" && s.groupName() == restart.GroupOf(c.Unit) {
-		if c.Template, err = slots.NewGroup(s.store, s.prefix(), restart.GroupOf(template)); err != nil {
+func (s *session) findGroups(ctx context.Context, c *restart.Config) error {
+	if err := s.site().AddTemplate(c); err != nil {
+		return err
+	}
+	if !s.cmd.Flags().Changed("prefix") {
+		if err := s.site().AddFormer(ctx, c); err != nil {
 			return err
 		}
-	}
-	if c.Former, err = s.formerGroup(ctx); err != nil {
-		return err
 	}
 	isAtHome := s.agent.Source == control.FromAgent
 	if s.agent.Source == control.FromFiles { // the package may be there only for its restarts
@@ -182,45 +174,6 @@ func (s *session) findGroups(ctx context.Context, c *restart.Config) (err error)
 		c.Home = s.agent.Machine.Group
 	}
 	return nil
-}
-
-// formerGroup returns the group below the default prefix, if the agent has another prefix and restarts have used that
-// group: earlier releases do so whatever the agent's prefix is. Otherwise it returns nil.
-func (s *session) formerGroup(ctx context.Context) (*slots.Group, error) {
-	if s.prefix() == slots.DefaultPrefix || s.cmd.Flags().Changed("prefix") {
-		return nil, nil
-	}
-	former, err := slots.NewGroup(s.store, slots.DefaultPrefix, s.groupName())
-	if err != nil {
-		return nil, err
-	}
-	switch events, err := former.History(ctx, 1); {
-	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return nil, nil
-	case err != nil, len(events) == 0:
-		return nil, err
-	}
-	return former, nil
-}
-
-// usualMember returns which member of the store a restart of the unit stops, as for --member.
-func (s *session) usualMember(unit string) string {
-	name, _, _ := strings.Cut(strings.TrimSuffix(unit, ".service"), "@")
-	if !slices.Contains([]string{"coordd", "coordd.socket", "etcd", "etcd-member"}, name) {
-		return config.MemberNone
-	}
-	return cmp.Or(s.agent.Machine.StoreMember, config.MemberAuto)
-}
-
-// inhibit blocks shutdowns. That also stops agents that take no slot, and those of earlier releases.
-func (s *session) inhibit(ctx context.Context, unit string) (release func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.client.Timeout)
-	defer cancel()
-	lock, err := bus.Logind{}.Inhibit(ctx, "locksmithctl restart", unit+" is being restarted")
-	if err != nil {
-		return nil, err
-	}
-	return func() { _ = lock.Close() }, nil // nothing was written
 }
 
 // dryRestart says whether the restart would begin now.

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
@@ -110,6 +111,7 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup) (*ag
 		Settings: c, Group: s.group, Machine: h, Schedule: schedule, StateDir: h.StateDir, Log: log, Changed: h.Changed,
 		Self:    slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		Version: build.Version(), Notes: host.RebootingUpdaters("/"), Boots: agent.Boots(host.DefaultStateDir),
+		Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Units: unitsOf(c, s),
 	}, h, s}, nil
 }
 

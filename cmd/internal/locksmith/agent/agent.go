@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes"
@@ -57,7 +58,9 @@ type Machine interface {
 // Config describes an agent and its machine.
 type Config struct {
 	Settings *config.Config
-	Group    *slots.Group // nil: the machine reboots without a slot
+	Group    *slots.Group   // nil: the machine reboots without a slot
+	Rollouts *rollout.Store // of the group's store; nil: the agent follows none
+	Units    Units          // for rollouts
 	Machine  Machine
 	Schedule *window.Schedule
 	StateDir host.StateDir
@@ -109,6 +112,9 @@ type Agent struct {
 	claim  string            // of the last slot that the agent requested, see slots.Record; "": none
 	warned map[string]string // the last error by the message of its warning
 
+	follower   follower // see follow.go
+	isVerified bool     // the health checks have passed in this boot
+
 	persisted persistedState // see persist.go
 	compared  time.Time      // when the agent last compared the machine with the store
 	foreign   string         // who else has a slot with the machine's id
@@ -130,6 +136,7 @@ type attempt struct {
 	drained  bool // programs before the reboot have run
 	recorded bool // the state directory says that the machine reboots
 	checked  bool // in Rebooting: the last check found nothing against the reboot
+	asked    bool // logind was asked
 	leaving  bool // in Gone: logind has confirmed the shutdown
 }
 
@@ -140,7 +147,7 @@ const sessionTTLSeconds = 60
 // New returns an agent in state Starting.
 func New(c Config) *Agent {
 	a := &Agent{Config: c, warned: map[string]string{}}
-	a.waiter = a.newWaiter()
+	a.waiter, a.follower.wake = a.newWaiter(), make(chan struct{}, 1)
 	return a
 }
 
@@ -162,6 +169,9 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 			a.stepError = err.Error()
 		}
 	}()
+	a.follow(ctx, now)
+	clock := clockFrom(now)
+	defer func() { a.trackReboots(ctx, clock()) }()
 	switch a.state {
 	case Starting:
 		if err = a.start(ctx, now); err == nil {
@@ -197,6 +207,9 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 func (a *Agent) stepTimeout() time.Duration {
 	const checks, exchanges = 2, 23 // per step, at most: see reconcile and wait
 	d := checks*checkTimeout + exchanges*storeTimeout
+	if a.follows() { // the same again: see follow
+		d *= 2
+	}
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:
 		d += a.callTimeout()
@@ -207,7 +220,7 @@ func (a *Agent) stepTimeout() time.Duration {
 // callTimeout is the limit for all hooks of one side, and for logind, which uses its timeout twice.
 func (a *Agent) callTimeout() time.Duration {
 	hooks := &a.Settings.Hooks
-	const brakes = 2 * storeTimeout // before each program
+	const brakes = 3 * storeTimeout // before each program
 	programs := time.Duration(max(len(a.Settings.HooksOf("before")), len(a.Settings.HooksOf("after")))) * (hooks.Timeout + brakes)
 	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -144,6 +145,10 @@ type world struct {
 	reason   string // for operators, as in Config
 	now      time.Time
 	agent    *Agent
+
+	rollouts *rollout.Store // nil: none
+	allowed  config.Rollouts
+	units    *simulatedUnits
 }
 
 // restart replaces the agent with a new one, as after a boot or a restart of the agent.
@@ -156,9 +161,10 @@ func (w *world) restart() {
 	}
 	settings := &config.Config{
 		Health: w.health, Blockers: config.Blockers{Users: w.users}, Poll: time.Second, Reboot: config.Reboot{BackOff: time.Minute, Reason: w.reason},
+		Rollouts: w.allowed,
 	}
 	w.agent = New(Config{
-		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule,
+		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Units: w.units,
 		Self: slots.Record{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
 		Log:  slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), schedule), StateDir: host.StateDir(w.state),
 	})

@@ -17,7 +17,7 @@ type stop struct {
 
 var errCancelled = errors.New("somebody has cancelled the reboot with shutdown -c")
 
-// brakes checks what operators stop a reboot with: unlock, a pause, the window and shutdown -c. It returns nil if none
+// brakes checks what operators stop a reboot with: unlock, a pause, the end of a rollout, the window and shutdown -c. It returns nil if none
 // of them does. It is quick, so it also runs before each program of the drain, and last before the agent asks logind.
 func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, error) {
 	storeErr := a.onSlot(ctx, func(ctx context.Context) error { return a.slot.Paused(ctx) })
@@ -26,6 +26,12 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 	}
 	if errors.Is(storeErr, slots.ErrNotHeld) {
 		return &stop{BackingOff, storeErr}, nil
+	}
+	if storeErr == nil {
+		var s *stop
+		if s, storeErr = a.rolloutBrake(ctx, clock); s != nil {
+			return s, nil
+		}
 	}
 	a.refresh() // the store may have taken seconds, and the other brakes work without it
 	if why := a.whyClosed(clock()); why != "" {

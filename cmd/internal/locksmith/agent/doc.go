@@ -32,6 +32,7 @@
 //   - The machine never reboots without its slot: the agent verifies the slot's fence
 //     right before it asks logind.
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
+//   - It asks logind or systemd at most once for each attempt of a rollout: see commitTo.
 //   - It does not drain or reboot a machine without end: see refusesRepeat.
 //   - The agent releases a slot when the machine stays up, with the reason, or when the
 //     machine is healthy under another boot id; never in between.

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
@@ -27,6 +28,7 @@ func (a *Agent) abortBlocked(now time.Time, why string) {
 	}
 	if last := a.undone.refuses(); last != "" {
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
+		a.failRollouts(fmt.Sprintf("%d drains were undone because a blocker objected after each: %s", maxUndoneDrains, why), now)
 		a.abort(now, Idle, errors.New(last))
 		return
 	}

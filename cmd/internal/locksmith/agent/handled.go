@@ -20,6 +20,9 @@ type handledRequests struct {
 
 func (s *handledRequests) isZero() bool { return s.reasons == "" && !s.all }
 
+// isSpent reports whether the last reboot has completed all requests.
+func (a *Agent) isSpent() bool { return !a.handled.isZero() && !a.isForRollout() }
+
 // handledBy returns the requests that a reboot completed from its reason for operators. The
 // setting reboot.reason says nothing about them.
 func (a *Agent) handledBy(reason string, went time.Time) handledRequests {

@@ -83,7 +83,7 @@ func (a *Agent) endRowIfQuiet(now time.Time) {
 
 // refusesRepeat returns why the agent does not try again for the current requests, or the zero Reason.
 func (a *Agent) refusesRepeat(now time.Time) host.Reason {
-	if !a.handled.isZero() {
+	if a.isSpent() {
 		return host.Reason{Blocker: "spent", Why: "the machine has already rebooted for this request: " + a.requests}
 	}
 	if until := a.cancelledUntil(now); until.After(now) {
@@ -92,7 +92,7 @@ func (a *Agent) refusesRepeat(now time.Time) host.Reason {
 	if why := a.undone.refuses(); why != "" {
 		return host.Reason{Blocker: "drain", Why: why}
 	}
-	if n := a.rebootsInARow(); n >= maxRebootsInARow && !a.recorded {
+	if n := a.rebootsInARow(); n >= maxRebootsInARow && !a.recorded && !a.isForRollout() {
 		return host.Reason{Blocker: "loop", Why: fmt.Sprintf("the machine has rebooted %d times in a row, and is asked again: %s; remove the cause, or delete %s",
 			n, a.requests, a.StateDir.Path(rebootsFile))}
 	}

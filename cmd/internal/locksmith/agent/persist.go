@@ -135,10 +135,10 @@ type lastReboot struct {
 func (a *Agent) recordReboot() {
 	b, _ := json.Marshal(lastReboot{a.bootID, a.wanted, a.requests}) // strings can always be encoded
 	a.warn("cannot save the reason of the reboot", a.StateDir.Write(lastRebootFile, string(b)))
-	if !a.recorded {
+	if !a.recorded && !a.isForRollout() {
 		a.setRebootsInARow(a.rebootsInARow() + 1)
+		a.recorded = true
 	}
-	a.recorded = true
 }
 
 // forgetReboot undoes recordReboot for a machine that stays up.

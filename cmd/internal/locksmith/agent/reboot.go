@@ -54,7 +54,8 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 // have not answered. Then the last answer stays, and later stages wait for the next.
 func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	requests, err := a.Machine.Wanted(ctx)
-	if a.decided = len(requests) > 0 || err == nil; !a.decided {
+	ofRollouts := a.askRollouts(now)
+	if a.decided = len(requests)+len(ofRollouts) > 0 || err == nil; !a.decided {
 		if a.wanted == "" {
 			a.Metrics.wanted.Reset()
 		}
@@ -62,6 +63,7 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 	}
 	a.warn("cannot check all triggers", err)
 	a.review(ctx, requests, err, now)
+	requests = append(requests, ofRollouts...)
 	a.undone.review(requests, now, a.Settings)
 	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
 		a.wantedSince = now
@@ -230,7 +232,8 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 		a.warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
 		return nil
 	})
-	if s == nil && err != nil {
+	if s == nil && err != nil && ctx.Err() == nil {
+		a.failRollouts("the drain has failed: "+err.Error(), clock())
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
 		return &stop{BackingOff, err}
 	}
@@ -252,6 +255,10 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.removePlaceholder(ctx)
+	if err := a.commitTo(a.follower.requested, now); err != nil {
+		a.abort(now, BackingOff, err)
+		return 0, nil
+	}
 	return 0, a.ask(ctx, now)
 }
 
@@ -262,6 +269,7 @@ const uncertainTimeout = 2 * time.Minute // how long after an uncertain answer t
 func (a *Agent) ask(ctx context.Context, now time.Time) error {
 	rebootCtx, cancel := context.WithTimeout(ctx, a.callTimeout())
 	defer cancel()
+	a.asked = true
 	err := a.Machine.Reboot(rebootCtx)
 	switch {
 	case err == nil:

@@ -24,8 +24,14 @@ func (a *Agent) refresh() *Config {
 		return nil
 	}
 	next := a.Latest(a.Group)
+	if next.Settings != a.Settings { // they may allow other rollouts
+		a.follower.isStale.Store(true)
+	}
 	a.checked = a.checked && next.Machine == a.Machine // it may have other blockers
 	a.Settings, a.Machine, a.Schedule, a.Notes = next.Settings, next.Machine, next.Schedule, next.Notes
+	if next.Group == a.Group { // otherwise they use another client
+		a.Units = next.Units
+	}
 	a.Metrics.schedule.Store(next.Schedule)
 	return next
 }
@@ -39,6 +45,10 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 	isOff := next.Settings.Strategy == config.StrategyOff
 	isElsewhere := isOff || next.Group != a.Group || next.Self.ID != a.Self.ID
 	if !isElsewhere && reflect.DeepEqual(next.Self, a.Self) {
+		a.follower.isLeaving = false
+		return false
+	}
+	if !a.follower.stopRestart() { // it has its own slot
 		return false
 	}
 	switch a.state {
@@ -53,8 +63,8 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 	}
 	if slot := a.sameSlot(ctx, next); slot != nil {
 		a.waiter.Detach() // a holder without a status counts as absent
-		a.slot, a.Group = slot, next.Group
-		a.waiter = a.newWaiter()
+		a.slot = slot
+		a.useStoreOf(next)
 		return true
 	}
 	if a.state == Holding || a.state == Draining || a.state == Rebooting {
@@ -92,8 +102,14 @@ func (a *Agent) leave(ctx context.Context, now time.Time) {
 }
 
 func (a *Agent) moveTo(next *Config) {
-	a.Group, a.Self, a.Log = next.Group, next.Self, next.Log
-	a.waiter = a.newWaiter()
+	a.Self, a.Log = next.Self, next.Log
+	a.useStoreOf(next)
 	a.compared, a.memberAt = time.Time{}, time.Time{}
 	a.groupSchedule, a.groupScheduleAt = slots.Schedule{}, time.Time{}
+}
+
+func (a *Agent) useStoreOf(next *Config) {
+	a.Group, a.Rollouts, a.Units = next.Group, next.Rollouts, next.Units
+	a.waiter = a.newWaiter()
+	a.follower.leave()
 }

@@ -19,6 +19,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	a.running = a.Machine.Running(checkCtx)
 	a.loadState()
 	a.loadLastReboot()
+	a.follower.load(a.StateDir)
 	a.compared = now
 	a.checkScheduledShutdown(checkCtx)
 	if a.Group != nil {
@@ -248,7 +249,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		a.setUpgrade(upgrade{})
 		a.decided = true
 	}
-	a.slot, a.wanted = nil, ""
+	a.slot, a.wanted, a.isVerified = nil, "", true
 	a.transition(Idle, now, why)
 	return nil
 }

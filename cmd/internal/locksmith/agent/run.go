@@ -29,6 +29,7 @@ func (a *Agent) Run(ctx context.Context) {
 			changed = nil
 			continue
 		}
+		a.watchRollouts(ctx)
 		was, lastError := a.state, a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {
@@ -74,6 +75,9 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 		return
 	}
 	d = min(d, max(a.Settings.Poll, maxBackoff)) // look at the machine also during a wait of hours
+	if a.follower.hasOpenTasks() {
+		d = min(d, maxBackoff)
+	}
 	a.notifyStatus(d)
 	for end := time.After(d); ; {
 		select {
@@ -85,6 +89,7 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 		case err := <-group:
 			a.warn("cannot watch the group", err)
 		case <-a.Changed:
+		case <-a.follower.wake:
 		}
 		return
 	}
@@ -100,6 +105,7 @@ const shutdownTimeout = 3 * time.Second
 // end cleans up in the store: the machine leaves the queue at once. If it goes down or has a slot, its status remains
 // until the lease ends, because a holder without one may lose its slot. The placeholder remains for the next agent.
 func (a *Agent) end() {
+	a.endFollowing()
 	if a.waiter.Session == nil || a.state == Gone || a.slot != nil {
 		a.waiter.Detach()
 		return

@@ -38,6 +38,10 @@ func (a *Agent) whyClosed(now time.Time) string {
 		return ""
 	}
 	a.Metrics.blocked.WithLabelValues("window").Inc()
+	return closedBecause(v)
+}
+
+func closedBecause(v window.Verdict) string {
 	why, _, _ := strings.Cut(v.Why, "; opens ") // the time that is left would change at every check
 	return why
 }

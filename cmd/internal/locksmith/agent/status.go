@@ -43,8 +43,8 @@ func (a *Agent) status() slots.Status {
 	s := slots.Status{
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.member, BootID: a.bootID,
-		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version,
-		Spent: a.wanted != "" && !a.handled.isZero(), Undecided: !a.decided && a.state != Failed,
+		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version, Rollouts: a.consent(),
+		Spent: a.wanted != "" && a.isSpent(), Undecided: !a.decided && a.state != Failed,
 		Kernel: a.running.Kernel, OS: a.running.OS, PreviousBoot: a.persisted.bootBefore(a.bootID),
 		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled, a.fellBack), func(note string) bool { return note == "" }),
 	}
@@ -87,6 +87,7 @@ func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
 	if a.slot != nil { // a holder without a status counts as absent, and may lose its slot
 		ctx = coordv1.WithReserve(ctx)
 	}
+	err = errors.Join(err, a.reportProgress(ctx))
 	s := a.status()
 	if a.waiter.HasReported(s) && now.Sub(a.reportedAt).Abs() < reportPoll {
 		return err

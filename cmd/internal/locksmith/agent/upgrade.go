@@ -20,7 +20,7 @@ type upgrade struct {
 // expect records what the requests want to boot. failed is the error of the triggers that did not answer: what
 // those wanted stays.
 func (a *Agent) expect(requests []host.Request, failed error) {
-	if len(requests) == 0 || !a.handled.isZero() {
+	if len(requests) == 0 || a.isSpent() {
 		a.setUpgrade(upgrade{})
 		return
 	}

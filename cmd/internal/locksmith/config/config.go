@@ -44,6 +44,7 @@ type Config struct {
 	Poll     time.Duration `yaml:"poll"` // between two checks of the machine; 10ms to 1h
 
 	Kubernetes Kubernetes `yaml:"kubernetes"`
+	Rollouts   Rollouts   `yaml:"rollouts"`
 }
 
 // Window has the settings windows, blackouts, expected_duration and jitter.
@@ -87,6 +88,16 @@ type Triggers struct {
 	DNF             bool     `yaml:"dnf"`              // ask dnf whether a kernel or a core library was updated
 	UpdateEngine    bool     `yaml:"update_engine"`    // listen to Flatcar's update_engine, and to locksmithctl send-need-reboot
 }
+
+// Rollouts says what a rollout may ask of this machine.
+type Rollouts struct {
+	Reboot       bool     `yaml:"reboot"`
+	Restart      []string `yaml:"restart"`       // full names of the units that it may restart
+	WithoutUsers bool     `yaml:"without_users"` // also on a store without users, where anybody can start one
+}
+
+// Any reports whether the machine follows some rollouts.
+func (r *Rollouts) Any() bool { return r.Reboot || len(r.Restart) > 0 }
 
 // Blockers says what may forbid a reboot.
 type Blockers struct {

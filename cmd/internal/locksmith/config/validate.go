@@ -28,7 +28,8 @@ func (c *Config) Validate() error {
 	c.Reboot.validate(&f)
 	f.IfSet("metrics.listen", c.Metrics.Listen, setting.HostPort)
 	f.Between("poll", c.Poll, 10*time.Millisecond, time.Hour)
-	c.Triggers.validate(&f)
+	c.Triggers.validate(&f, c.Rollouts.Reboot)
+	c.Rollouts.validate(&f, c.Strategy)
 	_, err := window.New(c.Window, "", time.UTC)
 	f = append(f, err)
 	c.Blockers.validate(&f)
@@ -67,8 +68,17 @@ func (r *Reboot) validate(f *setting.Errors) {
 	f.Add("reboot.reason", setting.Text(r.Reason))
 }
 
-func (t *Triggers) validate(f *setting.Errors) {
-	isSet := t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.DNF || t.UpdateEngine
+func (r *Rollouts) validate(f *setting.Errors, strategy Strategy) {
+	f.If(r.Any() && strategy == StrategyReboot, "rollouts", "a rollout takes slots: set strategy to etcd-lock")
+	for i, unit := range r.Restart {
+		name := fmt.Sprintf("rollouts.restart[%d]", i)
+		f.If(!bus.IsUnit(unit), name, "%q is not a full unit name such as nginx.service", unit)
+		f.If(unit == "locksmithd.service", name, "the agent cannot check its own restart")
+	}
+}
+
+func (t *Triggers) validate(f *setting.Errors, byRollouts bool) {
+	isSet := byRollouts || t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.DNF || t.UpdateEngine
 	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart, dnf or update_engine")
 	f.IfSet("triggers.sentinel_file", t.SentinelFile, setting.Absolute)
 	if len(t.SentinelCommand) > 0 {

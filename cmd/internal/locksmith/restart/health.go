@@ -32,10 +32,7 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 			return fmt.Errorf("%s did not stay active: systemd started it again", c.Unit)
 		}
 		if isDone || time.Since(since) >= c.StableFor {
-			if len(c.Check) > 0 {
-				err = command.Check(ctx, c.Check, command.Options{})
-			}
-			if err == nil {
+			if err = c.check(ctx); err == nil {
 				return nil
 			}
 			if !checked || ctx.Err() == nil { // an interrupted check says less than the one before it
@@ -48,4 +45,16 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 			return fmt.Errorf("%w, within %v", why, c.Deadline)
 		}
 	}
+}
+
+func (c *Config) check(ctx context.Context) error {
+	if len(c.Check) > 0 {
+		if err := command.Check(ctx, c.Check, command.Options{}); err != nil {
+			return err
+		}
+	}
+	if c.Health == nil {
+		return nil
+	}
+	return c.Health(ctx)
 }

@@ -54,6 +54,10 @@ type Config struct {
 
 	// Blocked returns why the unit must not stop now, or nil. The restart waits for nil, within Wait.
 	Blocked func(context.Context) ([]string, error)
+	// Proceed is the last check, with the slots. After an error nothing is restarted.
+	Proceed func(context.Context) error
+	// Health must pass at the end, like Check.
+	Health func(context.Context) error
 	// Inhibit keeps the machine from shutting down until release is called.
 	Inhibit func(context.Context) (release func(), err error)
 	// Template is the group of the unit's template, whose instances take turns.
@@ -71,9 +75,14 @@ func IsGroup(name string) bool { return strings.HasPrefix(name, groupPrefix) }
 
 const groupPrefix = "unit-"
 
+// Waits begins the lines of Config.Report that say what a restart waits for.
+const Waits = "waits: "
+
 var (
 	// ErrNoSlot says that no slot became free in time. Nothing was restarted.
 	ErrNoSlot = errors.New("no slot")
+	// ErrNoUnit says that systemd has not loaded the unit.
+	ErrNoUnit = errors.New("cannot restart")
 	// ErrKept says that the unit may not be healthy. The machine keeps its slot.
 	ErrKept = errors.New("keeps its slot")
 )
@@ -96,7 +105,7 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 		return fmt.Errorf("status of %s: %w", c.Unit, err)
 	}
 	if st.Load != "loaded" {
-		return fmt.Errorf("cannot restart %s: systemd reports %s", c.Unit, st.Load)
+		return fmt.Errorf("%w %s: systemd reports %s", ErrNoUnit, c.Unit, st.Load)
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.Wait)
 	defer cancel()
@@ -108,6 +117,11 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 	t, err := c.awaitClearTurn(waiting)
 	if err != nil {
 		return err
+	}
+	if c.Proceed != nil {
+		if err := c.Proceed(ctx); err != nil {
+			return errors.Join(err, c.yield(ctx, t))
+		}
 	}
 	defer t.allowShutdown()
 	return c.begin(ctx, t, systemd)

@@ -141,7 +141,7 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 		}
 		if why != reported && (reported == "" || ctx.Err() == nil) {
 			reported = why
-			c.Report("waits: " + why)
+			c.Report(Waits + why)
 		}
 		select {
 		case <-time.After(blockedInterval):
@@ -204,7 +204,7 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 		}
 		if isRefused && c.whyNot(refused) != *reported {
 			*reported = c.whyNot(refused)
-			c.Report("waits: " + *reported)
+			c.Report(Waits + *reported)
 		}
 	}
 	return nil, nil

@@ -149,12 +149,17 @@ type Progress struct {
 	Down     time.Time `json:"down,omitzero"`
 	Checking time.Time `json:"checking,omitzero"`
 	Ended    time.Time `json:"ended,omitzero"` // done or failed
+
+	// Only for a restart that waits. For a reboot, the agent's status has the same.
+
+	Opens   time.Time `json:"opens,omitzero"`   // when its closed window opens
+	Blocked time.Time `json:"blocked,omitzero"` // since when a blocker objects, or the window never opens
 }
 
 // Enter changes the state, and notes the time of a new one.
 func (p *Progress) Enter(next State, why string, now time.Time) {
 	was := p.State
-	p.State, p.Why = next, why
+	p.State, p.Why, p.Opens, p.Blocked = next, why, time.Time{}, time.Time{}
 	if next == was {
 		return
 	}

@@ -1,0 +1,196 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const web = "web.service"
+
+// simulatedUnits is a service manager. Its fields may be changed while the agent has no job.
+type simulatedUnits struct {
+	w         *world
+	lockDir   string
+	isMissing bool
+	onRestart func(context.Context) error
+	restarts  atomic.Int32
+}
+
+func (u *simulatedUnits) group() *slots.Group {
+	g, _ := slots.NewGroup(u.w.client, "test/"+u.w.Name(), restart.GroupOf(web))
+	return g
+}
+
+func (u *simulatedUnits) Prepare(_ context.Context, c *restart.Config) error {
+	c.Group, c.LockDir = u.group(), u.lockDir
+	return nil
+}
+
+func (u *simulatedUnits) Restart(ctx context.Context, _ string) error {
+	u.restarts.Add(1)
+	if u.onRestart == nil {
+		return nil
+	}
+	return u.onRestart(ctx)
+}
+
+func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
+	if u.isMissing {
+		return bus.Unit{Load: "not-found"}, nil
+	}
+	return bus.Unit{Load: "loaded", Active: "active"}, nil
+}
+
+// awaitJob waits until the job has news.
+func (w *world) awaitJob() {
+	w.Helper()
+	select {
+	case <-w.agent.follower.wake:
+	case <-time.After(time.Minute):
+		w.Fatal("the restart does not go on")
+	}
+}
+
+// restarted steps until the agent has no job, and checks how often it has asked systemd.
+func (w *world) restarted(times int32) {
+	w.Helper()
+	for w.settle(); w.agent.follower.job != nil; w.step() {
+		w.awaitJob()
+	}
+	if got := w.units.restarts.Load(); got != times {
+		w.Fatalf("the agent has asked for %d restarts, want %d", got, times)
+	}
+}
+
+// unitHolders checks how many slots of the unit are held.
+func (w *world) unitHolders(want int) []slots.Record {
+	w.Helper()
+	s, err := w.units.group().State(w.Context())
+	if err != nil || len(s.Holders) != want {
+		w.Fatalf("the group of the unit is %+v, %v, want %d holders", s, err, want)
+	}
+	return s.Holders
+}
+
+func TestRolloutRestarts(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		r := w.startRollout(rollout.Request{Unit: "web"})
+		w.boot() // that is no restart
+		open := w.agent.Schedule
+		w.blackout()
+		w.restarted(0)
+		w.reported(r, rollout.Waiting, "the window is")
+		w.agent.Schedule, w.machine.blocks = open, inhibited
+		w.restarted(0)
+		w.reported(r, rollout.Waiting, inhibited[0].Why)
+		w.machine.blocks = []host.Reason{{Blocker: "uptime"}, {Blocker: "inhibitor", Why: restart.Inhibitor + " (pid 1) blocks shutdown"}}
+		w.restarted(1)
+		w.reported(r, rollout.Done, "")
+		w.unitHolders(0)
+		w.restart()
+		w.restarted(1)
+		w.neverRebooted()
+	})
+}
+
+func TestRolloutRestartsOnlyListedUnits(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		r := w.startRollout(rollout.Request{Unit: "ssh"})
+		w.restarted(0)
+		w.reported(r, rollout.Refused, "add ssh.service to rollouts.restart")
+	})
+}
+
+func TestRestartFailsUntilRetry(t *testing.T) {
+	for why, test := range map[string]struct {
+		fault func(w *world)
+		kept  int
+	}{
+		"not-found":   {func(w *world) { w.units.isMissing = true }, 0},
+		"exit code 1": {func(w *world) { w.units.onRestart = func(context.Context) error { return errors.New("exit code 1") } }, 1},
+		"no answer":   {func(w *world) { w.machine.sick, w.agent.Settings.Health.Deadline = "no answer", time.Millisecond }, 1},
+	} {
+		t.Run(why, func(t *testing.T) {
+			inRollouts(t, func(w *world) {
+				r := w.startRollout(rollout.Request{Unit: web})
+				test.fault(w)
+				w.restarted(int32(test.kept))
+				w.reported(r, rollout.Failed, why)
+				w.unitHolders(test.kept)
+				w.units.isMissing, w.units.onRestart, w.machine.sick = false, nil, ""
+				w.units.restarts.Store(0)
+				w.restart()
+				w.restarted(0)
+				w.retry(r)
+				w.restarted(1)
+				w.reported(r, rollout.Done, "")
+				w.unitHolders(0)
+			})
+		})
+	}
+}
+
+// TestRestartIsNotRepeatedAfterACrash: the next agent finds the disk as it was when systemd was asked.
+func TestRestartIsNotRepeatedAfterACrash(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		r, disk := w.startRollout(rollout.Request{Unit: web}), host.StateDir(w.state)
+		var saved []byte
+		w.units.onRestart = func(context.Context) (err error) {
+			saved, _, err = disk.Read(tasksFile)
+			return err
+		}
+		w.restarted(1)
+		w.must(disk.Write(tasksFile, string(saved)))
+		want := restart.Config{Record: w.agent.Self, Unit: web}
+		slot, err := w.units.group().Acquire(t.Context(), want.Want())
+		w.must(err)
+		w.must(slot.SetPhase(t.Context(), slots.Rebooting, w.machine.bootID(), ""))
+		w.restart()
+		w.restarted(1)
+		w.reported(r, rollout.Failed, "killed before the unit was healthy")
+		w.unitHolders(1)
+	})
+}
+
+// TestRestartAsksWithItsSlot: the rollout ends while the machine waits, and no watch has told the agent.
+func TestRestartAsksWithItsSlot(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		other := w.take("m0", slots.TakenByAgent)
+		r := w.startRollout(rollout.Request{Unit: web})
+		w.settle()
+		w.awaitJob()
+		w.step()
+		w.reported(r, rollout.Waiting, "m0")
+		w.cancel(r)
+		w.release(other)
+		w.awaitJob()
+		w.step()
+		w.restarted(0)
+		w.unitHolders(0)
+	})
+}
+
+func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		late := w.peer("late", 1)
+		_, _, err := w.group.ChangePolicy(t.Context(), func(p *slots.Policy) { p.SoakSeconds = 60 })
+		w.must(err)
+		r := w.startRollout(rollout.Request{Unit: web})
+		late.restarted(0)
+		late.reported(r, rollout.Waiting, "stage 0 comes first")
+		w.restarted(1)
+		late.restarted(0)
+		late.reported(r, rollout.Waiting, "stage 1 waits 1m0s")
+		late.now = late.now.Add(time.Minute)
+		late.restarted(1)
+	})
+}

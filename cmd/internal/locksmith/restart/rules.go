@@ -1,0 +1,98 @@
+package restart
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Inhibitor is the name under which a restart blocks shutdowns.
+const Inhibitor = "locksmithctl restart"
+
+// Site is the store of a restart, and what the settings of the machine say about it.
+type Site struct {
+	Store       *clientv3.Client
+	Prefix      string
+	Timeout     time.Duration // of one exchange
+	StoreMember string        // machine.store_member; "": auto
+	Quorum      bool          // blockers.quorum
+}
+
+// AddRules adds what the store's members and logind have to say about a restart. c.Member may name the member that it stops, as
+// machine.store_member does.
+func (s *Site) AddRules(ctx context.Context, c *Config) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	member := cmp.Or(c.Member, s.usualMember(c.Unit))
+	if c.Member, err = host.Member(ctx, s.Store, member); err != nil {
+		return err
+	}
+	c.Blocked = func(ctx context.Context) ([]string, error) {
+		if down, err := (bus.Logind{}).IsShuttingDown(ctx); err == nil && down { // not every machine has logind
+			return []string{"this machine shuts down"}, nil
+		}
+		return host.WhyNotRestart(ctx, s.Store, member, s.Quorum)
+	}
+	unit := c.Unit
+	c.Inhibit = func(ctx context.Context) (func(), error) { return s.inhibit(ctx, unit) }
+	return nil
+}
+
+// usualMember returns which member of the store a restart of the unit stops.
+func (s *Site) usualMember(unit string) string {
+	name, _, _ := strings.Cut(strings.TrimSuffix(unit, ".service"), "@")
+	if !slices.Contains([]string{"coordd", "coordd.socket", "etcd", "etcd-member"}, name) {
+		return config.MemberNone
+	}
+	return cmp.Or(s.StoreMember, config.MemberAuto)
+}
+
+// inhibit blocks shutdowns. That also stops agents that take no slot, and those of earlier releases.
+func (s *Site) inhibit(ctx context.Context, unit string) (release func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	lock, err := bus.Logind{}.Inhibit(ctx, Inhibitor, unit+" is being restarted")
+	if err != nil {
+		return nil, err
+	}
+	return func() { _ = lock.Close() }, nil // nothing was written
+}
+
+// AddTemplate sets c.Template, if the unit is an instance in its default group.
+func (s *Site) AddTemplate(c *Config) (err error) {
+	if template := TemplateOf(c.Unit); template != "" && c.Group.Name() == GroupOf(c.Unit) {
+		c.Template, err = slots.NewGroup(s.Store, s.Prefix, GroupOf(template))
+	}
+	return err
+}
+
+// AddFormer sets c.Former, if the site has another prefix than the default and restarts have used the group there: earlier releases
+// do so whatever the agent's prefix is.
+func (s *Site) AddFormer(ctx context.Context, c *Config) error {
+	if s.Prefix == slots.DefaultPrefix {
+		return nil
+	}
+	former, err := slots.NewGroup(s.Store, slots.DefaultPrefix, c.Group.Name())
+	if err != nil {
+		return err
+	}
+	events, err := former.History(ctx, 1)
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil
+	}
+	if len(events) > 0 {
+		c.Former = former
+	}
+	return err
+}

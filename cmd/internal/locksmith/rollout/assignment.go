@@ -1,0 +1,133 @@
+package rollout
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// Assignment is what one machine knows about a rollout, at one revision.
+type Assignment struct {
+	Rollout Rollout `json:"rollout"`
+	Target  Target  `json:"target"`
+
+	Stage    int      `json:"-"` // the earliest that has pending machines
+	Reported Progress `json:"-"` // as the store has it; it may be of another attempt
+}
+
+// Inbox reads the assignments of one machine. Only one goroutine may use it, beside that of Watch.
+type Inbox struct {
+	store  *Store
+	group  string
+	others map[string]bool // IDs of rollouts that do not include the machine; their lists are fixed
+}
+
+// Inbox returns the inbox of a machine of a group.
+func (s *Store) Inbox(group string) *Inbox { return &Inbox{store: s, group: group} }
+
+const readsPerAssignment = 4
+
+// Read returns the machine's assignments, oldest first, and the revision of the store. It is linearizable. as returns the id and the
+// host name under which a rollout lists the machine, or nil if the caller needs no news about that rollout.
+func (in *Inbox) Read(ctx context.Context, as func(id string) *Target) (all []Assignment, revision int64, err error) {
+	s := in.store
+	l, err := s.list(ctx, s.records(in.group))
+	if err != nil {
+		return nil, 0, err
+	}
+	others := map[string]bool{}
+	var asked []Assignment
+	for _, r := range l.rollouts {
+		if in.others[r.ID] {
+			others[r.ID] = true
+		} else if t := as(r.ID); t != nil {
+			asked = append(asked, Assignment{Rollout: *r, Target: Target{ID: t.ID, Hostname: t.Hostname}})
+		}
+	}
+	in.others = others
+	for batch := range slices.Chunk(asked, maxOps/readsPerAssignment) {
+		own, err := in.complete(ctx, batch)
+		if err != nil {
+			return nil, 0, err
+		}
+		all = append(all, own...)
+	}
+	return all, l.revision, nil
+}
+
+// complete reads some assignments, and returns those that exist.
+func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assignment, err error) {
+	s := in.store
+	reads := []clientv3.Op{clientv3.OpGet(recipes.EpochKey)}
+	for _, a := range asked {
+		id, path := a.Rollout.ID, a.Target.path()
+		reads = append(reads, clientv3.OpGet(s.recordKey(&a.Rollout)), clientv3.OpGet(s.targets(id)+path), clientv3.OpGet(s.progress(id)+path),
+			clientv3.OpGet(s.pending(id), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)))
+	}
+	resp, err := s.read(ctx, reads...)
+	if err != nil {
+		return nil, err
+	}
+	for i, a := range asked {
+		at := 1 + i*readsPerAssignment
+		r, target := s.decodeRecord(first(resp, at), epochOf(resp)), first(resp, at+1)
+		if r == nil || target == nil || decode(target, &a.Target) != nil || a.Target.LeftOut != "" {
+			in.others[a.Rollout.ID] = target == nil || a.Target.LeftOut != ""
+			continue
+		}
+		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, slots.MaxStage
+		if report := first(resp, at+2); report != nil && decode(report, &a.Reported) != nil {
+			a.Reported = Progress{}
+		}
+		if pending := first(resp, at+3); pending != nil {
+			stage, _, _ := strings.Cut(strings.TrimPrefix(string(pending.Key), s.pending(r.ID)), "/")
+			a.Stage, _ = strconv.Atoi(stage) // a damaged key holds back all later stages
+		}
+		own = append(own, a)
+	}
+	return own, nil
+}
+
+// Report stores the machine's progress. It returns false if the target has changed or is gone: then read it again.
+func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, error) {
+	s, id := in.store, a.Rollout.ID
+	ops := []clientv3.Op{clientv3.OpPut(s.progress(id)+a.Target.path(), encode(p))}
+	if p.State == Done {
+		ops = append(ops, clientv3.OpDelete(s.pendingKey(id, &a.Target)))
+	}
+	if p.State == Done || p.State == Failed { // what was begun can be finished
+		ctx = coordv1.WithReserve(ctx)
+	}
+	ok, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}, ops...)
+	if ok {
+		a.Reported = p
+	}
+	return ok, err
+}
+
+const rewatchDelay = 10 * time.Second
+
+// Watch calls changed when it has started, and after each change of a rollout of the group, until ctx ends. It reports no errors:
+// Read has the same.
+func (in *Inbox) Watch(ctx context.Context, changed func()) {
+	s := in.store
+	retry.Until(ctx, rewatchDelay, func() bool {
+		watching, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+		defer cancel()
+		for resp := range s.client.Watch(watching, s.records(in.group), clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
+			if resp.Err() == nil {
+				changed()
+			}
+		}
+		return false
+	})
+}

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// units is [agent.Units] for this machine. Its restarts take turns with those of locksmithctl restart.
+type units struct {
+	bus.Systemd
+	site restart.Site
+}
+
+func unitsOf(c *config.Config, s *store) *units {
+	return &units{site: restart.Site{
+		Store: s.client, Prefix: c.Store.Prefix, Timeout: c.Store.Timeout, StoreMember: c.Machine.StoreMember, Quorum: c.Blockers.Quorum,
+	}}
+}
+
+// Prepare does what locksmithctl restart does without flags.
+func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
+	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // the unit sets it
+	if c.Group, err = slots.NewGroup(u.site.Store, u.site.Prefix, restart.GroupOf(c.Unit)); err != nil {
+		return err
+	}
+	if err := u.site.AddRules(ctx, c); err != nil {
+		return fmt.Errorf("find the member of the store on this machine: %w", err)
+	}
+	if err := u.site.AddTemplate(c); err != nil {
+		return err
+	}
+	return u.site.AddFormer(ctx, c)
+}
