@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -180,11 +181,11 @@ const maxGroupsShown = 10
 // if other groups have agents, and only on a terminal or on a machine with an agent.
 func (s *session) warnIfEmpty() {
 	use := groupUseOf(s.cmd)
-	if use != ignoresGroup && restart.IsGroup(s.groupName()) && restart.TemplateOf(s.groupName()) == s.groupName() {
+	if use != ignoresGroup && unitname.IsGroup(s.groupName()) && restart.TemplateOf(s.groupName()) == s.groupName() {
 		s.warnOfInstances()
 	}
 	isScript := use == keepsDefault && s.agent.Source == control.FromDefaults && !logging.IsTerminal(s.cmd.ErrOrStderr())
-	if use == ignoresGroup || isScript || restart.IsGroup(s.groupName()) {
+	if use == ignoresGroup || isScript || unitname.IsGroup(s.groupName()) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.cmd.Context(), emptyTimeout)

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -69,8 +70,8 @@ Exit codes:
 			if c.Check, err = config.ParseCommand(check); err != nil && !release {
 				return fmt.Errorf("--check: %w", err)
 			}
-			c.Unit, c.Zone = bus.UnitName(args[0]), cmp.Or(c.Zone, s.agent.Machine.Zone)
-			s.groupFlag = cmp.Or(s.groupFlag, restart.GroupOf(c.Unit))
+			c.Unit, c.Zone = unitname.Full(args[0]), cmp.Or(c.Zone, s.agent.Machine.Zone)
+			s.groupFlag = cmp.Or(s.groupFlag, unitname.Group(c.Unit))
 			return s.connected(cmd, "restarting "+c.Unit, func() error { return s.restartFailure(&c, s.restart(&c, release)) })
 		},
 	}

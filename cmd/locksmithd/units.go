@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -28,7 +29,7 @@ func unitsOf(c *config.Config, s *store) *units {
 // Prepare does what locksmithctl restart does without flags.
 func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
 	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // the unit sets it
-	if c.Group, err = slots.NewGroup(u.site.Store, u.site.Prefix, restart.GroupOf(c.Unit)); err != nil {
+	if c.Group, err = slots.NewGroup(u.site.Store, u.site.Prefix, unitname.Group(c.Unit)); err != nil {
 		return err
 	}
 	if err := u.site.AddRules(ctx, c); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -26,7 +27,7 @@ type simulatedUnits struct {
 }
 
 func (u *simulatedUnits) group() *slots.Group {
-	g, _ := slots.NewGroup(u.w.client, "test/"+u.w.Name(), restart.GroupOf(web))
+	g, _ := slots.NewGroup(u.w.client, "test/"+u.w.Name(), unitname.Group(web))
 	return g
 }
 

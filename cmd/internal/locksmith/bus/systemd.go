@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -136,22 +134,4 @@ func (Systemd) Started(ctx context.Context) (time.Duration, error) {
 	var micros uint64
 	err := manager.property(ctx, "UserspaceTimestampMonotonic", &micros)
 	return time.Duration(micros) * time.Microsecond, err
-}
-
-var unitTypes = []string{".service", ".socket", ".target", ".device", ".mount", ".automount", ".swap", ".timer", ".path", ".slice", ".scope"}
-
-// UnitName returns the full name of a unit: nginx is nginx.service.
-func UnitName(name string) string {
-	if slices.ContainsFunc(unitTypes, func(t string) bool { return strings.HasSuffix(name, t) }) {
-		return name
-	}
-	return name + ".service"
-}
-
-// unitName matches the characters of a unit's name, which has at most 255.
-var unitName = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
-
-// IsUnit reports whether a name is the full name of a unit. The service manager knows no names without a type.
-func IsUnit(name string) bool {
-	return strings.LastIndexByte(name, '.') > 0 && UnitName(name) == name && unitName.MatchString(name)
 }

@@ -172,14 +172,3 @@ func TestUnit(t *testing.T) {
 		t.Errorf("Unit returned %v for a missing unit", err)
 	}
 }
-
-func TestUnitName(t *testing.T) {
-	for name, want := range map[string]string{
-		"nginx": "nginx.service", "nginx.service": "nginx.service", "a.b": "a.b.service", "worker@1": "worker@1.service",
-		"dbus.socket": "dbus.socket", "multi-user.target": "multi-user.target",
-	} {
-		if got := bus.UnitName(name); got != want {
-			t.Errorf("UnitName(%s) = %s, want %s", name, got, want)
-		}
-	}
-}

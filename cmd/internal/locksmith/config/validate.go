@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/command"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -72,7 +72,7 @@ func (r *Rollouts) validate(f *setting.Errors, strategy Strategy) {
 	f.If(r.Any() && strategy == StrategyReboot, "rollouts", "a rollout takes slots: set strategy to etcd-lock")
 	for i, unit := range r.Restart {
 		name := fmt.Sprintf("rollouts.restart[%d]", i)
-		f.If(!bus.IsUnit(unit), name, "%q is not a full unit name such as nginx.service", unit)
+		f.If(!unitname.IsFull(unit), name, "%q is not a full unit name such as nginx.service", unit)
 		f.If(unit == "locksmithd.service", name, "the agent cannot check its own restart")
 	}
 }
@@ -113,7 +113,7 @@ func CompileAnchored(expression string) (*regexp.Regexp, error) {
 
 func (c *Health) validate(f *setting.Errors) {
 	for i, unit := range c.Units {
-		f.If(!bus.IsUnit(unit), fmt.Sprintf("health.units[%d]", i), "%q is not a full unit name such as nginx.service", unit)
+		f.If(!unitname.IsFull(unit), fmt.Sprintf("health.units[%d]", i), "%q is not a full unit name such as nginx.service", unit)
 	}
 	for i, h := range c.HTTP {
 		_, err := fetch.ParseURL(h.URL)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
-	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -42,7 +42,7 @@ func key(id, hostname string) string { return id + "/" + strings.ToLower(hostnam
 // slotGroup returns the group whose slots the machines of a rollout take.
 func slotGroup(r *rollout.Rollout) string {
 	if r.Unit != "" {
-		return restart.GroupOf(r.Unit)
+		return unitname.Group(r.Unit)
 	}
 	return r.Group
 }

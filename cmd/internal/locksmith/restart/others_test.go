@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -64,7 +65,7 @@ func (f *fleet) group(prefix, name string) *slots.Group {
 func (f *fleet) instance(id, name string) Config {
 	c := f.config(id)
 	c.Unit = name
-	c.Group, c.Template = f.group(slots.DefaultPrefix, GroupOf(name)), f.group(slots.DefaultPrefix, GroupOf(TemplateOf(name)))
+	c.Group, c.Template = f.group(slots.DefaultPrefix, unitname.Group(name)), f.group(slots.DefaultPrefix, unitname.Group(TemplateOf(name)))
 	return c
 }
 

@@ -19,7 +19,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"syscall"
 	"time"
 
@@ -42,9 +41,9 @@ type Systemd interface {
 // Report are optional.
 type Config struct {
 	slots.Record                   // the machine: ID, Hostname, Zone, BootID, and Member if the restart takes that member down
-	Group        *slots.Group      // whose slots are used; GroupOf returns the default
+	Group        *slots.Group      // whose slots are used; unitname.Group returns the default
 	Boots        []string          // earlier boot ids of the machine, as far as they are known
-	Unit         string            // full name, see bus.UnitName
+	Unit         string            // full name, see unitname.Full
 	LockDir      string            // directory for lock files, which keep restarts on one machine apart; created if needed
 	Wait         time.Duration     // longest wait for a slot
 	StableFor    time.Duration     // how long the unit must stay active
@@ -66,14 +65,6 @@ type Config struct {
 	// holds a slot in both.
 	Former *slots.Group
 }
-
-// GroupOf returns the default group for restarts of a unit, which all machines share.
-func GroupOf(unit string) string { return groupPrefix + unit }
-
-// IsGroup reports whether a group is that of a unit.
-func IsGroup(name string) bool { return strings.HasPrefix(name, groupPrefix) }
-
-const groupPrefix = "unit-"
 
 // Waits begins the lines of Config.Report that say what a restart waits for.
 const Waits = "waits: "

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -63,7 +64,7 @@ type fleet struct {
 func (f *fleet) config(id string) Config {
 	f.t.Helper()
 	client := f.server.NewClient(f.t).Client
-	g, err := slots.NewGroup(client, slots.DefaultPrefix, GroupOf(unit))
+	g, err := slots.NewGroup(client, slots.DefaultPrefix, unitname.Group(unit))
 	if err != nil {
 		f.t.Fatal(err)
 	}

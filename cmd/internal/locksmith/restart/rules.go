@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -71,8 +72,8 @@ func (s *Site) inhibit(ctx context.Context, unit string) (release func(), err er
 
 // AddTemplate sets c.Template, if the unit is an instance in its default group.
 func (s *Site) AddTemplate(c *Config) (err error) {
-	if template := TemplateOf(c.Unit); template != "" && c.Group.Name() == GroupOf(c.Unit) {
-		c.Template, err = slots.NewGroup(s.Store, s.Prefix, GroupOf(template))
+	if template := TemplateOf(c.Unit); template != "" && c.Group.Name() == unitname.Group(c.Unit) {
+		c.Template, err = slots.NewGroup(s.Store, s.Prefix, unitname.Group(template))
 	}
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -46,7 +46,7 @@ func (q *Request) Check(now time.Time) error {
 	f.Add("by", checkText(q.By))
 	f.Add("kernel", checkText(q.Kernel))
 	f.If(slices.Contains(q.Names, ""), "machines", "a name is empty")
-	f.If(q.Unit != "" && !bus.IsUnit(bus.UnitName(q.Unit)), "unit", "%.80q is not a name such as nginx.service", q.Unit)
+	f.If(q.Unit != "" && !unitname.IsFull(unitname.Full(q.Unit)), "unit", "%.80q is not a name such as nginx.service", q.Unit)
 	f.If(q.Unit != "" && q.Kernel != "", "kernel", "a restart does not change the kernel")
 	f.If(q.StuckAfter != 0 && q.StuckAfter < time.Second, "stuck after", "%v must be at least 1s", q.StuckAfter)
 	expires := q.expiry(now)
@@ -89,7 +89,7 @@ func (q *Request) view(fleet *slots.Snapshot, now time.Time) (*View, error) {
 		v.NotBefore = q.NotBefore.UTC()
 	}
 	if q.Unit != "" {
-		v.Unit = bus.UnitName(q.Unit)
+		v.Unit = unitname.Full(q.Unit)
 	}
 	for _, t := range targets {
 		if q.Kernel != "" && RunsKernel(t.Kernel, q.Kernel) {

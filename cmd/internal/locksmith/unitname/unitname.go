@@ -1,0 +1,34 @@
+// Package unitname has the rules for the names of systemd's units, and of the groups in which their restarts take turns.
+package unitname
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var types = []string{".service", ".socket", ".target", ".device", ".mount", ".automount", ".swap", ".timer", ".path", ".slice", ".scope"}
+
+// Full returns the full name of a unit: nginx is nginx.service.
+func Full(name string) string {
+	if slices.ContainsFunc(types, func(t string) bool { return strings.HasSuffix(name, t) }) {
+		return name
+	}
+	return name + ".service"
+}
+
+// characters matches those of a unit's name, which has at most 255.
+var characters = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
+
+// IsFull reports whether a name is the full name of a unit. The service manager knows no names without a type.
+func IsFull(name string) bool {
+	return strings.LastIndexByte(name, '.') > 0 && Full(name) == name && characters.MatchString(name)
+}
+
+const groupPrefix = "unit-"
+
+// Group returns the default group for restarts of a unit, which all machines share.
+func Group(unit string) string { return groupPrefix + unit }
+
+// IsGroup reports whether a group is that of a unit.
+func IsGroup(name string) bool { return strings.HasPrefix(name, groupPrefix) }
