@@ -70,6 +70,7 @@ var startsGoroutines = []string{
 	"coordd/internal/api/etcdapi/keepalive.go",
 	"coordd/internal/api/rpc/server.go",
 	"coordd/internal/api/etcdapi/watch.go",
+	"coordd/secret.go",
 	"coordd/server.go",
 	"coordd/waiting.go",
 	"coordd/internal/cluster/maintenance/compare.go",

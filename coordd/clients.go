@@ -109,7 +109,8 @@ func (c *clients) newRPC() (*api.Server, error) {
 		MinLeaseTTLSeconds:  int64(math.Ceil(1.5 * c.cfg.ElectionTimeout.Seconds())), // as in etcd: a lease must outlive an election
 		Tokens:              tokens,
 		BcryptCost:          c.cfg.BcryptCost,
-		ClientCertAuth:      c.cfg.ClientTLS.ClientCertAuth,
+		ClientCertAuth:      c.cfg.ClientTLS.ClientCertAuth || c.cfg.hasSecret(),
+		RootOnly:            c.cfg.onlySecret(),
 		Now:                 time.Now,
 		CaughtUp:            c.replica.Ready(),
 		HasServed:           hasServed,
@@ -131,7 +132,7 @@ func (c *clients) newRPC() (*api.Server, error) {
 		AddState: func(s *coordv1.MemberState) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
 			s.Contacts, s.OtherClusters, s.Joins = c.replica.Voters.Contacts(), c.replica.OtherClusters(), c.cfg.joins()
-			s.Backup = c.backup.get()
+			s.Backup, s.Secret = c.backup.get(), c.replica.Secret()
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxPartialRequests: unfinishedBytes, MaxUnsent: unsentBytes,

@@ -40,6 +40,9 @@ type Config struct {
 	StrictReconfigCheck      bool          // refuse membership changes that would lose the quorum
 	MaxLearners              int           // at least 1
 
+	SecretFile string // has the cluster's secret, from which both ports get their certificates; see package secret
+	AllowPlain bool   // with SecretFile: also serve without TLS, and everybody, while an open cluster moves to the secret
+
 	ClientTLS              TLS // for client connections
 	PeerTLS                TLS // for connections between members
 	TLSMinVersion          string
@@ -103,7 +106,8 @@ type Config struct {
 
 	Sockets []Socket // already open; the member opens the listen URLs that have no socket here
 
-	resolver *addressResolver // set by settle; nil unless the machine must find its address
+	resolver  *addressResolver // set by settle; nil unless the machine must find its address
+	protected bool             // set by settle; the data directory has the mark of a cluster with a secret
 }
 
 // Defaults returns the settings of a one-member cluster on loopback.
@@ -155,7 +159,7 @@ func Defaults() Config {
 // Validate returns the first invalid setting as ErrConfig.
 func (c *Config) Validate() error {
 	for _, validate := range []func() error{
-		c.validateWords, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateFleetLock, c.validateObserver,
+		c.validateWords, c.validateSecret, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateFleetLock, c.validateObserver,
 	} {
 		if err := validate(); err != nil {
 			return err

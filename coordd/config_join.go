@@ -27,14 +27,17 @@ func (c *Config) joins() bool { return len(c.Join) > 0 }
 // settle completes the settings of a machine that joins: it finds its own name and address. Then it checks all settings. If it
 // fails with [address.ErrNotYet], they are valid, and have loopback in place of the address.
 func (c *Config) settle() error {
-	if !c.joins() {
-		return c.Validate()
+	var joinErr error
+	if c.joins() {
+		joinErr = c.settleJoin()
 	}
-	joinErr := c.settleJoin()
 	if joinErr != nil && !errors.Is(joinErr, address.ErrNotYet) {
 		return joinErr
 	}
 	if err := c.Validate(); err != nil {
+		return err
+	}
+	if err := c.settleProtected(); err != nil {
 		return err
 	}
 	return joinErr
@@ -58,7 +61,7 @@ func (c *Config) settleJoin() (err error) {
 		if strings.TrimSpace(given) == "" {
 			continue // an extra comma
 		}
-		u, err := peerURL(given, &c.PeerTLS)
+		u, err := peerURL(given, c.scheme(&c.PeerTLS))
 		if err != nil {
 			return fmt.Errorf("%w: --join: %w", ErrConfig, err)
 		}
@@ -90,7 +93,7 @@ func (c *Config) settleURLs() error {
 
 	first, _ := url.Parse(c.Join[0]) // settleJoin has parsed it
 	if len(c.ListenPeerURLs) == 0 {
-		c.ListenPeerURLs = urlsAt(c.PeerTLS.scheme(), local.IPs, cmp.Or(local.Port, first.Port(), peerPort))
+		c.ListenPeerURLs = urlsAt(c.scheme(&c.PeerTLS), local.IPs, cmp.Or(local.Port, first.Port(), peerPort))
 	}
 	if len(c.InitialAdvertisePeerURLs) == 0 {
 		c.InitialAdvertisePeerURLs = []string{reachable(c.ListenPeerURLs[0], local)}
@@ -103,10 +106,10 @@ func (c *Config) settleURLs() error {
 		if local.Alias.IsValid() && local.Alias != loopback {
 			ips = append(ips, local.Alias)
 		}
-		c.ListenClientURLs = urlsAt(c.ClientTLS.scheme(), ips, clientPort)
+		c.ListenClientURLs = urlsAt(c.scheme(&c.ClientTLS), ips, clientPort)
 	}
 	if len(c.AdvertiseClientURLs) == 0 {
-		if !usesTLS(c.ListenClientURLs[0]) { // only a certificate needs the name, which clients may be unable to resolve
+		if !c.ClientTLS.Enabled() || !usesTLS(c.ListenClientURLs[0]) { // only a given certificate needs the name, which clients may be unable to resolve
 			local.Host = local.IPs[0].String()
 		}
 		c.AdvertiseClientURLs = []string{reachable(c.ListenClientURLs[0], local)}
@@ -136,10 +139,10 @@ func reachable(listen string, local address.Local) string {
 }
 
 // peerURL returns the URL for an address of --join, which may lack the scheme and the port.
-func peerURL(given string, t *TLS) (*url.URL, error) {
+func peerURL(given, usualScheme string) (*url.URL, error) {
 	scheme, host, isURL := strings.Cut(strings.TrimSpace(given), "://")
 	if !isURL {
-		scheme, host = t.scheme(), scheme
+		scheme, host = usualScheme, scheme
 	}
 	if _, err := netip.ParseAddr(host); err == nil {
 		if strings.Count(host, ":") > 1 && (strings.HasSuffix(host, ":"+peerPort) || strings.HasSuffix(host, ":"+clientPort)) {
@@ -155,13 +158,6 @@ func peerURL(given string, t *TLS) (*url.URL, error) {
 		u.Host = net.JoinHostPort(u.Hostname(), peerPort)
 	}
 	return member.ParseURL(u.String())
-}
-
-func (t *TLS) scheme() string {
-	if t.Enabled() {
-		return "https"
-	}
-	return "http"
 }
 
 func joinURL(scheme, host, port string) string {

@@ -47,8 +47,8 @@ func (c *Config) validateURLs() error {
 			if err := l.check(u); err != nil {
 				return fmt.Errorf("%w: --%s %s: %w", ErrConfig, l.flag, s, err)
 			}
-			if l.tls != nil && isSecure(u) && !l.tls.Enabled() {
-				return fmt.Errorf("%w: %s needs a certificate: give --%scert-file and --%[3]skey-file, or --%[3]sauto-tls", ErrConfig, s, l.prefix)
+			if l.tls != nil && isSecure(u) && !l.tls.Enabled() && !c.hasSecret() {
+				return fmt.Errorf("%w: %s needs a certificate: give --%scert-file and --%[3]skey-file, or --%[3]sauto-tls, or --secret-file", ErrConfig, s, l.prefix)
 			}
 		}
 	}

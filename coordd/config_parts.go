@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // catchUpBytes limits the log that is kept for lagging followers. etcd limits only the number
@@ -27,13 +28,12 @@ func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Co
 		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
 		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
 		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
-		MovedTo: movedTo, TLS: peerTLS, Logger: log,
+		MovedTo: movedTo, TLS: peerTLS, HasSecret: c.hasSecret(), Logger: log,
 		Network: peer.Network{TLS: peerTLS, MembersTimeout: storage.AskTimeout, ReplaceTimeout: 2 * c.requestTimeout()},
 	}
 }
 
-// forReplica needs the URLs at which each of ListenClientURLs is served.
-func (c *Config) forReplica(data *storage.Storage, served []string, fail func(error)) replica.Config {
+func (c *Config) forReplica(data *storage.Storage, p *ports, fail func(error)) replica.Config {
 	compaction, _ := maintenance.NewCompactionPolicy(c.AutoCompactionMode, c.AutoCompactionRetention) // Validate has parsed them
 	return replica.Config{
 		Storage: data,
@@ -47,8 +47,8 @@ func (c *Config) forReplica(data *storage.Storage, served []string, fail func(er
 		Voters:          &maintenance.Voters{Slots: c.RebootSlots, Joins: c.joins()},
 		Comparer:        &maintenance.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
-		ClientURLs: c.advertised(served), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,
-		Fail: fail,
+		ClientURLs: c.advertised(p.clientURLs), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,
+		Secret: func() *coordv1.SecretState { return p.secretState(c) }, Fail: fail,
 	}
 }
 

@@ -69,7 +69,7 @@ func (c *Config) movedTo() ([]string, error) {
 	if !c.joins() {
 		return nil, fmt.Errorf("%w: %s needs --join; without it, use 'coordctl member update'", ErrConfig, identity.ConfirmFlag)
 	}
-	u, err := peerURL(c.MovedTo, &c.PeerTLS)
+	u, err := peerURL(c.MovedTo, c.scheme(&c.PeerTLS))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrConfig, identity.ConfirmFlag, err)
 	}

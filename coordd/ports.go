@@ -26,6 +26,7 @@ type ports struct {
 	urls                    []string // all listen URLs
 	given                   []Socket // those of Config.Sockets that no URL uses yet
 	security                security
+	plainClients            clientconn.PlainHosts // only with Config.AllowPlain
 
 	log *slog.Logger
 	run func(serve func() error) // in a goroutine of its own
@@ -42,7 +43,7 @@ func openPorts(cfg *Config, log *slog.Logger, run func(serve func() error)) (*po
 	if cfg.inMemory() {
 		dataDir = ""
 	}
-	log.Info("member", "name", cfg.Name, "data-dir", dataDir, "client-tls", cfg.ClientTLS.String(), "peer-tls", cfg.PeerTLS.String(),
+	log.Info("member", "name", cfg.Name, "data-dir", dataDir, "client-tls", cfg.describeTLS(&cfg.ClientTLS), "peer-tls", cfg.describeTLS(&cfg.PeerTLS),
 		"listen-client-urls", p.clientURLs, "listen-peer-urls", cfg.ListenPeerURLs)
 	p.log, p.run = log, run
 	p.security, err = openTLS(cfg, log)
@@ -93,11 +94,24 @@ func listen(cfg *Config) (*ports, error) {
 			}
 		}
 	}
+	if cfg.AllowPlain {
+		p.allowBoth()
+	}
 	if len(p.given) > 0 && !cfg.lacksAddress() { // else the next start uses them
 		return p, fmt.Errorf("%w: a socket was passed for %s, %s, but no listen URL uses it",
 			ErrConfig, p.given[0].Listener.Addr(), p.given[0].Name)
 	}
 	return p, nil
+}
+
+// allowBoth makes the ports of clients and members serve with and without TLS, whatever their URLs say.
+func (p *ports) allowBoth() {
+	for _, l := range slices.Concat(p.clients, p.peers) {
+		l.secure, l.Clear = true, true
+	}
+	for _, l := range p.clients {
+		l.Plain = &p.plainClients
+	}
 }
 
 // open adds the listener for a URL, unless another URL has the same address. It returns the URL with the port that the

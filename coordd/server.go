@@ -2,7 +2,7 @@
 //
 //	config*.go       the settings; config_parts.go hands each part its share of them
 //	address.go       finds and follows the address of a machine with Config.Join
-//	ports.go         the listening sockets; tls.go their TLS
+//	ports.go         the listening sockets; tls.go their TLS, secret.go with a secret
 //	package storage  the log and the store, or the copy of an observer
 //	package replica  Raft, the connections to the other machines, and the background work
 //	clients.go       the gRPC services; handler.go the HTTP routes
@@ -86,6 +86,7 @@ func Start(cfg Config, log *slog.Logger) (*Server, error) {
 		s.Stop()
 		return nil, err
 	}
+	s.running.Go(func() { s.recheck(&cfg) })
 	return s, nil
 }
 
@@ -93,14 +94,14 @@ func (s *Server) start(cfg *Config) (err error) {
 	if s.ports, err = openPorts(cfg, s.log, s.run); err != nil {
 		return err
 	}
-	if s.storage, err = storage.Open(cfg.forStorage(s.ports.security.peer.Client, s.log)); err != nil {
+	if s.storage, err = storage.Open(cfg.forStorage(s.ports.security.peer.Dial, s.log)); err != nil {
 		return err
 	}
 	s.followAddress(cfg)
 	if s.storage.Store == nil {
 		search := &bootstrap.Search{
 			URLs: cfg.Join, Advertised: cfg.InitialAdvertisePeerURLs, Listen: cfg.ListenPeerURLs,
-			TLS: s.storage.TLS, Logger: s.log, Process: member.RandomID(),
+			TLS: s.ports.security.dialWithoutData, OtherSecret: s.ports.security.otherSecret, Logger: s.log, Process: member.RandomID(),
 			Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
 		}
 		s.peers = serveSearch(s.ports, search)
@@ -111,7 +112,10 @@ func (s *Server) start(cfg *Config) (err error) {
 		return s.awaitProof(cfg)
 	}
 	go debug.FreeOSMemory() // reading the log and the store needed memory that is free now
-	if s.replica, err = replica.Start(s.ctx, cfg.forReplica(s.storage, s.ports.clientURLs, s.fail)); err != nil {
+	if s.replica, err = replica.Start(s.ctx, cfg.forReplica(s.storage, s.ports, s.fail)); err != nil {
+		return err
+	}
+	if err := s.followSwitch(cfg); err != nil {
 		return err
 	}
 	if s.clients, err = serveClients(s.ctx, cfg, s.replica, s.ports); err != nil {
@@ -254,5 +258,5 @@ func Rebuild(ctx context.Context, cfg Config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	return storage.Rebuild(ctx, cfg.forStorage(security.peer.Client, log))
+	return storage.Rebuild(ctx, cfg.forStorage(security.peer.Dial, log))
 }

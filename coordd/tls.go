@@ -62,6 +62,22 @@ func (t *TLS) String() string {
 	return s
 }
 
+// describeTLS is String for one side of a member that may have a secret.
+func (c *Config) describeTLS(t *TLS) string {
+	switch {
+	case !c.hasSecret():
+		return t.String()
+	case t.Enabled():
+		return "secret " + c.SecretFile + ", and " + t.String()
+	}
+	return "secret " + c.SecretFile
+}
+
+// checksOthers reports whether a setting asks for a check of the other side's certificate.
+func (t *TLS) checksOthers() bool {
+	return t.verifies() || t.CRLFile != "" || len(t.AllowedCN)+len(t.AllowedHostname) > 0
+}
+
 // verifies reports whether the other side needs a certificate.
 func (t *TLS) verifies() bool { return t.ClientCertAuth || t.TrustedCAFile != "" }
 
@@ -94,7 +110,7 @@ func (t *TLS) validate(prefix string) error {
 		return fmt.Errorf("give both --%sclient-cert-file and --%sclient-key-file, or neither", prefix, prefix)
 	case len(t.AllowedCN) > 0 && len(t.AllowedHostname) > 0:
 		return fmt.Errorf("give --%scert-allowed-cn or --%scert-allowed-hostname, not both", prefix, prefix)
-	case !t.verifies() && t.CRLFile == "" && len(t.AllowedCN)+len(t.AllowedHostname) == 0: // no check is requested
+	case !t.checksOthers():
 	case t.Auto && t.CertFile == "":
 		return fmt.Errorf("--%sauto-tls cannot verify certificates: use --%scert-file and --%skey-file instead", prefix, prefix, prefix)
 	case !t.verifies():
@@ -135,13 +151,16 @@ type security struct {
 // openTLS reads the certificates. It creates self-signed ones in <data-dir>/fixtures/client and
 // <data-dir>/fixtures/peer, as etcd does.
 func openTLS(cfg *Config, log *slog.Logger) (s security, err error) {
-	if cfg.ClientTLS.Enabled() {
+	if cfg.ClientTLS.Enabled() || cfg.hasSecret() {
 		urls := slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs)
 		if s.client, err = cfg.openSide(&cfg.ClientTLS, "client", "", urls, log); err != nil {
 			return s, err
 		}
 	}
 	s.peer, err = cfg.openSide(&cfg.PeerTLS, "peer", "peer-", cfg.ListenPeerURLs, log)
+	if err == nil && (cfg.onlySecret() || cfg.protected) {
+		s.peer.RequireTLS()
+	}
 	return s, err
 }
 
@@ -150,6 +169,12 @@ func (c *Config) openSide(t *TLS, side, prefix string, listen []string, log *slo
 	files := tlsconfig.Config(*t)
 	options, _ := c.tlsOptions() // Validate has parsed them
 	options.CheckClientAddress, options.Logger = side == "peer" && !t.SkipClientSANVerify, log.With("tls", side)
+	if c.hasSecret() {
+		options.Secret = tlsconfig.Secret{File: c.SecretFile, Members: side == "peer", Hosts: c.certifiedHosts()}
+	}
+	if options.Secret.Members {
+		options.MinVersion = tls.VersionTLS13
+	}
 	var hosts []string // as host:port, for a self-signed certificate
 	for _, s := range listen {
 		u, _ := member.ParseURL(s) // likewise
@@ -172,6 +197,9 @@ func (c *Config) openSide(t *TLS, side, prefix string, listen []string, log *slo
 		files.TrustAnyServer = true
 	}
 	source, err := tlsconfig.Open(files, options)
+	if unusable, ok := errors.AsType[*fs.PathError](err); ok && unusable.Path == c.SecretFile {
+		return nil, c.secretFileError(err)
+	}
 	if err != nil {
 		return nil, t.fileError(prefix, err)
 	}

@@ -10,7 +10,13 @@ import (
 // unprotected returns a sentence for each way in which others than its users can use a member. A member that only its
 // own machine reaches may be open, unless its clients need certificates.
 func (c *Config) unprotected(hasUsers bool) (all []string) {
-	const page = "See docs/ACCESS.md."
+	const page = "Protect the cluster with --secret-file: see docs/SECRET.md."
+	switch {
+	case c.AllowPlain:
+		return []string{"With --allow-plain, anyone who reaches the peer port can replace the whole store. Finish the move to the secret: 'coordctl secret status' shows the next step."}
+	case c.hasSecret():
+		return nil
+	}
 	for _, address := range c.ListenClientURLs {
 		u, err := url.Parse(address)
 		switch {
@@ -50,6 +56,9 @@ func (c *clients) warnUnprotected(ctx context.Context) {
 	}
 	for _, why := range c.unprotected() {
 		c.replica.Logger.Warn("this member is not protected", "why", why)
+	}
+	if c.cfg.onlySecret() && !c.replica.Store.Auth().Enabled() {
+		c.replica.Logger.Info("users are off, so only holders of the secret are served; 'coordctl credentials new' admits other clients")
 	}
 }
 

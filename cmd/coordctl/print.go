@@ -14,6 +14,7 @@ import (
 type formats string
 
 const (
+	simpleFormat   formats = "simple"
 	recordFormats  formats = "json, simple" // see request.record
 	plainFormats   formats = "fields, json, simple"
 	tableFormats   formats = "fields, json, simple, table"

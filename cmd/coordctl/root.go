@@ -65,7 +65,7 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 	group("coordination", "Coordination:",
 		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand,
 		latchCommand(), withFlags(locksCommand), epochCommand)
-	group("auth", "Users and roles:", credentialsCommand, authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
+	group("auth", "Users and roles:", secretCommand, credentialsCommand, authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
 	group("other", "Other:",
 		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand, optionsCommand, completionCommand(), versionCommand)
 	root.SetHelpCommandGroupID("other")

@@ -23,6 +23,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/coordd/secret"
 )
 
 // proxySettings are the settings of 'etcd grpc-proxy start'. The proxy is an observer without a disk.
@@ -114,7 +115,7 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 	asForMembers := newFlagSet()
 	bindFlags(asForMembers, &s.settings)
 	for _, name := range []string{
-		"client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
+		"secret-file", "allow-plain", "client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
 		"grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout",
 	} {
 		f.AddFlag(asForMembers.Lookup(name))
@@ -147,7 +148,7 @@ func (s *proxySettings) observer(ctx context.Context, log *slog.Logger) (cfg coo
 	cfg.Name, cfg.ListenPeerURLs = "proxy", nil
 	cfg.EnableConsole, cfg.EnableV2 = false, false // they would show keys outside the namespace
 	scheme := "http://"
-	if cfg.ClientTLS.Enabled() {
+	if cfg.ClientTLS.Enabled() || cfg.SecretFile != "" && !cfg.AllowPlain {
 		scheme = "https://"
 	}
 	cfg.ListenClientURLs = []string{scheme + s.listenAddress}
@@ -155,7 +156,8 @@ func (s *proxySettings) observer(ctx context.Context, log *slog.Logger) (cfg coo
 	if !strings.Contains(cfg.AdvertiseClientURLs[0], "://") {
 		cfg.AdvertiseClientURLs[0] = scheme + cfg.AdvertiseClientURLs[0]
 	}
-	cfg.Observe = coordd.Defaults().InitialAdvertisePeerURLs // only for Validate: the members tell their peer URLs below
+	cfg.InitialAdvertisePeerURLs = []string{"https://127.0.0.1:2380"} // nobody calls a proxy there
+	cfg.Observe = cfg.InitialAdvertisePeerURLs                        // only for Validate: the members tell their peer URLs below
 	if err := cfg.Validate(); err != nil {
 		return cfg, proxyError{err}
 	}
@@ -192,7 +194,7 @@ const findTimeout = 10 * time.Second
 func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls []string, err error) {
 	secure, err := s.clientTLS()
 	if err != nil {
-		return nil, fmt.Errorf("--cert, --key or --cacert: %w", err)
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
@@ -216,6 +218,9 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 	}
 	if len(urls) == 0 {
 		return nil, errors.New("--endpoints is the address of a proxy: give the client addresses of members")
+	}
+	if s.SecretFile != "" { // the peer ports admit only members, and the observer explains a refusal
+		return s.withSecret(urls), nil
 	}
 	var refusal error
 	for _, url := range urls {
@@ -253,9 +258,28 @@ func openPeerURLs(ctx context.Context, endpoints []string, secure *tls.Config) (
 
 // clientTLS returns the TLS configuration for the members, or nil if no flag asks for TLS.
 func (s *proxySettings) clientTLS() (*tls.Config, error) {
+	if s.SecretFile != "" {
+		config, err := secret.RootConfig(s.SecretFile)
+		if err != nil {
+			return nil, fmt.Errorf("--secret-file: %w", err)
+		}
+		return config, nil
+	}
 	t := s.PeerTLS
 	if t.ClientCertFile == "" && t.ClientKeyFile == "" && t.TrustedCAFile == "" && !t.TrustAnyServer {
 		return nil, nil
 	}
-	return t.ClientConfig()
+	config, err := t.ClientConfig()
+	if err != nil {
+		return nil, fmt.Errorf("--cert, --key or --cacert: %w", err)
+	}
+	return config, nil
+}
+
+// withSecret returns peer URLs with https: the members' records may have http, for example after a restore.
+func (s *proxySettings) withSecret(urls []string) []string {
+	if s.AllowPlain {
+		return urls
+	}
+	return withHTTPS(urls)
 }

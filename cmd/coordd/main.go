@@ -77,7 +77,7 @@ occurs more than once, the last one counts; only --join adds up.`,
   coordd
 
   # the same command on every machine of a fleet; the cluster chooses three that vote
-  coordd --join 10.0.0.1,10.0.0.2,10.0.0.3
+  coordd --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /etc/coordd/secret
 
   # the first of three members, as with etcd; the others have their own name and addresses
   coordd --name a --data-dir /var/lib/coordd \
@@ -126,15 +126,30 @@ func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Wr
 	return serve(ctx, cfg.Config, flags, logs)
 }
 
-// clearJoinDefaults removes the defaults of what a machine with --join finds out by itself.
-func clearJoinDefaults(flags *pflag.FlagSet, cfg *coordd.Config) {
+// defaultURLs returns the lists of URLs that no setting has changed.
+func defaultURLs(flags *pflag.FlagSet, cfg *coordd.Config) (lists []*[]string) {
 	for name, urls := range map[string]*[]string{
 		"listen-peer-urls": &cfg.ListenPeerURLs, "initial-advertise-peer-urls": &cfg.InitialAdvertisePeerURLs,
 		"listen-client-urls": &cfg.ListenClientURLs, "advertise-client-urls": &cfg.AdvertiseClientURLs,
 	} {
 		if !flags.Changed(name) {
-			*urls = nil
+			lists = append(lists, urls)
 		}
+	}
+	return lists
+}
+
+func withHTTPS(urls []string) (secure []string) {
+	for _, u := range urls {
+		secure = append(secure, strings.Replace(u, "http://", "https://", 1))
+	}
+	return secure
+}
+
+// clearJoinDefaults removes the defaults of what a machine with --join finds out by itself.
+func clearJoinDefaults(flags *pflag.FlagSet, cfg *coordd.Config) {
+	for _, urls := range defaultURLs(flags, cfg) {
+		*urls = nil
 	}
 	if !flags.Changed("name") {
 		cfg.Name = ""
@@ -205,6 +220,14 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 	}
 	if len(cfg.Observe) > 0 && !flags.Changed("listen-peer-urls") {
 		cfg.ListenPeerURLs = nil // others copy the store from an observer only if its operator wants that
+	}
+	if flags.Changed("secret-file") && cfg.SecretFile == "" {
+		return nil, errors.New("--secret-file is empty: give the file from 'coordctl secret new', or leave the setting out")
+	}
+	if cfg.SecretFile != "" && !cfg.AllowPlain {
+		for _, urls := range defaultURLs(flags, &cfg.Config) {
+			*urls = withHTTPS(*urls)
+		}
 	}
 	if len(cfg.Join) > 0 {
 		clearJoinDefaults(flags, &cfg.Config)

@@ -110,7 +110,7 @@ func ReadFile(file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkFile(info); err != nil {
+	if err := checkFile(file, info); err != nil {
 		return nil, &fs.PathError{Op: "read", Path: file, Err: err}
 	}
 	f, err := os.Open(file)
@@ -121,14 +121,14 @@ func ReadFile(file string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxFileBytes))
 }
 
-func checkFile(info fs.FileInfo) error {
+func checkFile(name string, info fs.FileInfo) error {
 	switch {
 	case !info.Mode().IsRegular():
 		return errors.New("it must be a regular file, because it is read again when the secret changes")
 	case info.Size() > maxFileBytes:
 		return errors.New("it is too large for a file of secrets")
 	case runtime.GOOS != "windows" && info.Mode().Perm()&0o006 != 0:
-		return fmt.Errorf("every account of this machine may use it (mode %04o); take that away with 'chmod o-rw'", info.Mode().Perm())
+		return fmt.Errorf("every account of this machine may use it (mode %04o); run 'chmod o-rw %s'", info.Mode().Perm(), name)
 	}
 	return nil
 }

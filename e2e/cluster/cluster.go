@@ -17,6 +17,9 @@ type Spec struct {
 	Dir     string   // for data and logs; must exist
 	Flags   []string // additional flags for every member
 	Plain   bool     // neither TLS nor users. By default the cluster has both, and [Config] returns what clients need
+	// SecretFile protects the members with a secret in place of certificates, and leaves users off. secret.RootConfig returns
+	// what clients need.
+	SecretFile string
 }
 
 // Member is one server process.
@@ -31,7 +34,7 @@ type Cluster struct {
 
 // Start starts a new cluster and waits until every member is ready.
 func Start(ctx context.Context, spec Spec) (*Cluster, error) {
-	c, err := cluster.Start(ctx, cluster.Spec{Program: spec.Program, Size: spec.Size, Dir: spec.Dir, Flags: spec.Flags, Plain: spec.Plain})
+	c, err := cluster.Start(ctx, cluster.Spec{Program: spec.Program, Size: spec.Size, Dir: spec.Dir, Flags: spec.Flags, Plain: spec.Plain, SecretFile: spec.SecretFile})
 	if err != nil {
 		return nil, err
 	}

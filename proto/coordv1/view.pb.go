@@ -225,7 +225,9 @@ type Observer struct {
 	// format is as in MemberState; 0 means less than 3.
 	Format uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
 	// barred says that VoterPolicy.barred names the machine. The asked member sets it.
-	Barred        bool `protobuf:"varint,10,opt,name=barred,proto3" json:"barred,omitempty"`
+	Barred bool `protobuf:"varint,10,opt,name=barred,proto3" json:"barred,omitempty"`
+	// secret is absent if the observer has none.
+	Secret        *SecretState `protobuf:"bytes,11,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -328,6 +330,13 @@ func (x *Observer) GetBarred() bool {
 		return x.Barred
 	}
 	return false
+}
+
+func (x *Observer) GetSecret() *SecretState {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -466,7 +475,9 @@ type MemberState struct {
 	// joins says that the member runs with --join.
 	Joins bool `protobuf:"varint,15,opt,name=joins,proto3" json:"joins,omitempty"`
 	// backup is absent if no continuous backup has ever reported to the member.
-	Backup        *BackupState `protobuf:"bytes,14,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup *BackupState `protobuf:"bytes,14,opt,name=backup,proto3" json:"backup,omitempty"`
+	// secret is absent if the member has none.
+	Secret        *SecretState `protobuf:"bytes,16,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -606,6 +617,95 @@ func (x *MemberState) GetBackup() *BackupState {
 	return nil
 }
 
+func (x *MemberState) GetSecret() *SecretState {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+// SecretState is what a machine with --secret-file reports about it.
+type SecretState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// fingerprints has a public name for each secret that the machine trusts. The first one signs.
+	Fingerprints []string `protobuf:"bytes,1,rep,name=fingerprints,proto3" json:"fingerprints,omitempty"`
+	// error says why the present content of the file is not in use.
+	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// allow_plain says that the machine also serves without TLS, and everybody while users are off.
+	AllowPlain bool `protobuf:"varint,3,opt,name=allow_plain,json=allowPlain,proto3" json:"allow_plain,omitempty"`
+	// switched says that it calls other machines only with TLS.
+	Switched bool `protobuf:"varint,4,opt,name=switched,proto3" json:"switched,omitempty"`
+	// plain_clients has hosts that have lately been connected to a client port without TLS; of many, some.
+	PlainClients  []string `protobuf:"bytes,5,rep,name=plain_clients,json=plainClients,proto3" json:"plain_clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SecretState) Reset() {
+	*x = SecretState{}
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SecretState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SecretState) ProtoMessage() {}
+
+func (x *SecretState) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SecretState.ProtoReflect.Descriptor instead.
+func (*SecretState) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SecretState) GetFingerprints() []string {
+	if x != nil {
+		return x.Fingerprints
+	}
+	return nil
+}
+
+func (x *SecretState) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *SecretState) GetAllowPlain() bool {
+	if x != nil {
+		return x.AllowPlain
+	}
+	return false
+}
+
+func (x *SecretState) GetSwitched() bool {
+	if x != nil {
+		return x.Switched
+	}
+	return false
+}
+
+func (x *SecretState) GetPlainClients() []string {
+	if x != nil {
+		return x.PlainClients
+	}
+	return nil
+}
+
 // BackupState is the last report of a continuous backup.
 type BackupState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -619,7 +719,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +731,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +744,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BackupState) GetRevision() int64 {
@@ -674,7 +774,7 @@ type Contacts struct {
 
 func (x *Contacts) Reset() {
 	*x = Contacts{}
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +786,7 @@ func (x *Contacts) String() string {
 func (*Contacts) ProtoMessage() {}
 
 func (x *Contacts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +799,7 @@ func (x *Contacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contacts.ProtoReflect.Descriptor instead.
 func (*Contacts) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Contacts) GetTerm() uint64 {
@@ -738,7 +838,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +850,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +863,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Contact) GetId() uint64 {
@@ -804,7 +904,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +916,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +929,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MoveLeaderRequest) GetTargetId() uint64 {
@@ -847,7 +947,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +959,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +972,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
 }
 
 type DefragmentRequest struct {
@@ -885,7 +985,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +997,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1010,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DefragmentRequest) GetMemberId() uint64 {
@@ -928,7 +1028,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1040,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1053,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
 }
 
 // VoterPolicy says which machines the cluster makes voters. Without one, members change only on request.
@@ -973,7 +1073,7 @@ type VoterPolicy struct {
 
 func (x *VoterPolicy) Reset() {
 	*x = VoterPolicy{}
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1085,7 @@ func (x *VoterPolicy) String() string {
 func (*VoterPolicy) ProtoMessage() {}
 
 func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1098,7 @@ func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPolicy.ProtoReflect.Descriptor instead.
 func (*VoterPolicy) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VoterPolicy) GetVoters() uint32 {
@@ -1046,7 +1146,7 @@ type KeepRequest struct {
 
 func (x *KeepRequest) Reset() {
 	*x = KeepRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1158,7 @@ func (x *KeepRequest) String() string {
 func (*KeepRequest) ProtoMessage() {}
 
 func (x *KeepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1171,7 @@ func (x *KeepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepRequest.ProtoReflect.Descriptor instead.
 func (*KeepRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeepRequest) GetVoters() uint32 {
@@ -1118,7 +1218,7 @@ type KeepResponse struct {
 
 func (x *KeepResponse) Reset() {
 	*x = KeepResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1230,7 @@ func (x *KeepResponse) String() string {
 func (*KeepResponse) ProtoMessage() {}
 
 func (x *KeepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1243,7 @@ func (x *KeepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepResponse.ProtoReflect.Descriptor instead.
 func (*KeepResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeepResponse) GetPolicy() *VoterPolicy {
@@ -1164,7 +1264,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1276,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1289,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PlanRequest) GetUser() string {
@@ -1229,7 +1329,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1341,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1354,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlanResponse) GetPolicy() *VoterPolicy {
@@ -1325,7 +1425,7 @@ type VoterPlan struct {
 
 func (x *VoterPlan) Reset() {
 	*x = VoterPlan{}
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1437,7 @@ func (x *VoterPlan) String() string {
 func (*VoterPlan) ProtoMessage() {}
 
 func (x *VoterPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1450,7 @@ func (x *VoterPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPlan.ProtoReflect.Descriptor instead.
 func (*VoterPlan) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *VoterPlan) GetStep() string {
@@ -1410,7 +1510,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1522,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1535,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PlannedMember) GetId() uint64 {
@@ -1509,7 +1609,7 @@ type ObservePlacesRequest struct {
 
 func (x *ObservePlacesRequest) Reset() {
 	*x = ObservePlacesRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1621,7 @@ func (x *ObservePlacesRequest) String() string {
 func (*ObservePlacesRequest) ProtoMessage() {}
 
 func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1634,7 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
 }
 
 type ObservePlacesResponse struct {
@@ -1556,7 +1656,7 @@ type ObservePlacesResponse struct {
 
 func (x *ObservePlacesResponse) Reset() {
 	*x = ObservePlacesResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1668,7 @@ func (x *ObservePlacesResponse) String() string {
 func (*ObservePlacesResponse) ProtoMessage() {}
 
 func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1681,7 @@ func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesResponse.ProtoReflect.Descriptor instead.
 func (*ObservePlacesResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObservePlacesResponse) GetRevision() int64 {
@@ -1642,7 +1742,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1754,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1767,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Listing) GetKind() Kind {
@@ -1727,7 +1827,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1839,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1852,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -1791,7 +1891,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1803,7 +1903,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1816,7 +1916,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
 }
 
 type GetUsageRequest struct {
@@ -1834,7 +1934,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +1946,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +1959,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -1896,7 +1996,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +2008,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2021,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -1957,7 +2057,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2069,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2082,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -2042,7 +2142,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2154,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2167,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -2099,7 +2199,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2211,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2224,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
 }
 
 var File_coordv1_view_proto protoreflect.FileDescriptor
@@ -2138,7 +2238,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
 	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
-	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\x88\x02\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xb7\x02\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2151,7 +2251,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x04zone\x18\b \x01(\tR\x04zone\x12\x16\n" +
 	"\x06format\x18\t \x01(\rR\x06format\x12\x16\n" +
 	"\x06barred\x18\n" +
-	" \x01(\bR\x06barred\"\xcf\x01\n" +
+	" \x01(\bR\x06barred\x12-\n" +
+	"\x06secret\x18\v \x01(\v2\x15.coord.v1.SecretStateR\x06secret\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2162,7 +2263,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xb6\x05\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xe5\x05\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2179,10 +2280,18 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x0eother_clusters\x18\f \x03(\tR\rotherClusters\x12L\n" +
 	"\rheard_formats\x18\r \x03(\v2'.coord.v1.MemberState.HeardFormatsEntryR\fheardFormats\x12\x14\n" +
 	"\x05joins\x18\x0f \x01(\bR\x05joins\x12-\n" +
-	"\x06backup\x18\x0e \x01(\v2\x15.coord.v1.BackupStateR\x06backup\x1a?\n" +
+	"\x06backup\x18\x0e \x01(\v2\x15.coord.v1.BackupStateR\x06backup\x12-\n" +
+	"\x06secret\x18\x10 \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"J\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa9\x01\n" +
+	"\vSecretState\x12\"\n" +
+	"\ffingerprints\x18\x01 \x03(\tR\ffingerprints\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1f\n" +
+	"\vallow_plain\x18\x03 \x01(\bR\n" +
+	"allowPlain\x12\x1a\n" +
+	"\bswitched\x18\x04 \x01(\bR\bswitched\x12#\n" +
+	"\rplain_clients\x18\x05 \x03(\tR\fplainClients\"J\n" +
 	"\vBackupState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtime_millis\x18\x02 \x01(\x03R\n" +
@@ -2329,7 +2438,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -2337,81 +2446,84 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Observer)(nil),                    // 3: coord.v1.Observer
 	(*MemberView)(nil),                  // 4: coord.v1.MemberView
 	(*MemberState)(nil),                 // 5: coord.v1.MemberState
-	(*BackupState)(nil),                 // 6: coord.v1.BackupState
-	(*Contacts)(nil),                    // 7: coord.v1.Contacts
-	(*Contact)(nil),                     // 8: coord.v1.Contact
-	(*MoveLeaderRequest)(nil),           // 9: coord.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),          // 10: coord.v1.MoveLeaderResponse
-	(*DefragmentRequest)(nil),           // 11: coord.v1.DefragmentRequest
-	(*DefragmentResponse)(nil),          // 12: coord.v1.DefragmentResponse
-	(*VoterPolicy)(nil),                 // 13: coord.v1.VoterPolicy
-	(*KeepRequest)(nil),                 // 14: coord.v1.KeepRequest
-	(*KeepResponse)(nil),                // 15: coord.v1.KeepResponse
-	(*PlanRequest)(nil),                 // 16: coord.v1.PlanRequest
-	(*PlanResponse)(nil),                // 17: coord.v1.PlanResponse
-	(*VoterPlan)(nil),                   // 18: coord.v1.VoterPlan
-	(*PlannedMember)(nil),               // 19: coord.v1.PlannedMember
-	(*ObservePlacesRequest)(nil),        // 20: coord.v1.ObservePlacesRequest
-	(*ObservePlacesResponse)(nil),       // 21: coord.v1.ObservePlacesResponse
-	(*Listing)(nil),                     // 22: coord.v1.Listing
-	(*BreakRequest)(nil),                // 23: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 24: coord.v1.BreakResponse
-	(*GetUsageRequest)(nil),             // 25: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 26: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 27: coord.v1.Folder
-	(*LimitRequest)(nil),                // 28: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 29: coord.v1.LimitResponse
-	nil,                                 // 30: coord.v1.MemberState.HeardFormatsEntry
-	(*etcdserverpb.StatusResponse)(nil), // 31: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 32: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 33: coord.v1.Place
+	(*SecretState)(nil),                 // 6: coord.v1.SecretState
+	(*BackupState)(nil),                 // 7: coord.v1.BackupState
+	(*Contacts)(nil),                    // 8: coord.v1.Contacts
+	(*Contact)(nil),                     // 9: coord.v1.Contact
+	(*MoveLeaderRequest)(nil),           // 10: coord.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),          // 11: coord.v1.MoveLeaderResponse
+	(*DefragmentRequest)(nil),           // 12: coord.v1.DefragmentRequest
+	(*DefragmentResponse)(nil),          // 13: coord.v1.DefragmentResponse
+	(*VoterPolicy)(nil),                 // 14: coord.v1.VoterPolicy
+	(*KeepRequest)(nil),                 // 15: coord.v1.KeepRequest
+	(*KeepResponse)(nil),                // 16: coord.v1.KeepResponse
+	(*PlanRequest)(nil),                 // 17: coord.v1.PlanRequest
+	(*PlanResponse)(nil),                // 18: coord.v1.PlanResponse
+	(*VoterPlan)(nil),                   // 19: coord.v1.VoterPlan
+	(*PlannedMember)(nil),               // 20: coord.v1.PlannedMember
+	(*ObservePlacesRequest)(nil),        // 21: coord.v1.ObservePlacesRequest
+	(*ObservePlacesResponse)(nil),       // 22: coord.v1.ObservePlacesResponse
+	(*Listing)(nil),                     // 23: coord.v1.Listing
+	(*BreakRequest)(nil),                // 24: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 25: coord.v1.BreakResponse
+	(*GetUsageRequest)(nil),             // 26: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 27: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 28: coord.v1.Folder
+	(*LimitRequest)(nil),                // 29: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 30: coord.v1.LimitResponse
+	nil,                                 // 31: coord.v1.MemberState.HeardFormatsEntry
+	(*etcdserverpb.StatusResponse)(nil), // 32: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 33: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 34: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
-	13, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
-	5,  // 3: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	31, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	32, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
-	3,  // 6: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
-	18, // 7: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
-	7,  // 8: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	30, // 9: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
-	6,  // 10: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
-	8,  // 11: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	13, // 12: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	13, // 13: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	18, // 14: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 15: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	3,  // 16: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
-	19, // 17: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	22, // 18: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 19: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	33, // 20: coord.v1.Listing.places:type_name -> coord.v1.Place
-	27, // 21: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	1,  // 22: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	9,  // 23: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	11, // 24: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	14, // 25: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	16, // 26: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	20, // 27: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	23, // 28: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	25, // 29: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	28, // 30: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 31: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	10, // 32: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	12, // 33: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	15, // 34: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	17, // 35: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	21, // 36: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	24, // 37: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	26, // 38: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	29, // 39: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	14, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
+	6,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
+	5,  // 4: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
+	32, // 5: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	33, // 6: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	3,  // 7: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
+	19, // 8: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
+	8,  // 9: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
+	31, // 10: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	7,  // 11: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
+	6,  // 12: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
+	9,  // 13: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	14, // 14: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	14, // 15: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	19, // 16: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 17: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	3,  // 18: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
+	20, // 19: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	23, // 20: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 21: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	34, // 22: coord.v1.Listing.places:type_name -> coord.v1.Place
+	28, // 23: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	1,  // 24: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	10, // 25: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	12, // 26: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	15, // 27: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	17, // 28: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	21, // 29: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	24, // 30: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	26, // 31: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	29, // 32: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 33: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	11, // 34: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	13, // 35: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	16, // 36: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	18, // 37: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	22, // 38: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	25, // 39: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	27, // 40: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	30, // 41: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	33, // [33:42] is the sub-list for method output_type
+	24, // [24:33] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -2420,16 +2532,16 @@ func file_coordv1_view_proto_init() {
 		return
 	}
 	file_coordv1_coord_proto_init()
-	file_coordv1_view_proto_msgTypes[13].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[21].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[27].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[14].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[22].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

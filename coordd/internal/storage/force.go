@@ -71,7 +71,11 @@ func (s *Storage) forceCopy() error {
 // same identity.
 func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 	self := &coordpb.Machine{Process: s.process, ClusterId: s.ClusterID}
-	for _, a := range identity.Search(context.Background(), s.Network, self, others, s.OthersListed(), nil).Responses {
+	probed := identity.Search(context.Background(), s.Network, self, others, s.OthersListed(), nil)
+	if s.HasSecret && probed.TLSErr != nil {
+		return fmt.Errorf("coordd: --force-new-cluster removes all other members, but one may be running at %w. Stop it first", probed.TLSErr)
+	}
+	for _, a := range probed.Responses {
 		other := a.GetMachine()
 		if a.GetClusterId() != s.ClusterID || other.GetWaits() {
 			continue

@@ -49,7 +49,7 @@ func (s *Storage) saveAddress(a datadir.Address) error {
 
 // isWhereItVoted reports whether the others find this machine at the URLs of its record, or at those that it has proved.
 func (s *Storage) isWhereItVoted(stored *coordpb.Member) bool {
-	if s.isAt(stored) || member.ShareURL(s.address.Proven, s.PeerURLs) {
+	if s.isAt(stored) || member.ShareAddress(s.address.Proven, s.PeerURLs) {
 		return true
 	}
 	here := s.endpoints(s.PeerURLs)
@@ -127,7 +127,7 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 		Self: self, Members: members, LastIndex: s.lastIndex(), SoleVoterCause: s.soleVoterCause(),
 		Proven: s.address.Proven, Displaced: s.address.Displaced,
 		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
-		Confirmed: member.ShareURL(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,
+		Confirmed: member.ShareAddress(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,
 	}, identity.Search(ctx, s.Network, self, members, s.OthersListed(), s.Callers()))
 	if ctx.Err() != nil { // the probe is incomplete
 		return "", context.Cause(ctx)

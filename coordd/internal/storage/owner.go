@@ -34,7 +34,7 @@ func (s *Storage) checkOwner() error {
 
 // isAt reports whether the flags have a peer URL of m. No two members of a cluster share one.
 func (c *Config) isAt(m *coordpb.Member) bool {
-	return member.ShareURL(m.PeerUrls, c.PeerURLs) || member.ShareURL(m.PeerUrls, c.ListenPeerURLs)
+	return member.ShareAddress(m.PeerUrls, c.PeerURLs) || member.ShareAddress(m.PeerUrls, c.ListenPeerURLs)
 }
 
 // isExactly reports whether the flags have both the name and a peer URL of m.

@@ -99,7 +99,7 @@ func (r *rebuild) known() ([]*coordpb.Member, error) {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(m *coordpb.Member) bool { // the list may have this member's previous name
-		return m.Name == r.Name || member.ShareURL(m.PeerUrls, r.PeerURLs)
+		return m.Name == r.Name || member.ShareAddress(m.PeerUrls, r.PeerURLs)
 	})
 	all = append(all, member.At(r.OthersListed())...)
 	if r.report.Contents == nil {

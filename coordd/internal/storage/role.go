@@ -35,7 +35,7 @@ func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 // So the cluster gives a learner the ID of the observer, which only this process has. 'member add' only knows the URLs.
 func (s *Storage) Admitted() uint64 {
 	for _, m := range s.Store.Members() {
-		added := !m.GetKept() && len(m.GetClientUrls()) == 0 && member.ShareURL(m.GetPeerUrls(), s.PeerURLs)
+		added := !m.GetKept() && len(m.GetClientUrls()) == 0 && member.ShareAddress(m.GetPeerUrls(), s.PeerURLs)
 		if m.GetIsLearner() && (m.GetId() == s.MemberID || added) {
 			return m.GetId()
 		}

@@ -51,6 +51,7 @@ type Config struct {
 	MovedTo                             []string // peer URLs of --moved-to
 
 	TLS       peer.ClientTLS
+	HasSecret bool // so a machine with which TLS fails may be a member with another one
 	Network   identity.Network
 	Addresses address.Network // nil: that of the operating system
 	Logger    *slog.Logger

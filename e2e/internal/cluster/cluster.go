@@ -36,6 +36,9 @@ type Spec struct {
 	NoUsers bool // the test creates its own ones
 	// Schemes of the URLs if Flags name other certificates or none. Another ClientScheme implies NoUsers.
 	ClientScheme, PeerScheme string
+	// SecretFile protects the members with a secret in place of certificates, and implies NoUsers. secret.RootConfig returns
+	// what clients need.
+	SecretFile string
 
 	// PeerFront returns the URL at which other members reach the one that listens at a URL, for
 	// example through a proxy. nil: the URL itself.
@@ -100,6 +103,10 @@ func (c *Cluster) start(ctx context.Context) error {
 func Plan(spec Spec) (*Cluster, error) {
 	if !spec.Plain {
 		spec.Flags = append([]string{"--bcrypt-cost", "4"}, spec.Flags...) // the minimum, because clients log in often
+	}
+	if spec.SecretFile != "" {
+		spec.Flags = append([]string{"--secret-file", spec.SecretFile}, spec.Flags...)
+		spec.ClientScheme, spec.PeerScheme = "https", "https"
 	}
 	if spec.Plain || os.Getenv("E2E_PLAIN") != "" {
 		spec.ClientScheme, spec.PeerScheme = cmp.Or(spec.ClientScheme, "http"), cmp.Or(spec.PeerScheme, "http")

@@ -26,7 +26,7 @@ import (
 const gatewayHeader = "grpcgateway-accept"
 
 // errLoginEnded ends a long call whose caller must log in again: the user has a new password, or users were enabled
-// after the call began.
+// or disabled after the call began.
 var errLoginEnded = status.Error(codes.Unavailable, "coordd: users or passwords changed; log in again")
 
 // identify returns the caller's identity and the table of users that it checked. The token in the metadata decides,
@@ -36,7 +36,7 @@ var errLoginEnded = status.Error(codes.Unavailable, "coordd: users or passwords 
 func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, error) {
 	table := s.Store.Auth() // load it before the token check: a change of users may end the token
 	if !table.Enabled() {
-		return auth.Identity{}, table, nil
+		return auth.Identity{}, table, s.admitWithoutUsers(ctx)
 	}
 	l := scopeOf(ctx).identity
 	switch {
@@ -49,6 +49,21 @@ func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, erro
 		return auth.Identity{}, table, l.err
 	}
 	return auth.Identity{User: l.user, Revision: cmp.Or(l.revision, table.Revision())}, table, nil
+}
+
+// admitWithoutUsers refuses a caller who may not use the store while users are disabled. It is asked for each request,
+// since a connection may be from the time when they were enabled. With its error, etcd's clients try to log in again.
+func (s *Server) admitWithoutUsers(ctx context.Context) error {
+	if !s.RootOnly {
+		return nil
+	}
+	if l := scopeOf(ctx).identity; l != nil && l.member {
+		return nil
+	}
+	if name, _ := commonName(ctx); name != auth.Root {
+		return auth.ErrUserEmpty
+	}
+	return nil
 }
 
 // User returns the name of the caller's user. It is "" if users are disabled or the caller has no token and no

@@ -62,6 +62,7 @@ type Config struct {
 	Tokens             token.Provider
 	BcryptCost         int  // for new passwords
 	ClientCertAuth     bool // the common name of a client's certificate names its user
+	RootOnly           bool // while users are disabled, callers need a certificate for root
 	Now                func() time.Time
 
 	// CaughtUp is closed when this member has applied everything that was committed when it started. HasServed says

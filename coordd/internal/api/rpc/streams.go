@@ -53,7 +53,7 @@ func (s *Server) endReason(ctx context.Context, m *method) error {
 		return kvcore.ErrCorrupt
 	case m.health:
 		return nil
-	case l.ended(s.Store.Auth()):
+	case l.ended(s.Store.Auth()), l.enabled && !s.Store.Auth().Enabled() && s.admitWithoutUsers(ctx) != nil:
 		return errLoginEnded
 	case m.admin && l.user != "":
 		_, _, err := s.Authorize(ctx, nil)

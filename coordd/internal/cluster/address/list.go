@@ -82,7 +82,7 @@ func (l List) Resolve(ctx context.Context) Resolved {
 				machines++
 			}
 			listed.Machines = max(listed.Machines, machines)
-		case hasSelf || member.ShareURL([]string{e.text}, l.Advertised):
+		case hasSelf || member.ShareAddress([]string{e.text}, l.Advertised):
 			listed.Self = true
 		default:
 			listed.Others = append(listed.Others, e.text)

@@ -59,6 +59,9 @@ type Search struct {
 	Advertised, Listen []string        // the peer URLs of this machine; without them, it finds itself by calling
 	Network            address.Network // nil: that of the operating system
 
+	// OtherSecret returns why no cluster may be founded, if a machine that TLS keeps out has called within a time. It may be nil.
+	OtherSecret func(within time.Duration) string
+
 	// A simulation sets these. nil stands for [peer.Handshake] and for [retry.Sleep].
 	Meet  func(ctx context.Context, urls []string, r *coordpb.MembersRequest) []peer.HandshakeResult
 	Sleep func(ctx context.Context, interval time.Duration) bool
@@ -127,6 +130,9 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 		cluster, waitsFor := running(responses)
 		if cluster != nil {
 			return cluster, nil
+		}
+		if waitsFor == "" && s.OtherSecret != nil {
+			waitsFor = s.OtherSecret(s.Quiet)
 		}
 		meets, waitsFor := s.evaluate(listed.Self, responses[:len(listed.Others)], waitsFor)
 		quiet := s.Quiet

@@ -150,7 +150,7 @@ func (m Member) movedElsewhere(newest []*coordpb.Member) string {
 	switch {
 	case len(now) == 0:
 		return "removed this member"
-	case !member.ShareURL(now, known):
+	case !member.ShareAddress(now, known):
 		return "recorded this member at " + strings.Join(now, ",")
 	case m.Displaced:
 		return "recorded this member at another address"

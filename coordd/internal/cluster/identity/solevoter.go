@@ -32,6 +32,9 @@ func decideAlone(m Member, s ProbeResults) Decision {
 			return Decision{Why: fmt.Sprintf("this machine is the only voter of its cluster, but %s %s. %s", a.URL, why, choose)}
 		}
 	}
+	if m.SoleVoterCause == Restored && s.TLSErr != nil {
+		return Decision{Why: fmt.Sprintf("this machine has the data of a backup, and the old cluster may still serve at %v. Stop the machine there, or give both the same secret or CAs", s.TLSErr)}
+	}
 	local := slices.Concat(member.ByID(m.Members, m.Self.GetId()).GetPeerUrls(), m.Proven)
 	if silent := without(s.Unreachable, local); m.SoleVoterCause == RanAlone && len(silent) > 0 {
 		return Decision{Why: fmt.Sprintf("this machine has the data of a cluster of its own, and %s of --join may have another one: no answer from there. "+

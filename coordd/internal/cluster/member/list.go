@@ -39,6 +39,9 @@ func ShareURL(a, b []string) bool {
 	return slices.ContainsFunc(spelledAlike(a), func(url string) bool { return slices.Contains(b, url) })
 }
 
+// ShareAddress is ShareURL with or without TLS: a member that gets or loses it has not moved.
+func ShareAddress(a, b []string) bool { return ShareURL(AllWithTLS(a), AllWithTLS(b)) }
+
 // PeerURLs returns the peer URLs of all members.
 func PeerURLs(members []*coordpb.Member) (urls []string) {
 	for _, m := range members {

@@ -80,3 +80,20 @@ func Normalize(urls []string) ([]string, error) {
 	slices.Sort(out)
 	return slices.Compact(out), nil
 }
+
+// WithTLS returns a URL with https or unixs in place of http or unix. It leaves other text as it is.
+func WithTLS(s string) string {
+	scheme, rest, _ := strings.Cut(strings.TrimSpace(s), ":")
+	if scheme = strings.ToLower(scheme); scheme == "http" || scheme == "unix" {
+		return scheme + "s:" + rest
+	}
+	return s
+}
+
+// AllWithTLS is WithTLS for a list. It does not change the list.
+func AllWithTLS(urls []string) (all []string) {
+	for _, s := range urls {
+		all = append(all, WithTLS(s))
+	}
+	return all
+}

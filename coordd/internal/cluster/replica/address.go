@@ -53,7 +53,8 @@ func (p *Presence) RecordAddress(ctx context.Context) bool {
 
 // CheckRecord ends this member if its record has moved away from it.
 func (p *Presence) CheckRecord() {
-	if p.recorded.Load() && len(p.RecordedURLs()) > 0 && !p.IsRecordedHere() && !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
+	urls := p.RecordedURLs()
+	if p.recorded.Load() && len(urls) > 0 && !member.ShareAddress(urls, p.PeerURLs) && !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
 		p.Displaced()
 	}
 }

@@ -92,7 +92,7 @@ func (r *Replica) mayHaveLostVote() bool {
 		return false
 	}
 	return r.startedEmpty || len(voters) < enoughVoters || slices.ContainsFunc(r.Store.Members(), func(m *coordpb.Member) bool {
-		return member.MachineOf(m.GetId()) == member.MachineOf(r.MemberID) || member.ShareURL(m.GetPeerUrls(), r.PeerURLs)
+		return member.MachineOf(m.GetId()) == member.MachineOf(r.MemberID) || member.ShareAddress(m.GetPeerUrls(), r.PeerURLs)
 	})
 }
 

@@ -21,7 +21,7 @@ const (
 
 // mayVote reports whether the cluster may make this machine a member.
 func (r *Replica) mayVote() bool {
-	return r.Joins() && (!r.VoteOnlyIfListed || member.ShareURL(r.Join, r.PeerURLs) || r.inSharedName.Load())
+	return r.Joins() && (!r.VoteOnlyIfListed || member.ShareAddress(r.Join, r.PeerURLs) || r.inSharedName.Load())
 }
 
 // OtherClusters returns a sentence for each address of --join at which another cluster serves.

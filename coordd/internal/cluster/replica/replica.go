@@ -23,6 +23,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Config configures a Replica.
@@ -42,6 +43,8 @@ type Config struct {
 	ClientURLs       []string // as advertised
 	Zone             string
 	VoteOnlyIfListed bool // stay an observer unless Join has one of PeerURLs
+
+	Secret func() *coordv1.SecretState // what an observer tells about its secret
 
 	// Fail is called when the replica cannot continue, also with [storage.ErrRestart]. It must not block.
 	Fail func(error)

@@ -84,6 +84,12 @@ func Socket(conn net.Conn) (raw syscall.RawConn) {
 	return raw
 }
 
+// IsClosed reports whether this process has closed the socket below the same layers, or there is none.
+func IsClosed(conn net.Conn) bool {
+	raw := Socket(conn)
+	return raw == nil || raw.Control(func(uintptr) {}) != nil
+}
+
 // TCP returns the TCP connection below the same layers.
 func TCP(conn net.Conn) (*net.TCPConn, bool) {
 	if layer, ok := conn.(interface{ NetConn() net.Conn }); ok {

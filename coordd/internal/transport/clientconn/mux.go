@@ -49,6 +49,7 @@ type Protocols struct {
 	TLS   *tls.Config // for connections with TLS; nil: reject them. It must offer the result of the method NextProtos
 	GRPC  bool        // HTTP/2
 	HTTP  bool        // anything else
+	Plain *PlainHosts // gets the connections without TLS; may be nil
 }
 
 // NextProtos returns the application protocols to offer in TLS handshakes. HTTP/2 is first: clients that speak both may
@@ -236,6 +237,9 @@ func (s *Mux) detectProtocol(raw net.Conn) (conn net.Conn, isHTTP2 bool, err err
 	}
 	if err == nil && !isHTTP2 && !s.protocols.HTTP {
 		err = errHTTP
+	}
+	if err == nil && !secured {
+		s.protocols.Plain.add(raw)
 	}
 	return conn, isHTTP2, err
 }

@@ -44,9 +44,9 @@ const (
 	maxStreams = 256
 )
 
-// ClientTLS returns the TLS configuration for a connection to the server with this name or address. It is called
-// for each connection, so that changed certificates are used.
-type ClientTLS func(serverName string) *tls.Config
+// ClientTLS returns the TLS configuration for a new connection to the server with this name or address, or nil for none.
+// secure says whether the URL asks for TLS. A nil ClientTLS is enough for URLs that do not.
+type ClientTLS func(conn net.Conn, serverName string, secure bool) *tls.Config
 
 // ServerOptions returns the options of the gRPC server for a [Server].
 func ServerOptions() []grpc.ServerOption {
@@ -108,22 +108,26 @@ func (s Self) dial(to uint64, urls []string) (*grpc.ClientConn, error) {
 	)
 }
 
-// dialURL connects to a member's URL, with a TLS handshake for https:// and unixs://. protocol is the one for ALPN.
+// dialURL connects to a member's URL, with a TLS handshake if it gets a configuration. protocol is the one for ALPN.
 func (secure ClientTLS) dialURL(ctx context.Context, s, protocol string) (net.Conn, error) {
 	u, err := url.Parse(s)
 	if err != nil {
 		return nil, err
 	}
 	conn, err := dialPlain(ctx, u)
-	if err != nil || u.Scheme == "http" || u.Scheme == "unix" {
+	asks := u.Scheme == "https" || u.Scheme == "unixs"
+	if err != nil || secure == nil && !asks {
 		return conn, err
 	}
 	serverName := u.Hostname()
-	if u.Scheme == "unixs" {
+	if u.Scheme == "unix" || u.Scheme == "unixs" {
 		serverName = "localhost"
 	}
-	config := secure(serverName)
-	config.NextProtos = []string{protocol}
+	config := secure(conn, serverName, asks)
+	if config == nil {
+		return conn, nil
+	}
+	config.NextProtos = append([]string{protocol}, config.NextProtos...)
 	secured := tls.Client(conn, config)
 	if err := secured.HandshakeContext(ctx); err != nil {
 		conn.Close()

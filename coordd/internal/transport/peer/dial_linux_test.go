@@ -2,6 +2,7 @@ package peer
 
 import (
 	"crypto/tls"
+	"net"
 	"net/http/httptest"
 	"testing"
 
@@ -17,7 +18,12 @@ func TestUnackedLimitOfMembers(t *testing.T) {
 		server.EnableHTTP2 = true
 		start(server)
 		defer server.Close()
-		secure := ClientTLS(func(string) *tls.Config { return &tls.Config{InsecureSkipVerify: true} })
+		secure := ClientTLS(func(_ net.Conn, _ string, secure bool) *tls.Config {
+			if !secure {
+				return nil
+			}
+			return &tls.Config{InsecureSkipVerify: true}
+		})
 		conn, err := secure.dialURL(t.Context(), server.URL, "h2")
 		if err != nil {
 			t.Fatal(err)

@@ -38,7 +38,7 @@ func (n Network) Members(ctx context.Context, urls []string, r *coordpb.MembersR
 func TLSFailure(err error) string {
 	text := status.Convert(err).Message()
 	if strings.Contains(text, "http2: frame too large") {
-		return "it seems to use TLS, so this machine needs peer certificates too"
+		return "it seems to use TLS, so this machine needs --secret-file or peer certificates too"
 	}
 	if strings.Contains(text, "first record does not look like a TLS handshake") {
 		return "it does not use TLS, but this machine does"

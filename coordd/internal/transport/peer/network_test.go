@@ -2,6 +2,7 @@ package peer
 
 import (
 	"crypto/tls"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -19,7 +20,12 @@ func TestNetworkNamesTLSFailures(t *testing.T) {
 	defer unknown.Close()
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	n := Network{TLS: func(name string) *tls.Config { return &tls.Config{ServerName: name, MinVersion: tls.VersionTLS13} }, MembersTimeout: time.Minute}
+	n := Network{TLS: func(_ net.Conn, name string, secure bool) *tls.Config {
+		if !secure {
+			return nil
+		}
+		return &tls.Config{ServerName: name, MinVersion: tls.VersionTLS13}
+	}, MembersTimeout: time.Minute}
 	for url, want := range map[string]string{
 		unknown.URL: "tls: failed to verify certificate",
 		strings.Replace(plain.URL, "http", "https", 1): "does not use TLS",

@@ -55,5 +55,5 @@ func (s *Server) Displaced(from uint64, o Origin) bool {
 	}
 	applied, _ := s.Self.Store.Applied() // before the record, which must not be older
 	record := member.ByID(s.Self.Store.Members(), from)
-	return applied >= o.Applied && record != nil && !member.ShareURL(record.GetPeerUrls(), o.URLs)
+	return applied >= o.Applied && record != nil && !member.ShareAddress(record.GetPeerUrls(), o.URLs)
 }

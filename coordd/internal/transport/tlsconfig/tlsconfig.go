@@ -1,5 +1,5 @@
-// Package tlsconfig makes TLS configurations from certificate files. Every handshake uses the
-// current content of the files, so certificates and CAs can be replaced without a restart.
+// Package tlsconfig makes TLS configurations from certificate files, or from a cluster's secret. Every handshake uses the
+// current content of the files, so certificates, CAs and the secret can be replaced without a restart.
 package tlsconfig
 
 import (
@@ -13,10 +13,14 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/coordd/coordd/coordd/secret"
 )
 
 // Config has the settings for one kind of connection. Each field has the meaning of etcd's flag with this
@@ -33,11 +37,12 @@ type Config struct {
 	TrustAnyServer                bool     // do not verify the certificates of servers
 }
 
-// Options are the settings that all connections share, except the first one.
+// Options are the settings that all connections share, except the first two.
 type Options struct {
 	// CheckClientAddress rejects a client whose certificate has names or addresses, but not the
 	// client's.
 	CheckClientAddress     bool
+	Secret                 Secret
 	MinVersion, MaxVersion uint16   // as in package tls; 0: its default
 	CipherSuites           []uint16 // empty: the default of package tls
 	Logger                 *slog.Logger
@@ -51,6 +56,11 @@ type Source struct {
 	mu       sync.Mutex
 	current  *credentials
 	reported string // last reported error, to log it only once
+
+	admitted   sync.Map    // *admission by net.Conn
+	required   atomic.Bool // see RequireTLS
+	stranger   atomic.Pointer[Stranger]
+	mismatched atomic.Pointer[time.Time] // when that was last logged
 }
 
 // Open reads the files for the first time. It fails with an [fs.PathError] for the first file that cannot be used.
@@ -72,7 +82,11 @@ func (s *Source) load() *credentials {
 		s.reported = ""
 	} else if err.Error() != s.reported {
 		s.reported = err.Error()
-		s.options.Logger.Warn("cannot use the changed certificate files; keeping the previous certificates", "error", err)
+		if s.current.secret != nil {
+			s.options.Logger.Warn("cannot use the changed files; the previous secrets stay valid", "fingerprints", s.current.secret.Fingerprints(), "error", err)
+		} else {
+			s.options.Logger.Warn("cannot use the changed certificate files; keeping the previous certificates", "error", err)
+		}
 	}
 	return s.current
 }
@@ -87,7 +101,12 @@ func (s *Source) refresh() error {
 	if err != nil {
 		return err
 	}
-	if s.current != nil {
+	if file := s.options.Secret.File; file != "" {
+		if m.secret, err = derive(read[file], s.options.Secret); err != nil {
+			return err
+		}
+		s.options.Logger.Info("using the secret", "secret-file", file, "fingerprints", m.secret.Fingerprints())
+	} else if s.current != nil {
 		s.options.Logger.Info("reloaded certificate files", "cert-file", s.config.CertFile, "trusted-ca-file", s.config.TrustedCAFile)
 	}
 	s.current = m
@@ -101,6 +120,13 @@ type contents map[string][]byte
 
 func (s *Source) read() (contents, error) {
 	c := contents{}
+	if file := s.options.Secret.File; file != "" {
+		data, err := secret.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		c[file] = data
+	}
 	for _, name := range []string{
 		s.config.CertFile, s.config.KeyFile, s.config.ClientCertFile, s.config.ClientKeyFile,
 		s.config.TrustedCAFile, s.config.CRLFile,
@@ -126,6 +152,7 @@ type credentials struct {
 	cert, client *tls.Certificate // nil where there is none
 	cas          *x509.CertPool   // nil: the system's
 	revoked      map[string]bool  // serial numbers
+	secret       *derived         // nil without one
 }
 
 func (c contents) parse(config *Config) (m *credentials, err error) {
@@ -212,17 +239,25 @@ func (s *Source) Server(protocols ...string) *tls.Config {
 func (s *Source) server(hello *tls.ClientHelloInfo, protocols []string) *tls.Config {
 	m, config := s.load(), s.base()
 	config.NextProtos = protocols
-	config.Certificates = []tls.Certificate{*m.cert}
 	// Session resumption skips certificate verification, so it would admit clients of a removed CA.
 	config.SessionTicketsDisabled = true
+	if m.secret != nil {
+		s.serveWithSecret(config, m, hello)
+		return config
+	}
+	config.Certificates = []tls.Certificate{*m.cert}
 	if !s.config.ClientCertAuth && s.config.TrustedCAFile == "" {
 		return config
 	}
 	config.ClientAuth = tls.RequireAndVerifyClientCert
 	config.ClientCAs = m.cas
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		if err := m.accept(&s.config, state); err != nil || !s.options.CheckClientAddress {
+		if err := m.accept(&s.config, state.PeerCertificates); err != nil {
 			return err
+		}
+		s.admitChain(hello.Conn, m, state)
+		if !s.options.CheckClientAddress {
+			return nil
 		}
 		return checkAddress(hello.Context(), state.PeerCertificates[0], hello.Conn.RemoteAddr())
 	}
@@ -231,8 +266,33 @@ func (s *Source) server(hello *tls.ClientHelloInfo, protocols []string) *tls.Con
 
 // Client returns the configuration for one connection to the server with this name or address. It
 // uses the current content of the files.
-func (s *Source) Client(serverName string) *tls.Config {
-	m, config := s.load(), s.base()
+func (s *Source) Client(serverName string) *tls.Config { return s.client(s.load(), serverName) }
+
+// Dial is Client for a new connection to a member, which Recheck may close. secure says whether its URL asks for TLS. It
+// returns nil if the connection gets none.
+func (s *Source) Dial(conn net.Conn, serverName string, secure bool) *tls.Config {
+	if !secure && !s.RequiresTLS() {
+		if s.options.Secret.File != "" {
+			s.admitPlain(conn)
+		}
+		return nil
+	}
+	m := s.load()
+	if m.secret != nil {
+		return s.dialWithSecret(conn, m)
+	}
+	config := s.client(m, serverName)
+	if accept := config.VerifyConnection; accept != nil {
+		config.VerifyConnection = func(state tls.ConnectionState) error {
+			s.admitChain(conn, m, state)
+			return accept(state)
+		}
+	}
+	return config
+}
+
+func (s *Source) client(m *credentials, serverName string) *tls.Config {
+	config := s.base()
 	config.ServerName = serverName
 	config.RootCAs = m.cas
 	if cert := cmp.Or(m.client, m.cert); cert != nil {
@@ -242,7 +302,7 @@ func (s *Source) Client(serverName string) *tls.Config {
 		config.InsecureSkipVerify = true
 		return config
 	}
-	config.VerifyConnection = func(state tls.ConnectionState) error { return m.accept(&s.config, state) }
+	config.VerifyConnection = func(state tls.ConnectionState) error { return m.accept(&s.config, state.PeerCertificates) }
 	return config
 }
 
@@ -255,13 +315,13 @@ func (s *Source) base() *tls.Config {
 }
 
 // accept rejects a verified certificate that is revoked or not allowed.
-func (m *credentials) accept(c *Config, state tls.ConnectionState) error {
-	for _, cert := range state.PeerCertificates {
+func (m *credentials) accept(c *Config, chain []*x509.Certificate) error {
+	for _, cert := range chain {
 		if m.revoked[cert.SerialNumber.String()] {
 			return fmt.Errorf("certificate of %s with serial number %x is revoked", cert.Subject, cert.SerialNumber)
 		}
 	}
-	leaf := state.PeerCertificates[0]
+	leaf := chain[0]
 	if len(c.AllowedCN) > 0 && !slices.Contains(c.AllowedCN, leaf.Subject.CommonName) {
 		return fmt.Errorf("the common name %q of the certificate is not allowed", leaf.Subject.CommonName)
 	}

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+
+	"github.com/coordd/coordd/coordd/secret"
+)
+
+// serviceUser is the account under which the packages run coordd.
+const serviceUser = "coordd"
+
+var secretCommand = command{
+	use:   "secret",
+	short: "Protect a cluster with one secret, and change it",
+	example: `  coordctl secret new /etc/coordd/secret
+  coordctl secret status`,
+	sub: []command{{
+		use:   "new <file>",
+		short: "Create a file with a new secret",
+		long: `Create a file with a new secret, for 'coordd --secret-file'. It never overwrites a file. With -, it prints the secret.
+
+Only you can read the file, and if root creates it, also the group of the user coordd. Copy it to the machines of the store, and
+to no others: whoever has it may do everything.`,
+		example: `  coordctl secret new /etc/coordd/secret
+
+  # the first step of a change; then copy the file to the other machines
+  coordctl secret new - >> /etc/coordd/secret`,
+		offline: true,
+		formats: simpleFormat,
+		args:    oneNonEmpty("a file"),
+		run:     newSecret,
+	}, {
+		use:   "ca <file>",
+		short: "Print the CAs with which clients verify the members",
+		long: `Print the CAs with which clients verify the members: one for each secret in the file. The output is public.
+It is the ca.pem of credentials.`,
+		example: `  coordctl secret ca /etc/coordd/secret > ca.pem`,
+		offline: true,
+		formats: simpleFormat,
+		args:    oneNonEmpty("the file of the secret"),
+		run: func(r request) error {
+			keyring, err := secret.Load(r.args[0])
+			if err != nil {
+				return err
+			}
+			_, err = r.stdout.Write(keyring.ClientCAsPEM())
+			return err
+		},
+	}, secretStatusCommand, secretSwitchCommand},
+}
+
+func newSecret(r request) error {
+	file, line := r.args[0], secret.New()+"\n"
+	keyring, err := secret.Parse([]byte(line))
+	if err != nil {
+		return err
+	}
+	fingerprint := keyring.Fingerprints()[0]
+	if file == "-" {
+		r.notef("The new secret has the fingerprint %s.", fingerprint)
+		_, err := fmt.Fprint(r.stdout, line)
+		return err
+	}
+	if err := createSecretFile(file, line); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(r.stdout, "Created %s with the fingerprint %s. Copy it to the other machines of the store, with its owner and mode.\n", file, fingerprint)
+	return err
+}
+
+// createSecretFile leaves no file after a failure.
+func createSecretFile(file, content string) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return &advisedError{fmt.Errorf("%s exists, and stays as it is", file), "a cluster has one secret: copy its file to the other machines. docs/SECRET.md says how to change it"}
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(content)
+	if err := errors.Join(err, shareWithService(f), f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(file))
+	}
+	return nil
+}
+
+// shareWithService lets coordd read a file of root, but not change it. It does nothing on a machine without that user.
+func shareWithService(f *os.File) error {
+	service, err := user.Lookup(serviceUser)
+	if err != nil || os.Geteuid() != 0 {
+		return nil
+	}
+	group, err := strconv.Atoi(service.Gid)
+	if err != nil {
+		return err
+	}
+	if err := f.Chown(0, group); err != nil {
+		return err
+	}
+	return f.Chmod(0o640)
+}

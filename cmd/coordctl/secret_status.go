@@ -1,0 +1,265 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+var secretStatusCommand = command{
+	use:   "status",
+	short: "Show which secrets the machines use, and the next step",
+	long: `Show the fingerprints of the secrets that each member and observer uses, and the next step of a change of the secret
+or of the move of an open cluster.
+
+It exits with 1 while the next step is not safe: if the machines differ, a member does not answer, or a file cannot be used.
+Observers that are off or cut off are not listed: check that none is missing.`,
+	example: `  coordctl secret status`,
+	formats: recordFormats,
+	run: func(r request) error {
+		return r.connect(r.endpoints, func(r request) error {
+			report, err := r.awaitSecrets(settleTime, (*secretReport).agrees)
+			if err != nil {
+				return err
+			}
+			next, unsafe := report.next()
+			report.Safe, report.Next = unsafe == nil, next
+			if err := r.printUnless(result{json: report, text: report.print}, nil); err != nil {
+				return err
+			}
+			return unsafe
+		})
+	},
+}
+
+var secretSwitchCommand = command{
+	use:   "switch",
+	short: "Make the machines of an open cluster call each other with TLS",
+	long: `Make the machines of an open cluster call each other with TLS: it changes the peer URLs of all members to https.
+Before, restart each machine with --secret-file and --allow-plain. If one lacks the secret, nothing changes.
+
+From then on, no machine starts without the secret. You can repeat the command.`,
+	example: `  coordctl secret switch`,
+	formats: simpleFormat,
+	run:     func(r request) error { return r.connect(r.endpoints, switchToSecret) },
+}
+
+// settleTime is how long the reports of the machines may lag behind their files and restarts.
+const settleTime = 3 * time.Second
+
+func switchToSecret(r request) error {
+	report, err := r.awaitSecrets(settleTime, (*secretReport).agrees)
+	if err != nil {
+		return err
+	}
+	if err := report.disagreement(); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if len(report.Machines[0].Fingerprints) == 0 {
+		return errors.New("nothing was changed: no machine has a secret. " + restartWithSecret)
+	}
+	for id, urls := range report.withoutTLS {
+		err := r.timed(func(r request) error {
+			_, err := r.MemberUpdate(r.ctx, id, urls)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("change the URLs of member %s; repeat the command: %w", hexID(id), err)
+		}
+	}
+	if report, err = r.awaitSecrets(settleTime+r.commandTimeout, (*secretReport).switched); err != nil {
+		return err
+	}
+	if !report.switched() {
+		return errors.New("the members' URLs have https, but not all machines have confirmed the switch; see 'coordctl secret status'")
+	}
+	next, _ := report.next() // they agree
+	_, err = fmt.Fprintf(r.stdout, "All machines call each other with TLS.\n%s\n", next)
+	return err
+}
+
+// secretReport is what the machines say about their secrets.
+type secretReport struct {
+	Machines     []machineSecrets `json:"machines"`
+	UsersEnabled bool             `json:"users_enabled"`
+	Safe         bool             `json:"safe"`
+	Next         string           `json:"next,omitempty"`
+
+	withoutTLS map[uint64][]string // the members whose peer URLs lack TLS, and the URLs that they need
+}
+
+// machineSecrets has the fields of coordv1.SecretState.
+type machineSecrets struct {
+	Name         string   `json:"name"`
+	Role         string   `json:"role"`
+	Fingerprints []string `json:"fingerprints"`
+	Error        string   `json:"error,omitempty"`
+	AllowPlain   bool     `json:"allow_plain"`
+	Switched     bool     `json:"switched"`
+	PlainClients []string `json:"plain_clients,omitempty"`
+}
+
+// awaitSecrets returns the first report that is good enough, or after the timeout the last one.
+func (r request) awaitSecrets(timeout time.Duration, enough func(*secretReport) bool) (*secretReport, error) {
+	report := &secretReport{}
+	if err := r.timed(report.askCluster); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	limit := time.AfterFunc(r.commandTimeout, cancel)
+	defer limit.Stop()
+	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	for first := true; first || !enough(report); first = false {
+		view, err := stream.Recv()
+		if err != nil && !first && ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			return nil, ifUnimplemented(err, errors.New("only coordd can use a secret"))
+		}
+		if report.Machines = secretsOf(view); first {
+			limit.Reset(timeout)
+		}
+	}
+	return report, nil
+}
+
+// askCluster fills in what is the same on all machines.
+func (s *secretReport) askCluster(r request) error {
+	list, err := r.MemberList(r.ctx)
+	if err != nil {
+		return err
+	}
+	s.withoutTLS = map[uint64][]string{}
+	for _, m := range list.Members {
+		var urls []string
+		for _, url := range m.GetPeerURLs() {
+			urls = append(urls, strings.NewReplacer("http://", "https://", "unix://", "unixs://").Replace(url))
+		}
+		if !slices.Equal(urls, m.GetPeerURLs()) {
+			s.withoutTLS[m.GetID()] = urls
+		}
+	}
+	auth, err := r.AuthStatus(r.ctx)
+	if err != nil {
+		return err
+	}
+	s.UsersEnabled = auth.Enabled
+	return nil
+}
+
+func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
+	add := func(id uint64, name, role string, s *coordv1.SecretState, silence string) {
+		all = append(all, machineSecrets{
+			Name: cmp.Or(name, hexID(id)), Role: role, Fingerprints: append([]string{}, s.GetFingerprints()...), Error: cmp.Or(silence, s.GetError()),
+			AllowPlain: s.GetAllowPlain(), Switched: s.GetSwitched(), PlainClients: s.GetPlainClients(),
+		})
+	}
+	for _, m := range view.GetMembers() {
+		var silence string
+		if !m.GetAnswered() {
+			silence = "no answer: " + m.GetError()
+		}
+		add(m.GetId(), m.GetName(), "member", m.GetState().GetSecret(), silence)
+	}
+	slices.SortFunc(all, func(a, b machineSecrets) int { return strings.Compare(a.Name, b.Name) })
+	for _, o := range view.GetObservers() {
+		add(o.GetId(), o.GetName(), "observer", o.GetSecret(), "")
+	}
+	return all
+}
+
+// names lists the machines that fulfill a condition.
+func (s *secretReport) names(holds func(machineSecrets) bool) string {
+	var names []string
+	for _, m := range s.Machines {
+		if holds(m) {
+			names = append(names, m.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+func (s *secretReport) agrees() bool { return s.disagreement() == nil }
+
+func (s *secretReport) switched() bool {
+	return s.agrees() && len(s.withoutTLS) == 0 && s.names(func(m machineSecrets) bool { return !m.Switched }) == ""
+}
+
+const restartWithSecret = "Restart each machine with --secret-file and --allow-plain, one after the other"
+
+// disagreement returns nil if all machines answer, and use the same secrets in the same order, or all use none.
+func (s *secretReport) disagreement() error {
+	if len(s.Machines) == 0 {
+		return errors.New("the asked machine knows no members yet")
+	}
+	if names := s.names(func(m machineSecrets) bool { return m.Error != "" }); names != "" {
+		return fmt.Errorf("no answer, or no usable secret file, on %s. Mend that first, or remove a member that is lost", names)
+	}
+	first := s.Machines[0]
+	differ := s.names(func(m machineSecrets) bool { return !slices.Equal(m.Fingerprints, first.Fingerprints) })
+	lack := s.names(func(m machineSecrets) bool { return len(m.Fingerprints) == 0 })
+	switch {
+	case differ == "":
+		return nil
+	case lack != "":
+		return fmt.Errorf("no secret on %s. %s", lack, restartWithSecret)
+	}
+	return fmt.Errorf("the secret file on %s differs from that on %s. Give all machines the same lines in the same order", differ, first.Name)
+}
+
+// next returns the next step, or why none is safe.
+func (s *secretReport) next() (string, error) {
+	if err := s.disagreement(); err != nil {
+		return "", fmt.Errorf("the next step is not safe: %w", err)
+	}
+	var plain []string
+	for _, m := range s.Machines {
+		plain = append(plain, m.PlainClients...)
+	}
+	open, inUse := s.names(func(m machineSecrets) bool { return m.AllowPlain }), s.Machines[0].Fingerprints
+	switch {
+	case len(inUse) == 0:
+		return "The cluster has no secret. To move it to one: " + restartWithSecret + ".", nil
+	case !s.switched():
+		return "Next: run 'coordctl secret switch'.", nil
+	case open != "" && len(plain) > 0:
+		return "Next: give credentials to the clients that have lately called without TLS: " + strings.Join(slices.Compact(slices.Sorted(slices.Values(plain))), ", ") + ".", nil
+	case open != "" && !s.UsersEnabled:
+		return "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others.", nil
+	case open != "":
+		return "Next: restart " + open + " without --allow-plain, one after the other.", nil
+	case len(inUse) > 1:
+		return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem, then move the new line to the top. "+
+			"If it is the new one, delete the other lines.", inUse[0]), nil
+	}
+	return "All machines use the same secret, and nothing is left to do.", nil
+}
+
+func (s *secretReport) print(t *text) {
+	t.line("MACHINE\tROLE\tSIGNS WITH\tALSO TRUSTS\tNOTE")
+	for _, m := range s.Machines {
+		signs, trusts, note := "-", "-", m.Error
+		if len(m.Fingerprints) > 0 {
+			signs, trusts = m.Fingerprints[0], cmp.Or(strings.Join(m.Fingerprints[1:], ","), "-")
+		}
+		if note == "" && m.AllowPlain {
+			note = "not protected: --allow-plain"
+		}
+		t.linef("%s\t%s\t%s\t%s\t%s", t.cell([]byte(m.Name)), m.Role, signs, trusts, t.cell([]byte(note)))
+	}
+	t.align(0)
+	if s.Next != "" {
+		t.linef("\n%s", s.Next)
+	}
+}

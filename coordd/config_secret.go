@@ -1,0 +1,125 @@
+package coordd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"net/url"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"unicode"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+)
+
+func (c *Config) hasSecret() bool { return c.SecretFile != "" }
+
+// onlySecret reports whether the ports serve nobody without TLS, and no stranger while users are off.
+func (c *Config) onlySecret() bool { return c.hasSecret() && !c.AllowPlain }
+
+// scheme returns that of the URLs which the settings leave out.
+func (c *Config) scheme(t *TLS) string {
+	if c.onlySecret() || t.Enabled() {
+		return "https"
+	}
+	return "http"
+}
+
+// validateSecret refuses settings that would have no effect with the secret, or would leave a port open.
+func (c *Config) validateSecret() error {
+	client, peer := &c.ClientTLS, &c.PeerTLS
+	switch {
+	case !c.hasSecret() && c.AllowPlain:
+		return fmt.Errorf("%w: --allow-plain needs --secret-file: it is for the move of an open cluster to a secret", ErrConfig)
+	case !c.hasSecret():
+		return nil
+	case peer.Enabled() || peer.checksOthers() || peer.KeyFile+peer.ClientCertFile+peer.ClientKeyFile != "" || peer.SkipClientSANVerify || peer.TrustAnyServer:
+		return fmt.Errorf("%w: --secret-file makes the certificates of members: remove --peer-cert-file, --peer-auto-tls and the other --peer-* flags for TLS, or the secret", ErrConfig)
+	case client.Auto:
+		return fmt.Errorf("%w: --secret-file with --auto-tls: the secret makes the certificate; remove --auto-tls", ErrConfig)
+	case client.checksOthers():
+		return fmt.Errorf("%w: with --secret-file, clients log in with passwords: remove --trusted-ca-file, --client-cert-auth, --client-crl-file and --client-cert-allowed-hostname, or the secret", ErrConfig)
+	case c.TLSMaxVersion == "TLS1.2":
+		return fmt.Errorf("%w: --tls-max-version TLS1.2: with --secret-file, members use TLS1.3", ErrConfig)
+	case c.AllowPlain:
+		return nil
+	}
+	return c.refusePlainURLs()
+}
+
+func (c *Config) refusePlainURLs() error {
+	for _, l := range []struct {
+		flag string
+		urls []string
+	}{
+		{"join", c.Join}, {"observe", c.Observe},
+		{"listen-client-urls", c.ListenClientURLs}, {"listen-client-http-urls", c.ListenClientHTTPURLs},
+		{"advertise-client-urls", c.AdvertiseClientURLs},
+		{"listen-peer-urls", c.ListenPeerURLs}, {"initial-advertise-peer-urls", c.InitialAdvertisePeerURLs},
+	} {
+		for _, s := range l.urls {
+			if secure := member.WithTLS(s); secure != s {
+				return fmt.Errorf("%w: --%s %s has no TLS: with --secret-file, write %s. While an open cluster moves to the secret, give --allow-plain instead",
+					ErrConfig, l.flag, s, secure)
+			}
+		}
+	}
+	return nil
+}
+
+// settleProtected refuses to open the ports of a machine whose cluster uses a secret, only because a setting was lost. It
+// notes whether the data directory has that mark.
+func (c *Config) settleProtected() error {
+	_, err := os.Stat(c.layout().Protected(c.observes()))
+	switch {
+	case c.inMemory(), errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		return nil
+	case err != nil:
+		return c.layout().AdviseAccess(fmt.Errorf("coordd: --data-dir %s: %w", c.dataDir(), err))
+	}
+	c.protected = true
+	if !c.hasSecret() {
+		return fmt.Errorf("%w: the data in %s belong to a cluster that is protected by a secret: give --secret-file again. To run without it on purpose, delete %s",
+			ErrConfig, c.dataDir(), c.layout().Protected(c.observes()))
+	}
+	c.InitialAdvertisePeerURLs = member.AllWithTLS(c.InitialAdvertisePeerURLs) // with AllowPlain, they may lack it
+	return nil
+}
+
+// certifiedHosts returns the names and addresses by which clients may know this machine.
+func (c *Config) certifiedHosts() []string {
+	name, _ := os.Hostname() // may be empty
+	hosts := []string{"localhost", "127.0.0.1", "::1", name}
+	for _, s := range slices.Concat(c.AdvertiseClientURLs, c.InitialAdvertisePeerURLs, c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs) {
+		if u, err := url.Parse(strings.TrimSpace(s)); err == nil && !isSocket(u) {
+			host, _, _ := strings.Cut(u.Hostname(), "%") // without the zone of an IPv6 address
+			hosts = append(hosts, host)
+		}
+	}
+	slices.Sort(hosts)
+	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool {
+		ip, _ := netip.ParseAddr(host)
+		return host == "" || ip.IsUnspecified() || strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII })
+	})
+}
+
+// secretFileError says what to do about a secret file that cannot be used.
+func (c *Config) secretFileError(err error) error {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w: --secret-file: %w; copy it from another machine of the cluster, or for a new cluster run 'coordctl secret new %s' on one",
+			ErrConfig, err, c.SecretFile)
+	case errors.Is(err, fs.ErrPermission):
+		group := strconv.Itoa(os.Getgid())
+		if g, err := user.LookupGroupId(group); err == nil {
+			group = g.Name
+		}
+		return fmt.Errorf("%w: --secret-file: %w; run 'chgrp %s %s' and 'chmod 640 %[4]s'", ErrConfig, err, group, c.SecretFile)
+	}
+	return fmt.Errorf("%w: --secret-file: %w", ErrConfig, err)
+}

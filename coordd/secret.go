@@ -1,0 +1,133 @@
+package coordd
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/coordd/internal/transport/tlsconfig"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// A machine with a secret is in one of three states. It never returns to an earlier one by itself.
+//
+//	                        serves            calls other machines   starts without the secret
+//	AllowPlain              everybody         as their URLs say      yes
+//	AllowPlain, switched    everybody         with TLS               no
+//	neither                 only with TLS     with TLS               no, once it has reached its cluster
+//
+// The member records carry the switch: 'coordctl secret switch' gives all of them https, when all machines have the secret.
+
+const (
+	// recheckInterval is the time until a change of the secret or of a CA file closes connections.
+	recheckInterval = time.Second
+	// plainMemory is for how many election timeouts a client without TLS stays listed after its last connection.
+	plainMemory = 30
+)
+
+// recheck follows the files of TLS until Stop.
+func (s *Server) recheck(cfg *Config) {
+	for p := s.ports; retry.Sleep(s.ctx, min(recheckInterval, cfg.ElectionTimeout)); {
+		p.security.peer.Recheck(clientconn.IsClosed)
+		if p.security.client != nil {
+			p.security.client.Recheck(clientconn.IsClosed)
+		}
+		p.plainClients.Update(time.Now(), plainMemory*cfg.ElectionTimeout)
+	}
+}
+
+// followSwitch marks this machine now if it can, so that no client is served before, and otherwise in the background.
+func (s *Server) followSwitch(cfg *Config) error {
+	switch {
+	case !cfg.hasSecret() || cfg.protected:
+	case allUseTLS(s.storage.Store.Members()):
+		return s.markProtected(cfg)
+	default:
+		s.running.Go(func() { s.awaitSwitch(cfg) })
+	}
+	return nil
+}
+
+// awaitSwitch marks this machine as protected when its cluster uses the secret.
+func (s *Server) awaitSwitch(cfg *Config) {
+	var ready <-chan struct{}
+	if cfg.onlySecret() { // records with http may be those of a backup, or of a cluster that was stopped for the move
+		ready = s.replica.Ready()
+	}
+	for reached := false; !reached; {
+		changed := s.storage.Store.Changed()
+		if allUseTLS(s.storage.Store.Members()) {
+			break
+		}
+		select {
+		case <-changed:
+		case <-ready:
+			reached = true
+		case <-s.ctx.Done():
+			return
+		}
+	}
+	if err := s.markProtected(cfg); err != nil {
+		s.fail(err)
+	}
+}
+
+func (s *Server) markProtected(cfg *Config) error {
+	if !cfg.inMemory() {
+		if err := s.storage.Dir.MarkProtected(s.storage.FS, cfg.observes()); err != nil {
+			return fmt.Errorf("coordd: note that the cluster uses a secret: %w", err)
+		}
+	}
+	s.ports.security.peer.RequireTLS()
+	s.log.Info("the cluster uses the secret; from now on, this machine needs it, and calls the others only with TLS")
+	return nil
+}
+
+// allUseTLS reports whether there are members, and none has a peer URL without TLS.
+func allUseTLS(members []*coordpb.Member) bool {
+	return len(members) > 0 && !slices.ContainsFunc(members, func(m *coordpb.Member) bool {
+		urls := m.GetPeerUrls()
+		return !slices.Equal(urls, member.AllWithTLS(urls)) && !slices.Equal(urls, identity.Parked(m.GetId()))
+	})
+}
+
+// secretState returns what this machine tells 'coordctl secret status', or nil if it has no secret.
+func (p *ports) secretState(cfg *Config) *coordv1.SecretState {
+	if !cfg.hasSecret() {
+		return nil
+	}
+	state := &coordv1.SecretState{AllowPlain: cfg.AllowPlain, Switched: p.security.peer.RequiresTLS(), PlainClients: p.plainClients.List()}
+	for _, source := range []*tlsconfig.Source{p.security.client, p.security.peer} { // each reads the file itself
+		var err error
+		if state.Fingerprints, err = source.Fingerprints(); err != nil {
+			state.Error = err.Error()
+		}
+	}
+	return state
+}
+
+// dialWithoutData is the ClientTLS of a machine that searches its cluster. It does not tell its fingerprint: a machine
+// with the wrong secret must keep others from founding a cluster only if it has one.
+func (s security) dialWithoutData(conn net.Conn, serverName string, secure bool) *tls.Config {
+	config := s.peer.Dial(conn, serverName, secure)
+	if config != nil {
+		config.NextProtos = nil
+	}
+	return config
+}
+
+// otherSecret returns why no cluster may be founded, if a machine with data and another secret has called within a time.
+func (s security) otherSecret(within time.Duration) string {
+	call := s.peer.LastStranger()
+	if call == nil || time.Since(call.At) > within {
+		return ""
+	}
+	return fmt.Sprintf("a machine with the data of a cluster calls from %s, and %v. To start a new cluster instead, stop that machine", call.Host, call.MismatchError)
+}
