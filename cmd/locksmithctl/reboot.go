@@ -163,7 +163,7 @@ func (r *reboot) checkQuorum(ctx context.Context) error {
 		return nil
 	}
 	return &failure{text: "Error rebooting: " + line.Printable(strings.Join(why, "; ")),
-		hint: "Repair the store first. To reboot anyway, run: systemctl reboot"}
+		hint: "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"}
 }
 
 // quorumTimeout leaves time for members that do not answer.

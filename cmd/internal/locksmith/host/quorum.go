@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -88,7 +89,8 @@ func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, timeout
 		s, err = store.Status(ctx, url)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			err = fmt.Errorf("no answer in %v", timeout)
+			cause := strings.TrimPrefix(err.Error(), context.DeadlineExceeded.Error()) // of a connection that failed
+			return nil, fmt.Errorf("no answer in %v from %s%s", timeout, url, cause)
 		case err == nil && s.Header.GetMemberId() != m.ID:
 			err = fmt.Errorf("%s belongs to another member, %x", url, s.Header.GetMemberId())
 		case err == nil:

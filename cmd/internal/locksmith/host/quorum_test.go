@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -109,6 +112,27 @@ func TestQuorumWithoutAStore(t *testing.T) {
 }
 
 // TestQuorum uses clusters of real processes, which fail one after another.
+// A member may be healthy, and only this machine cannot connect to it.
+func TestStatusNamesAnUntrustedCertificate(t *testing.T) {
+	server := httptest.NewUnstartedServer(nil)
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	store, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{server.URL}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	for timeout := 100 * time.Millisecond; timeout < time.Minute; timeout *= 2 { // until the handshake fits into it
+		_, err = statusOf(t.Context(), store, &pb.Member{ClientURLs: []string{server.URL}}, timeout)
+		if text := err.Error(); strings.Contains(text, server.URL) && strings.Contains(text, "unknown authority") {
+			return
+		}
+	}
+	t.Errorf("the error is %q, want the URL and the cause", err)
+}
+
 func TestQuorum(t *testing.T) {
 	for _, program := range []string{"bin/coordd", "e2e/peers/bin/etcd"} {
 		t.Run(filepath.Base(program), func(t *testing.T) {
