@@ -31,7 +31,7 @@ func newPlanCommand(s *session) *cobra.Command {
   missing  its agent does not respond; it stays listed until it returns or is forgotten
   silent   likewise, but no other agent has confirmed yet that the store could be reached
   failed   is not healthy after its reboot, and was unlocked; only later stages wait for it
-  unknown  its agent cannot tell whether it needs a reboot; counted as idle
+  unknown  its agent cannot tell whether it needs a reboot
   idle     needs no reboot ("settled" in JSON); listed with --all`,
 		Example: `  locksmithctl plan
   locksmithctl -group web plan --all -o json`,
@@ -65,11 +65,14 @@ func (s *session) warnIfFull(ctx context.Context) {
 func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	count := map[plan.Progress]int{}
 	for _, m := range p.Machines {
+		if m.Standing == plan.Settled { // also those that have failed, or do not know what they need
+			m.Standing = plan.Progress(stateText(m))
+		}
 		count[m.Standing]++
 	}
 	fmt.Fprintf(w, "Group %s: %d of %d slots taken, %d waiting, %d blocked, %d idle", p.Group,
-		count[plan.Holds], p.Policy.MaxOr(slots.DefaultMax), count[plan.Next]+count[plan.Waits], count[plan.Kept], count[plan.Settled])
-	for _, standing := range []plan.Progress{plan.Missing, plan.Silent} {
+		count[plan.Holds], p.Policy.MaxOr(slots.DefaultMax), count[plan.Next]+count[plan.Waits], count[plan.Kept], count["idle"])
+	for _, standing := range []plan.Progress{plan.Missing, plan.Silent, "failed", "unknown"} {
 		if count[standing] > 0 {
 			fmt.Fprintf(w, ", %d %s", count[standing], standing)
 		}
