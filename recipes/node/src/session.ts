@@ -11,7 +11,7 @@ export interface Hold {
   readonly token: string;
   /** 41 characters that sort in the order of the grants, for a column of a database. */
   readonly sortKey: string;
-  /** For a semaphore, the token of each slot that is held. */
+  /** For a semaphore, the token of each slot that is held, but at most the first 64. */
   readonly slotTokens: readonly string[];
   /**
    * Aborts when the work must stop, and after it has ended. `aborted` and `throwIfAborted` read the clock, so they are

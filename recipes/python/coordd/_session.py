@@ -168,7 +168,7 @@ class Hold:
         self.sort_key: str = granted["sort_key"]
         """41 characters that sort in the order of the grants, for a column of a database."""
         self.slot_tokens: tuple[str, ...] = tuple(granted.get("slot_tokens", ()))
-        """For a semaphore, the token of each slot that is held."""
+        """For a semaphore, the token of each slot that is held, but at most the first 64."""
         self.release_asked: threading.Event = session.release_asked
         """Is set when somebody asks for a release. The holder decides."""
 
