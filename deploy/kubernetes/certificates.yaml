@@ -1,4 +1,5 @@
-# The Job creates the Secrets coordd-server, coordd-peer and coordd-client, unless they exist. Pods wait for them.
+# Creates the Secrets coordd-server, coordd-peer and coordd-client, unless they exist, and checks them. Pods wait for them.
+# It is no Job: the image of a Job cannot be changed, and kubectl delete fails for one that has removed itself.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -28,19 +29,20 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: coordd-certific
 subjects:
   - {kind: ServiceAccount, name: coordd-certificates}
 ---
-apiVersion: batch/v1
-kind: Job
+apiVersion: apps/v1
+kind: Deployment
 metadata:
   name: coordd-certificates
   labels: {app.kubernetes.io/name: coordd}
 spec:
-  ttlSecondsAfterFinished: 0 # a Job cannot be changed, so it would be in the way of the next image
+  selector:
+    matchLabels: {app.kubernetes.io/name: coordd, app.kubernetes.io/component: certificates}
   template:
     metadata:
       labels: {app.kubernetes.io/name: coordd, app.kubernetes.io/component: certificates}
     spec:
       serviceAccountName: coordd-certificates
-      restartPolicy: OnFailure
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -52,13 +54,15 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [coordctl, tls-secrets, coordd]
           args:
-            - --api-server=https://kubernetes.default.svc
+            - --interval=5m
+            - --api-server=https://$(KUBERNETES_SERVICE_HOST):$(KUBERNETES_SERVICE_PORT) # its certificate may lack other names
             - --hosts=coordd,coordd.$(NAMESPACE),coordd.$(NAMESPACE).svc,coordd.$(NAMESPACE).svc.cluster.local
             - --hosts=*.coordd-members.$(NAMESPACE).svc,*.coordd-members.$(NAMESPACE).svc.cluster.local
             - --hosts=localhost,127.0.0.1 # for kubectl exec and kubectl port-forward
             - --peer-hosts=*.coordd-members
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 10m, memory: 32Mi}
           securityContext:

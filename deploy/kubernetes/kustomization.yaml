@@ -1,4 +1,4 @@
-# Three members with TLS and backups: kubectl apply -k deploy/kubernetes. See docs/KUBERNETES.md.
+# Three members with TLS and backups: apply.sh installs and upgrades them. See docs/KUBERNETES.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -9,3 +9,6 @@ images:
   - name: coordd
     newName: coordd # where the nodes get the image, such as registry.example.com/coordd
     newTag: latest
+replicas:
+  - name: coordd
+    count: 3 # three pods vote, further ones serve reads

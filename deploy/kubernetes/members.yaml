@@ -40,9 +40,12 @@ metadata:
   name: coordd
   labels: {app.kubernetes.io/name: coordd}
 spec:
-  replicas: 3
+  replicas: 3 # kustomization.yaml overrides it
   serviceName: coordd-members
   podManagementPolicy: Parallel # no pod is ready without the others
+  updateStrategy: # a rolling update would ignore the budget, and stop a second member; apply.sh replaces the pods
+    type: OnDelete
+    rollingUpdate: null # removes the default from an installation of an earlier release
   selector:
     matchLabels: {app.kubernetes.io/name: coordd, app.kubernetes.io/component: member}
   template:

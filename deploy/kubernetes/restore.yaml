@@ -44,6 +44,8 @@ spec:
             - --mark-compacted
           env:
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
+          resources:
+            requests: {cpu: 100m, memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -57,7 +57,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 		"--service-cluster-ip-range=198.51.100.0/24")
 	await(t, "the API server is ready", func() error { return p.call(t.Context(), "GET", "/readyz", "", nil) })
 	p.start(t, controllers, "--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0",
-		"--controllers=statefulset,job,ttl-after-finished,garbagecollector,endpointslice,disruption,serviceaccount,pvc-protection")
+		"--controllers=statefulset,deployment,replicaset,job,ttl-after-finished,garbagecollector,endpointslice,disruption,serviceaccount,pvc-protection")
 	watch(t, p, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -72,7 +72,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 func (p *controlPlane) writeCredentials(t *testing.T) {
 	ca, err := certs.NewCA("kubernetes", nil)
 	harness.Must(t, err)
-	pair, err := ca.Issue("api", func(c *x509.Certificate) { c.DNSNames = []string{apiName} })
+	pair, err := ca.Issue("api", func(c *x509.Certificate) { certs.SetHosts(c, apiName, p.control.Address, "127.0.0.1") })
 	harness.Must(t, err)
 	harness.Must(t, certs.WriteCert(p.dir+"/ca.crt", ca.Cert))
 	harness.Must(t, certs.WritePair(p.dir+"/api.crt", p.dir+"/api.key", pair))
@@ -103,8 +103,13 @@ func (p *controlPlane) kubectl(ctx context.Context, namespace string, args ...st
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.kubectlPath, append([]string{"--namespace", namespace, "--warnings-as-errors"}, args...)...)
-	cmd.Dir, cmd.Env = "../..", []string{"HOME=" + p.dir, "KUBECONFIG=" + p.dir + "/kubeconfig"}
+	cmd.Dir, cmd.Env = "../..", p.environment()
 	return output(p.control, cmd)
+}
+
+// environment returns the variables of kubectl.
+func (p *controlPlane) environment() []string {
+	return []string{"HOME=" + p.dir, "KUBECONFIG=" + p.dir + "/kubeconfig"}
 }
 
 func (p *controlPlane) request(ctx context.Context, method, path, body string) (io.ReadCloser, error) {

@@ -41,12 +41,12 @@ func testRestarts(t *testing.T, r *release) {
 		t.Errorf("there is no cluster yet, but the Service leads to %s", ready)
 	}
 	r.held.Delete("coordd-2")
-	r.run("rollout status statefulset/coordd")
+	r.install(manifests)
 	r.coordctl("coordd-0", "put greeting hello")
 	voters, l := r.voters(), r.startLoad()
 	checkCertificates(t, r)
 
-	r.run("rollout restart statefulset/coordd")
+	checkUpgradeWaits(t, r)
 	r.works(l, 3)
 	checkBudget(t, r)
 	r.works(l, 3)
@@ -106,10 +106,13 @@ func checkBudget(t *testing.T, r *release) {
 	})
 }
 
+// testVolumes begins with an upgrade from the first release.
 func testVolumes(t *testing.T, r *release) {
-	r.apply()
+	r.run("apply -k " + releasedManifests(t))
 	r.awaitReady(3)
 	l, old := r.startLoad(), t.TempDir()+"/old"
+	r.install(edited(t, "newTag: latest", "newTag: v2"))
+	r.works(l, 3)
 	r.replace("coordd-1", func(volume string) { harness.Must(t, exec.Command("cp", "-a", volume, old).Run()) })
 	r.works(l, 3)
 	putBack := func(volume string) {
@@ -136,6 +139,10 @@ func testReplicas(t *testing.T, r *release) {
 	l := r.startLoad()
 	r.run("scale statefulset/coordd --replicas=5")
 	r.works(l, 5)
+	if r.script(manifests, func(string) {}) == nil || r.run("get statefulset/coordd --output=jsonpath={.spec.replicas}") != "5" {
+		t.Fatal("apply.sh resets the number of replicas")
+	}
+	r.install(edited(t, "count: 3", "count: 5"))
 
 	before := r.voters()["coordd-1"]
 	r.delete("pvc/data-coordd-1 pod/coordd-1")
@@ -150,15 +157,20 @@ func testReplicas(t *testing.T, r *release) {
 			r.works(l, replicas)
 		}
 	}
-	r.apply() // as for an upgrade: the Job runs again, and must keep the certificates
-	r.run("wait --for=delete job/coordd-certificates --timeout=-1s")
+	r.apply()
+	r.run("rollout restart deployment/coordd-certificates") // as in an upgrade; it must keep the certificates
+	r.run("rollout status deployment/coordd-certificates")
 	r.delete("pod coordd-2")
 	r.works(l, 3)
+	r.run("delete -k deploy/kubernetes")
+	r.run("get secret/coordd-client pvc/data-coordd-0")
 }
 
-// testBackup loses all volumes of the members, by the steps in the manual.
+// testBackup loses all volumes of the members, by the steps in the manual. Its first installation names a wrong image.
 func testBackup(t *testing.T, r *release) {
-	r.apply()
+	r.run("apply -k " + edited(t, "newTag: latest", "newTag: "+missingTag))
+	r.run("wait --for=create pod/coordd-backup-0 --timeout=" + waitTimeout.String())
+	r.install(manifests)
 	r.awaitReady(3)
 	for _, line := range []string{"user add root --no-password", "user grant-role root root", "auth enable"} {
 		r.coordctl("coordd-0", line)

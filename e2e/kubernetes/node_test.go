@@ -18,8 +18,12 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// restartDelay is the kubelet's pause before it starts a failed container again.
-const restartDelay = 10 * time.Second
+const (
+	// restartDelay is the kubelet's pause before it starts a failed container again.
+	restartDelay = 10 * time.Second
+	// missingTag is that of an image that the node cannot pull.
+	missingTag = "missing"
+)
 
 // podSpec has the fields of a pod that the node obeys.
 type podSpec struct {
@@ -36,6 +40,7 @@ type podSpec struct {
 }
 
 type containerSpec struct {
+	Image         string
 	Command, Args []string
 	Env           []struct {
 		Name, Value string
@@ -155,6 +160,9 @@ func (p *pod) bind(ctx context.Context) (err error) {
 	if _, held := p.held.Load(p.Metadata.Name); held {
 		return errors.New("the test holds it back")
 	}
+	if strings.HasSuffix(p.Spec.Containers[0].Image, ":"+missingTag) {
+		return errors.New("there is no such image")
+	}
 	for _, v := range p.Spec.Volumes {
 		switch {
 		case v.Secret != nil:
@@ -223,7 +231,7 @@ func (p *pod) serviceAccount(ctx context.Context) (map[string][]byte, error) {
 func (p *pod) commandLine() (argv, env []string) {
 	spec := p.Spec.Containers[0]
 	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.namespace, "metadata.uid": p.Metadata.UID}
-	var pairs []string
+	pairs := []string{"$(KUBERNETES_SERVICE_HOST)", p.control.Address, "$(KUBERNETES_SERVICE_PORT)", "443"}
 	for _, e := range spec.Env {
 		value := strings.NewReplacer(pairs...).Replace(e.Value) + fields[e.ValueFrom.FieldRef.FieldPath]
 		pairs, env = append(pairs, "$("+e.Name+")", value), append(env, e.Name+"="+value)
@@ -246,7 +254,7 @@ func (p *pod) runContainer(ctx context.Context) error {
 	probes.Go(func() { p.runProbes(probing) })
 	grace := time.Duration(p.Spec.TerminationGracePeriodSeconds) * time.Second
 	err := p.container.run(ctx, grace, argv)
-	if err != nil && p.Spec.RestartPolicy == "OnFailure" && retry.Sleep(ctx, restartDelay) { // a new Role takes effect late
+	if err != nil && p.Spec.ServiceAccountName != "default" && retry.Sleep(ctx, restartDelay) { // a new Role takes effect late
 		err = p.container.run(ctx, grace, argv)
 	}
 	if err == nil && ctx.Err() == nil && p.Spec.RestartPolicy == "Always" {

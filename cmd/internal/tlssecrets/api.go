@@ -11,8 +11,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 )
 
@@ -22,7 +24,24 @@ const (
 	maxResponseBytes = 4 << 20
 )
 
-var errMissing = errors.New("not found")
+var (
+	errMissing = errors.New("not found")
+	errExists  = errors.New("it exists")
+)
+
+// ParseServer parses the URL of an API server. An IPv6 address before the port may lack its brackets, because a manifest
+// cannot add them to KUBERNETES_SERVICE_HOST.
+func ParseServer(text string) (*url.URL, error) {
+	address, secure := strings.CutPrefix(text, "https://")
+	if at := strings.LastIndexByte(address, ':'); at > 0 && net.ParseIP(address[:at]) != nil {
+		address = net.JoinHostPort(address[:at], address[at+1:])
+	}
+	u, err := url.Parse("https://" + address)
+	if err != nil || !secure || u.Host == "" {
+		return nil, fmt.Errorf("needs a URL that begins with https://, but got %q", text)
+	}
+	return u, nil
+}
 
 // API reads and creates the Secrets of one namespace.
 type API struct {
@@ -47,7 +66,7 @@ func NewAPI(server *url.URL, account fs.FS) (*API, error) {
 		return nil, errors.New("ca.crt contains no certificate")
 	}
 	return &API{
-		client:  &http.Client{Timeout: requestTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}},
+		client:  &http.Client{Timeout: requestTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}},
 		secrets: server.JoinPath("api/v1/namespaces", string(files["namespace"]), "secrets"),
 		token:   string(files["token"]),
 	}, nil
@@ -59,26 +78,34 @@ type secret struct {
 	} `json:"metadata"`
 	Type string `json:"type"`
 	Data pair   `json:"data"`
+
+	isNew bool // this run has made it
 }
 
-// ensure returns the content of a Secret. If the Secret is missing, it stores what create returns.
-func (a *API) ensure(ctx context.Context, name string, create func() (pair, error)) (pair, error) {
-	var s secret
-	err := a.call(ctx, http.MethodGet, name, nil, &s)
-	if err == nil {
-		return s.Data, nil
-	} else if !errors.Is(err, errMissing) {
-		return pair{}, fmt.Errorf("read Secret %s: %w", name, err)
+func (s *secret) String() string {
+	if s.isNew {
+		return "a new " + s.Metadata.Name
 	}
-	s.Metadata.Name, s.Type = name, "kubernetes.io/tls"
-	if s.Data, err = create(); err != nil {
-		return pair{}, fmt.Errorf("make the certificate for Secret %s: %w", name, err)
+	return s.Metadata.Name
+}
+
+// get returns a Secret, or errMissing.
+func (a *API) get(ctx context.Context, name string) (*secret, error) {
+	s := new(secret)
+	if err := a.call(ctx, http.MethodGet, name, nil, s); err != nil {
+		return nil, fmt.Errorf("read Secret %s: %w", name, err)
 	}
-	body, _ := json.Marshal(s)                                          // it has only strings and bytes
-	if err := a.call(ctx, http.MethodPost, "", body, nil); err != nil { // also if the Secret exists now
-		return pair{}, fmt.Errorf("create Secret %s: %w", name, err)
+	s.Metadata.Name = name
+	return s, nil
+}
+
+// create stores a Secret, or returns errExists.
+func (a *API) create(ctx context.Context, s *secret) error {
+	body, _ := json.Marshal(s) // it has only strings and bytes
+	if err := a.call(ctx, http.MethodPost, "", body, nil); err != nil {
+		return fmt.Errorf("create Secret %s: %w", s.Metadata.Name, err)
 	}
-	return s.Data, nil
+	return nil
 }
 
 // call sends a request for one Secret, or for all if name is empty. It decodes the answer into found, unless that is nil.
@@ -96,8 +123,10 @@ func (a *API) call(ctx context.Context, method, name string, body []byte, found 
 	defer response.Body.Close()
 	answer := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes))
 	switch {
-	case response.StatusCode == http.StatusNotFound:
+	case response.StatusCode == http.StatusNotFound && method == http.MethodGet:
 		return errMissing
+	case response.StatusCode == http.StatusConflict:
+		return errExists
 	case response.StatusCode >= http.StatusMultipleChoices:
 		var status struct{ Message string }
 		_ = answer.Decode(&status) // a proxy may answer with other text

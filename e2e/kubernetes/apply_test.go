@@ -1,0 +1,93 @@
+package kubernetes
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+const (
+	manifests = "../../deploy/kubernetes"
+	// firstRelease is the release whose manifests have a Job and rolling updates.
+	firstRelease = "750879d"
+)
+
+// edited returns a copy of the manifests with a change in kustomization.yaml.
+func edited(t *testing.T, from, to string) string {
+	dir := t.TempDir()
+	harness.Must(t, os.CopyFS(dir, os.DirFS(manifests)))
+	text := harness.ReadFile(t, dir+"/kustomization.yaml")
+	if !bytes.Contains(text, []byte(from)) {
+		t.Fatalf("kustomization.yaml has no %q", from)
+	}
+	harness.Must(t, os.WriteFile(dir+"/kustomization.yaml", bytes.Replace(text, []byte(from), []byte(to), 1), 0o644))
+	return dir
+}
+
+// releasedManifests returns a directory with the manifests of firstRelease.
+func releasedManifests(t *testing.T) string {
+	dir := t.TempDir()
+	extract := exec.CommandContext(t.Context(), "sh", "-c", `git archive "$0" | tar x -C "$1"`, firstRelease+":deploy/kubernetes", dir)
+	extract.Dir = "../.."
+	if out, err := extract.CombinedOutput(); err != nil {
+		t.Fatalf("read the manifests of %s: %v: %s", firstRelease, err, out)
+	}
+	return dir
+}
+
+// script runs apply.sh of a directory, and reports each line that it prints.
+func (r *release) script(dir string, printed func(line string)) error {
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*waitTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, dir+"/apply.sh", "--namespace", r.namespace, "--warnings-as-errors")
+	cmd.Env = append(r.environment(), "PATH="+filepath.Dir(r.kubectlPath)+":"+os.Getenv("PATH"))
+	out, err := cmd.StdoutPipe()
+	harness.Must(r.t, err)
+	cmd.Stderr = cmd.Stdout
+	harness.Must(r.t, r.control.Do(cmd.Start))
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		r.t.Log("apply.sh:", lines.Text())
+		printed(lines.Text())
+	}
+	return cmd.Wait()
+}
+
+// install runs apply.sh of a directory.
+func (r *release) install(dir string) {
+	r.t.Helper()
+	harness.Must(r.t, r.script(dir, func(string) {}))
+}
+
+// identify returns a text that changes when one of the pods is deleted.
+func (r *release) identify(pods string) string {
+	return r.run("get pod " + pods + " --output=jsonpath={..metadata.uid}{..metadata.deletionTimestamp}")
+}
+
+// checkUpgradeWaits upgrades while coordd-0 is down. The other members must stay until it is back.
+func checkUpgradeWaits(t *testing.T, r *release) {
+	r.held.Store("coordd-0", true)
+	r.delete("pod coordd-0")
+	r.run("wait poddisruptionbudget/coordd --for=jsonpath={.status.currentHealthy}=2 --timeout=-1s")
+	before := r.identify("coordd-1 coordd-2")
+	harness.Must(t, r.script(edited(t, "newTag: latest", "newTag: v2"), func(line string) {
+		if !strings.Contains(line, "members are ready") { // that line follows an attempt to replace them
+			return
+		}
+		if _, down := r.held.Load("coordd-0"); down && r.identify("coordd-1 coordd-2") != before {
+			t.Error("the upgrade has stopped a second member")
+		}
+		r.held.Delete("coordd-0")
+	}))
+	for image := range strings.FieldsSeq(r.run("get pods --selector=statefulset.kubernetes.io/pod-name --output=jsonpath={..spec.containers[0].image}")) {
+		if image != "coordd:v2" {
+			t.Errorf("after the upgrade, a pod has the image %s", image)
+		}
+	}
+}
