@@ -15,7 +15,7 @@ import (
 
 const (
 	manifests = "../../deploy/kubernetes"
-	// firstRelease is the release whose manifests have a Job and rolling updates.
+	// firstRelease has a Job and rolling updates for Kubernetes, and no secret for Compose.
 	firstRelease = "750879d"
 )
 
@@ -31,10 +31,10 @@ func edited(t *testing.T, from, to string) string {
 	return dir
 }
 
-// releasedManifests returns a directory with the manifests of firstRelease.
-func releasedManifests(t *testing.T) string {
+// releasedDeploy returns the directory deploy of firstRelease.
+func releasedDeploy(t *testing.T) string {
 	dir := t.TempDir()
-	extract := exec.CommandContext(t.Context(), "sh", "-c", `git archive "$0" | tar x -C "$1"`, firstRelease+":deploy/kubernetes", dir)
+	extract := exec.CommandContext(t.Context(), "sh", "-c", `git archive "$0" | tar x -C "$1"`, firstRelease+":deploy", dir)
 	extract.Dir = "../.."
 	if out, err := extract.CombinedOutput(); err != nil {
 		t.Fatalf("read the manifests of %s: %v: %s", firstRelease, err, out)

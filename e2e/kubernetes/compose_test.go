@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -26,11 +27,11 @@ type service struct {
 	Entrypoint, Command []string
 	Environment         map[string]string
 	Healthcheck         struct{ Test []string }
-	Volumes             []struct{ Source, Target string }
-	Ports               []struct {
-		HostIP string `json:"host_ip"`
-		Target int
+	Volumes             []struct {
+		Source, Target string
+		ReadOnly       bool `json:"read_only"`
 	}
+	Ports []struct{ Target int }
 }
 
 // project runs the services of deploy/compose.yaml.
@@ -45,19 +46,27 @@ type project struct {
 
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	p := readProject(t)
+	p := readProject(t, releasedDeploy(t)+"/compose.yaml")
 	all := slices.Sorted(maps.Keys(p.Services))
 	p.up(all...)
 	p.coordctl("coordd-0", "put greeting hello")
+	p.down(all...)
+
+	p.read("../../deploy/compose.yaml") // the open cluster moves to the secret
+	p.run("secret")
+	p.up(all...)
+	p.coordctl("coordd-0", "credentials new shop --prefix /shop/")
+	folder := p.container("coordd-0").root + "/data/shop"
 	for name, s := range p.Services {
 		for _, port := range s.Ports {
-			if port.HostIP != "127.0.0.1" {
-				t.Errorf("%s has no TLS, but publishes a port on %q", name, port.HostIP)
-			}
-			await(t, "the published port answers", func() error {
-				_, err := output(p.control, exec.Command(p.dir+"/image/coordctl", "get", "greeting", fmt.Sprintf("--endpoints=%s:%d", p.lookup(name)[0], port.Target)))
+			endpoint := fmt.Sprintf("%s:%d", p.lookup(name)[0], port.Target)
+			await(t, "the published port serves the credentials", func() error {
+				_, err := output(p.control, exec.Command(p.dir+"/image/coordctl", "put", "/shop/open", "yes", "--credentials", folder, "--endpoints", endpoint))
 				return err
 			})
+			if _, err := output(p.control, exec.Command(p.dir+"/image/coordctl", "get", "greeting", "--command-timeout=1s", "--endpoints=http://"+endpoint)); err == nil {
+				t.Errorf("%s serves a stranger", name)
+			}
 		}
 	}
 
@@ -80,17 +89,22 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// readProject lets Compose check the file and resolve its anchors. That needs no engine.
-func readProject(t *testing.T) *project {
-	config := exec.Command(kubetest.Tool(t, "docker-compose"), "-f", "../../deploy/compose.yaml", "config", "--format=json")
+func readProject(t *testing.T, file string) *project {
 	p := &project{t: t, stops: map[string]func(){}}
 	p.site = newSite(t, p.lookup)
-	config.Env = []string{"HOME=" + p.dir, "DOCKER_HOST=unix://" + p.dir + "/none"}
-	out, err := output(p.control, config)
-	harness.Must(t, err)
-	harness.Must(t, json.Unmarshal([]byte(out), p))
+	p.read(file)
 	t.Cleanup(func() { p.down(slices.Collect(maps.Keys(p.stops))...); p.showLogs(t, "*") })
 	return p
+}
+
+// read lets Compose check a file and resolve its anchors. That needs no engine.
+func (p *project) read(file string) {
+	config := exec.Command(kubetest.Tool(p.t, "docker-compose"), "-f", file, "--profile=*", "config", "--format=json")
+	config.Env = []string{"HOME=" + p.dir, "DOCKER_HOST=unix://" + p.dir + "/none"}
+	out, err := output(p.control, config)
+	harness.Must(p.t, err)
+	p.Services = nil
+	harness.Must(p.t, json.Unmarshal([]byte(out), p))
 }
 
 func (p *project) lookup(name string) []string {
@@ -113,18 +127,36 @@ func (p *project) up(names ...string) {
 	}
 }
 
-func (p *project) start(name string, s service) {
+// create returns a new container of a service. It gets a copy of each volume that it only reads.
+func (p *project) create(name string, s service) *container {
 	c, err := p.newContainer(name, "")
 	harness.Must(p.t, err)
-	for _, v := range s.Volumes { // a new volume gets its owner from the image
+	for _, v := range s.Volumes {
 		dir := filepath.Join(p.dir, v.Source)
+		if v.ReadOnly {
+			harness.Must(p.t, exec.Command("cp", "-a", dir, c.root+v.Target).Run())
+			continue
+		}
 		harness.Must(p.t, os.MkdirAll(dir, 0o755))
-		harness.Must(p.t, os.Chown(dir, imageUser, imageUser))
+		harness.Must(p.t, os.Chown(dir, imageUser, imageUser)) // a new volume gets its owner from the image
 		harness.Must(p.t, c.mount(dir, v.Target))
 	}
 	for variable, value := range s.Environment {
 		c.env = append(c.env, variable+"="+value)
 	}
+	return c
+}
+
+// run runs a service to its end.
+func (p *project) run(name string) {
+	s := p.Services[name]
+	c := p.create(name, s)
+	_, err := c.exec(p.t.Context(), slices.Concat(s.Entrypoint, s.Command)...)
+	harness.Must(p.t, errors.Join(err, c.remove()))
+}
+
+func (p *project) start(name string, s service) {
+	c := p.create(name, s)
 	p.running.Store(name, c)
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -149,9 +181,13 @@ func (p *project) down(names ...string) {
 	}
 }
 
-func (p *project) exec(name string, argv []string) (string, error) {
+func (p *project) container(name string) *container {
 	c, _ := p.running.Load(name)
-	return c.(*container).exec(p.t.Context(), argv...)
+	return c.(*container)
+}
+
+func (p *project) exec(name string, argv []string) (string, error) {
+	return p.container(name).exec(p.t.Context(), argv...)
 }
 
 // coordctl repeats a command in a container until it succeeds.

@@ -108,7 +108,7 @@ func checkBudget(t *testing.T, r *release) {
 
 // testVolumes begins with an upgrade from the first release.
 func testVolumes(t *testing.T, r *release) {
-	r.run("apply -k " + releasedManifests(t))
+	r.run("apply -k " + releasedDeploy(t) + "/kubernetes")
 	r.awaitReady(3)
 	l, old := r.startLoad(), t.TempDir()+"/old"
 	r.install(edited(t, "newTag: latest", "newTag: v2"))

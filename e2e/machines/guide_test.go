@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -25,10 +26,12 @@ const (
 type guide struct {
 	storeFile, agentFile string
 
-	store    string   // settings of all members
-	agent    string   // of all agents
-	enable   []string // commands of the third step
-	commands []string // of the fourth step
+	secret string   // the command that makes it
+	store  string   // settings of all members
+	agent  string   // of all agents
+	copy   string   // the command that fetches these three from the first machine
+	enable string   // the command that starts the services
+	reboot []string // the last commands
 }
 
 // readGuide reads the code blocks of the guide.
@@ -46,15 +49,20 @@ func readGuide(t *testing.T) guide {
 	for _, m := range regexp.MustCompile("(?s)\n"+indent+"```[a-z]+\n(.*?)"+indent+"```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, strings.ReplaceAll("\n"+m[1], "\n"+indent, "\n")[1:])
 	}
-	if len(blocks) != 4 {
-		t.Fatalf("the guide has %d code blocks, want 4 (settings of the store and of the agent, and two lists of commands): %q", len(blocks), blocks)
+	if len(blocks) != 6 {
+		t.Fatalf("the guide has %d code blocks, want one for each of six steps: %q", len(blocks), blocks)
 	}
-	lines := func(block string) []string { return strings.Split(strings.TrimSpace(block), "\n") }
 	files := regexp.MustCompile("Write `(/[^`]+)`").FindAllStringSubmatch(section, -1)
 	if len(files) != 2 {
 		t.Fatalf("the guide writes the files %q, want two", files)
 	}
-	return guide{files[0][1], files[1][1], blocks[0], blocks[1], lines(blocks[2]), lines(blocks[3])}
+	// With the installation, the first machine takes five commands, and so does the last one.
+	for step, most := range map[int]int{0: 1, 3: 1, 4: 1, 5: 2} {
+		if strings.Count(blocks[step], "\n") > most {
+			t.Errorf("step %d of the guide has more than %d commands", step+1, most)
+		}
+	}
+	return guide{files[0][1], files[1][1], blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], strings.Split(strings.TrimSpace(blocks[5]), "\n")}
 }
 
 // address replaces the addresses of the guide with those of the machines.
@@ -97,6 +105,12 @@ echo "$LOCKSMITH_HOOK $LOCKSMITH_HOSTNAME $LOCKSMITH_REBOOTED" >> ` + hookLog + 
 	selftest = `#!/bin/sh
 systemctl is-active coordd && coordctl endpoint health
 `
+	// ssh prints what the test has got from the other machine.
+	ssh = `#!/bin/sh
+cat ` + sshOutput + `
+`
+	sshOutput  = "/run/ssh-output"
+	secretFile = "/etc/coordd/secret"
 )
 
 // debian returns the dpkg status of the packages that ours depend on.
@@ -121,12 +135,12 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string) *rol
 			Name: name, Programs: packages,
 			Files: map[string]string{
 				"/var/lib/dpkg/status": status, "/var/lib/dpkg/available": "", "/var/lib/dpkg/info/format": "1\n",
-				"/usr/local/bin/hook": hookProgram, "/usr/local/bin/selftest": selftest,
+				"/usr/local/bin/hook": hookProgram, "/usr/local/bin/selftest": selftest, "/usr/local/bin/ssh": ssh,
 				"/etc/systemd/system/locksmithd.service.d/50-container.conf": deployed(t, "locksmithd-container.conf"),
 			},
 		})
 		r.members = append(r.members, m)
-		r.endpoints = append(r.endpoints, fmt.Sprintf("http://%s:2379", fmt.Sprintf(machines.IPFormat, machines.FirstIP+i)))
+		r.endpoints = append(r.endpoints, fmt.Sprintf("https://%s:2379", fmt.Sprintf(machines.IPFormat, machines.FirstIP+i)))
 	}
 	r.boot()
 	return r
@@ -170,7 +184,7 @@ func (r *rollout) everywhere(f func(i int, m *machines.Machine) error) {
 // run runs commands of the guide in a machine.
 func run(t *testing.T, m *machines.Machine, commands ...string) error {
 	for _, command := range commands {
-		if out, err := m.Exec(harness.WithTimeout(t, rolloutTime), strings.Fields(command)...); err != nil {
+		if out, err := m.Exec(harness.WithTimeout(t, rolloutTime), "sh", "-c", command); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 	}
@@ -201,20 +215,17 @@ func TestGuide(t *testing.T) {
 		t.Errorf("after the installation, the units are %q, %v; want both disabled", state, err)
 	}
 
-	write(t, a, g.agentFile, address(g.agent))
-	harness.Must(t, run(t, a, "locksmithd config")) // with its window
-	for _, m := range r.Machines {
-		write(t, m, g.storeFile, address(g.store))
-		write(t, m, g.agentFile, g.withoutWindows(t))
-		m.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
-	}
-	r.everywhere(func(_ int, m *machines.Machine) error { return run(t, m, "locksmithd config") })
+	r.configure(g)
 	r.enable(g.enable)
-	r.connect()
+	keys := filepath.Join(t.TempDir(), "secret")
+	harness.Must(t, os.WriteFile(keys, []byte(execute(t, a, "cat", secretFile)), 0o600))
+	holder, err := secret.RootConfig(keys)
+	harness.Must(t, err)
+	r.connectWith(holder)
 	for _, m := range r.Machines {
 		r.awaitAgent(m, "idle", "")
 	}
-	r.tryGuide(g.commands)
+	r.tryGuide(g.reboot, keys)
 
 	changes := r.changes()
 	for _, wrong := range r.violations(machines.Rules{MaxDown: 1}, changes) {
@@ -227,8 +238,8 @@ func TestGuide(t *testing.T) {
 		if got, want := execute(t, m, "cat", hookLog), fmt.Sprintf("before %s false\nafter %[1]s true", m.Name); got != want {
 			t.Errorf("the hooks of %s wrote %q, want %q", m.Name, got, want)
 		}
-		if log, err := m.Journal(t.Context(), ""); err != nil || strings.Contains(log, " is not read") {
-			t.Errorf("a service of %s warns of a file of the packages or the guide: %v\n%s", m.Name, err, log)
+		if log, err := m.Journal(t.Context(), ""); err != nil || strings.Contains(log, " is not read") || strings.Contains(log, "not protected") {
+			t.Errorf("a service of %s warns of the settings of the packages or the guide: %v\n%s", m.Name, err, log)
 		}
 		if got := show(t, m, "locksmithd.service", "CapabilityBoundingSet"); got != "cap_dac_read_search cap_setgid cap_setuid" {
 			t.Errorf("the agent of %s has the capabilities %s", m.Name, got)
@@ -236,7 +247,48 @@ func TestGuide(t *testing.T) {
 	}
 	r.checkAlertMetrics()
 	r.checkNeedrestart()
+	r.checkBackup()
+	r.checkCredentials()
 	r.checkCrashCounts()
+}
+
+// configure writes the secret and the settings on the first machine, and copies them to the others.
+func (r *rollout) configure(g guide) {
+	r.Helper()
+	a := r.Machines[0]
+	harness.Must(r.T, run(r.T, a, g.secret))
+	write(r.T, a, g.storeFile, address(g.store))
+	write(r.T, a, g.agentFile, address(g.agent))
+	harness.Must(r.T, run(r.T, a, "locksmithd config")) // with its window
+	write(r.T, a, g.agentFile, g.withoutWindows(r.T))
+	a.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
+	remote, _, _ := strings.Cut(strings.TrimPrefix(g.copy, "ssh "+guideIP(0)), "|")
+	archive, err := a.Exec(r.Context(), strings.Fields(remote)...)
+	harness.Must(r.T, err)
+	for _, m := range r.Machines[1:] {
+		m.WriteFile(sshOutput, archive)
+		harness.Must(r.T, run(r.T, m, g.copy, "locksmithd config"))
+	}
+}
+
+// checkBackup checks that the unit of the backup needs no settings on a machine with the secret.
+func (r *rollout) checkBackup() {
+	r.Helper()
+	m := r.Machines[0]
+	execute(r.T, m, "systemctl", "start", "coordd-backup")
+	await(r.T, m, "coordctl snapshot restore /var/lib/coordd-backup --data-dir /tmp/restored")
+}
+
+// checkCredentials gives an agent the credentials of a machine that only reboots. They come before the secret.
+func (r *rollout) checkCredentials() {
+	r.Helper()
+	m := r.Machines[1]
+	harness.Must(r.T, run(r.T, m, "coordctl credentials new web-7 --role reboots --dir /etc/locksmith/credentials",
+		"systemctl restart locksmithd", "locksmithctl status"))
+	r.awaitAgent(m, "idle", "")
+	if err := run(r.T, m, "locksmithctl rollout start"); err == nil || !strings.Contains(err.Error(), "permission") {
+		r.Errorf("a machine's credentials start a rollout: %v", err)
+	}
 }
 
 // checkAlertMetrics checks that the port of the guide has each metric that an alert uses.
@@ -280,34 +332,30 @@ func (r *rollout) checkCrashCounts() {
 	}
 }
 
-// enable runs the commands of the third step. The first machine waits for the others.
-func (r *rollout) enable(commands []string) {
+// enable starts the services. The first machine waits for the others.
+func (r *rollout) enable(command string) {
 	r.Helper()
 	first, others := r.Machines[0], r.Machines[1:]
-	harness.Must(r.T, run(r.T, first, commands...))
+	harness.Must(r.T, run(r.T, first, command))
 	first.WaitJournal(harness.WithTimeout(r.T, rolloutTime), "locksmithd.service", "Started locksmithd.service") // without a store
 	if state := show(r.T, first, "coordd.service", "ActiveState"); state != "activating" {
 		r.Errorf("the member of %s is %s while it is alone, want activating", first.Name, state)
 	}
 	for _, m := range others {
-		harness.Must(r.T, run(r.T, m, commands...))
+		harness.Must(r.T, run(r.T, m, command))
 	}
 	harness.Must(r.T, run(r.T, first, "systemctl start coordd")) // waits until the cluster serves clients
 }
 
-// tryGuide runs the last step of the guide: a policy, a plan, a request on all machines, and a watch.
-func (r *rollout) tryGuide(commands []string) {
+// tryGuide runs the last step of the guide on the last machine, and watches the rollout with a file that has the secret.
+func (r *rollout) tryGuide(commands []string, keys string) {
 	r.Helper()
-	if len(commands) != 4 || commands[2] != "touch "+rebootWanted {
-		r.Fatalf("the guide ends with %q", commands)
-	}
-	plan, touch, watch := strings.Fields(commands[1]), commands[2], strings.Fields(commands[3])
-	a := r.Machines[0]
-	harness.Must(r.T, run(r.T, a, commands[0]))
+	plan, a := strings.Fields("locksmithctl plan --all"), r.Machines[0]
 	r.settled(execute(r.T, a, plan...))
-	seen := r.watch(watch[1:]...)
-	r.everywhere(func(_ int, m *machines.Machine) error { return run(r.T, m, touch) })
+	seen := r.watch("--secret-file", keys, "watch")
+	harness.Must(r.T, run(r.T, r.Machines[2], commands...))
 	r.awaitReboots(r.Machines...)
+	harness.Must(r.T, run(r.T, a, "locksmithctl rollout wait"))
 	shown := seen()
 	for _, m := range r.Machines {
 		if !strings.Contains(shown, "\n"+m.Name+" ") {

@@ -2,6 +2,7 @@ package machines_test
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -85,10 +86,12 @@ func (r *rollout) boot() {
 }
 
 // connect makes the test a client of the store.
-func (r *rollout) connect() {
+func (r *rollout) connect() { r.Helper(); r.connectWith(nil) }
+
+func (r *rollout) connectWith(config *tls.Config) {
 	r.Helper()
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: r.endpoints, Logger: zap.NewNop(),
+		Endpoints: r.endpoints, TLS: config, Logger: zap.NewNop(),
 		DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second, // a machine that is off answers nothing
 	})
 	harness.Must(r.T, err)
