@@ -46,8 +46,12 @@ func skipsDirectly(f *ast.File) bool {
 		switch node := node.(type) {
 		case *ast.ImportSpec:
 			isTest = isTest || node.Path.Value == `"testing"`
-		case *ast.CallExpr:
-			if method, ok := node.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Skip" {
+		case *ast.ExprStmt: // a Skip whose result is used is not that of a test
+			call, ok := node.X.(*ast.CallExpr)
+			if !ok {
+				break
+			}
+			if method, ok := call.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Skip" {
 				receiver, ok := method.X.(*ast.Ident)
 				skips = skips || !ok || receiver.Name != "testenv"
 			}

@@ -35,6 +35,9 @@ func groupUseOf(cmd *cobra.Command) groupUse {
 	if cluster, err := cmd.Flags().GetBool("cluster"); err == nil && cluster {
 		return ignoresGroup
 	}
+	if isOfRollouts(cmd) {
+		return showsGroup
+	}
 	switch cmd.Name() {
 	case "lock", "unlock", "set-max", "status":
 		return keepsDefault
@@ -147,7 +150,8 @@ func (s *session) checkSettings(doing string) error {
 		return nil
 	}
 	why := "cannot use the settings of locksmithd: " + strings.ReplaceAll(s.agentErr.Error(), "\n", "; ")
-	needsGroup := s.cmd.Name() == "restart" && !s.cmd.Flags().Changed("release") || s.cmd.GroupID == "change" && s.usualGroup != ""
+	needsGroup := s.cmd.Name() == "restart" && !s.cmd.Flags().Changed("release") || s.cmd.GroupID == "change" && s.usualGroup != "" ||
+		isOfRollouts(s.cmd) && s.cmd.Name() == "start"
 	if needsGroup && !s.cmd.Flags().Changed("group") {
 		return &failure{text: "Error " + doing + ": " + why, hint: "Run 'locksmithd config' as root to check them, or give -group and -endpoint."}
 	}

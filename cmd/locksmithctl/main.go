@@ -21,7 +21,13 @@ import (
 const (
 	exitError       = 1   // the command failed
 	exitUsage       = 2   // wrong command line
-	exitNotAcquired = 124 // no slot in time, as with the commands of coordctl that wait
+	exitNotAcquired = 124 // no slot in time, as with the commands of coordctl that wait; no outcome of a rollout in time
+
+	// States of a rollout.
+	exitRolloutFailed = 3
+	exitRolloutStuck  = 4
+	exitRolloutEnded  = 5 // canceled or expired
+	exitRolloutGoesOn = 6
 )
 
 func main() {

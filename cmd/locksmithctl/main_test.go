@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -26,7 +27,7 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
-	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "missing", "pausecluster"} {
+	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "missing", "pausecluster", "rollout"} {
 		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
 	}
 }
@@ -82,7 +83,7 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			return nil
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": cmdExits, "fill": fill, "put": put, "revision": revision},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"capture": cmdCapture, "exits": cmdExits, "fill": fill, "put": put, "revision": revision},
 	})
 }
 
@@ -110,6 +111,18 @@ func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 	if strconv.Itoa(code) != args[0] {
 		ts.Fatalf("exit code %d, want %s", code, args[0])
 	}
+}
+
+// cmdCapture sets a variable to the first group of a pattern in the last standard output: capture NAME PATTERN.
+func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: capture NAME PATTERN")
+	}
+	found := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout"))
+	if len(found) < 2 {
+		ts.Fatalf("no match for %s", args[1])
+	}
+	ts.Setenv(args[0], found[1])
 }
 
 func TestDoubleDashes(t *testing.T) {

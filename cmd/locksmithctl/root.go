@@ -43,6 +43,7 @@ Exit codes:
   0  done
   1  failed or refused
   2  wrong command line
+'locksmithctl help rollout' has those for the states of a rollout.
 
 Errors are text on standard error, also with -o json. Standard output is then empty.`,
 		Example: `  locksmithctl status
@@ -82,7 +83,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
 	addGroup(root, "look", "Show state:", newStatusCommand(s), newPlanCommand(s), newExplainCommand(s),
 		newWatchCommand(s), newHistoryCommand(s), newSimulateCommand(s))
 	addGroup(root, "change", "Change state:", newLockCommand(s), newUnlockCommand(s), newForgetCommand(s), newSetMaxCommand(s),
-		newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s), newHoldCommand(s), newUnholdCommand(s),
+		newRolloutCommand(s), newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s), newHoldCommand(s), newUnholdCommand(s),
 		linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
 	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
 	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
@@ -155,11 +156,15 @@ func (s *session) bind(f *pflag.FlagSet) {
 // ndpoint. It also keeps negative numbers from being read as flags, unless they are the
 // value of one.
 func doubleDashes(root *cobra.Command, args []string) []string {
+	commands := append(root.Commands(), root)
+	if rollout, _, err := root.Find([]string{"rollout"}); err == nil && slices.Contains(args, "rollout") {
+		commands = slices.Concat(rollout.Commands(), commands) // its --wait takes no value, and that of others does
+	}
 	lookup := func(name string) *pflag.Flag {
 		if name == "help" {
 			return &pflag.Flag{NoOptDefVal: "true"}
 		}
-		for _, c := range append(root.Commands(), root) {
+		for _, c := range commands {
 			if f := c.Flag(name); f != nil && len(name) > 1 {
 				return f
 			}

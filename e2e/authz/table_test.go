@@ -235,6 +235,18 @@ var table = []row{
 	{"POST /locksmith/v1/resume", `{"group": "web"}`, otherKeys},
 	{"POST /locksmith/v1/set-max", `{"group": "web", "max": 2}`, otherKeys},
 	{"POST /locksmith/v1/unlock", `{"machine": "m9", "reason": "r"}`, otherKeys.failing("slot is not held")},
+	{"POST /locksmith/v1/rollout/start", `{"group": "web"}`, otherKeys.failing("has no machines")},
+	{"GET /locksmith/v1/rollout/list", ``, otherKeys},
+	{"POST /locksmith/v1/rollout/list", `{}`, otherKeys},
+	{"GET /locksmith/v1/rollout/status", ``, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/status", `{}`, otherKeys.failing("no rollout")},
+	{"GET /locksmith/v1/rollout/wait", ``, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/wait", `{}`, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/pause", `{}`, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/resume", `{}`, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/cancel", `{}`, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/retry", `{}`, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/rollout/skip", `{"machines": ["m9"]}`, otherKeys.failing("no rollout")},
 	{"POST /locksmith/v1/forget", `{"machine": "m9", "reason": "r"}`, otherKeys.failing("no machine of the group")},
 
 	// Health, version, metrics and profiles.

@@ -112,6 +112,7 @@ func (j *judge) members() map[string]string {
 func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	seen := j.planned[key(m.ID, m.Hostname)]
 	r := slots.Record{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: member, Group: j.scenario.Group, Home: j.scenario.Home}
+	m.Held = seen != nil && seen.Hold != nil
 	if p := j.diagnose(m, progress, seen); p != nil {
 		j.record(m, p)
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
@@ -126,7 +127,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	r.Priority, r.Since, r.PhaseSince = seen.Priority, j.Begins, later(j.Now, j.Begins)
-	if j.Unit == "" {
+	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" {
 		r.PhaseSince = later(r.PhaseSince, seen.Opens)
 	}
 	if !r.PhaseSince.Before(j.Expires) {
@@ -178,6 +179,9 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 		return general
 	case m.State == rollout.Refused:
 		p.Kind, p.Why = KindRefused, m.Why
+	case seen.Hold != nil && !seen.Hold.Until.Before(j.Expires):
+		p.Why, p.Since = withReasons("it is on hold until after the rollout expires", seen.Hold.Reason), seen.Hold.Since
+		p.Advice = []Advice{{"to end the hold", command("--group "+word(j.Group)+" unhold", m.Name)}}
 	case general != nil && general.Kind == KindStuck && j.Unit == "":
 		return general
 	default:
@@ -202,9 +206,14 @@ func (j *judge) diagnoseStep(m *Machine) *Problem {
 // diagnoseWait finds a machine that will not ask for a slot.
 func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.Machine) *Problem {
 	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: later(j.Started, seen.Since).Add(j.stuckAfter)}
+	if !progress.Blocked.IsZero() { // a restart; the agent's status tells only of reboots
+		p.Since = progress.Blocked.Add(j.stuckAfter)
+	}
 	switch {
 	case !j.Now.After(p.Since), seen.Holder != nil:
 		return nil
+	case !progress.Blocked.IsZero():
+		p.Why = withReasons("it has been blocked for more than "+Duration(j.stuckAfter), progress.Why)
 	case seen.Standing == plan.Silent && !j.monitored:
 		p.Kind, p.Why = KindMissing, "its agent does not respond, nor does any other"
 	case seen.State == agentFailed && j.Unit == "":
@@ -220,7 +229,7 @@ func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.
 // record adds the problem of a machine of the rollout.
 func (j *judge) record(m *Machine, p *Problem) {
 	if m.State == rollout.Failed {
-		p.Advice = append(p.Advice, Advice{"to try again", command("rollout retry --id "+j.ID, m.Name)})
+		p.Advice = append(p.Advice, Advice{"to try again", j.command("retry", m)})
 	} else {
 		m.Stuck = true
 		m.Steps = append(m.Steps, Step{stuckStep, later(p.Since, j.Begins)})
@@ -228,9 +237,17 @@ func (j *judge) record(m *Machine, p *Problem) {
 	if p.Kind == KindMissing && !j.plan.Policy.CountMissing { // to forget it would not help the rollout
 		p.Advice = nil
 	}
-	p.Advice = append(p.Advice, Advice{"to go on without it", command("rollout skip --id "+j.ID, m.Name)})
+	p.Advice = append(p.Advice, Advice{"to go on without it", j.command("skip", m)})
 	m.Why = p.Why
 	j.Problems = append(j.Problems, *p)
+}
+
+// command returns a command about a machine of the rollout.
+func (j *judge) command(verb string, m *Machine) string {
+	if j.ID == "" { // a dry run
+		return command("--group "+word(j.Group)+" rollout "+verb, m.Name)
+	}
+	return command("rollout "+verb+" --id "+j.ID, m.Name)
 }
 
 // diagnoseDown returns the problem of a machine that the limits count, or nil if it will come back.

@@ -81,7 +81,7 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 // diagnoseSlot is Diagnose for the holder of a slot.
 func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
 	p := &Problem{Kind: KindStuck, ID: r.ID, Hostname: r.Hostname, Since: r.PhaseSince.Add(stuckAfter)}
-	p.Advice = []Advice{{"to free its slot", command("--group "+word(r.Group)+" unlock", r.Name())}}
+	p.Advice = []Advice{{"to free its slot", unlock(r)}}
 	action := "reboot"
 	if r.TakenBy == slots.TakenByRestart {
 		action = cmp.Or(r.Reason, "restart")
@@ -104,6 +104,8 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 	}
 	return p
 }
+
+func unlock(r *slots.Record) string { return command("--group "+word(r.Group)+" unlock", r.Name()) }
 
 // failure returns the problem of a machine that has reported a failure.
 func failure(m *Machine) *Problem {

@@ -27,6 +27,11 @@ func NewReader(c *clientv3.Client, prefix string) *Reader {
 	return &Reader{c, prefix, rollout.NewStore(c, prefix)}
 }
 
+// KnowingUsers is [rollout.Store.KnowingUsers].
+func (rd *Reader) KnowingUsers(has bool) *Reader {
+	return &Reader{rd.client, rd.prefix, rd.store.KnowingUsers(has)}
+}
+
 // Fleet reads the slots and the machines of all groups.
 func (rd *Reader) Fleet(ctx context.Context) (*slots.Snapshot, error) {
 	return slots.NewFleet(rd.client, rd.prefix).Snapshot(ctx)

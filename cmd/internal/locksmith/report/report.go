@@ -59,6 +59,7 @@ type Report struct {
 	Targets  []Machine `json:"targets"`           // by stage, then in the order in which they begin
 	Kernels  []Kernel  `json:"kernels,omitempty"` // with an outcome
 	LeftOut  []LeftOut `json:"left_out,omitempty"`
+	Warnings []string  `json:"warnings,omitempty"` // only at the start
 }
 
 // Counts has each machine of a rollout once.

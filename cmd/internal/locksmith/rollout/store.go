@@ -45,16 +45,20 @@ const maxOps = 120
 // Store has the rollouts of all groups with one prefix. It may be used concurrently. Its calls retry through the loss of members
 // until their context ends.
 type Store struct {
-	client *clientv3.Client
-	prefix string
-	dryRun bool
+	client   *clientv3.Client
+	prefix   string
+	dryRun   bool
+	hasUsers *bool // nil: ask the store
 }
 
 // NewStore returns the rollouts that belong to the slots below a prefix.
 func NewStore(c *clientv3.Client, prefix string) *Store { return &Store{client: c, prefix: prefix} }
 
 // DryRun returns a store whose changes decide, and write nothing.
-func (s *Store) DryRun() *Store { return &Store{s.client, s.prefix, true} }
+func (s *Store) DryRun() *Store { return &Store{s.client, s.prefix, true, s.hasUsers} }
+
+// KnowingUsers returns a store that has the answer of HasUsers. It is for a client inside a member, which has only keys.
+func (s *Store) KnowingUsers(has bool) *Store { return &Store{s.client, s.prefix, s.dryRun, &has} }
 
 // Prefix returns the prefix of the keys that only operators may write, given that of the slots.
 func Prefix(ofSlots string) string { return ofSlots + "-rollouts/" }
@@ -135,6 +139,9 @@ func decode(kv *mvccpb.KeyValue, value any) error {
 
 // HasUsers reports whether the store asks its clients who they are.
 func (s *Store) HasUsers(ctx context.Context) (bool, error) {
+	if s.hasUsers != nil {
+		return *s.hasUsers, nil
+	}
 	resp, err := recipes.Hedge(ctx, s.client, s.client.AuthStatus)
 	if status.Code(err) == codes.Unimplemented { // etcd 3.4 lists the roles for everybody if it has no users, else only for root
 		_, err = s.client.RoleList(ctx)

@@ -122,6 +122,39 @@
 // A plan has it as "schedule". "closed" says why its windows and blackouts forbid reboots now, and "unscheduled" names the
 // agents of an earlier release, which ignore it. A machine has its "hold".
 //
+// # Rollouts
+//
+// These are the commands of 'locksmithctl rollout'. They also need permission for the keys that start with
+// "locksmith-rollouts/", and to read "/coordd/epoch". list, status and wait are also served as GET.
+//
+//	POST /locksmith/v1/rollout/start   {"group":"web","reason":"kernel 6.12","at":"2026-03-01T02:00:00Z"}
+//	POST /locksmith/v1/rollout/list    {"group":"web"}
+//	POST /locksmith/v1/rollout/status  {"id":"4f2e81a06f"}
+//	POST /locksmith/v1/rollout/wait    {"id":"4f2e81a06f"}
+//	POST /locksmith/v1/rollout/pause   {"id":"4f2e81a06f","reason":"the error rate is rising"}
+//	POST /locksmith/v1/rollout/resume  {"id":"4f2e81a06f"}
+//	POST /locksmith/v1/rollout/cancel  {"id":"4f2e81a06f","reason":"the wrong kernel"}
+//	POST /locksmith/v1/rollout/retry   {"id":"4f2e81a06f","machines":["web-7"]}
+//	POST /locksmith/v1/rollout/skip    {"id":"4f2e81a06f","machines":["web-7"],"reason":"broken"}
+//
+//	group     required for start. For the others, all groups without it
+//	id        without it, the rollout that is not over, or else the newest
+//	machines  machine ids or hostnames; required for skip. Without it, start takes all and retry the failed ones
+//	zones, kernel, restart, stuck_after   for start, as the flags of locksmithctl; zones is a list
+//	at, expires   for start: times of RFC 3339; expires may be a duration after at, such as "14d"
+//	dry_run   true: answer, but change nothing
+//
+// start and status return a report; package report has its fields. wait returns it when the rollout is over, failed or stuck,
+// and sends nothing until then. Its status is 200 in each of these cases: see "state".
+//
+//	{"id":"4f2e81a06f", "group":"web", "state":"running", "summary":"12 of 50 done, 1 stuck, 37 waiting", "expected_end":"…",
+//	 "counts":{"done":12, …},
+//	 "problems":[{"kind":"missing", "hostname":"web-3", "why":"…", "advice":[{"when":"…", "command":"locksmithctl …"}]}],
+//	 "targets":[{"name":"web-1", "stage":0, "state":"done", "steps":[{"step":"draining", "at":"…"}, …], "kernel":"6.12.9"}, …]}
+//
+// list returns the first fields of each report, up to the summary. pause, resume and cancel return the rollout's record,
+// retry and skip the names of the machines.
+//
 // # Errors
 //
 // An error has an HTTP status of 400 or more, and a body with the code of gRPC and a text that says what to do:

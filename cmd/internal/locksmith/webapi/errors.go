@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -32,11 +34,12 @@ func invalid(format string, args ...any) apiError {
 
 // Errors in requests that package slots does not check.
 var (
-	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max, set-schedule, hold, unhold, unlock or forget below "+base)
+	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max, set-schedule, hold, unhold, unlock, forget or rollout/… below "+base)
 	errMethod    = apiError{http.StatusMethodNotAllowed, codes.Unimplemented, "wrong method: what changes something needs POST, and all else GET or POST"}
 	errTooLarge  = apiError{http.StatusRequestEntityTooLarge, codes.InvalidArgument, "the body is too large: shorten the reason"}
 	errNoMachine = invalid("machine is missing: give a machine id or a hostname")
 	errNoReason  = invalid("reason is missing: say why, for those who read the history")
+	errStops     = fail(codes.Unavailable, "this member stops: ask another one")
 	errBusy      = fail(codes.ResourceExhausted, "too many answers wait for their clients: try again later")
 )
 
@@ -52,7 +55,18 @@ func apiErrorOf(err error) apiError {
 		}
 		return fail(codes.FailedPrecondition, "%v: give the machine id", err)
 	}
+	switch { // the texts of these say what to do
+	case errors.Is(err, rollout.ErrInvalid):
+		return invalid("%v", err)
+	case errors.Is(err, rollout.ErrNotFound), errors.Is(err, rollout.ErrNoMachines):
+		return fail(codes.NotFound, "%v", err)
+	case errors.Is(err, rollout.ErrConflict):
+		return fail(codes.FailedPrecondition, "%v", err)
+	}
 	if damaged, ok := errors.AsType[*slots.DamagedError](err); ok {
+		if strings.HasPrefix(damaged.Key, rolloutKeys) {
+			return fail(codes.FailedPrecondition, "%v: cancel the rollout, and start another", err)
+		}
 		if damaged.ID != "" {
 			return fail(codes.FailedPrecondition, "%v: check the machine, and then unlock it with force", err)
 		}
@@ -75,7 +89,7 @@ func apiErrorOf(err error) apiError {
 		{rpctypes.ErrInvalidAuthToken, codes.Unauthenticated, "log in again"},
 		{rpctypes.ErrAuthOldRevision, codes.InvalidArgument, "log in again"},
 		{rpctypes.ErrUserNotFound, codes.FailedPrecondition, "log in as another user"},
-		{rpctypes.ErrPermissionDenied, codes.PermissionDenied, "the user needs permission to read and write keys that start with " + keys},
+		{rpctypes.ErrPermissionDenied, codes.PermissionDenied, "the user needs permission to read and write keys that start with " + keys + ", and for rollouts with " + rolloutKeys},
 		{context.DeadlineExceeded, codes.Unavailable, "check that a majority of the members is running, and try again"},
 	} {
 		if errors.Is(err, known.is) {

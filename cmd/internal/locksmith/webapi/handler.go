@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -31,6 +32,9 @@ const (
 	readTimeout    = 30 * time.Second
 	readRate       = 256 << 10
 )
+
+// rolloutKeys is the prefix of the keys of rollouts that agents only read.
+var rolloutKeys = rollout.Prefix(slots.DefaultPrefix)
 
 // Config has the dependencies of a [Handler]. The fields are those of coordd.Reboots.
 type Config struct {
@@ -59,7 +63,7 @@ type route struct {
 	handle  func(*request, context.Context) (any, error)
 }
 
-// routes maps the path after base to its route. The answer to watch is a stream.
+// routes maps the path after base to its route. Those without a function take longer than one read.
 var routes = map[string]route{
 	"groups":  {"GET, POST", "", (*request).groups},
 	"plan":    {"GET, POST", "group", (*request).plan},
@@ -76,6 +80,16 @@ var routes = map[string]route{
 	"hold":         {"POST", "group machine for reason force", (*request).hold},
 	"unhold":       {"POST", "group machine", (*request).unhold},
 	"set-schedule": {"POST", "group windows blackouts pause_between", (*request).setSchedule},
+
+	"rollout/start":  {"POST", "group machines zones kernel restart reason at expires stuck_after dry_run", (*request).startRollout},
+	"rollout/list":   {"GET, POST", "group", (*request).listRollouts},
+	"rollout/status": {"GET, POST", "group id", (*request).rolloutStatus},
+	"rollout/wait":   {"GET, POST", "group id", nil},
+	"rollout/pause":  {"POST", "group id reason dry_run", (*request).pauseRollout},
+	"rollout/resume": {"POST", "group id dry_run", (*request).resumeRollout},
+	"rollout/cancel": {"POST", "group id reason dry_run", (*request).cancelRollout},
+	"rollout/retry":  {"POST", "group id machines dry_run", (*request).retry},
+	"rollout/skip":   {"POST", "group id machines reason dry_run", (*request).skip},
 }
 
 // Patterns returns the patterns of all routes for http.ServeMux.
@@ -102,7 +116,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serve answers a request, or returns an error for the client.
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
-	route, ok := routes[strings.TrimPrefix(r.URL.Path, base)]
+	name := strings.TrimPrefix(r.URL.Path, base)
+	route, ok := routes[name]
 	switch {
 	case !ok:
 		return errNoRoute
@@ -117,30 +132,34 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	if q.in, err = slots.NewGroup(h.Client, slots.DefaultPrefix, q.Group); err != nil {
 		return err
 	}
-	q.of = &q.in.Scope
+	q.client, q.of = h.Client, &q.in.Scope
 	if q.Cluster {
 		q.of = q.in.Fleet
 	}
-	if route.handle == nil {
+	switch name {
+	case "watch":
 		return h.watch(r.Context(), w, q)
+	case "rollout/wait":
+		return h.waitForRollout(w, r, q)
 	}
 	return h.respond(r.Context(), w, func(ctx context.Context) (any, error) {
-		if q.by, err = h.operator(r); err != nil {
+		if err := h.identify(r, q); err != nil {
 			return nil, err
 		}
 		return route.handle(q, ctx)
 	})
 }
 
-// operator returns who makes a request, for the history.
-func (h *Handler) operator(r *http.Request) (string, error) {
+// identify finds out who makes a request, for the history.
+func (h *Handler) identify(r *http.Request, q *request) error {
 	user, err := h.User(r.Context())
 	address, _, _ := net.SplitHostPort(r.RemoteAddr)
-	address = cmp.Or(address, "localhost") // a local socket has no address
+	q.by = cmp.Or(address, "localhost") // a local socket has no address
 	if user == "" {
-		return address, rpctypes.Error(err)
+		return rpctypes.Error(err)
 	}
-	return user + "@" + address, nil
+	q.by, q.hasUser = user+"@"+q.by, true
+	return nil
 }
 
 // respond sends the document that answer returns, unless it is nil. At most readers requests make their documents at

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -23,10 +25,14 @@ type request struct {
 	Fence   int64  `json:"fence"`
 	Force   bool   `json:"force"`
 	scheduleFields
+	rolloutFields
 
-	by string       // who makes the request, see operator
-	in *slots.Group // Group
-	of *slots.Scope // Group or, with Cluster, all groups
+	fields  map[string]json.RawMessage // as they were sent
+	client  *clientv3.Client
+	by      string       // who makes the request, see identify
+	hasUser bool         // false if users are disabled
+	in      *slots.Group // Group
+	of      *slots.Scope // Group or, with Cluster, all groups
 }
 
 // parse reads a request and rejects fields that are not allowed.
@@ -47,7 +53,7 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if fields["group"] != nil && fields["cluster"] != nil {
 		return nil, invalid("give group or cluster, not both")
 	}
-	q := &request{Group: slots.DefaultGroup, Lines: 50}
+	q := &request{Group: slots.DefaultGroup, Lines: 50, fields: fields}
 	text, err := json.Marshal(fields)
 	if err == nil {
 		err = json.Unmarshal(text, q)
@@ -64,8 +70,10 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if machine, err := setting.Clean(q.Machine); err == nil { // the id in a damaged record can have any character
 		q.Machine = machine
 	}
-	return q, nil
+	return q, q.rejectEmpty()
 }
+
+func (q *request) has(field string) bool { return q.fields[field] != nil }
 
 func fieldsOfBody(r *http.Request) (fields map[string]json.RawMessage, err error) {
 	if r.URL.RawQuery != "" {
@@ -100,7 +108,7 @@ func fieldsOfQuery(r *http.Request) (map[string]json.RawMessage, error) {
 			return nil, invalid("%s is in the query more than once", name)
 		}
 		fields[name] = json.RawMessage(all[0])
-		if name == "group" || name == "machine" || !json.Valid(fields[name]) {
+		if name == "group" || name == "machine" || name == "id" || !json.Valid(fields[name]) {
 			fields[name] = encode(all[0])
 		}
 	}

@@ -1,0 +1,196 @@
+package webapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// rolloutFields are the fields of requests about rollouts.
+type rolloutFields struct {
+	ID         string   `json:"id"`
+	Machines   []string `json:"machines"`
+	Zones      []string `json:"zones"`
+	Kernel     string   `json:"kernel"`
+	Restart    string   `json:"restart"`
+	At         string   `json:"at"`
+	Expires    string   `json:"expires"`
+	StuckAfter string   `json:"stuck_after"`
+	DryRun     bool     `json:"dry_run"`
+}
+
+// rejectEmpty returns an error if a field of a rollout is there but empty. Without it, the request would mean more machines.
+func (q *request) rejectEmpty() error {
+	for _, f := range []struct {
+		name   string
+		length int
+	}{
+		{"id", len(q.ID)}, {"machines", len(q.Machines)}, {"zones", len(q.Zones)}, {"kernel", len(q.Kernel)}, {"restart", len(q.Restart)},
+		{"at", len(q.At)}, {"expires", len(q.Expires)},
+	} {
+		if q.has(f.name) && f.length == 0 {
+			return invalid("%s is empty: give a value, or leave the field out", f.name)
+		}
+	}
+	return nil
+}
+
+func (q *request) reports() *report.Reader {
+	return report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUser)
+}
+
+func (q *request) rollouts() *rollout.Store {
+	store := rollout.NewStore(q.client, slots.DefaultPrefix)
+	if q.DryRun {
+		return store.DryRun()
+	}
+	return store
+}
+
+// rolloutGroup returns the group in which to look for rollouts, or "" for all.
+func (q *request) rolloutGroup() string {
+	if q.has("group") {
+		return q.Group
+	}
+	return ""
+}
+
+func (q *request) chosen(ctx context.Context) (*rollout.Rollout, error) {
+	return q.reports().Choose(ctx, q.rolloutGroup(), q.ID)
+}
+
+func (q *request) decision() rollout.Decision {
+	return rollout.Decision{By: q.by, Reason: q.Reason, At: time.Now().UTC()}
+}
+
+func (q *request) startRollout(ctx context.Context) (_ any, err error) {
+	if !q.has("group") || string(q.fields["group"]) == "null" { // an empty body must not reboot machines
+		return nil, invalid("group is missing: name the group whose machines are meant")
+	}
+	wanted := rollout.Request{Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Reason: q.Reason, By: q.by}
+	begins := time.Now()
+	if q.At != "" {
+		if wanted.NotBefore, err = time.Parse(time.RFC3339, q.At); err != nil || !wanted.NotBefore.After(begins) {
+			return nil, invalid("at: %.40q is not a future time such as 2027-01-02T02:00:00+01:00", q.At)
+		}
+		begins = wanted.NotBefore
+	}
+	if lifetime, err := plan.ParseDuration(q.Expires); err == nil {
+		wanted.Expires = begins.Add(lifetime)
+	} else if wanted.Expires, err = time.Parse(time.RFC3339, q.Expires); q.Expires != "" && (err != nil || wanted.Expires.IsZero()) {
+		return nil, invalid("expires: %.40q is neither a duration such as 14d nor a time such as 2027-01-02T06:00:00+01:00", q.Expires)
+	}
+	if q.has("stuck_after") {
+		if wanted.StuckAfter, err = plan.ParseDuration(q.StuckAfter); err != nil || wanted.StuckAfter == 0 {
+			return nil, invalid("stuck_after: %.40q is not a duration such as 30m", q.StuckAfter)
+		}
+	}
+	return q.reports().Start(ctx, wanted, q.DryRun)
+}
+
+func (q *request) listRollouts(ctx context.Context) (any, error) {
+	return q.reports().List(ctx, q.rolloutGroup())
+}
+
+func (q *request) rolloutStatus(ctx context.Context) (any, error) {
+	r, err := q.chosen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.reports().Read(ctx, r)
+}
+
+func (q *request) pauseRollout(ctx context.Context) (any, error) {
+	r, err := q.chosen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.rollouts().Pause(ctx, r.ID, q.decision())
+}
+
+func (q *request) resumeRollout(ctx context.Context) (any, error) {
+	r, err := q.chosen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.rollouts().Resume(ctx, r.ID, time.Now())
+}
+
+func (q *request) cancelRollout(ctx context.Context) (any, error) {
+	r, err := q.chosen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.rollouts().Cancel(ctx, r.ID, q.decision())
+}
+
+func (q *request) retry(ctx context.Context) (any, error) {
+	r, err := q.chosen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.reports().Change(ctx, r, func(v *rollout.View) ([]rollout.Machine, error) {
+		machines, err := v.ToRetry(q.Machines...)
+		if err != nil {
+			return nil, err
+		}
+		return machines, q.rollouts().Retry(ctx, v, machines, time.Now())
+	})
+}
+
+func (q *request) skip(ctx context.Context) (any, error) {
+	if len(q.Machines) == 0 {
+		return nil, invalid("machines is missing: give a list of machine ids or hostnames")
+	}
+	r, err := q.chosen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.reports().Change(ctx, r, func(v *rollout.View) ([]rollout.Machine, error) {
+		machines, err := v.Named(q.Machines...)
+		if err != nil {
+			return nil, err
+		}
+		return machines, q.rollouts().Skip(ctx, v, machines, q.decision())
+	})
+}
+
+// waitForRollout answers when a rollout has an outcome. It holds no reader between its reads.
+func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *request) error {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(h.Client.Ctx(), cancel)()
+	var chosen *rollout.Rollout
+	outcome, err := report.Wait(ctx, func() (last *report.Report, err error) {
+		err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
+			err := h.identify(r, q)
+			if err != nil {
+				return nil, err
+			}
+			if chosen == nil {
+				if chosen, err = q.chosen(ctx); err != nil {
+					return nil, err
+				}
+			}
+			last, err = q.reports().Read(ctx, chosen)
+			return nil, err
+		})
+		if chosen != nil && errors.Is(err, context.DeadlineExceeded) {
+			return nil, nil
+		}
+		return last, err
+	})
+	if ctx.Err() != nil {
+		return errStops
+	}
+	if err != nil {
+		return err
+	}
+	return h.send(w, encode(outcome))
+}

@@ -1,0 +1,66 @@
+package webapi_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+func TestRollouts(t *testing.T) {
+	t.Parallel()
+	m := start(t, nil)
+	lease, err := m.client.Grant(t.Context(), 3600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"web-1", "web-2"} {
+		status := slots.Status{ID: "id-" + name, Hostname: name, State: "idle", Rollouts: &slots.Consent{Reboot: true, WithoutUsers: true}}
+		if err := m.web.Report(t.Context(), lease.ID, status); err != nil {
+			t.Fatal(err)
+		}
+	}
+	type step struct {
+		request string
+		status  int
+		text    string
+	}
+	do := func(steps ...step) {
+		t.Helper()
+		for _, s := range steps {
+			if status, answer := m.call(t, "", s.request); status != s.status || !strings.Contains(answer, s.text) {
+				t.Errorf("%s: status %d, answer %s; want %d and %s", s.request, status, answer, s.status, s.text)
+			}
+		}
+	}
+	do(
+		step{`rollout/start`, http.StatusBadRequest, "group is missing"},
+		step{`rollout/start {"group":"web","machines":[]}`, http.StatusBadRequest, "machines is empty"},
+		step{`rollout/start {"group":"web","restart":null}`, http.StatusBadRequest, "restart is empty"},
+		step{`rollout/start {"group":"web","at":"2020-01-01T02:00:00Z"}`, http.StatusBadRequest, "not a future time"},
+		step{`rollout/start {"group":"web","expires":"soon"}`, http.StatusBadRequest, "expires"},
+		step{`rollout/start {"group":"web","machines":["web-9"]}`, http.StatusNotFound, "web-9"},
+		step{`GET rollout/start?group=web`, http.StatusMethodNotAllowed, "POST"},
+		step{`rollout/start {"group":"web","restart":"nginx","dry_run":true}`, http.StatusOK, "add nginx.service to rollouts.restart"},
+		step{`GET rollout/list`, http.StatusOK, "[]"},
+		step{`GET rollout/wait?id=1234567890`, http.StatusNotFound, "there is no rollout"},
+	)
+	id := get[report.Report](t, m, `rollout/start {"group":"web","reason":"a new kernel","expires":"14d"}`).ID
+	do(
+		step{`rollout/start {"group":"web"}`, http.StatusBadRequest, "is not over"},
+		step{`rollout/cancel {"dry_run":true}`, http.StatusOK, `"canceled"`},
+		step{`GET rollout/status?id=` + id, http.StatusOK, `"state":"running"`},
+		step{`rollout/pause {"group":"web","reason":"why"}`, http.StatusOK, `"by":"127.0.0.1"`},
+		step{`GET rollout/list?group=web`, http.StatusOK, `"state":"paused"`},
+		step{`rollout/resume`, http.StatusOK, id},
+		step{`rollout/skip`, http.StatusBadRequest, "machines is missing"},
+		step{`rollout/skip {"machines":["web-2"]}`, http.StatusOK, `["web-2"]`},
+		step{`rollout/status`, http.StatusOK, "0 of 2 done, 1 skipped, 1 waiting"},
+		step{`rollout/retry`, http.StatusBadRequest, "has failed"},
+		step{`rollout/retry {"machines":["web-2"]}`, http.StatusOK, `["web-2"]`},
+		step{`rollout/cancel`, http.StatusOK, id},
+		step{`rollout/wait`, http.StatusOK, `"state":"canceled","summary":"0 of 2 done, 2 not begun"`},
+	)
+}

@@ -1,0 +1,295 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const rolloutExitCodes = `Exit codes of status, wait and start --wait:
+  0    done: every machine is done or skipped
+  3    failed: no machine can go on without a person, and one has failed
+  4    stuck: likewise, but none has failed
+  5    canceled or expired
+  6    status only: scheduled, running or paused
+  124  --wait-timeout has passed
+With these, standard output has the status. 1 and 2 are errors of the command itself.`
+
+func newRolloutCommand(s *session) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rollout",
+		Short: "Reboot many machines, or restart a service on them",
+		Long: `A rollout asks a fixed list of machines to reboot, or to restart a unit. It is a record in the store, so it
+goes on when this command ends. The group's limits, stages, windows, blockers and health checks apply.
+An agent follows only if its settings allow it: rollouts.reboot, rollouts.restart.
+
+Without an ID, a command means the rollout that is not over, or else the newest. It looks in the group of
+--group or of this machine's agent, and otherwise in all groups.
+
+` + rolloutExitCodes,
+		Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
+  locksmithctl rollout status`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newRolloutStartCommand(s), newRolloutStatusCommand(s), newRolloutWaitCommand(s), newRolloutListCommand(s),
+		newRolloutPauseCommand(s), newRolloutResumeCommand(s), newRolloutCancelCommand(s), newRolloutRetryCommand(s), newRolloutSkipCommand(s))
+	return cmd
+}
+
+func isOfRollouts(cmd *cobra.Command) bool {
+	return cmd.HasParent() && cmd.Parent().Name() == "rollout"
+}
+
+// rolloutCommand is command for rollouts, which need not be of the session's group.
+func (s *session) rolloutCommand(cmd *cobra.Command, doing string, f func(ctx context.Context, args []string) error) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return s.withRollouts(cmd, doing, args, func() error {
+			return s.within(func(ctx context.Context) error { return f(ctx, args) })
+		})
+	}
+	return cmd
+}
+
+// withRollouts is connected for the commands of rollouts.
+func (s *session) withRollouts(cmd *cobra.Command, doing string, args []string, f func() error) error {
+	if err := rejectEmpty(cmd, args, "group", "id", "restart", "kernel", "zone", "at", "expires"); err != nil {
+		return err
+	}
+	return s.connected(cmd, doing, func() error {
+		err := f()
+		if err == nil {
+			return nil
+		}
+		text := "Error " + doing + ": " + line.Printable(err.Error())
+		damaged, isDamaged := errors.AsType[*slots.DamagedError](err)
+		switch {
+		case errors.Is(err, rollout.ErrInvalid):
+			return &failure{text: text, code: exitUsage}
+		case errors.Is(err, rollout.ErrNotFound):
+			return &failure{text: text, hint: "To list the rollouts, run: locksmithctl rollout list"}
+		case errors.Is(err, rpctypes.ErrPermissionDenied) && s.client.Credentials == "":
+			return &failure{text: text, hint: fmt.Sprintf("Rollouts need a user who may read, and for changes write, the keys that start with %s/ and %s.",
+				s.prefix(), rollout.Prefix(s.prefix()))}
+		case isDamaged && strings.HasPrefix(damaged.Key, rollout.Prefix(s.prefix())):
+			return &failure{text: text, hint: "Cancel the rollout, and start another."}
+		}
+		return err
+	})
+}
+
+// rejectEmpty returns an error for an empty argument, or if one of the flags is given but empty. Such a value is often an unset
+// variable of a script, and the default would be to reboot all machines now.
+func rejectEmpty(cmd *cobra.Command, args []string, flags ...string) error {
+	for _, name := range flags {
+		if f := cmd.Flag(name); f != nil && f.Changed && strings.Trim(f.Value.String(), "[] ") == "" {
+			return fmt.Errorf("locksmithctl: --%s is empty: give a value, or leave the flag out", name)
+		}
+	}
+	for _, arg := range args {
+		if arg == "" {
+			return errors.New("locksmithctl: an argument is empty")
+		}
+	}
+	return nil
+}
+
+func (s *session) reports() *report.Reader { return report.NewReader(s.store, s.prefix()) }
+
+func (s *session) rollouts() *rollout.Store {
+	store := rollout.NewStore(s.store, s.prefix())
+	if s.dryRun {
+		return store.DryRun()
+	}
+	return store
+}
+
+// rolloutGroup returns the group in which to look for rollouts, or "" for all.
+func (s *session) rolloutGroup() string {
+	if s.groupFlag == "" && s.agent.Source == control.FromDefaults {
+		return ""
+	}
+	return s.groupName()
+}
+
+// chooseRollout returns the rollout whose ID is the argument or, without one, the one that is meant.
+func (s *session) chooseRollout(ctx context.Context, args ...string) (*rollout.Rollout, error) {
+	if len(args) > 0 && args[0] != "" {
+		return s.reports().Choose(ctx, s.groupFlag, args[0])
+	}
+	return s.reports().Choose(ctx, s.rolloutGroup(), "")
+}
+
+// startFlags are the flags of 'rollout start'.
+type startFlags struct {
+	rollout.Request
+	at, expires string
+	wait        bool
+	waitTimeout time.Duration
+}
+
+func newRolloutStartCommand(s *session) *cobra.Command {
+	var o startFlags
+	cmd := &cobra.Command{
+		Use:   "start [HOST...]",
+		Short: "Start a rollout",
+		Long: `start asks the machines of a group to reboot once, or to restart a unit. Host names, --zone and --kernel
+choose fewer; a machine must match all of them. Machines that are off are included, and act when they return.
+--dry-run shows the machines, those that would refuse, and the expected end.
+
+A time is 02:00 (the next one), '2027-01-02 02:00' or RFC 3339. The first two are in this machine's time zone,
+unless another follows: '02:00 Europe/Berlin'.
+
+` + rolloutExitCodes,
+		Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
+  locksmithctl rollout start --group web --restart nginx.service --wait
+  locksmithctl rollout start --kernel 6.12 --zone rack-7 --dry-run
+  locksmithctl rollout start web-3 web-7 --at 22:00 --expires 06:00`,
+		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			o.Group, o.Names, o.By = s.groupName(), args, operator()
+			if err := o.resolve(cmd, time.Now()); err != nil {
+				return err
+			}
+			return s.withRollouts(cmd, "starting the rollout", args, func() error { return s.startRollout(&o) })
+		},
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringVar(&o.Reason, "reason", "", "reason, shown to users of the machines and in the history")
+	f.StringVar(&o.Unit, "restart", "", "restart this `unit` instead of rebooting")
+	f.StringSliceVar(&o.Zones, "zone", nil, "only machines of these `zones`, separated by commas")
+	f.StringVar(&o.Kernel, "kernel", "", "only machines that do not run this `release`, such as 6.12; they fail unless they run it afterwards")
+	f.StringVar(&o.at, "at", "", "`time` before which no machine begins (default now)")
+	f.StringVar(&o.expires, "expires", "", "`time` after which no machine begins, or how long after --at, such as 4h or 14d (default "+report.Duration(rollout.DefaultLifetime)+")")
+	f.DurationVar(&o.StuckAfter, "stuck-after", rollout.DefaultStuckAfter, "a machine is stuck if it drains, is down, checks its health or is blocked for longer")
+	f.BoolVar(&o.wait, "wait", false, "wait for the outcome, as 'rollout wait' does")
+	addWaitTimeout(cmd, &o.waitTimeout)
+	return cmd
+}
+
+// resolve sets the times of the request, and checks it.
+func (o *startFlags) resolve(cmd *cobra.Command, now time.Time) (err error) {
+	begins := now
+	if o.at != "" {
+		if begins, err = parseTime(o.at, now); err != nil {
+			return fmt.Errorf("locksmithctl: --at: %w", err)
+		}
+		o.NotBefore = begins
+	}
+	if lifetime, err := plan.ParseDuration(o.expires); err == nil {
+		o.Expires = begins.Add(lifetime)
+	} else if o.expires != "" {
+		if o.Expires, err = parseTime(o.expires, begins); err != nil {
+			return fmt.Errorf("locksmithctl: --expires: %w; a duration such as 4h or 14d works too", err)
+		}
+	}
+	switch {
+	case o.StuckAfter < time.Second:
+		return fmt.Errorf("locksmithctl: --stuck-after %v: it must be at least 1s", o.StuckAfter)
+	case cmd.Flags().Changed("wait-timeout") && !o.wait:
+		return errors.New("locksmithctl: --wait-timeout needs --wait")
+	}
+	if err := o.Check(now); err != nil {
+		return fmt.Errorf("locksmithctl: %w", err)
+	}
+	return nil
+}
+
+func (s *session) startRollout(o *startFlags) error {
+	var r *report.Report
+	err := s.within(func(ctx context.Context) (err error) {
+		r, err = s.reports().Start(ctx, o.Request, s.dryRun)
+		return err
+	})
+	if errors.Is(err, rollout.ErrNoMachines) {
+		s.warnIfEmpty()
+	}
+	switch {
+	case err != nil:
+		return err
+	case r.State == report.Done:
+		return s.say(r, "Nothing to do: %s.\n", line.Printable(r.Summary))
+	case s.dryRun, !o.wait:
+		return s.show(r, func(w io.Writer) { printStart(w, r, s.dryRun) })
+	}
+	printBeginning(s.cmd.ErrOrStderr(), r, "Started rollout "+r.ID)
+	return s.awaitRollout(&r.Rollout, o.waitTimeout)
+}
+
+func newRolloutStatusCommand(s *session) *cobra.Command {
+	var all bool
+	cmd := s.rolloutCommand(&cobra.Command{
+		Use:   "status [ID]",
+		Short: "Show how far a rollout is, and who is stuck",
+		Long: `status shows the progress of a rollout and its expected end. For each machine that needs a person, it shows
+why, and the commands that help. At the end it shows which kernel each machine runs, and who was left out.
+
+` + rolloutExitCodes,
+		Example: `  locksmithctl rollout status
+  locksmithctl rollout status 4f2e81a06f --all`,
+		Args: cobra.MaximumNArgs(1),
+	}, "reading the rollout", func(ctx context.Context, args []string) error {
+		chosen, err := s.chooseRollout(ctx, args...)
+		if err != nil {
+			return err
+		}
+		r, err := s.reports().Read(ctx, chosen)
+		if err != nil {
+			return err
+		}
+		if !r.State.IsOver() {
+			s.warnIfFull(ctx)
+		}
+		return s.showOutcome(r, all)
+	})
+	cmd.Flags().BoolVar(&all, "all", false, "list every machine and every problem")
+	return cmd
+}
+
+// showOutcome shows a report, and ends with the exit code of its state.
+func (s *session) showOutcome(r *report.Report, all bool) error {
+	if err := s.show(r, func(w io.Writer) { s.printReport(w, r, all) }); err != nil {
+		return err
+	}
+	switch r.State {
+	case report.Done:
+		return nil
+	case report.Failed:
+		return &failure{code: exitRolloutFailed}
+	case report.Stuck:
+		return &failure{code: exitRolloutStuck}
+	case report.Canceled, report.Expired:
+		return &failure{code: exitRolloutEnded}
+	}
+	return &failure{code: exitRolloutGoesOn}
+}
+
+func newRolloutListCommand(s *session) *cobra.Command {
+	return s.rolloutCommand(&cobra.Command{
+		Use:     "list",
+		Short:   "List the rollouts",
+		Long:    `list shows the rollouts, the newest first. Of those that are over, the store keeps the last 20 of each group.`,
+		Example: `  locksmithctl rollout list --group web -o json`,
+		Args:    cobra.NoArgs,
+	}, "listing the rollouts", func(ctx context.Context, _ []string) error {
+		all, err := s.reports().List(ctx, s.rolloutGroup())
+		if err != nil {
+			return err
+		}
+		return s.show(all, func(w io.Writer) { printRollouts(w, s.rolloutGroup(), all) })
+	})
+}

@@ -1,0 +1,179 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+func decision(reason string) rollout.Decision {
+	return rollout.Decision{By: operator(), Reason: reason, At: time.Now().UTC()}
+}
+
+func newRolloutPauseCommand(s *session) *cobra.Command {
+	var reason string
+	cmd := s.rolloutCommand(&cobra.Command{
+		Use:   "pause [ID]",
+		Short: "Let no further machine of a rollout begin",
+		Long: `pause stops a rollout until 'rollout resume'. A machine that drains undoes that; one that is down comes back.
+The rollout still expires, and 'rollout wait' goes on waiting. To stop all reboots of a group, use 'locksmithctl pause'.`,
+		Example: `  locksmithctl rollout pause --reason 'the error rate is rising'`,
+		Args:    cobra.MaximumNArgs(1),
+	}, "pausing the rollout", func(ctx context.Context, args []string) error {
+		return s.changeRollout(ctx, args, "Would pause", "Paused", func(id string) (*rollout.Rollout, error) {
+			return s.rollouts().Pause(ctx, id, decision(reason))
+		})
+	})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
+	return cmd
+}
+
+func newRolloutResumeCommand(s *session) *cobra.Command {
+	return s.rolloutCommand(&cobra.Command{
+		Use:     "resume [ID]",
+		Short:   "End the pause of a rollout",
+		Long:    `resume ends 'rollout pause'. A pause of the group, as by the circuit breaker, ends with 'locksmithctl resume'.`,
+		Example: `  locksmithctl rollout resume`,
+		Args:    cobra.MaximumNArgs(1),
+	}, "resuming the rollout", func(ctx context.Context, args []string) error {
+		r, err := s.chooseRollout(ctx, args...)
+		if err != nil {
+			return err
+		}
+		if r.Paused == nil {
+			return s.say(r, "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group '%[2]s'\n", r.ID, line.Printable(r.Group))
+		}
+		return s.changeRollout(ctx, []string{r.ID}, "Would resume", "Resumed", func(id string) (*rollout.Rollout, error) {
+			return s.rollouts().Resume(ctx, id, time.Now())
+		})
+	})
+}
+
+func newRolloutCancelCommand(s *session) *cobra.Command {
+	var reason string
+	cmd := s.rolloutCommand(&cobra.Command{
+		Use:   "cancel [ID]",
+		Short: "End a rollout for good",
+		Long: `cancel ends a rollout. A machine that drains undoes that. One that has asked for its reboot or restart
+goes on; cancel names those. Failed machines keep their slots.`,
+		Example: `  locksmithctl rollout cancel --reason 'the wrong kernel'`,
+		Args:    cobra.MaximumNArgs(1),
+	}, "canceling the rollout", func(ctx context.Context, args []string) error {
+		return s.changeRollout(ctx, args, "Would cancel", "Canceled", func(id string) (*rollout.Rollout, error) {
+			return s.rollouts().Cancel(ctx, id, decision(reason))
+		})
+	})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
+	return cmd
+}
+
+// changeRollout changes the record of a rollout, and says so.
+func (s *session) changeRollout(ctx context.Context, args []string, would, done string, change func(id string) (*rollout.Rollout, error)) error {
+	r, err := s.chooseRollout(ctx, args...)
+	if err != nil {
+		return err
+	}
+	if r, err = change(r.ID); err != nil {
+		return err
+	}
+	if r.Canceled != nil || r.Paused != nil {
+		s.warnOfDown(ctx, r)
+	}
+	what := line.Printable(fmt.Sprintf(" rollout %s of group %s.", r.ID, r.Group)) + "\n"
+	return s.did(nil, r, would+what, done+what)
+}
+
+// warnOfDown names the machines for which it is too late to stop a rollout.
+func (s *session) warnOfDown(ctx context.Context, r *rollout.Rollout) {
+	v, err := s.rollouts().Read(ctx, r, nil)
+	if err != nil {
+		s.warn("cannot tell which machines have begun: %v", err)
+		return
+	}
+	var names []string
+	for _, m := range v.Targets {
+		if m.Progress.State == rollout.Down {
+			names = append(names, m.Name())
+		}
+	}
+	if len(names) > 0 {
+		s.warn("too late for the %s on %s.", line.Printable(r.Action()), few(names))
+	}
+}
+
+func newRolloutRetryCommand(s *session) *cobra.Command {
+	var id string
+	cmd := s.rolloutCommand(&cobra.Command{
+		Use:   "retry [HOST...]",
+		Short: "Let failed machines try again",
+		Long: `retry lets machines that have failed act once more; without a host, all of them. It also takes back a
+machine that was skipped. A machine that has kept its slot waits until it is healthy, or until 'unlock'.`,
+		Example:           `  locksmithctl rollout retry web-3`,
+		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
+	}, "retrying", func(ctx context.Context, args []string) error {
+		return s.changeMachines(ctx, id, "Would retry", "Retrying", func(v *rollout.View) ([]rollout.Machine, error) {
+			machines, err := v.ToRetry(args...)
+			if err != nil {
+				return nil, err
+			}
+			return machines, s.rollouts().Retry(ctx, v, machines, time.Now())
+		})
+	})
+	cmd.Flags().StringVar(&id, "id", "", "the rollout (default the one that is not over)")
+	return cmd
+}
+
+func newRolloutSkipCommand(s *session) *cobra.Command {
+	var id, reason string
+	cmd := s.rolloutCommand(&cobra.Command{
+		Use:   "skip HOST...",
+		Short: "Go on without some machines",
+		Long: `skip takes machines out of a rollout, so that later stages and its end do not wait for them. 'rollout retry HOST'
+takes one back. A machine keeps its slot: 'unlock' frees that, and lets one more machine go down.`,
+		Example:           `  locksmithctl rollout skip web-3 --reason 'its disk is broken'`,
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
+	}, "skipping", func(ctx context.Context, args []string) error {
+		return s.changeMachines(ctx, id, "Would skip", "Skipped", func(v *rollout.View) ([]rollout.Machine, error) {
+			machines, err := v.Named(args...)
+			if err != nil {
+				return nil, err
+			}
+			return machines, s.rollouts().Skip(ctx, v, machines, decision(reason))
+		})
+	})
+	cmd.Flags().StringVar(&id, "id", "", "the rollout (default the one that is not over)")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
+	return cmd
+}
+
+// changeMachines changes some machines of a rollout, and says so.
+func (s *session) changeMachines(ctx context.Context, id, would, done string, change func(*rollout.View) ([]rollout.Machine, error)) error {
+	r, err := s.chooseRollout(ctx, id)
+	if err != nil {
+		return err
+	}
+	changed, err := s.reports().Change(ctx, r, change)
+	if err != nil {
+		return err
+	}
+	for _, kept := range changed.Slots {
+		s.warn("%s", line.Printable(kept.Machine+" keeps its slot. To free it, run: "+kept.Command))
+	}
+	if s.dryRun {
+		done = would
+	}
+	return s.show(changed, func(w io.Writer) { printChange(w, done, changed) })
+}
+
+func printChange(w io.Writer, done string, c *report.Change) {
+	fmt.Fprintf(w, "%s %s in rollout %s of group %s.\n", done, few(c.Machines), c.ID, line.Printable(c.Group))
+}
