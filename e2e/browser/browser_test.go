@@ -162,7 +162,7 @@ func openTab(t *testing.T, member, screen string) *page {
 			t.Errorf("a script of the page has thrown an error: %s", text)
 		}
 		for _, url := range p.requests {
-			if !strings.HasPrefix(url, member+"/") && !strings.HasPrefix(url, "blob:"+member+"/") {
+			if !strings.HasPrefix(url, member+"/") && !strings.HasPrefix(url, "blob:"+member+"/") && !strings.HasPrefix(url, "data:") { // the icon of a date field
 				t.Errorf("the page sent a request to another server: %.200s", url)
 			}
 		}

@@ -22,6 +22,7 @@ func TestConsole(t *testing.T) {
 		{"text", testText}, {"edit", testEdit}, {"place", testPlace}, {"sizes", testSizes}, {"history", testHistory},
 		{"restore", testRestore}, {"json", testJSON}, {"search", testSearch}, {"files", testFiles}, {"space", testSpace},
 		{"locks", testLocks}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
+		{"rollouts", testRollouts}, {"large rollout", testLargeRollout},
 		{"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
 	} {
 		t.Run(screen.name, func(t *testing.T) { screen.test(t, member, store) })
@@ -61,7 +62,7 @@ func testAccess(t *testing.T, member string, store *clientv3.Client) {
 	p := open(t, member, "#/keys/")
 	p.do(chromedp.EmulateViewport(360, 640))
 	for _, screen := range []string{"cluster/", "keys/text/?view=list", "keys/text/?key=text/large", fmt.Sprintf("keys/?revision=%d&view=changes", written-1), "locks/", "reboots/db", "live/",
-		"space/", "users/", "keys/search/?find=needle"} {
+		"rollouts/app", "space/", "users/", "keys/search/?find=needle"} {
 		p.visit("#/" + screen)
 		p.awaitLoaded()
 		if wide := eval[int](p, `document.documentElement.scrollWidth`); wide > 360 {
@@ -103,7 +104,7 @@ func testShortcuts(t *testing.T, member string, _ *clientv3.Client) {
 	p.do(chromedp.KeyEvent("?"))
 	p.sees("Go to Keys")
 	p.confirm("Close")
-	for keys, title := range map[string]string{"gk": "Keys", "gs": "Space", "gl": "Locks", "gr": "Reboots", "gv": "Live", "gu": "Users", "gc": "Cluster"} {
+	for keys, title := range map[string]string{"gk": "Keys", "gs": "Space", "gl": "Locks", "gr": "Reboots", "go": "Rollouts", "gv": "Live", "gu": "Users", "gc": "Cluster"} {
 		p.do(chromedp.KeyEvent(keys))
 		p.await(`document.querySelector("h1")?.innerText === $1`, title)
 	}

@@ -11,10 +11,11 @@ import * as keys from "./keys.js";
 import * as live from "./live.js";
 import * as locks from "./locks.js";
 import * as reboots from "./reboots.js";
+import * as rollouts from "./rollouts.js";
 import * as space from "./space.js";
 import * as users from "./users.js";
 
-const screens = {cluster, keys, space, locks, reboots, live, users};
+const screens = {cluster, keys, space, locks, reboots, rollouts, live, users};
 const main = document.getElementById("main");
 let shown = ""; // name of the screen
 

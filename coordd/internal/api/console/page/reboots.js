@@ -52,7 +52,7 @@ export function show(main, {place, options: {machine}}) {
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), plan && actions(group, plan)),
       el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up."),
-      planned.view(() => [choice(groups.value ?? [], group),
+      planned.view(() => [choice("reboots", groups.value ?? [], group),
         !plan.machines?.length && !history.value?.length && !pauseOf(plan) ? history.view(nobody) : [
           summary(plan), damaged(plan),
           el("div", {class: machine ? "split" : ""}, machines(plan, machine, forecast), machine && panel(explained, group)),
@@ -64,9 +64,10 @@ export function show(main, {place, options: {machine}}) {
 
 const nobody = () => empty("No machine takes part yet. Start the agent on each machine, and it appears here:", "systemctl enable --now locksmithd");
 
-function choice(groups, group) {
+// choice links to a screen of each group.
+export function choice(screen, groups, group) {
   return groups.some((g) => g.group !== group) && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
-    el("a", {href: link("reboots", fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, g.group),
+    el("a", {href: link(screen, fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, g.group),
       g.holders?.length > 0 && el("span", {class: "note"}, ` ${many(g.holders.length, "slot")} taken`))));
 }
 

@@ -1,0 +1,180 @@
+// The screen Rollouts: how far a rollout is, when it will end, and which machine needs a person.
+
+import {call} from "./api.js";
+import {fromText, toText} from "./bytes.js";
+import {ask, say} from "./dialog.js";
+import {button, cell, el, render, table} from "./dom.js";
+import {many, moment, when} from "./format.js";
+import {choice} from "./reboots.js";
+import {go, link} from "./route.js";
+import {begin, empty, followChanges, load, toRead} from "./state.js";
+import {term} from "./terms.js";
+import {nameOf, timeline} from "./timeline.js";
+
+export const title = "Rollouts";
+export const letter = "o";
+
+const mostListed = 20; // problems, and names in a sentence
+const kinds = {done: "good", paused: "warn", stuck: "warn", refused: "warn", missing: "warn", failed: "bad", expired: "bad"};
+const reasonField = {label: "Reason", required: true, maxlength: 300};
+
+export function show(main, {place, options}) {
+  const group = toText(place) || "default";
+  const signal = begin(draw);
+  const needs = () => [toRead("locksmith/"), toRead("locksmith-rollouts/")];
+  let wanted = ""; // part of the names of the machines in the picture
+
+  followChanges();
+  const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
+  const all = load(() => call("locksmith/v1/rollout/list", {group}, signal), {needs, everyMillis: 30_000});
+  const chosen = load(() => call("locksmith/v1/rollout/status", {group, id: options.id}, signal).catch((error) => {
+    if (error.code !== 5 || options.id) throw error; // else the group has none
+  }), {needs, everyMillis: 4000}); // a machine that does not return changes no key
+
+  async function change(route, request, done) {
+    const answer = await call(`locksmith/v1/${route}`, {group, ...request});
+    say(done);
+    chosen.reload();
+    all.reload();
+    return answer;
+  }
+
+  function find(event) {
+    wanted = event.target.value.trim().toLowerCase();
+    draw();
+  }
+
+  function draw() {
+    render(main,
+      el("div", {class: "title"}, el("h1", {}, title), actions(group, chosen.value, change)),
+      el("p", {class: "lead"}, "A rollout reboots machines of a ", term("group"), ", or restarts a service on them, within the group's limits."),
+      choice("rollouts", groups.value ?? [], group),
+      chosen.view((rollout) => rollout ? [summary(rollout), problems(rollout, change), picture(rollout, wanted, find, change), outcome(rollout)]
+        : empty("This group has had no rollout. Start one here, or with:", "locksmithctl rollout start --reason 'a new kernel' --wait")),
+      all.value?.length > 1 && [el("h2", {}, "Rollouts of this group"), list(all.value, chosen.value)]);
+  }
+
+  draw();
+}
+
+const tag = (state) => el("span", {class: `tag ${kinds[state] ?? ""}`}, state);
+const actionOf = ({unit}) => unit ? `Restart of ${unit}` : "Reboot";
+const decided = (what, {by, reason}) => el("bdi", {}, `${what} by ${by}`, reason && `: ${reason}`);
+const few = (names) => names.slice(0, mostListed).join(", ") + (names.length > mostListed ? ` and ${names.length - mostListed} more` : "");
+
+function summary(r) {
+  const {done, skipped} = r.counts;
+  return el("section", {class: "panel", "aria-label": "Rollout"},
+    el("div", {class: "title"}, el("h2", {}, el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]), tag(r.state)),
+    el("progress", {max: r.machines, value: done + skipped, "aria-label": "Machines that are done"}),
+    el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && `Expected end: ${when(r.expected_end)}.`,
+      r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Canceled", r.canceled),
+      r.restored && r.state === "canceled" && "The store was restored since it began."),
+    el("div", {class: "facts note"}, el("code", {}, r.id), el("span", {}, "by ", el("bdi", {}, r.by)), el("span", {}, `from ${moment(r.begins)}`),
+      el("span", {}, r.ended ? `until ${moment(r.ended)}` : `expires ${when(r.expires)}`)));
+}
+
+function problems(r, change) {
+  const {problems: all = []} = r;
+  const machineOf = (p) => r.targets.find((m) => m.id === p.id && m.hostname === p.hostname);
+  return all.length > 0 && [table("cards", ["Needs a person", "Why", "What helps", ""], all.slice(0, mostListed).map((p) => el("tr", {},
+    el("th", {scope: "row"}, el("bdi", {}, p.id ? nameOf(p) : "The group"), tag(p.kind)),
+    cell("Why", el("bdi", {}, p.why)),
+    cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
+    el("td", {}, machineOf(p) && machineActions(r, machineOf(p), change))))),
+  all.length > mostListed && el("p", {class: "note"}, `${many(all.length - mostListed, "more machine needs", "more machines need")} a person.`)];
+}
+
+function picture(r, wanted, find, change) {
+  const label = (m) => el("a", {href: link("reboots", fromText(r.group), {machine: fromText(m.id)}), title: nameOf(m)}, el("bdi", {}, nameOf(m)));
+  const details = (m) => el("div", {class: "bar"}, el("span", {title: m.why}, tag(m.stuck ? "stuck" : m.state)),
+    m.state === "done" && !r.unit ? el("bdi", {class: "note wide"}, m.kernel) : m.held && el("span", {class: "note"}, "held"),
+    m.state === "waiting" && !m.stuck && machineActions(r, m, change));
+  return [
+    r.targets.length > mostListed && el("input", {type: "search", name: "find", value: wanted, placeholder: "Show only machines whose name contains…",
+      "aria-label": "Part of a machine's name", autocomplete: "off", spellcheck: "false", oninput: find}),
+    timeline(r, r.targets.filter((m) => nameOf(m).toLowerCase().includes(wanted)), {label, details})];
+}
+
+function outcome({kernels = [], left_out: leftOut = []}) {
+  return [
+    kernels.length > 0 && [el("h2", {}, "Kernels"), kernels.map(({kernel, machines}) =>
+      el("p", {}, el("code", {}, el("bdi", {}, kernel || "unknown")), ` on ${many(machines.length, "machine")}: `, el("bdi", {class: "note"}, few(machines))))],
+    leftOut.length > 0 && [el("h2", {}, "Left out"), leftOut.map(({why, machines}) =>
+      el("p", {}, el("bdi", {}, few(machines)), ": ", el("bdi", {class: "note"}, why)))]];
+}
+
+function list(rollouts, chosen) {
+  return table("cards", ["Rollout", "What", "State", "Machines", "From"], rollouts.map((r) => el("tr", {class: r.id === chosen?.id && "chosen"},
+    el("th", {scope: "row"}, el("a", {href: link("rollouts", fromText(r.group), {id: r.id})}, el("code", {}, r.id))),
+    cell("What", el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]),
+    cell("State", tag(r.state)), cell("Machines", el("bdi", {}, r.summary)), cell("From", moment(r.begins)))));
+}
+
+function actions(group, r, change) {
+  const whole = (route, question) => () => ask({...question, run: (fields) => change(`rollout/${route}`, {id: r.id, ...fields}, question.done)});
+  const pause = whole("pause", {
+    title: "Pause this rollout?", action: "Pause", done: "The rollout is paused.", fields: {reason: reasonField},
+    text: "No further machine begins. Those that are down come back as usual.",
+  });
+  const resume = whole("resume", {title: "Resume this rollout?", action: "Resume", done: "The rollout continues.", text: "The next machine may begin at once."});
+  const cancel = whole("cancel", {
+    title: "Cancel this rollout?", action: "Cancel the rollout", danger: true, done: "The rollout is canceled.", fields: {reason: reasonField},
+    text: "No further machine begins, and this cannot be undone. Those that are down come back as usual.",
+  });
+  return el("div", {class: "actions"},
+    r && !r.ended && [r.state === "paused" ? button("Resume…", resume, "primary") : button("Pause…", pause), button("Cancel…", cancel, "danger")],
+    button("Start…", () => start(group, change), (!r || r.ended) && "primary"));
+}
+
+function machineActions(r, m, change) {
+  const about = (route, request, question) => () => ask({
+    ...question, run: (fields) => change(route, {...request, ...fields}, question.done),
+  });
+  const retry = about("rollout/retry", {id: r.id, machines: [m.name]}, {title: `Try ${nameOf(m)} again?`, action: "Retry", done: "It tries again.", text: "It may begin at once."});
+  const skip = about("rollout/skip", {id: r.id, machines: [m.name]}, {
+    title: `Go on without ${nameOf(m)}?`, action: "Skip", done: "It is left out.", fields: {reason: reasonField},
+    text: "This rollout leaves it out. If it has a slot, it keeps that.",
+  });
+  const hold = about("hold", {machine: m.name}, {
+    title: `Hold ${nameOf(m)}?`, action: "Hold", done: "It is held.", text: "It does not reboot during that time, whoever asks.",
+    fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true}, reason: reasonField},
+  });
+  const release = about("unhold", {machine: m.name}, {title: `End the hold of ${nameOf(m)}?`, action: "End the hold", done: "The hold has ended.", text: "It may begin at once."});
+  return !r.ended && el("div", {class: "actions"},
+    m.state === "failed" && button("Retry…", retry, "quiet"),
+    m.held ? button("End hold…", release, "quiet") : m.state === "waiting" && !m.stuck && button("Hold…", hold, "quiet"),
+    button("Skip…", skip, "quiet"));
+}
+
+// start asks twice. The second question names the machines that a dry run has found.
+async function start(group, change) {
+  const words = (text) => text.split(/[\s,]+/).filter(Boolean);
+  let request;
+  let preview;
+  const isChosen = await ask({
+    title: `Start a rollout in ${group}`, action: "Show the machines",
+    fields: {
+      reason: reasonField,
+      restart: {label: "Restart this service, such as nginx.service", placeholder: "No, reboot"},
+      machines: {label: "Machines", placeholder: "All"},
+      zones: {label: "Zones", placeholder: "All"},
+      kernel: {label: "Only those that do not run this kernel yet", placeholder: "None"},
+      at: {label: "Not before; empty for now", type: "datetime-local"},
+    },
+    async run({machines, zones, at, ...rest}) {
+      const all = {...rest, machines: words(machines), zones: words(zones), at: at && new Date(at).toISOString()};
+      request = Object.fromEntries(Object.entries(all).filter(([, value]) => value.length > 0));
+      preview = await call("locksmith/v1/rollout/start", {group, ...request, dry_run: true});
+      if (preview.state === "done") throw new Error(`Nothing to do: ${preview.summary}.`);
+    },
+  });
+  if (!isChosen) return;
+  await ask({
+    title: `${preview.unit ? `Restart ${preview.unit} on` : "Reboot"} ${many(preview.machines, "machine")}?`, action: "Start", danger: true,
+    text: [few(preview.targets.map(nameOf)), `It begins ${when(preview.begins)}.`,
+      ...(preview.warnings ?? []).map((warning) => `Note: ${warning}.`),
+      ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
+    run: async () => go(link("rollouts", fromText(group), {id: (await change("rollout/start", request, "The rollout has started.")).id})),
+  });
+}
