@@ -67,10 +67,10 @@ play: ## a cluster to play with, and a page that explains it, until Ctrl-C; MEMB
 	@$(MAKE) --no-print-directory build
 	@bin/coordctl play $(MEMBERS:%=--members %)
 
-demo: ## six machines reboot one at a time while the store replaces a killed member; under a minute, after compiling
+demo: ## a rollout with a canary and a machine that does not return, while the store replaces a killed member; under a minute, after compiling (PAUSE=1 waits for a look at the console)
 	@echo 'Compiling. The first time, this takes minutes.'
 	@$(MAKE) --no-print-directory build
-	$(GO) run ./e2e/demo
+	$(GO) run ./e2e/demo $(if $(PAUSE),-pause)
 
 # The packages of make test-long, the slowest first. Those with faults or attacks keep the CPUs busy; the others mostly wait.
 LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)

@@ -26,12 +26,15 @@ const (
 	memberCount  = 3
 	machineCount = 6
 	waitSeconds  = 5 // until a silent voter is replaced
+	canary       = "m1"
+	lostMachine  = "m4" // does not come back from its reboot
 	counterKey   = "demo/counter"
 )
 
 // demo is the running demonstration.
 type demo struct {
 	start       time.Time
+	pause       bool   // wait for Enter while the rollout is stuck
 	dir         string // for all files
 	store       *cluster.Cluster
 	spare, lost *cluster.Member // the machine that may get a vote, and the one that is killed
@@ -51,7 +54,8 @@ func (d *demo) run(t *experiment.T) []claim {
 	group := must.Get(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
 	recorder := must.Get(history.Record(t, d.client, ""))
 	defer recorder.Stop()
-	d.line(color.Reset, "fleet", "%d machines want to reboot now, %d may be down", machineCount, slots.DefaultMax)
+	d.line(color.Reset, "fleet", "%d machines, %d may be down; %s is the canary", machineCount, slots.DefaultMax, canary)
+	d.line(color.Reset, "console", "%s/console/#/rollouts/", d.spare.ClientURL)
 	tasks, working := errgroup.WithContext(t)
 	working, done := context.WithCancel(working)
 	defer done()
@@ -63,6 +67,8 @@ func (d *demo) run(t *experiment.T) []claim {
 	shown, showing := errgroup.WithContext(working)
 	killLeader := sync.OnceFunc(func() { spawn(showing, shown, d.replaceLeader) })
 	spawn(showing, shown, func(t *experiment.T) { d.follow(t, group.HoldersPrefix(), killLeader) })
+	var rolledOut claim
+	spawn(showing, shown, func(t *experiment.T) { rolledOut = d.rollOut(t, group) })
 	tasks.Go(func() error {
 		defer done()
 		return shown.Wait()
@@ -71,7 +77,7 @@ func (d *demo) run(t *experiment.T) []claim {
 	members := must.Get(d.client.MemberList(t))
 	last := must.Get(d.client.Put(t, "demo/end", ""))
 	events := must.Get(recorder.Until(last.Header.Revision))
-	return append(checkRun(events, d.writes, group.HoldersPrefix(), down), checkVoters(members.Members, d.lost.Name, d.spare.Name))
+	return append(checkRun(events, d.writes, group.HoldersPrefix(), down), checkCanary(down), rolledOut, checkVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
 // spawn runs an experiment as a task of a group.
@@ -107,7 +113,7 @@ func (d *demo) follow(t *experiment.T, holders string, goesDown func()) {
 		for _, e := range resp.Events {
 			id := string(e.Kv.Key[len(holders):])
 			if e.Type == clientv3.EventTypeDelete {
-				d.line(color.FgCyan, id, "gives its slot back")
+				d.line(color.FgCyan, id, "has no slot any more")
 				if down[id] {
 					back++
 				}
@@ -141,9 +147,9 @@ func checkRun(events []history.Event, writes []history.Reply, holders string, do
 	if len(writes) == 0 {
 		written.wrong = []string{"no write was acknowledged"}
 	}
-	rules := machines.Rules{Group: slots.DefaultGroup, MaxDown: slots.DefaultMax}
+	rules := machines.Rules{Group: slots.DefaultGroup, MaxDown: slots.DefaultMax, GivenUp: []string{lostMachine}}
 	rebooted := claim{
-		fmt.Sprintf("%d machines rebooted once, each with a slot, never more than %d at a time", machineCount, slots.DefaultMax),
+		fmt.Sprintf("%d machines rebooted once; apart from %s, each with a slot, and %d at a time", machineCount, lostMachine, slots.DefaultMax),
 		rules.Check(slices.Concat(down[:]...), events),
 	}
 	for i, reboots := range down {

@@ -95,3 +95,20 @@ func TestCheckVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckCanary(t *testing.T) {
+	for name, test := range map[string]struct {
+		lines []string
+		want  string
+	}{
+		"after the soak":    {[]string{"m1 down", "m1 up", "write 1", "write 2", "m2 down"}, ""},
+		"within the soak":   {[]string{"m1 down", "m1 up", "m2 down"}, "m2 did not wait"},
+		"before the canary": {[]string{"m2 down", "m2 up", "m1 down", "m1 up"}, "m2 did not wait"},
+		"without a canary":  {[]string{"m2 down"}, "m2 did not wait"},
+	} {
+		_, down := story(test.lines)
+		if got := strings.Join(checkCanary(down).wrong, "; "); got != test.want {
+			t.Errorf("%s: checkCanary reports %q, want %q", name, got, test.want)
+		}
+	}
+}

@@ -1,11 +1,12 @@
 // Command demo shows the project in under a minute with real processes: a cluster of three members with a spare
-// machine, and six machines that all want to reboot now, while only one may be down. Meanwhile the cluster's leader is
-// killed permanently, and the spare machine gets its vote. At the end the history of the store shows whether everything was
-// correct.
+// machine, and a rollout that reboots six machines, one at a time and the canary first. One does not come back, so the rollout
+// is stuck until the demo runs the commands that the status suggests. Meanwhile the cluster's leader is killed permanently, and
+// the spare machine gets its vote. At the end the history of the store shows whether everything was correct.
 package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"strings"
@@ -18,10 +19,16 @@ import (
 )
 
 func main() {
+	pause := flag.Bool("pause", false, "wait for Enter while the rollout is stuck")
+	flag.Parse()
+	limit := 3 * time.Minute // for a busy machine
+	if *pause {
+		limit = 24 * time.Hour
+	}
 	experiment.Main(func(t *experiment.T) {
-		ctx, cancel := context.WithTimeout(t, 3*time.Minute) // for a busy machine
+		ctx, cancel := context.WithTimeout(t, limit)
 		defer cancel()
-		d := &demo{start: time.Now(), dir: must.Get(os.MkdirTemp("", "coordd-demo-"))}
+		d := &demo{pause: *pause, start: time.Now(), dir: must.Get(os.MkdirTemp("", "coordd-demo-"))}
 		experiment.Step("logs in "+d.dir, experiment.Run(ctx, func(t *experiment.T) {
 			if !conclude(d.run(t)) {
 				t.Fatalf("a claim is false")
