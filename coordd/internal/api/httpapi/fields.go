@@ -57,8 +57,8 @@ func knownFields(fields protoreflect.FieldDescriptors) string {
 	return "the fields are " + strings.Join(names, ", ")
 }
 
-// storesDefault reports whether a request lacks the field that says what to store, or where. If that field was misspelled,
-// the call would close a semaphore, erase a leader's value or limit all keys.
+// storesDefault reports whether a request lacks the field that says what to store, where, or whether at all. If that field
+// was misspelled, the call would close a semaphore, erase a leader's value, limit all keys or overwrite them.
 func storesDefault(request proto.Message) bool {
 	switch r := request.(type) {
 	case *coordv1.SetLimitRequest:
@@ -67,6 +67,8 @@ func storesDefault(request proto.Message) bool {
 		return r.GetValue() == ""
 	case *coordv1.LimitRequest:
 		return len(r.GetPrefix()) == 0
+	case *coordv1.RestoreRequest:
+		return !r.GetDryRun()
 	}
 	return false
 }

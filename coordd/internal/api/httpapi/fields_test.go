@@ -54,6 +54,7 @@ func TestUnknownFieldsAreNamed(t *testing.T) {
 		{"/coord.v1/semaphores/setlimit", `{"name": "s", "limt": 5}`, 400, `unknown field \"limt\"`},
 		{"/coord.v1/elections/proclaim", `{"token": "t", "valeu": "v"}`, 400, `unknown field \"valeu\"`},
 		{"/coord.v1/space/limit", `{"prefx": "YQ==", "max_keys": 5}`, 400, `unknown field \"prefx\"`},
+		{"/coord.v1/recovery/restore", `{"key": "YQ==", "revision": 2, "dryrun": true}`, 400, `unknown field \"dryrun\"`},
 		{"/coord.v1/sessions/open", `{"ttl": 5}`, 400, `unknown field \"ttl\"; the fields are ttl_seconds`},
 		{"/coord.v1/sessions/open", ``, 200, ""},
 		{"/coord.v1/sessions/renew", `{"holds": [{"token": "t"}, {"tokn": "t"}]}`, 400, `unknown field \"tokn\"; the fields are token, name`},
