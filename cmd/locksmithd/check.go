@@ -176,4 +176,5 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	if r, holds := slots.HolderOf(state.Holders, p.Self.ID); holds {
 		say("slot", "this machine holds one: %s since %s, taken by %s: %s", r.Phase, r.PhaseSince.Local().Format(time.RFC3339), r.TakenBy, r.Reason)
 	}
+	p.checkNotifier(ctx, say)
 }

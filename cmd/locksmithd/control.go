@@ -47,6 +47,13 @@ func (c *controller) private() http.Handler {
 		}
 		return control.Report{Text: "The agent uses the settings in its files.\n"}
 	}))
+	mux.Handle("POST /test-notification", answer(func(ctx context.Context) any {
+		current, invalid := c.settings.refresh()
+		if invalid != nil && !errors.Is(invalid, errNoLogin) {
+			return control.Report{Invalid: invalid.Error()}
+		}
+		return testNotification(ctx, current.Settings, "the running agent")
+	}))
 	mux.Handle("POST /check", answer(func(ctx context.Context) any { return c.check(ctx) }))
 	return mux
 }

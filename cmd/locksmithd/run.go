@@ -30,7 +30,7 @@ import (
 func run(ctx context.Context, in config.Input, c *config.Config, log *slog.Logger) error {
 	if c.Strategy == config.StrategyOff {
 		log.Info("the strategy is off: locksmithd will not reboot this machine")
-		notify(daemon.SdNotifyReady, "STATUS=off") // otherwise systemd would start it again
+		notifySystemd(daemon.SdNotifyReady, "STATUS=off") // otherwise systemd would start it again
 		return nil
 	}
 	settings := &reloader{input: in.ForReload(), log: log}
@@ -61,10 +61,10 @@ func run(ctx context.Context, in config.Input, c *config.Config, log *slog.Logge
 		p.Log.Warn(warning)
 	}
 	p.Log.Info("started", "strategy", string(c.Strategy), "endpoints", c.Store.Endpoints, "version", build.Version())
-	notify(daemon.SdNotifyReady)
+	notifySystemd(daemon.SdNotifyReady)
 	a := agent.New(first)
 	a.Run(ctx)
-	notify(daemon.SdNotifyStopping)
+	notifySystemd(daemon.SdNotifyStopping)
 	a.Log.Info("ended", "state", a.State().String())
 	return nil
 }

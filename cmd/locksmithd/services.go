@@ -16,10 +16,11 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/cmd/internal/locksmith/notify"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// services are what runs beside the agent: servers, the monitor of the fleet, and the listener for update_engine. They may be used concurrently.
+// services are what runs beside the agent: servers, the monitor of the fleet, the notifier, and the listener for update_engine. They may be used concurrently.
 type services struct {
 	supervisor *supervisor
 	registry   *prometheus.Registry
@@ -34,6 +35,9 @@ type services struct {
 	coordinator *os.File           // nil: it is not claimed
 	group       *slots.Group       // that is monitored; nil: none
 	stopMonitor func()
+
+	notifier     *notify.Config // that runs; nil: none
+	stopNotifier context.CancelFunc
 }
 
 // adapt starts and stops services as the settings say. After an error the earlier ones run.
@@ -53,7 +57,22 @@ func (s *services) adapt(ctx context.Context, p *agentSetup) error {
 	}
 	s.strategy = p.Settings.Strategy
 	s.monitor(ctx, p)
+	s.runNotifier(ctx, p.notifier())
 	return nil
+}
+
+// runNotifier replaces the notifier if its configuration has changed. c may be nil.
+func (s *services) runNotifier(ctx context.Context, c *notify.Config) {
+	if s.notifier != nil {
+		if was := s.notifier; c != nil && *c.Settings == *was.Settings && c.Client == was.Client && c.Name == was.Name {
+			return
+		}
+		s.stopNotifier()
+	}
+	if s.notifier = c; c != nil {
+		ctx, s.stopNotifier = context.WithCancel(ctx)
+		s.running.Go(func() { notify.New(*c).Run(ctx) })
+	}
 }
 
 // monitor looks for missing machines, and exports the metrics of the machine's group.

@@ -31,9 +31,9 @@ func newSupervisor() *supervisor {
 	return &supervisor{watchdog: watchdog, until: time.Now().Add(time.Minute)}
 }
 
-// notify informs the service manager, if there is one. It ignores errors, because the
+// notifySystemd informs the service manager, if there is one. It ignores errors, because the
 // service manager notices missing messages.
-func notify(lines ...string) { _, _ = daemon.SdNotify(false, strings.Join(lines, "\n")) }
+func notifySystemd(lines ...string) { _, _ = daemon.SdNotify(false, strings.Join(lines, "\n")) }
 
 // report records the status, and when the agent will report again. It adjusts the watchdog
 // timeout to that, because hooks may take longer than the unit file allows.
@@ -45,7 +45,7 @@ func (s *supervisor) report(status slots.Status, within time.Duration) {
 	if s.watchdog > 0 {
 		lines = append(lines, fmt.Sprintf("WATCHDOG_USEC=%d", max(s.watchdog, within).Microseconds()), "WATCHDOG=1")
 	}
-	notify(lines...)
+	notifySystemd(lines...)
 }
 
 // last returns the status that the agent reported last.

@@ -152,6 +152,9 @@ type Pause struct {
 // breakerName is Pause.By of a group that paused after too many failed returns.
 const breakerName = "circuit breaker"
 
+// IsBreaker reports whether the circuit breaker has begun the pause, and not an operator.
+func (p *Pause) IsBreaker() bool { return p.By == breakerName }
+
 // fail counts a failed return and pauses the group at the limit of the circuit
 // breaker.
 func (s Standing) fail(p Policy, why string, now time.Time) Standing {

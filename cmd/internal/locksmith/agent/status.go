@@ -44,7 +44,7 @@ func (a *Agent) status() slots.Status {
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.member, BootID: a.bootID,
 		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version, Rollouts: a.consent(),
-		Spent: a.wanted != "" && a.isSpent(), Undecided: !a.decided && a.state != Failed,
+		Spent: a.wanted != "" && a.isSpent(), Undecided: !a.decided && a.state != Failed, Notifies: a.Settings.Notify.IsSet(),
 		Kernel: a.running.Kernel, OS: a.running.OS, PreviousBoot: a.persisted.bootBefore(a.bootID),
 		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled, a.fellBack), func(note string) bool { return note == "" }),
 	}

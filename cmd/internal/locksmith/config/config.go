@@ -45,6 +45,7 @@ type Config struct {
 
 	Kubernetes Kubernetes `yaml:"kubernetes"`
 	Rollouts   Rollouts   `yaml:"rollouts"`
+	Notify     Notify     `yaml:"notify"`
 }
 
 // Window has the settings windows, blackouts, expected_duration and jitter.
@@ -106,6 +107,8 @@ type Blockers struct {
 	Commands   [][]string `yaml:"commands"` // programs: exit code 0 allows the reboot, 1 forbids it; no shell reads them
 	Prometheus Prometheus `yaml:"prometheus"`
 	Quorum     bool       `yaml:"quorum"` // the store must keep a quorum without this machine
+
+	Alertmanager Prometheus `yaml:"alertmanager"` // like Prometheus, but silenced and inhibited alerts do not count
 
 	MinUptime time.Duration `yaml:"min_uptime"` // time since the last boot before which no reboot starts; 0: none
 	Timeout   time.Duration `yaml:"timeout"`    // of each blocker, at most 2m
@@ -197,6 +200,7 @@ func (c *Config) Defaults() {
 		Reboot:   Reboot{Method: MethodReboot, Timeout: time.Minute, BackOff: 5 * time.Minute},
 		Health:   Health{BootComplete: true, Timeout: 10 * time.Second, StableFor: 10 * time.Second, Deadline: 15 * time.Minute},
 		Poll:     5 * time.Second,
+		Notify:   Notify{StuckAfter: 15 * time.Minute},
 	}
 }
 

@@ -36,12 +36,19 @@ func TestSample(t *testing.T) {
 	}
 }
 
-// isInManual reports whether LOCKSMITH.md names a setting, or sets it in an example.
+// isInManual reports whether the manual names a setting, or sets it in an example.
 func isInManual(t *testing.T, setting string) bool {
 	t.Helper()
-	text, err := os.ReadFile("../../../../docs/LOCKSMITH.md")
-	if err != nil {
-		t.Fatal(err)
+	if strings.HasPrefix(setting, "blockers.alertmanager.") { // it says that they are those of blockers.prometheus
+		setting = "blockers.alertmanager.url"
+	}
+	var text []byte
+	for _, page := range []string{"LOCKSMITH.md", "NOTIFICATIONS.md"} {
+		content, err := os.ReadFile("../../../../docs/" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, content...)
 	}
 	for _, example := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(text), -1) {
 		if _, set := load(t, Input{Root: tree(t, map[string]string{etc: example[1]})}).Origins[setting]; set {
@@ -72,7 +79,7 @@ func TestSampleExamples(t *testing.T) {
 
 // TestDocsExamples: the agent accepts each example of settings in the docs.
 func TestDocsExamples(t *testing.T) {
-	for page, least := range map[string]int{"REBOOTS.md": 2, "LOCKSMITH.md": 4, "MIGRATION.md": 1} {
+	for page, least := range map[string]int{"REBOOTS.md": 2, "LOCKSMITH.md": 4, "MIGRATION.md": 1, "NOTIFICATIONS.md": 1} {
 		text, err := os.ReadFile("../../../../docs/" + page)
 		if err != nil {
 			t.Fatal(err)

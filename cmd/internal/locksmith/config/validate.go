@@ -35,6 +35,7 @@ func (c *Config) Validate() error {
 	c.Blockers.validate(&f)
 	f.If(c.Hooks.Timeout <= 0, "hooks.timeout", "%v must be above 0", c.Hooks.Timeout)
 	c.Health.validate(&f)
+	c.Notify.validate(&f)
 	c.Kubernetes.validate(&f, c.Hooks.Timeout)
 	for name, argv := range c.Programs {
 		f.Add(name, command.Validate(argv))
@@ -87,19 +88,24 @@ func (t *Triggers) validate(f *setting.Errors, byRollouts bool) {
 }
 
 func (b *Blockers) validate(f *setting.Errors) {
-	p := &b.Prometheus
-	if p.URL != "" {
-		_, err := fetch.ParseURL(p.URL)
-		f.Add("blockers.prometheus.url", err)
-	}
-	f.If(p.URL == "" && *p != (Prometheus{}), "blockers.prometheus.url", "it is empty, but other prometheus settings are set")
-	_, err := CompileAnchored(p.Ignore)
-	f.Add("blockers.prometheus.ignore", err)
-	_, err = CompileAnchored(p.Only)
-	f.Add("blockers.prometheus.only", err)
+	b.Prometheus.validate(f, "prometheus")
+	b.Alertmanager.validate(f, "alertmanager")
 	f.If(b.Users.Grace < 0, "blockers.users.grace", "%v must not be negative", b.Users.Grace)
 	f.If(b.MinUptime < 0, "blockers.min_uptime", "%v must not be negative", b.MinUptime)
 	f.Timeout("blockers.timeout", b.Timeout)
+}
+
+func (p *Prometheus) validate(f *setting.Errors, blocker string) {
+	prefix := "blockers." + blocker + "."
+	if p.URL != "" {
+		_, err := fetch.ParseURL(p.URL)
+		f.Add(prefix+"url", err)
+	}
+	f.If(p.URL == "" && *p != (Prometheus{}), prefix+"url", "it is empty, but other %s settings are set", blocker)
+	_, err := CompileAnchored(p.Ignore)
+	f.Add(prefix+"ignore", err)
+	_, err = CompileAnchored(p.Only)
+	f.Add(prefix+"only", err)
 }
 
 // CompileAnchored compiles an expression that must match a whole name, like those of

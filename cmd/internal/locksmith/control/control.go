@@ -1,7 +1,7 @@
 // Package control is how other programs on a machine ask its running agent: HTTP on two Unix sockets in the agent's
 // runtime directory.
 //
-//	agent.sock     for root and the agent's user    GET /settings, POST /check, POST /reload
+//	agent.sock     for root and the agent's user    GET /settings, POST /check, /reload and /test-notification
 //	settings.sock  for every user                   GET /settings, without the password
 package control
 
@@ -31,10 +31,11 @@ const maxAnswerBytes = 1 << 20
 // ErrNoAgent says that no agent listens, or that this user may not ask it.
 var ErrNoAgent = errors.New("cannot reach the agent")
 
-// Report is the answer to /check and /reload.
+// Report is the answer to a POST.
 type Report struct {
 	Text    string `json:"text"`              // for operators
 	Invalid string `json:"invalid,omitempty"` // why the agent does not use the settings in its files
+	Failed  string `json:"failed,omitempty"`  // why it could not do what was asked
 }
 
 // Check runs the checks of the agent once, in the agent's process.
@@ -46,6 +47,12 @@ func Check(ctx context.Context, environ []string) (r Report, err error) {
 // Reload makes the agent read its settings now.
 func Reload(ctx context.Context, environ []string) (r Report, err error) {
 	err = call(ctx, environ, PrivateSocket, http.MethodPost, "/reload", &r)
+	return r, err
+}
+
+// TestNotification makes the agent send a test message to its webhook.
+func TestNotification(ctx context.Context, environ []string) (r Report, err error) {
+	err = call(ctx, environ, PrivateSocket, http.MethodPost, "/test-notification", &r)
 	return r, err
 }
 

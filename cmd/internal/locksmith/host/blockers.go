@@ -41,6 +41,9 @@ func (h *Host) Blocks(ctx context.Context) []Reason {
 	if c.Prometheus.URL != "" {
 		all.add("prometheus", h.askPrometheus)
 	}
+	if c.Alertmanager.URL != "" {
+		all.add("alertmanager", h.askAlertmanager)
+	}
 	if h.Settings.Kubernetes.IsUsed() {
 		all.add("kubernetes", h.node().askBlockers)
 	}

@@ -23,27 +23,40 @@ const maxAlerts = 8 << 20
 // on a server that gets its alerts from others, such as VictoriaMetrics from vmalert.
 const firing = `ALERTS{alertstate="firing"}`
 
-// askPrometheus blocks while alerts fire. It does not know the silences of Alertmanager: an alert that must not forbid reboots has
-// to be ignored by name.
+// askPrometheus blocks while alerts fire. It does not know the silences of Alertmanager.
 func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
-	p := &h.Settings.Blockers.Prometheus
-	server, _ := url.Parse(p.URL) // Validate has checked these three
-	ignore, _ := config.CompileAnchored(p.Ignore)
-	only, _ := config.CompileAnchored(cmp.Or(p.Only, ".*"))
-	query := server.JoinPath("api/v1/query")
-	parameters := query.Query()
-	parameters.Set("query", firing)
-	query.RawQuery = parameters.Encode()
-	status, body, err := fetch.Get(ctx, fetch.Request{URL: query.String(), CAFile: p.CAFile, TokenFile: p.TokenFile, MaxBody: maxAlerts})
+	c := &h.Settings.Blockers.Prometheus
+	status, body, err := getAlerts(ctx, c, "api/v1/query", url.Values{"query": {firing}})
 	if err != nil {
 		return nil, err
 	}
 	alerts, err := readAlerts(status, body)
-	count := map[string]int{}
+	var names []string
 	for _, a := range alerts {
-		name, state := a.Labels["alertname"], a.Labels["alertstate"]
-		fires := state != "pending" && state != "inactive" // unknown states count too
-		if isIgnored := p.Ignore != "" && ignore.MatchString(name); fires && !isIgnored && only.MatchString(name) {
+		if state := a.Labels["alertstate"]; state != "pending" && state != "inactive" { // unknown states count too
+			names = append(names, a.Labels["alertname"])
+		}
+	}
+	return describeAlerts(c, names), err
+}
+
+// getAlerts gets a path below the URL of a server. The parameters replace those of the URL that have their names.
+func getAlerts(ctx context.Context, c *config.Prometheus, path string, parameters url.Values) (status int, body []byte, err error) {
+	server, _ := url.Parse(c.URL) // Validate has checked it
+	u := server.JoinPath(path)
+	query := u.Query()
+	maps.Copy(query, parameters)
+	u.RawQuery = query.Encode()
+	return fetch.Get(ctx, fetch.Request{URL: u.String(), CAFile: c.CAFile, TokenFile: c.TokenFile, MaxBody: maxAlerts})
+}
+
+// describeAlerts returns one reason for each name of a firing alert that the settings do not leave out.
+func describeAlerts(c *config.Prometheus, names []string) (why []string) {
+	ignore, _ := config.CompileAnchored(c.Ignore) // Validate has checked both
+	only, _ := config.CompileAnchored(cmp.Or(c.Only, ".*"))
+	count := map[string]int{}
+	for _, name := range names {
+		if isIgnored := c.Ignore != "" && ignore.MatchString(name); !isIgnored && only.MatchString(name) {
 			count[name]++
 		}
 	}
@@ -54,7 +67,7 @@ func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
 		}
 		why = append(why, text)
 	}
-	return why, err
+	return why
 }
 
 type alert struct {

@@ -345,18 +345,12 @@ func (j *judge) groupProblems() (all []Problem) {
 			Advice: []Advice{{"for details", "locksmithctl --group " + word(j.Group) + " plan"}},
 		})
 	}
-	addPause := func(what, flags string, pause *slots.Pause) {
-		if pause != nil {
-			all = append(all, Problem{
-				Kind: KindPaused, Why: withReasons(what+" is paused by "+pause.By, pause.Reason), Since: pause.Since,
-				Advice: []Advice{{"to go on", "locksmithctl resume " + flags}},
-			})
-		}
+	if pause := j.fleet.Standing.Pause; pause != nil {
+		all = append(all, DiagnosePause("", pause))
 	}
-	addPause("the cluster", "--cluster", j.fleet.Standing.Pause)
 	for _, name := range slices.Compact([]string{j.Group, j.scenario.Group}) {
-		if g := j.fleet.Groups[name]; g != nil {
-			addPause("group "+name, "--group "+word(name), g.Standing.Pause)
+		if g := j.fleet.Groups[name]; g != nil && g.Standing.Pause != nil {
+			all = append(all, DiagnosePause(name, g.Standing.Pause))
 		}
 	}
 	return all

@@ -107,6 +107,18 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 
 func unlock(r *slots.Record) string { return command("--group "+word(r.Group)+" unlock", r.Name()) }
 
+// DiagnosePause returns the problem that a group or, with "", the cluster is paused.
+func DiagnosePause(group string, pause *slots.Pause) Problem {
+	what, flags := "the cluster", "--cluster"
+	if group != "" {
+		what, flags = "group "+group, "--group "+word(group)
+	}
+	return Problem{
+		Kind: KindPaused, Why: withReasons(what+" is paused by "+pause.By, pause.Reason), Since: pause.Since,
+		Advice: []Advice{{"to go on", "locksmithctl resume " + flags}},
+	}
+}
+
 // failure returns the problem of a machine that has reported a failure.
 func failure(m *Machine) *Problem {
 	p := &Problem{Kind: KindFailed, ID: m.ID, Hostname: m.Hostname, Why: m.Why}

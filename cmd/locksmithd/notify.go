@@ -1,0 +1,97 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/cmd/internal/locksmith/notify"
+)
+
+func newNotifyCommand(environ []string) *cobra.Command {
+	return withSettings(&cobra.Command{
+		Use:   "test-notification",
+		Short: "Send a test message to the webhook",
+		Long: `test-notification sends one message to the webhook. The exit code is 1 unless the webhook accepts it.
+As with check, the running agent does this, unless there is none or a flag or a variable gives a setting.
+
+  notify.format       slack, mattermost, teams, ntfy or json
+  notify.url_file     a file with the URL of the webhook; or notify.url, the URL itself
+  notify.token_file   a file with a bearer token
+  notify.ca_file      PEM file of the CAs; default: the system's
+  notify.proxy        URL of an HTTP proxy
+  notify.stuck_after  when a machine outside of rollouts counts as stuck; default 15m`,
+	}, environ, func(cmd *cobra.Command, in config.Input) error {
+		report, err := control.Report{}, control.ErrNoAgent
+		if !in.HasOverrides() {
+			ctx, cancel := context.WithTimeout(cmd.Context(), reloadTimeout)
+			defer cancel()
+			report, err = control.TestNotification(ctx, environ)
+		}
+		if errors.Is(err, control.ErrNoAgent) {
+			report, err = testHere(cmd.Context(), in)
+		}
+		if err != nil {
+			return err
+		}
+		if report.Failed != "" {
+			return errors.New("locksmithd: " + report.Failed)
+		}
+		return printReport(cmd, report)
+	})
+}
+
+func testHere(ctx context.Context, in config.Input) (control.Report, error) {
+	loaded, err := config.Load(in)
+	if err != nil {
+		return control.Report{}, err
+	}
+	return testNotification(ctx, &loaded.Config, "this command, outside the agent's sandbox"), nil
+}
+
+// testNotification sends the test message. by says which process does.
+func testNotification(ctx context.Context, c *config.Config, by string) control.Report {
+	if !c.Notify.IsSet() {
+		return control.Report{Failed: "there is no webhook: set notify.format and notify.url_file"}
+	}
+	hostname, _ := os.Hostname() // the message does without
+	e := notify.Test(c.Machine.Group, cmp.Or(c.Machine.Hostname, hostname), time.Now())
+	if err := notify.Send(ctx, &c.Notify, e); err != nil {
+		return control.Report{Failed: err.Error()}
+	}
+	return control.Report{Text: fmt.Sprintf("The webhook has accepted event %s, sent by %s.\n", e.ID, by)}
+}
+
+// notifier returns the configuration of the machine's notifier, or nil if it has none.
+func (p *agentSetup) notifier() *notify.Config {
+	if p.Group == nil || !p.Settings.Notify.IsSet() {
+		return nil
+	}
+	return &notify.Config{
+		Settings: &p.Settings.Notify, Client: p.store.client, Prefix: p.Settings.Store.Prefix, Group: p.Group.Name(), Name: p.Self.Hostname, Log: p.Log,
+	}
+}
+
+// checkNotifier says who sends the notifications of the group. It sends nothing.
+func (p *agentSetup) checkNotifier(ctx context.Context, say func(what, format string, args ...any)) {
+	c := p.notifier()
+	if c == nil {
+		return
+	}
+	if _, err := c.Settings.ReadURL(); err != nil {
+		say("notify", "%v", err)
+	}
+	sender, waiting, err := c.State(ctx)
+	if err != nil {
+		say("notify", "no answer: %v", err)
+		return
+	}
+	say("notify", "%s sends the messages of the group now; %d wait", cmp.Or(sender, "nobody"), waiting)
+}
