@@ -14,8 +14,8 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
-	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
@@ -217,7 +217,7 @@ func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) 
 
 func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) error {
 	g, err := slots.NewGroup(r.Client, r.Prefix, found.group)
-	if err != nil || restart.IsGroup(found.group) { // a stray key; or failed restarts, which keep their slots
+	if err != nil || unitname.IsGroup(found.group) { // a stray key; or failed restarts, which keep their slots
 		return nil
 	}
 	events, err := g.History(ctx, historyEvents)
