@@ -40,6 +40,9 @@ func (t *Table) Revision() uint64 { return t.revision }
 // Users returns the names of all users, sorted.
 func (t *Table) Users() []string { return t.users.Keys() }
 
+// Has reports whether a user exists.
+func (t *Table) Has(user string) bool { return t.user(user) != nil }
+
 // Roles returns the names of all roles, sorted.
 func (t *Table) Roles() []string { return t.roles.Keys() }
 

@@ -45,6 +45,8 @@ func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, erro
 		return id, table, err
 	case l.ended(table):
 		return auth.Identity{}, table, errLoginEnded
+	case l.isDeleted(table):
+		return auth.Identity{}, table, auth.ErrDenied
 	case !l.named || l.err != nil:
 		return auth.Identity{}, table, l.err
 	}
@@ -177,6 +179,12 @@ func (s *Server) LogIn(ctx context.Context, user, password string) (context.Cont
 func (l *streamIdentity) ended(table *auth.Table) bool {
 	password, exists := table.Login(l.user)
 	return table.Enabled() && !l.member && (!l.enabled || exists && password != l.password)
+}
+
+// isDeleted reports whether the user existed when the call began, and is gone. It may then not even do what needs no
+// permission.
+func (l *streamIdentity) isDeleted(table *auth.Table) bool {
+	return !l.member && l.password != "" && !table.Has(l.user)
 }
 
 // ConnOf returns the address of the client connection of a call, or nil if the call came another way.
