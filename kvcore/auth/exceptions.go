@@ -9,7 +9,7 @@ import (
 
 // An exception makes keys read-only that lie between keys which a role may write. Ranges cannot say that.
 //
-// It is a permission to read a single key with "/*/" in it, such as groups/*/policy. The star stands for any text.
+// It is a permission to read a single key with "/*/" in it, such as groups/*/policy. The star stands for any number of segments.
 type exception struct {
 	before, after string // the text around the star
 	permitted     ranges // what the user's roles without this exception may write
@@ -55,9 +55,9 @@ func (t *Table) writableDespite(exception *authpb.Permission, roles []string) ra
 
 // concerns reports whether a key matches, or a range has keys that begin like those that do.
 func (e *exception) concerns(key, rangeEnd []byte) bool {
-	rest, isBelow := strings.CutPrefix(string(key), e.before)
+	isBelow := strings.HasPrefix(string(key), e.before)
 	if len(rangeEnd) == 0 {
-		return isBelow && strings.HasSuffix(rest, e.after)
+		return isBelow && strings.HasSuffix(string(key), e.after)
 	}
 	r := rangeOf(key, rangeEnd)
 	return isBelow || r.start < e.before && !reaches(e.before, r.end)

@@ -196,6 +196,8 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	isTerms := part == termsOfCluster || part == termsOfGroups || part == missingPolicies || part == schedules
 	if part == termsOfCluster {
 		group = ""
+	} else if group == "" && isTerms { // it would pass for the cluster, whose terms machines may not write
+		return damaged(kv, errors.New("the key names no group"))
 	}
 	switch {
 	case part == schedules:
