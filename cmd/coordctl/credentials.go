@@ -163,8 +163,8 @@ func (i *issuer) inspect(r request) error {
 		return err
 	}
 	i.isMoving = slices.ContainsFunc(view.GetMembers(), func(m *coordv1.MemberView) bool {
-		return len(m.GetState().GetUnprotected()) > 0
-	})
+		return m.GetState() != nil && (m.GetState().GetSecret() == nil || m.GetState().GetSecret().GetAllowPlain())
+	}) || slices.ContainsFunc(view.GetObservers(), func(o *coordv1.Observer) bool { return o.GetSecret().GetAllowPlain() })
 	if len(i.folder.endpoints) == 0 {
 		i.folder.endpoints = clientURLs(view.GetMembers())
 	}
