@@ -7,6 +7,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
@@ -25,6 +26,7 @@ func Connect(ctx context.Context, dir string) (*clientv3.Client, error) {
 	config, first := folder.Config(), &firstLogin{ctx: ctx}
 	config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, 3*time.Second
 	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(first.intercept), HedgeLogins(config.Endpoints))
+	config.Logger = zap.NewNop() // errors are returned
 	client, err := clientv3.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: log in as %s at %s: %w", folder.User, strings.Join(folder.Endpoints, ","), err)

@@ -181,7 +181,7 @@ func (r *fixture) identify(q *http.Request, as caller) {
 			q.Header.Set("Authorization", "Bearer "+fleetLockToken)
 		}
 	default:
-		q.SetBasicAuth(users[as], passwords[as])
+		q.SetBasicAuth(r.users[as], r.passwords[as])
 	}
 	q.Header.Set("Fleet-Lock-Protocol", "true")
 }

@@ -86,13 +86,13 @@ func (r *fixture) each(ctx context.Context, questions []question, f func(questio
 func (r *fixture) testTable(t *testing.T) {
 	r.state = r.look(t)
 	for _, row := range table {
-		t.Run(row.method, func(t *testing.T) { r.testRow(t, row) })
+		t.Run(row.method, func(t *testing.T) { r.testRow(t, row, row.questions(t, r.ready()...)) })
 	}
 }
 
-func (r *fixture) testRow(t *testing.T, row row) {
+func (r *fixture) testRow(t *testing.T, row row, questions []question) {
 	var refused, allowed []question
-	for _, q := range row.questions(t, r.ready()...) {
+	for _, q := range questions {
 		if row.rule.gets[q.as] == served {
 			allowed = append(allowed, q)
 		} else {

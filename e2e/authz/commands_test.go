@@ -137,11 +137,11 @@ var notRun = map[string][]string{
 		"coordctl check data", "coordctl convert", "coordctl debug db", "coordctl debug hash", "coordctl debug snap", "coordctl debug wal",
 		"coordctl options", "coordctl snapshot restore", "coordctl snapshot status", "locksmithd config",
 	},
-	"asks Kubernetes; see e2e/kubernetes": {"coordctl tls-secrets"},
-	"starts its own cluster":              {"coordctl play"},
-	"needs a secret; see TestCredentials": {"coordctl console", "coordctl credentials new", "coordctl credentials renew"},
-	"prints nothing; see cmd/coordctl":    {"coordctl make-mirror"},
-	"needs systemd; see e2e/machines":     {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload"},
+	"asks Kubernetes; see e2e/kubernetes":     {"coordctl tls-secrets"},
+	"starts its own cluster":                  {"coordctl play"},
+	"needs a secret; see credentials_test.go": {"coordctl console", "coordctl credentials new", "coordctl credentials renew"},
+	"prints nothing; see cmd/coordctl":        {"coordctl make-mirror"},
+	"needs systemd; see e2e/machines":         {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload"},
 }
 
 // TestCommandsWithUsers runs every command after authentication was enabled: as a user with a password, and with a

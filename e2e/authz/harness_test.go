@@ -55,6 +55,9 @@ type fixture struct {
 	admin  *clientv3.Client // connected to the leader as root
 	web    *http.Client
 	tokens [callers]string
+
+	users, passwords [callers]string
+
 	names  map[string]string // values of $x in the table
 	number atomic.Int64      // the last $n
 	state  state             // expected
@@ -82,22 +85,28 @@ func (r *fixture) front(t *testing.T, listen string) string {
 // start runs a cluster with all APIs until the test ends.
 func start(t *testing.T, size int, flags ...string) *fixture {
 	t.Helper()
+	r := launch(t, cluster.Spec{Size: size, Plain: true, Flags: flags})
+	r.findRoles(t)
+	return r
+}
+
+// launch is start without connections.
+func launch(t *testing.T, spec cluster.Spec) *fixture {
+	t.Helper()
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	if err := os.WriteFile(tokens, []byte(fleetLockToken), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	flags = append(flags, "--enable-v2", "--enable-pprof", "--fleet-lock", "--fleet-lock-token-file", tokens, "--fleet-lock-user", "machines",
+	spec.Flags = append(spec.Flags, "--enable-v2", "--enable-pprof", "--fleet-lock", "--fleet-lock-token-file", tokens, "--fleet-lock-user", "machines",
 		"--strict-reconfig-check=false", "--max-learners", "5", "--quota-backend-bytes", strconv.Itoa(quota), "--bcrypt-cost", "4")
-	r := &fixture{web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: atOnce}}, names: map[string]string{}}
+	r := &fixture{web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: atOnce}}, names: map[string]string{}, users: users, passwords: passwords}
 	t.Cleanup(r.web.CloseIdleConnections)
 	program, err := filepath.Abs("../../bin/coordd")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.cluster, err = cluster.Start(harness.WithTimeout(t, waitTimeout), cluster.Spec{
-		Program: program, Size: size, Dir: t.TempDir(), Plain: true, Flags: flags,
-		PeerFront: func(listen string) string { return r.front(t, listen) },
-	})
+	spec.Program, spec.Dir, spec.PeerFront = program, t.TempDir(), func(listen string) string { return r.front(t, listen) }
+	r.cluster, err = cluster.Start(harness.WithTimeout(t, waitTimeout), spec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +121,6 @@ func start(t *testing.T, size int, flags ...string) *fixture {
 			}
 		}
 	})
-	r.findRoles(t)
 	return r
 }
 

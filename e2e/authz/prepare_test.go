@@ -33,10 +33,15 @@ var makeRoot = []step{
 	{"etcdserverpb.Auth/UserGrantRole", `{"user": "root", "role": "root"}`},
 }
 
-// makeOthers creates the other users, and the keys and leases that the table uses.
-var makeOthers = []step{
+// makeByV2 creates the roles reader and writer, and a key of the v2 API.
+var makeByV2 = []step{
 	{"PUT /v2/auth/roles/reader", `{"role": "reader", "permissions": {"kv": {"read": ["/a/*"], "write": []}}}`},
 	{"PUT /v2/auth/roles/writer", `{"role": "writer", "permissions": {"kv": {"read": ["/b/*"], "write": ["/b/*"]}}}`},
+	{"PUT /v2/keys/b/x", `value=old`},
+}
+
+// makeOthers creates the other users, and the keys and leases that the table uses.
+var makeOthers = []step{
 	{"etcdserverpb.Auth/RoleGrantPermission", `{"name": "reader", "perm": {"permType": "READ", "key": </a/>, "range_end": </a0>}}`},
 	{"etcdserverpb.Auth/RoleGrantPermission", `{"name": "writer", "perm": {"permType": "READWRITE", "key": </b/>, "range_end": </b0>}}`},
 	{"etcdserverpb.Auth/RoleGrantPermission", `{"name": "writer", "perm": {"permType": "READWRITE", "key": </coordd/>, "range_end": </coordd0>}}`},
@@ -57,7 +62,6 @@ var makeOthers = []step{
 	{"etcdserverpb.KV/Put", `{"key": </a/x>, "value": <old>}`},
 	{"etcdserverpb.KV/Put", `{"key": </b/x>, "value": <old>}`},
 	{"etcdserverpb.KV/Put", `{"key": </b/old>, "value": <old>}`},
-	{"PUT /v2/keys/b/x", `value=old`},
 }
 
 // take sends requests without a user, before authentication is enabled.
@@ -73,9 +77,15 @@ func (r *fixture) take(t *testing.T, steps []step) {
 // prepare creates everything that the table uses, before authentication is enabled.
 func (r *fixture) prepare(t *testing.T) {
 	t.Helper()
+	r.take(t, makeByV2)
+	r.names["v2Index"] = r.putV2(t)
+	r.prepareByGRPC(t)
+}
+
+func (r *fixture) prepareByGRPC(t *testing.T) {
+	t.Helper()
 	r.take(t, makeRoot)
 	r.take(t, makeOthers)
-	r.names["v2Index"] = r.putV2(t)
 	r.names["lease"], r.names["session"], r.names["sessionHex"] = strconv.Itoa(leasedKeys), strconv.Itoa(session), fmt.Sprintf("%x", session)
 	r.names["large"] = base64.StdEncoding.EncodeToString(make([]byte, quota))
 	r.lead(t)

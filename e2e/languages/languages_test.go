@@ -46,6 +46,10 @@ func TestLibraries(t *testing.T) {
 		t.Parallel()
 		testManual(t, shared, libraries[0], libraries[1])
 	})
+	t.Run("secret", func(t *testing.T) {
+		t.Parallel()
+		testSecret(t, libraries)
+	})
 	t.Run("own tests", func(t *testing.T) {
 		t.Parallel()
 		testOwnTests(t, shared, libraries[0], libraries[1])

@@ -1,0 +1,322 @@
+package authz
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/internal/agenttest"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/credentials"
+)
+
+// site is a cluster with a secret.
+type site struct{ *harness.Protected }
+
+func TestCredentials(t *testing.T) {
+	t.Parallel()
+	s := site{harness.StartProtected(t, 1)}
+	t.Run("the manual", s.testManual) // turns users on
+	for name, test := range map[string]func(*testing.T){
+		"a machine": s.testMachine, "agents": s.testAgents, "an application": s.testApplication, "the backup": s.testBackup,
+		"a new password": s.testRenew, "a deleted user": s.testDeletedUser, "mistakes": s.testMistakes,
+		"a failure half-way": s.testRepeat, "the console": s.testConsole,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t)
+		})
+	}
+}
+
+// expect runs a command line, in which $root stands for the flags of the secret's holder. It must print all texts, and
+// succeed unless the line begins with "! ".
+func (s site) expect(t *testing.T, line string, texts ...string) {
+	t.Helper()
+	line, fails := strings.CutPrefix(line, "! ")
+	args := strings.Fields(strings.ReplaceAll(line, "$root", strings.Join(s.AsRoot(), " ")))
+	cmd := s.Command(t, "bin/"+args[0], args[1:]...)
+	cmd.Env = append(cmd.Env, "INVOCATION_ID="+strings.Repeat("b", 32))
+	if out, err := cmd.CombinedOutput(); (err != nil) != fails || !harness.ContainsAll(string(out), texts) {
+		t.Errorf("%s: %v\n%s\nwant failure %t and %q", line, err, out, fails, texts)
+	}
+}
+
+func connectWith(t *testing.T, folder string) *clientv3.Client {
+	t.Helper()
+	client, err := recipes.Connect(harness.Context(t), folder)
+	harness.Must(t, err)
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func (s site) testManual(t *testing.T) {
+	_, section, _ := strings.Cut(string(harness.ReadFile(t, "../../docs/ACCESS.md")), "## Credentials\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for line := range strings.Lines(section) {
+		if command, ok := strings.CutPrefix(line, "    coordctl "); ok {
+			if command, _, _ = strings.Cut(command, "#"); !strings.Contains(command, "--credentials") {
+				command += " $root" // as on a member
+			}
+			s.expect(t, "coordctl "+command)
+		}
+	}
+	s.expect(t, "coordctl --credentials shop get /shop/open", "yes")
+	s.expect(t, "locksmithctl --credentials alice --group manual policy --max 2")
+	s.expect(t, "! locksmithctl --credentials web-7 status", "The user was deleted")
+	s.expect(t, "coordctl $root limit", "locksmith/")
+
+	file := func(name string) string { return string(harness.ReadFile(t, filepath.Join(s.Dir, "shop", name))) }
+	harness.WantEtcdctl(t, "yes", file("endpoints"), "--cacert", filepath.Join(s.Dir, "shop", "ca.pem"),
+		"--user", file("user"), "--password", file("password"), "get", "/shop/open")
+	for path, want := range map[string]os.FileMode{"shop": 0o700, "shop/password": 0o600} {
+		if info, err := os.Stat(filepath.Join(s.Dir, path)); err != nil || info.Mode().Perm() != want {
+			t.Errorf("%s: %v, %v; want mode %v", path, info, err, want)
+		}
+	}
+}
+
+func (s site) testMachine(t *testing.T) {
+	client := connectWith(t, s.NewCredentials(t, "m1", "--role", "reboots"))
+	const as = "locksmithctl --credentials m1 --group any "
+	for _, line := range []string{"lock m1", "plan", "unlock m1 --reason test", "pause --reason test", "resume", "start-slot acquire starting --limit 3", "start-slot release"} {
+		s.expect(t, as+line)
+	}
+	for _, line := range []string{"policy --max 9", "set-max 9", "policy --count-missing", "policy --cluster --max 9", "pause --cluster --reason test", "policy --pause-between 1m"} {
+		s.expect(t, "! "+as+line, "permission denied", "role operator")
+	}
+	writes := []clientv3.Op{
+		clientv3.OpDelete("locksmith/slots/groups/", clientv3.WithPrefix()),
+		clientv3.OpDelete("locksmith/slots/groups/any/", clientv3.WithPrefix()),
+		clientv3.OpDelete("locksmith/slots/cluster0", clientv3.WithRange("locksmith/slots/h")),
+		clientv3.OpGet("\x00", clientv3.WithFromKey()),
+	}
+	for _, key := range []string{
+		"locksmith/slots/groups/any/policy", "locksmith/slots/groups/unit-new.service/policy", "locksmith/slots/groups/any/x/policy",
+		"locksmith/slots/cluster/policy", "locksmith/slots/cluster/standing", "locksmith/slots/missing/any", "locksmith/slots/schedules/any",
+		"locksmith-rollouts/records/any/1", "/coordd/epoch", "/coordd/locks/x",
+	} {
+		put := clientv3.OpPut(key, "{}")
+		writes = append(writes, put, clientv3.OpDelete(key), clientv3.OpTxn(nil, nil, []clientv3.Op{clientv3.OpTxn(nil, []clientv3.Op{put}, nil)}))
+	}
+	for i, op := range writes {
+		if _, err := client.Do(harness.Context(t), op); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			t.Errorf("operation %d, on %q: %v, want permission denied", i, op.KeyBytes(), err)
+		}
+	}
+	s.expect(t, "! coordctl --credentials m1 snapshot save m1.db", "permission denied")
+	s.NewCredentials(t, "m2", "--role", "reboots,operator")
+	s.expect(t, "locksmithctl --credentials m2 --group any policy --max 9")
+}
+
+// testAgents lets a machine with a folder and one with the secret reboot.
+func (s site) testAgents(t *testing.T) {
+	for name, store := range map[string]string{
+		"a1": "{credentials: " + s.NewCredentials(t, "a1", "--role", "reboots") + "}",
+		"a2": "{secret_file: " + s.SecretFile + ", endpoints: ['" + s.Members[0].ClientURL + "']}",
+	} {
+		m := agenttest.New(t, name)
+		m.Set("store", store)
+		m.Set("machine.group", name)
+		m.Boot()
+		if name == "a1" { // the agent follows
+			m.AwaitLog("started")
+			s.Coordctl(t, "credentials", "renew", name)
+			m.AwaitLog("reloaded the settings")
+		}
+		m.Want()
+		m.AwaitDown()
+		m.Boot()
+		harness.Await(t, name+" keeps its slot", func() bool {
+			return strings.TrimSpace(s.Coordctl(t, "get", "--prefix", "locksmith/slots/holders/"+name+"/")) == ""
+		})
+		follower := s.Command(t, harness.Locksmithctl, "history")
+		follower.Env = append(follower.Env, "LOCKSMITHD_CONFIG="+m.Path("settings.yaml"))
+		if out, err := follower.CombinedOutput(); err != nil || !strings.Contains(string(out), "returned") {
+			t.Errorf("locksmithctl with the settings of %s: %v\n%s", name, err, out)
+		}
+	}
+}
+
+func (s site) testApplication(t *testing.T) {
+	client := connectWith(t, s.NewCredentials(t, "app", "--prefix", "/app/", "--locks"))
+	hold, err := recipes.NewMutex(harness.NewSession(t, client), "job", nil).Lock(harness.Context(t))
+	harness.Must(t, err)
+	harness.Must(t, hold.Unlock(harness.Context(t)))
+	s.expect(t, "coordctl --credentials app lock /app/job true")
+	for _, line := range []string{"epoch bump", "del --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
+		s.expect(t, "! coordctl --credentials app "+line, "permission denied")
+	}
+	s.expect(t, "! coordctl $root --user app:wrong get /app/x", "authentication failed") // and does not act as root
+}
+
+func (s site) testBackup(t *testing.T) {
+	s.NewCredentials(t, "backup", "--role", "root")
+	s.expect(t, "coordctl --credentials backup credentials new second --locks", "Wrote")
+	s.expect(t, "coordctl --credentials second locks")
+	for dir, access := range map[string][]string{"by-folder": {"--credentials", "backup"}, "by-secret": s.AsRoot()} {
+		cmd := s.Command(t, harness.Coordctl, append(access, "backup", "run", dir)...)
+		log, err := cmd.StderrPipe()
+		harness.Must(t, err)
+		cmd.Stdout = cmd.Stderr
+		harness.Must(t, cmd.Start())
+		saved := false
+		for lines := bufio.NewScanner(log); !saved && lines.Scan(); {
+			saved = strings.Contains(lines.Text(), "saved a base")
+		}
+		cmd.Process.Kill()
+		if err := cmd.Wait(); !saved {
+			t.Errorf("the backup %s saves nothing: %v", dir, err)
+		}
+	}
+}
+
+func (s site) testRenew(t *testing.T) {
+	folder := s.NewCredentials(t, "renewed", "--prefix", "/renewed/")
+	client := connectWith(t, folder)
+	harness.Must(t, os.CopyFS(folder+"-copy", os.DirFS(folder)))
+	s.Coordctl(t, "credentials", "renew", "renewed")
+	harness.Put(t, client, "/renewed/x", "a running program follows")
+	s.expect(t, "! coordctl --credentials renewed-copy get /renewed/x", "authentication failed", "another password")
+}
+
+func (s site) testDeletedUser(t *testing.T) {
+	ctx, client := harness.Context(t), connectWith(t, s.NewCredentials(t, "lost", "--prefix", "/lost/"))
+	members, err := coordv1.NewMembersClient(client.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
+	harness.Must(t, err)
+	places, err := coordv1.NewPlacesClient(client.ActiveConnection()).Observe(ctx, &coordv1.ObservePlacesRequest{})
+	harness.Must(t, err)
+	renewals, err := pb.NewLeaseClient(client.ActiveConnection()).LeaseKeepAlive(ctx)
+	harness.Must(t, err)
+	lease := int64(harness.GrantLease(t, client, 600))
+	streams := map[string]func() error{
+		"members": func() error { return members.RecvMsg(new(coordv1.ObserveMembersResponse)) },
+		"places":  func() error { return places.RecvMsg(new(coordv1.ObservePlacesResponse)) },
+		"renewals": func() error {
+			_ = renewals.Send(&pb.LeaseKeepAliveRequest{ID: lease}) // RecvMsg has the reason
+			return renewals.RecvMsg(new(pb.LeaseKeepAliveResponse))
+		},
+	}
+	for _, receive := range streams {
+		harness.Must(t, receive())
+	}
+	watch := client.Watch(ctx, "/lost/x", clientv3.WithCreatedNotify())
+	<-watch
+
+	s.Coordctl(t, "user", "delete", "lost")
+	s.Coordctl(t, "put", "/lost/x", "too late")
+	if got := <-watch; len(got.Events) > 0 || ctx.Err() != nil {
+		t.Errorf("the watch gets %+v, want its end", got)
+	}
+	for name, receive := range streams {
+		err := receive()
+		for err == nil { // sent before the deletion
+			err = receive()
+		}
+		if status.Code(err) != codes.PermissionDenied {
+			t.Errorf("the stream of %s ends with %v, want permission denied", name, err)
+		}
+	}
+	if _, err := client.Get(ctx, "/lost/x"); !errors.Is(err, rpctypes.ErrAuthFailed) {
+		t.Errorf("a read: %v, want a failed login", err)
+	}
+	s.expect(t, "! coordctl $root credentials new lost --prefix /lost/", "has credentials already") // with the stolen password
+}
+
+func (s site) testMistakes(t *testing.T) {
+	s.NewCredentials(t, "taken", "--locks")
+	s.Coordctl(t, "role", "add", "operator:other")
+	s.Coordctl(t, "role", "grant-permission", "operator:other", "readwrite", "--prefix", "/")
+	users := func() bool { return strings.Contains(s.Coordctl(t, "user", "list"), "wrong") }
+	for line, want := range map[string]string{
+		"new wrong":                                          "say what the user may do",
+		"new wrong --role reboot":                            `there is no role "reboot"`,
+		"new wrong --prefix=":                                "--prefix is empty",
+		"new ../wrong --locks":                               "cannot name a user",
+		"new root --locks":                                   "belongs to the secret",
+		"new wrong --locks --dir taken":                      "has other files",
+		"new wrong --locks --dir taken/ca.pem":               "not a directory",
+		"new wrong --locks --client-urls a:1":                "https://HOST:PORT",
+		"new wrong --locks --locksmith-prefix p":             "needs --role",
+		"new taken --role root --dir wrong":                  "the user taken exists",
+		"renew wrong":                                        "user name not found",
+		"renew alice --dir taken":                            "has other files",
+		"new wrong --role operator --locksmith-prefix other": "with other permissions",
+	} {
+		s.expect(t, "! coordctl $root credentials "+line, want)
+	}
+	if _, err := os.Stat(filepath.Join(s.Dir, "wrong")); err == nil || users() {
+		t.Error("a refused command has left a folder or a user")
+	}
+	for _, program := range []string{"! coordctl member list ", "! locksmithctl status "} {
+		s.expect(t, program+"--credentials nowhere", "nowhere", "coordctl credentials new")
+		s.expect(t, program+"--credentials taken --endpoints http://127.0.0.1:1", "write https://")
+		s.expect(t, program+"--credentials taken --cacert taken/ca.pem", "exclude")
+		s.expect(t, program+"--credentials taken $root", "secret")
+	}
+}
+
+// testRepeat makes the state that a command leaves if it dies after it has added the user.
+func (s site) testRepeat(t *testing.T) {
+	folder := s.NewCredentials(t, "again", "--role", "root")
+	password := filepath.Join(folder, credentials.PasswordFile)
+	harness.Must(t, os.Rename(password, password+".pending"))
+	s.expect(t, "coordctl $root credentials new again --prefix /again/", "Wrote")
+	s.expect(t, "coordctl --credentials again put /again/x 1")
+	s.expect(t, "! coordctl --credentials again user list", "permission denied")
+
+	harness.RemoveAll(t, password)
+	harness.WriteFile(t, password+".pending", []byte("of an attempt that has not added this user"))
+	s.expect(t, "! coordctl $root credentials new again --role root", "the user again exists")
+}
+
+func (s site) testConsole(t *testing.T) {
+	folder, err := credentials.Read(s.NewCredentials(t, "person", "--role", "root"))
+	harness.Must(t, err)
+	ctx, stop := context.WithCancel(harness.Context(t))
+	defer stop()
+	endpoints := "https://" + harness.FreeAddress(t) + "," + s.Members[0].ClientURL // the first member is down
+	cmd := s.Command(t, harness.Coordctl, "console", "--secret-file", s.SecretFile, "--endpoints", endpoints, "--listen", "127.0.0.1:0")
+	out, err := cmd.StdoutPipe()
+	harness.Must(t, err)
+	harness.Background(t, cmd)
+	page, err := bufio.NewReader(out).ReadString('\n')
+	harness.Must(t, err)
+	origin := strings.TrimSuffix(page, "/console/\n")
+	login := `{"name": "person", "password": "` + folder.Password + `"}`
+	for _, c := range []struct{ method, path, body, origin, host, want string }{
+		{"GET", "/console/", "", "", "", "<html"},
+		{"POST", "/v3/auth/authenticate", login, origin, "", `"token"`},
+		{"POST", "/v3/kv/range", `{"key": "eA=="}`, origin, "", "user name is empty"},
+		{"GET", "/locksmith/v1/groups", "", "", "", "user name is empty"}, // a certificate would count here
+		{"POST", "/v3/auth/authenticate", login, "http://other.example", "", "only the console"},
+		{"GET", "/console/", "", "", "other.example", "only the console"},
+	} {
+		request, err := http.NewRequestWithContext(ctx, c.method, origin+c.path, strings.NewReader(c.body))
+		harness.Must(t, err)
+		request.Host = c.host
+		request.Header.Set("Origin", c.origin)
+		response, err := harness.NewHTTPClient(t, &http.Transport{}).Do(request)
+		harness.Must(t, err)
+		body, err := io.ReadAll(response.Body)
+		response.Body.Close()
+		if err != nil || !strings.Contains(string(body), c.want) || response.Header.Get("Access-Control-Allow-Origin") != "" {
+			t.Errorf("%+v: %v, %v\n%.200s", c, err, response.Header, body)
+		}
+	}
+	s.expect(t, "! coordctl $root console --listen :0", "give a loopback address")
+}
