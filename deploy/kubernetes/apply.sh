@@ -35,37 +35,43 @@ evict() {
 	path=/api/v1/namespaces/$namespace/pods/$1/eviction
 	eviction='{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'$1'"}, "deleteOptions": {"preconditions": {"uid": "'$2'"}}}'
 	shift 2
-	echo "$eviction" | kubectl "$@" create --raw "$path" --filename - 2>&1 >/dev/null
+	answer=$(echo "$eviction" | kubectl "$@" create --raw "$path" --filename - 2>&1) && return
+	case $answer in
+	*TooManyRequests* | *Conflict* | *NotFound*) return 1 ;;
+	esac
+	echo "$answer" >&2
+	exit 1
 }
 
+selector='app.kubernetes.io/name=coordd,app.kubernetes.io/component in (member, backup)'
+columns='{.metadata.name},{.metadata.uid},{.metadata.labels.controller-revision-hash},{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}'
 shown=
 while :; do
-	pods=$(kubectl "$@" get pods --selector='app.kubernetes.io/name=coordd,app.kubernetes.io/component in (member, backup)' \
-		--output='jsonpath={range .items[*]}{.metadata.name},{.metadata.uid},{.metadata.labels.controller-revision-hash},{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}')
-	current=0 unready= outdated= refusal=
-	while IFS=, read -r pod uid hash ready deleted; do
-		if [ -z "$pod" ]; then
-			continue
-		elif [ -n "$deleted" ]; then
-			unready="$unready $pod"
-		elif [ "$hash" != "$members" ] && [ "$hash" != "$backup" ]; then
-			outdated="$outdated $pod"
-			if [ -z "$refusal" ] || [ "$ready" != True ]; then # the budget may still allow a pod that is not ready
-				refusal=$(evict "$pod" "$uid" "$@") && echo "replacing $pod"
+	pods=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
+	current=0 unready='' outdated=''
+	for line in $pods; do
+		IFS=, read -r pod uid hash ready deleted <<-END
+			$line
+		END
+		if [ -z "$deleted" ] && [ "$hash" != "$members" ] && [ "$hash" != "$backup" ]; then
+			if evict "$pod" "$uid" "$@"; then
+				echo "replacing $pod"
+				deleted=now
+			else
+				outdated="$outdated $pod"
 			fi
-			case $refusal in *Forbidden*) echo "$refusal" >&2 && exit 1 ;; esac
-			[ "$ready" = True ] || unready="$unready $pod"
-		elif [ "$ready" != True ]; then
+		fi
+		if [ -n "$deleted" ] || [ "$ready" != True ]; then
 			unready="$unready $pod"
 		elif [ "$hash" = "$members" ]; then
 			current=$((current + 1))
 		fi
-	done <<END
-$pods
-END
+	done
 	state="$current of $wanted members are ready and up to date${unready:+; not ready:$unready}${outdated:+; outdated:$outdated}"
 	[ "$state" = "$shown" ] || echo "$state"
-	[ "$current" -lt "$wanted" ] || [ -n "$unready$outdated" ] || exit 0
+	if [ "$current" -ge "$wanted" ] && [ -z "$unready$outdated" ]; then
+		exit 0
+	fi
 	shown=$state
-	sleep 2
+	sleep 3
 done
