@@ -91,6 +91,7 @@ func TestHandler(t *testing.T) {
 		"groups":                           testGroups,
 		"invalid requests write nothing":   testGarbage,
 		"a refusal names the holders":      testFull,
+		"the schedule of the group":        testSchedule,
 		"ids are compared exactly":         testIDs,
 		"fifty requests at once":           testManyAtOnce,
 		"metrics":                          testMetrics,
@@ -290,6 +291,24 @@ func testFull(t *testing.T, h *Handler) {
 	if got := responseFor(fmt.Errorf("%w%s", errBody, long[len(errBody.Value):])).Value; len(got) > maxValueBytes+len("…") || !strings.HasPrefix(long, strings.TrimSuffix(got, "…")) {
 		t.Errorf("the long value was shortened to %d bytes", len(got))
 	}
+}
+
+func testSchedule(t *testing.T, h *Handler) {
+	refuses := func(id, why string, schedule slots.Schedule) {
+		t.Helper()
+		if _, _, err := h.group(t, "default").ChangeTerms(t.Context(), func(_ *slots.Policy, s *slots.Schedule) { *s = schedule }); err != nil {
+			t.Fatal(err)
+		}
+		if value := check(t, h, request("POST", "/v1/pre-reboot", body(id, "default")), 409, "failed_lock_refused"); !strings.Contains(value, why) {
+			t.Errorf("the refusal is %q, want %q", value, why)
+		}
+	}
+	refuses("a", "outside the windows", slots.Schedule{Windows: []string{time.Now().UTC().Add(12*time.Hour).Format("15:04") + " 1h UTC"}})
+	refuses("a", "a freeze", slots.Schedule{Blackouts: []string{"2000-01-01..2200-01-01 UTC a freeze"}})
+	refuses("a", "on hold", slots.Schedule{PauseBetweenSeconds: 3600, Holds: []slots.MachineHold{{ID: "a", Until: time.Now().Add(time.Hour)}}})
+	check(t, h, request("POST", "/v1/pre-reboot", body("b", "default")), 200, "")
+	check(t, h, request("POST", "/v1/steady-state", body("b", "default")), 200, "")
+	refuses("c", "between machines", slots.Schedule{PauseBetweenSeconds: 3600})
 }
 
 func testIDs(t *testing.T, h *Handler) {

@@ -15,6 +15,8 @@
 // reboot may start at t if t and t plus the expected duration are in the same
 // opening. All intervals include their start and exclude their end.
 //
+// A schedule [Schedule.Within] another, such as that of a group, has the openings that both have in common.
+//
 // Jitter spreads the machines that may reboot in the same opening. Each machine
 // waits for a part of it: a hash of the machine's id and of the opening's start.
 // So the order of the machines changes at each opening, and no machine is always

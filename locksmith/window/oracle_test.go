@@ -168,6 +168,25 @@ func TestAgainstOracle(t *testing.T) {
 	})
 }
 
+// TestWithinAgainstOracle: a reboot must fit into the minutes that both schedules allow.
+func TestWithinAgainstOracle(t *testing.T) {
+	const day = 24 * 60
+	eachRandomConfig(t, 6, func(r *rand.Rand, c Config, start time.Time) {
+		outer := randomConfig(r, start)
+		both := allowed(c, start, 6*day)
+		for i, isAllowed := range allowed(outer, start, len(both)) {
+			both[i] = both[i] && isAllowed
+		}
+		s, may := schedule(t, c).Within(schedule(t, outer)), fits(both, c.ExpectedDuration)
+		for i := range 5 * day {
+			isEdge := i == 0 || may[i] != may[i-1] || may[i] != may[i+1]
+			if now := start.Add(time.Duration(i) * time.Minute); isEdge && s.At(now, time.Time{}).Open != may[i] {
+				t.Errorf("at %v: want open %t; configurations %+v within %+v", now, may[i], c, outer)
+			}
+		}
+	})
+}
+
 // TestOracleFindsFaults: the comparison fails for schedules with small errors.
 func TestOracleFindsFaults(t *testing.T) {
 	start := at(t, "2026-03-27T00:00:00Z")

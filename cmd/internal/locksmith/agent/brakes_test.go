@@ -50,6 +50,7 @@ func TestBrakes(t *testing.T) {
 		"a pause of the group":   {func(w *world) { w.pause(&w.group.Scope) }, Idle, "a bad kernel"},
 		"a pause of the cluster": {func(w *world) { w.pause(w.group.Fleet) }, Idle, "a bad kernel"},
 		"a blackout":             {(*world).blackout, Idle, "the window is closed: blackout until"},
+		"a hold":                 {(*world).hold, Idle, "a migration"},
 		"shutdown -c":            {func(w *world) { w.machine.placeholder = false }, BackingOff, "shutdown -c"},
 	}
 	moments := map[string][]State{

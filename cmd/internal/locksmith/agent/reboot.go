@@ -125,6 +125,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 		return 0, nil
 	case errors.Is(err, slots.ErrRefused):
 		a.waits(err.Error())
+		a.doubtGroupSchedule(err)
 		a.countQueue(ctx)
 		return a.Settings.Poll, nil
 	case err != nil:

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -28,6 +29,13 @@ func (a *Agent) readGroupSchedule(ctx context.Context, now time.Time) {
 		}
 		return err
 	}))
+}
+
+// doubtGroupSchedule makes the next check read the schedule if a refusal shows that the copy is out of date.
+func (a *Agent) doubtGroupSchedule(refusal error) {
+	if r, ok := errors.AsType[*slots.RefusedError](refusal); ok && (r.Kind == slots.RefusedClosed || r.Kind == slots.RefusedOnHold) {
+		a.groupScheduleAt = time.Time{}
+	}
 }
 
 // whyClosed returns why the schedules forbid a reboot now, or "".

@@ -30,6 +30,13 @@ func TestForecast(t *testing.T) {
 		{"a missing machine takes one of two slots", each, func(g *slots.GroupView) {
 			g.Policy.Max, g.Policy.CountMissing, g.Machines = at(2), true, []slots.Machine{{ID: "gone", Group: "web"}}
 		}, "q1 6m0s, q2 16m0s, early 26m0s, late 2h0m0s"},
+		{"a pause between machines", each, func(g *slots.GroupView) { g.Schedule.PauseBetweenSeconds = 300 }, "q1 11m0s, q2 26m0s, early 41m0s, late 2h0m0s"},
+		{"the group's window closes", each, func(g *slots.GroupView) {
+			g.Schedule.Windows = []string{"12:10 15m UTC"}
+		}, "q1 10m0s, q2 20m0s, early 24h10m0s, late 24h20m0s"},
+		{"a hold", each, func(g *slots.GroupView) {
+			g.Schedule.Holds = []slots.MachineHold{{ID: "q1", Until: noon.Add(time.Hour)}}
+		}, "q2 6m0s, early 16m0s, q1 1h0m0s, late 2h0m0s"},
 		{"no reboot has succeeded yet", 0, func(g *slots.GroupView) { g.Policy.Max = at(2) }, "q1 0s"},
 		{"paused", each, func(g *slots.GroupView) { g.Standing.Pause = &slots.Pause{} }, ""},
 		{"the holder has failed", each, func(g *slots.GroupView) { g.Holders[0].Failed = "no network" }, ""},
