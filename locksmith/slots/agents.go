@@ -119,7 +119,10 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 		}
 		lasting = append(lasting, soak...)
 	}
-	return g.putStatus(&k, lease, &s), lasting, nil
+	if status = g.putStatus(&k, lease, &s); len(status)+len(lasting) > 0 { // with the entry: the key says that there is one
+		lasting = append(lasting, clientv3.OpPut(g.presenceKey(&s), "", clientv3.WithLease(lease)))
+	}
+	return status, lasting, nil
 }
 
 // beginSoak returns the writes for a machine that has had the reboot it wanted, but without a slot.
@@ -145,10 +148,10 @@ func (g *Group) putStatus(k *machineKeys, lease clientv3.LeaseID, s *Status) (op
 	if isTaken {
 		key, stored = g.cloneKey(s.ID, s.Hostname), k.second
 	} else if k.second != nil {
-		ops = append(ops, clientv3.OpDelete(string(k.second.Key)))
+		ops = append(g.deletePresence(s, k.second), clientv3.OpDelete(string(k.second.Key)))
 	}
 	if value := encodeJSON(s); stored.GetLease() != int64(lease) || string(stored.GetValue()) != value {
-		ops = append(ops, clientv3.OpPut(key, value, clientv3.WithLease(lease)))
+		ops = append(append(ops, g.deletePresence(s, stored)...), clientv3.OpPut(key, value, clientv3.WithLease(lease)))
 	}
 	return ops
 }

@@ -171,10 +171,19 @@ func (d *decision) hintReads(v *Snapshot) (reads []clientv3.Op) {
 // addList adds the list of machines and the statuses to v, if they can change the decision.
 func (d *decision) addList(t *operation, v *Snapshot) (err error) {
 	asking := append([]Record{d.want}, v.group(d.want.Group).Queue...)
-	matters := d.inTurn && d.want.Stage > 0 || v.terms(d.want.Group).Policy.CountMissing || v.countsOtherGroups(asking) ||
-		slices.ContainsFunc(v.Holders(), func(r Record) bool { return r.lacksHome() })
+	needsAll := slices.ContainsFunc(v.Holders(), func(r Record) bool { return r.lacksHome() })
+	matters := needsAll || d.inTurn && d.want.Stage > 0 || v.terms(d.want.Group).Policy.CountMissing || v.countsOtherGroups(asking)
 	if !matters {
 		return nil
+	}
+	if d.list == nil && !needsAll { // not for later attempts: more groups may matter then
+		part, err := d.readExceptions(t, v, v.countsOtherGroups(asking))
+		if part != nil {
+			v.replaceList(part)
+		}
+		if part != nil || err != nil {
+			return err
+		}
 	}
 	if d.list == nil {
 		if d.list, err = t.readParts(entries, agents, missingMarks); err != nil {
@@ -183,6 +192,24 @@ func (d *decision) addList(t *operation, v *Snapshot) (err error) {
 	}
 	v.replaceList(d.list)
 	return nil
+}
+
+// readExceptions returns the part of the list that matters, or nil if counts do not prove that it is all. See presence.go.
+func (d *decision) readExceptions(t *operation, v *Snapshot, withOthers bool) (*Snapshot, error) {
+	list := newSnapshot(0)
+	v.group(d.want.Group)
+	for name, view := range v.Groups {
+		stage := 0
+		if name == d.want.Group {
+			stage = d.want.Stage
+		} else if !withOthers || !view.Policy.CountMissing {
+			continue
+		}
+		if isAll, err := groupOf(t.client, t.prefix, name).readExceptions(t, list, view.Holders, stage); !isAll {
+			return nil, err
+		}
+	}
+	return list, nil
 }
 
 // countsOtherGroups reports whether missing machines of other groups may keep one of these machines from a slot.

@@ -27,6 +27,9 @@ type Waiter struct {
 
 	wasCutOff   bool      // it has lost a session since it last asked for a slot
 	reconnected time.Time // when it first asked after that
+
+	position position
+	wakeup   *wakeup // nil: it does not watch
 }
 
 // withLease runs writes under the lease of the session. It starts a new session if needed.
@@ -76,6 +79,7 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 		}
 		w.wasCutOff, want.Reconnected = false, w.reconnected
 		if slot, err = w.Group.AcquireInTurn(ctx, want, now); errors.Is(err, ErrNotQueued) {
+			w.position = position{}
 			if err := w.Group.Enqueue(ctx, lease, want); err != nil {
 				return err
 			}
@@ -84,6 +88,11 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 		w.InDoubt = err != nil && (w.InDoubt || !errors.Is(err, ErrRefused) && !errors.Is(err, ErrNotQueued))
 		return err
 	})
+	if errors.Is(err, ErrRefused) {
+		w.locate(ctx, want, now)
+	} else if !w.watchesAnchor() || err == nil {
+		w.position = position{}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -96,6 +105,7 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 // Leave removes the machine from the queue. After that no grant can follow, so
 // Leave also releases a slot that was granted without an answer.
 func (w *Waiter) Leave(ctx context.Context, want Record) error {
+	w.position = position{}
 	if err := w.Group.Leave(ctx, want); err != nil || !w.InDoubt {
 		return err
 	}

@@ -3,12 +3,15 @@ package slots
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // rewatchDelay is how long Watch waits after an error that is not transient.
@@ -35,6 +38,24 @@ func (g *Group) Watch(ctx context.Context) <-chan error {
 				}
 			}
 		}
+	}()
+	return changed
+}
+
+// watchAnchor calls end, and then sends nil once, when the anchor has left the queue or the watch has failed.
+func (g *Group) watchAnchor(ctx context.Context, a anchor, end func()) <-chan error {
+	changed := make(chan error, 1)
+	go func() {
+		for resp := range g.client.Watch(clientv3.WithRequireLeader(ctx), a.key, clientv3.WithRev(a.revision+1), clientv3.WithFilterPut()) {
+			if len(resp.Events) > 0 {
+				break
+			}
+			if resp.Err() != nil { // all far waiters may have the same error
+				retry.Sleep(ctx, rand.N(rewatchDelay))
+			}
+		}
+		end()
+		changed <- nil
 	}()
 	return changed
 }

@@ -110,6 +110,9 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 
 // acquire takes a slot if it is the machine's turn.
 func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
+	if a.waiter.CanSleep(now) {
+		return a.Settings.Poll, nil
+	}
 	if err := a.findMember(ctx, now, checkTimeout); err != nil {
 		return 0, err
 	}

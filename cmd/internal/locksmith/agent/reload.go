@@ -110,6 +110,7 @@ func (a *Agent) moveTo(next *Config) {
 
 func (a *Agent) useStoreOf(next *Config) {
 	a.Group, a.Rollouts, a.Units = next.Group, next.Rollouts, next.Units
+	a.waiter.Unwatch()
 	a.waiter = a.newWaiter()
 	a.follower.leave()
 }

@@ -18,15 +18,11 @@ const (
 // most 10 s. It logs a failure only if it differs from the last one.
 func (a *Agent) Run(ctx context.Context) {
 	defer a.end()
-	var changed <-chan error // of the group, while the machine waits for a slot or for users
-	stop := func() {}
-	defer func() { stop() }()
+	defer func() { a.waiter.Unwatch() }()
 	retry := minBackoff
 	for !a.over && ctx.Err() == nil {
 		a.notifyStatus(a.stepTimeout())
 		if a.reload(ctx, time.Now()) {
-			stop()
-			changed = nil
 			continue
 		}
 		a.watchRollouts(ctx)
@@ -46,13 +42,11 @@ func (a *Agent) Run(ctx context.Context) {
 			continue
 		}
 		retry = minBackoff
-		switch watches := a.state == Queued || a.state == Holding && a.slot != nil; {
-		case watches && changed == nil: // before the agent asks for a slot, so that it misses no change
-			watching, cancel := context.WithCancel(ctx)
-			changed, stop = a.Group.Watch(watching), cancel
-		case !watches:
-			stop()
-			changed = nil
+		var changed <-chan error
+		if a.state == Queued || a.state == Holding && a.slot != nil { // it waits for a slot or for users
+			changed = a.waiter.Watch(ctx)
+		} else {
+			a.waiter.Unwatch()
 		}
 		if a.state != Queued {
 			a.Metrics.waiting.Set(0)

@@ -173,6 +173,7 @@ func (c *Config) WhyBlocked(ctx context.Context) string {
 // restart of this unit on this machine kept.
 func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
 	w, reported := &slots.Waiter{Group: c.Group, Foreign: c.foreign}, ""
+	defer w.Unwatch()
 	for slot == nil && err == nil && ctx.Err() == nil {
 		slot, err = c.poll(ctx, w, &reported)
 	}
@@ -188,24 +189,28 @@ func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
 	return slot, err
 }
 
-// poll tries to take a slot now and after each change, for at most pollInterval. After that
-// time it returns neither a slot nor an error. said is what the machine waits for.
+// poll waits for a change, for at most pollInterval, and then tries to take a slot. If the machine must wait longer, it returns
+// neither a slot nor an error. reported is what the machine waits for.
 func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*slots.Slot, error) {
-	bounded, cancel := context.WithTimeout(ctx, pollInterval)
-	defer cancel()
-	for err := range c.Group.Watch(bounded) {
+	select {
+	case err := <-w.Watch(ctx): // it also sends when it has started
 		if err != nil {
 			return nil, err
 		}
-		slot, err := w.Acquire(ctx, c.Want(), time.Now())
-		refused, isRefused := errors.AsType[*slots.RefusedError](err)
-		if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-			return slot, err
-		}
-		if isRefused && c.whyNot(refused) != *reported {
-			*reported = c.whyNot(refused)
-			c.Report(Waits + *reported)
-		}
+	case <-time.After(pollInterval):
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil || w.CanSleep(time.Now()) {
+		return nil, nil
+	}
+	slot, err := w.Acquire(ctx, c.Want(), time.Now())
+	refused, isRefused := errors.AsType[*slots.RefusedError](err)
+	if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		return slot, err
+	}
+	if isRefused && c.whyNot(refused) != *reported {
+		*reported = c.whyNot(refused)
+		c.Report(Waits + *reported)
 	}
 	return nil, nil
 }

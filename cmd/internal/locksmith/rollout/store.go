@@ -97,6 +97,9 @@ func (s *Store) commit(ctx context.Context, conditions []clientv3.Cmp, ops ...cl
 		return true, nil
 	}
 	resp, err := slots.Txn(ctx, s.client, "write rollout", conditions, ops...)
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return false, fmt.Errorf("%w: to change rollouts, a user needs the permission to write the keys below %s and %s/", err, Prefix(s.prefix), s.prefix)
+	}
 	if err != nil {
 		return false, err
 	}

@@ -1,0 +1,219 @@
+package agent
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+)
+
+var scaleStore = flag.String("scale-store", "../../../../bin/coordd", "the program that BenchmarkRollout runs as the store: coordd or etcd")
+
+const (
+	scaleConnections = 50
+	scaleCanaries    = 5
+	scaleZones       = 3
+	scaleGrants      = 200 // that are measured
+)
+
+// traffic counts the messages between clients and the store.
+type traffic struct{ requests, bytes atomic.Int64 }
+
+func (*traffic) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (*traffic) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (*traffic) HandleConn(context.Context, stats.ConnStats)                       {}
+func (c *traffic) HandleRPC(_ context.Context, s stats.RPCStats) {
+	switch s := s.(type) {
+	case *stats.OutPayload:
+		c.requests.Add(1)
+		c.bytes.Add(int64(s.Length))
+	case *stats.InPayload:
+		c.bytes.Add(int64(s.Length))
+	}
+}
+
+// crowd is a group of agents that run as in locksmithd, on simulated machines that reboot at once.
+type crowd struct {
+	tb      testing.TB
+	ctx     context.Context
+	traffic traffic
+	clients []*clientv3.Client
+	group   *slots.Group
+	pid     int // of the store; 0: it is this process
+	reboots atomic.Int64
+	running sync.WaitGroup
+}
+
+func newCrowd(tb testing.TB, endpoint string, connections int) *crowd {
+	ctx, cancel := context.WithCancel(tb.Context())
+	c := &crowd{tb: tb, ctx: ctx}
+	for range connections {
+		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithStatsHandler(&c.traffic)}})
+		c.must(err)
+		tb.Cleanup(func() { client.Close() })
+		c.clients = append(c.clients, client)
+	}
+	tb.Cleanup(func() { cancel(); c.running.Wait() })
+	c.group = c.groupOf(0)
+	return c
+}
+
+func (c *crowd) must(err error) {
+	c.tb.Helper()
+	if err != nil {
+		c.tb.Fatal(err)
+	}
+}
+
+func (c *crowd) prefix() string { return "test/" + c.tb.Name() }
+
+func (c *crowd) groupOf(i int) *slots.Group {
+	g, _ := slots.NewGroup(c.clients[i%len(c.clients)], c.prefix(), "web") // the name is valid
+	return g
+}
+
+// await polls until done is true.
+func (c *crowd) await(what string, done func() bool) {
+	c.tb.Helper()
+	for end := time.Now().Add(10 * time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			c.tb.Fatal("the agents have not " + what)
+		}
+	}
+}
+
+// run runs the agents of one machine, one for each boot.
+func (c *crowd) run(i int, settings *config.Config, stateDir string, queued *atomic.Int64) {
+	schedule, _ := window.New(window.Config{}, "", time.UTC) // always open
+	m, metrics := &simulated{running: oldRelease, boot: 1000 * i}, NewMetrics(prometheus.NewRegistry(), schedule)
+	self := slots.Record{ID: fmt.Sprintf("%08x%024d", uint32(i)*2654435761, i), Hostname: fmt.Sprintf("web-%d", i), Zone: fmt.Sprint("zone-", i%scaleZones)}
+	self.Stage = min(1, i/scaleCanaries)
+	isCounted := self.Stage == 0
+	for ; c.ctx.Err() == nil; m.boot++ {
+		a := New(Config{
+			Settings: settings, Group: c.groupOf(i), Rollouts: rollout.NewStore(c.clients[i%len(c.clients)], c.prefix()), Machine: m, Schedule: schedule,
+			Self: self, StateDir: host.StateDir(stateDir), Log: slog.New(slog.DiscardHandler), Metrics: metrics,
+			OnStatus: func(s slots.Status, _ time.Duration) {
+				if !isCounted && s.State == Queued.String() && len(s.Blocked) > 0 {
+					isCounted = true
+					queued.Add(1)
+				}
+			},
+		})
+		a.Run(c.ctx)
+		c.reboots.Add(1)
+	}
+}
+
+// start starts a rollout for n machines. It returns when the canaries are done, and all others wait in the queue of the paused group.
+func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
+	dir, err := os.MkdirTemp("/dev/shm", "agent-test-")
+	c.must(err)
+	c.tb.Cleanup(func() { c.running.Wait(); os.RemoveAll(dir) })
+	_, _, err = c.group.ChangePolicy(c.ctx, func(p *slots.Policy) { *p = policy; p.SoakSeconds = int64(time.Hour / time.Second) })
+	c.must(err)
+	settings := &config.Config{Poll: 5 * time.Second, Rollouts: config.Rollouts{Reboot: true, WithoutUsers: true}}
+	var queued atomic.Int64
+	for i := range n {
+		c.must(os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o700))
+		c.running.Go(func() { c.run(i, settings, filepath.Join(dir, fmt.Sprint(i)), &queued) })
+	}
+	var fleet *slots.Snapshot
+	c.await("reported", func() bool {
+		fleet, err = c.group.Snapshot(c.ctx)
+		return err == nil && len(fleet.Groups["web"].Agents) == n
+	})
+	v, err := rollout.NewStore(c.clients[0], c.prefix()).Start(c.ctx, rollout.Request{Group: "web", Reason: "a new kernel"}, fleet, time.Now())
+	c.must(err)
+	c.await("queued", func() bool { return queued.Load() == int64(n-scaleCanaries) })
+	return &v.Rollout
+}
+
+// cost is what the store has done, and in which time.
+type cost struct{ requests, bytes, cpuMillis, seconds float64 }
+
+func (c *crowd) measure(do func()) cost {
+	requests, bytes, cpu, began := c.traffic.requests.Load(), c.traffic.bytes.Load(), c.cpuMillis(), time.Now()
+	do()
+	return cost{float64(c.traffic.requests.Load() - requests), float64(c.traffic.bytes.Load() - bytes), c.cpuMillis() - cpu, time.Since(began).Seconds()}
+}
+
+// cpuMillis returns the CPU time of the store's process.
+func (c *crowd) cpuMillis() (sum float64) {
+	if c.pid == 0 {
+		return 0
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.pid))
+	c.must(err)
+	const userField, millisPerTick = 13, 10
+	for _, field := range strings.Fields(string(stat))[userField : userField+2] {
+		ticks, err := strconv.ParseFloat(field, 64)
+		c.must(err)
+		sum += ticks * millisPerTick
+	}
+	return sum
+}
+
+// grant ends the soak time, and waits for n more reboots.
+func (c *crowd) grant(n int64) {
+	end := c.reboots.Load() + n
+	_, _, err := c.group.ChangePolicy(c.ctx, func(p *slots.Policy) { p.SoakSeconds = 0 })
+	c.must(err)
+	c.await("rebooted", func() bool { return c.reboots.Load() >= end })
+}
+
+// BenchmarkRollout measures what a whole reboot costs the store while all other agents of a group wait: grant, return and release.
+// Waiting agents renew leases and poll whether or not anybody reboots. That is measured for a minute, reported for each agent, and
+// subtracted in the "net" figures. Build the store first.
+func BenchmarkRollout(b *testing.B) {
+	for _, n := range []int{500, 5000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			store, err := cluster.Start(b.Context(), cluster.Spec{Program: *scaleStore, Size: 1, Dir: b.TempDir(), Plain: true})
+			if err != nil {
+				b.Fatal(err)
+			}
+			b.Cleanup(store.Kill)
+			c := newCrowd(b, store.Members[0].ClientURL, scaleConnections)
+			c.pid = store.Members[0].PID()
+			r := c.start(n, slots.Policy{Max: new(scaleZones), PerZone: 1, CountMissing: true})
+			idle := c.measure(func() { time.Sleep(time.Minute) })
+			status := c.measure(func() {
+				_, err := report.NewReader(c.clients[0], c.prefix()).Read(c.ctx, r)
+				c.must(err)
+			})
+			all := c.measure(func() { c.grant(scaleGrants) })
+			for unit, of := range map[string]func(cost) float64{
+				"requests": func(c cost) float64 { return c.requests }, "kB": func(c cost) float64 { return c.bytes / 1000 }, "cpu-ms": func(c cost) float64 { return c.cpuMillis },
+			} {
+				b.ReportMetric(of(all)/scaleGrants, unit+"/grant")
+				b.ReportMetric((of(all)-of(idle)*all.seconds/idle.seconds)/scaleGrants, "net-"+unit+"/grant")
+				b.ReportMetric(of(idle)/float64(n), unit+"/agent/min")
+			}
+			b.ReportMetric(scaleGrants/all.seconds, "grants/s")
+			b.ReportMetric(status.seconds, "s/status")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}

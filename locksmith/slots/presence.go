@@ -1,0 +1,110 @@
+package slots
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// Of the list of machines, a grant depends only on those without a status, and on those that later stages wait for. To find them
+// without reading thousands of others, each status of a listed machine has an empty presence key with the same lease. So counts
+// of keys can prove that a few machines are all that matter. If they do not, the grant reads the whole list.
+
+const (
+	presences = "/present/"
+	settled   = "settled" // in a presence key instead of the stage: no later stage waits for the machine. It sorts after all stages
+
+	maxExceptions = 1000 // missing machines of a group that are read one by one
+	readsAtOnce   = 120  // below etcd's limit for a transaction
+)
+
+// isAwaited reports whether later stages wait for the machine.
+func (s *Status) isAwaited() bool {
+	return s.Wanted != "" && !s.Spent || s.Undecided || s.State == verifyingState
+}
+
+func (g *Group) presenceOfStage(stage int) string {
+	return fmt.Sprintf("%s%02d/", g.keysOf(presences), stage)
+}
+
+func (g *Group) presenceKey(s *Status) string {
+	prefix := g.keysOf(presences) + settled + "/"
+	if s.isAwaited() {
+		prefix = g.presenceOfStage(min(max(0, s.Stage), MaxStage))
+	}
+	return prefix + url.QueryEscape(s.ID) + "/" + url.QueryEscape(strings.ToLower(s.Hostname))
+}
+
+// deletePresence returns the write that removes the presence key of a status, which may be nil, if s replaces it with another key.
+func (g *Group) deletePresence(s *Status, replaced *mvccpb.KeyValue) []clientv3.Op {
+	if replaced == nil {
+		return nil
+	}
+	if old, err := DecodeStatus(replaced); err == nil && g.presenceKey(&old) != g.presenceKey(s) {
+		return []clientv3.Op{clientv3.OpDelete(g.presenceKey(&old))}
+	}
+	return nil
+}
+
+// readExceptions adds to list the entries, statuses and marks of the group's holders and missing machines. isAll reports that
+// all its other machines are listed and alive, and that no machine before this stage is awaited.
+func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, stage int) (isAll bool, err error) {
+	count := func(part string) clientv3.Op {
+		return clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly())
+	}
+	found, revision, err := t.read(count(entries), count(agents), count(presences),
+		clientv3.OpGet(g.keysOf(presences), clientv3.WithRange(g.presenceOfStage(stage)), clientv3.WithCountOnly()),
+		clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(maxExceptions)))
+	if err != nil {
+		return false, err
+	}
+	listed, alive, present, awaited, marks := found[0].Count, found[1].Count, found[2].Count, found[3].Count, found[4]
+	if present != alive || awaited > 0 || marks.More { // agents of earlier releases have no presence key
+		return false, nil
+	}
+	if listed == present {
+		return true, nil
+	}
+	list.add(g.prefix, marks)
+	view := list.group(g.group)
+	for keys := range slices.Chunk(g.exceptionKeys(view, holders), readsAtOnce) {
+		var reads []clientv3.Op
+		for _, key := range keys {
+			reads = append(reads, clientv3.OpGet(key, clientv3.WithRev(revision)))
+		}
+		if err := t.readInto(list, reads...); errors.Is(err, rpctypes.ErrCompacted) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	c, silent := list.census(), int64(0)
+	for i := range view.Machines {
+		if !c.isAlive(&view.Machines[i]) {
+			silent++
+		}
+	}
+	return listed == present+silent, nil
+}
+
+// exceptionKeys returns the keys of the entries and statuses of holders, and of the marked machines of a view.
+func (g *Group) exceptionKeys(view *GroupView, holders []Record) []string {
+	keys := map[string]bool{}
+	add := func(id, hostname string) {
+		keys[g.entryKey(&Machine{Group: g.group, ID: id, Hostname: hostname})], keys[g.agentKey(id)], keys[g.cloneKey(id, hostname)] = true, true, true
+	}
+	for _, r := range holders {
+		add(r.ID, r.Hostname)
+	}
+	for _, mark := range view.marks {
+		add(mark.ID, mark.Hostname)
+	}
+	return slices.Sorted(maps.Keys(keys))
+}
