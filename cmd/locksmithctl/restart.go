@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -29,7 +30,8 @@ func newRestartCommand(s *session) *cobra.Command {
 		Short: "Restart a systemd unit when it is this machine's turn",
 		Long: `restart waits for a slot, restarts the systemd unit UNIT on this machine, waits until the unit has
 been active for --stable-for, and releases the slot. Run it on all machines at once: they restart the
-unit one after another.
+unit one after another. A unit that is stopped is started. An alias stands for the unit's own name.
+lock-restart@NAME reads flags from /etc/locksmith/restart-NAME.env, with NAME exactly as it is after the @.
 
 The machines share the slots of the group unit-<UNIT>, or of -group. A group has one slot unless
 set-max changes it. Instances of a template take turns too: the limit of unit-ceph-mon@.service is for
@@ -71,6 +73,7 @@ Exit codes:
 				return fmt.Errorf("--check: %w", err)
 			}
 			c.Unit, c.Zone = unitname.Full(args[0]), cmp.Or(c.Zone, s.agent.Machine.Zone)
+			c.Resolve(cmd.Context(), bus.Systemd{})
 			s.groupFlag = cmp.Or(s.groupFlag, unitname.Group(c.Unit))
 			return s.connected(cmd, "restarting "+c.Unit, func() error { return s.restartFailure(&c, s.restart(&c, release)) })
 		},
@@ -156,10 +159,8 @@ func (s *session) findGroups(ctx context.Context, c *restart.Config) error {
 	if err := s.site().AddTemplate(c); err != nil {
 		return err
 	}
-	if !s.cmd.Flags().Changed("prefix") {
-		if err := s.site().AddFormer(ctx, c); err != nil {
-			return err
-		}
+	if err := s.site().AddFormer(ctx, c, s.cmd.Flags().Changed("prefix")); err != nil {
+		return err
 	}
 	isAtHome := s.agent.Source == control.FromAgent
 	if s.agent.Source == control.FromFiles { // the package may be there only for its restarts
@@ -203,7 +204,14 @@ func (s *session) restartFailure(c *restart.Config, err error) error {
 	if errors.Is(err, restart.ErrKept) {
 		f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
 		if c.Former != nil {
-			f.hint += "\nThen run that again with -prefix " + slots.DefaultPrefix + "."
+			var flags []string
+			if c.FormerPrefix != "" {
+				flags = append(flags, "-prefix "+c.FormerPrefix)
+			}
+			if c.Former.Name() != c.Group.Name() {
+				flags = append(flags, "-group "+c.Former.Name())
+			}
+			f.hint += "\nThen run that again with " + strings.Join(flags, " ") + "."
 		}
 	}
 	if errors.Is(err, restart.ErrNoSlot) {

@@ -29,6 +29,7 @@ func unitsOf(c *config.Config, s *store) *units {
 // Prepare does what locksmithctl restart does without flags.
 func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
 	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // the unit sets it
+	c.Resolve(ctx, u)
 	if c.Group, err = slots.NewGroup(u.site.Store, u.site.Prefix, unitname.Group(c.Unit)); err != nil {
 		return err
 	}
@@ -38,5 +39,5 @@ func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
 	if err := u.site.AddTemplate(c); err != nil {
 		return err
 	}
-	return u.site.AddFormer(ctx, c)
+	return u.site.AddFormer(ctx, c, false)
 }

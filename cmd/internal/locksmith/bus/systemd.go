@@ -20,6 +20,7 @@ type Systemd struct{}
 
 // Unit is the state of a unit, in systemd's terms.
 type Unit struct {
+	ID         string // its own name, also if it was read by an alias
 	Load       string // loaded, not-found, masked, bad-setting, error
 	Active     string // active, reloading, inactive, failed, activating, deactivating
 	Sub        string // of the unit's type: running, exited, auto-restart, …
@@ -60,6 +61,7 @@ func (Systemd) Unit(ctx context.Context, name string) (u Unit, err error) {
 		"WantedBy": &u.WantedBy, "RequiredBy": &u.RequiredBy,
 	})
 	u.Invocation = hex.EncodeToString(id)
+	u.ID, _ = all["Id"].Value().(string)
 	u.Result, _ = all["Result"].Value().(string)
 	u.ExitStatus, _ = all["ExecMainStatus"].Value().(int32)
 	u.OneShot = all["Type"].Value() == "oneshot"

@@ -11,13 +11,13 @@ import (
 const healthInterval = 500 * time.Millisecond
 
 // awaitStable returns nil when the unit has been active for StableFor without another
-// start, and the check passes.
+// start, the check has passed, and the unit is still active.
 func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 	tick := time.Tick(healthInterval)
 	why := fmt.Errorf("%s was not stable for %v", c.Unit, c.StableFor)
 	var since time.Time // when the unit was first seen active
 	var invocation string
-	for checked := false; ; {
+	for checked, passed := false, false; ; {
 		u, err := systemd.Unit(ctx, c.Unit)
 		isDone := u.OneShot && u.Active == "inactive" && u.Result == "success"
 		switch {
@@ -31,9 +31,14 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 		case invocation != u.Invocation:
 			return fmt.Errorf("%s did not stay active: systemd started it again", c.Unit)
 		}
-		if isDone || time.Since(since) >= c.StableFor {
+		isStable := isDone || time.Since(since) >= c.StableFor
+		if passed || isStable && len(c.Check) == 0 && c.Health == nil {
+			return nil
+		}
+		if isStable {
 			if err = c.check(ctx); err == nil {
-				return nil
+				passed = true
+				continue // the unit may have died meanwhile
 			}
 			if !checked || ctx.Err() == nil { // an interrupted check says less than the one before it
 				why, checked = fmt.Errorf("%s: the check did not pass: %w", c.Unit, err), true

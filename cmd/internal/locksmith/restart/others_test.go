@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -22,6 +23,7 @@ func TestAmongOthers(t *testing.T) {
 		"a failed instance stops the rest":  testFailedInstance,
 		"an earlier release, same instance": testReleasedInstance,
 		"an earlier release, other prefix":  testFormerPrefix,
+		"an alias":                          testAlias,
 		"no shutdown during the restart":    testInhibits,
 		"a store that pauses":               testStorePauses,
 	} {
@@ -124,7 +126,7 @@ func testReleasedInstance(t *testing.T, f *fleet) {
 func testFormerPrefix(t *testing.T, f *fleet) {
 	moved := func(id string) Config {
 		c := f.config(id)
-		c.Group, c.Former = f.group("site", c.Group.Name()), c.Group
+		c.Group, c.Former, c.FormerPrefix = f.group("site", c.Group.Name()), c.Group, slots.DefaultPrefix
 		return c
 	}
 	a, released := moved("a"), f.config("b")
@@ -138,6 +140,39 @@ func testFormerPrefix(t *testing.T, f *fleet) {
 	f.mostDown(a)
 	f.free(a)
 	f.free(released)
+}
+
+// aliased is a service manager whose only unit has many names.
+type aliased struct{ fake }
+
+func (a *aliased) Unit(context.Context, string) (bus.Unit, error) {
+	u := well
+	u.ID = unit
+	return u, nil
+}
+
+func testAlias(t *testing.T, f *fleet) {
+	released := f.instance("c", "www.service")
+	released.Template = nil
+	if err := Run(t.Context(), released, &aliased{}); err == nil || !strings.Contains(err.Error(), "is an alias of "+unit) {
+		t.Errorf("Run of an alias that is not resolved returned %v", err)
+	}
+	f.mostDown(released) // its group has a history now
+	a, site := f.config("a"), Site{Store: f.server.NewClient(t).Client, Prefix: slots.DefaultPrefix}
+	a.Unit, a.Home = released.Unit, "web"
+	a.Resolve(t.Context(), &aliased{})
+	if err := site.AddFormer(t.Context(), &a, false); err != nil || a.Unit != unit {
+		t.Fatalf("the alias stands for %s: %v", a.Unit, err)
+	}
+	for _, other := range []Config{f.config("b"), released} {
+		if most := f.mostDown(a, other); most != 1 {
+			t.Errorf("beside %s, %d units were down at once, want 1", other.Unit, most)
+		}
+	}
+	if _, _, err := a.Group.Fleet.ChangePolicy(t.Context(), func(p *slots.Policy) { p.Max = new(1) }); err != nil {
+		t.Fatal(err)
+	}
+	f.mostDown(a) // its two slots count once
 }
 
 func testInhibits(t *testing.T, f *fleet) {

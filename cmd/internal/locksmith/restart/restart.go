@@ -61,9 +61,13 @@ type Config struct {
 	Inhibit func(context.Context) (release func(), err error)
 	// Template is the group of the unit's template, whose instances take turns.
 	Template *slots.Group
-	// Former is Group below the prefix where earlier releases take their turns, if that is another one. The restart
-	// holds a slot in both.
+	// Alias is the name by which the unit was asked for, if that is not its own. See [Config.Resolve].
+	Alias string
+	// Former is the group in which earlier releases take their turns, if that is another one: it is below the default
+	// prefix, or named after the alias. The restart holds a slot in both.
 	Former *slots.Group
+	// FormerPrefix is the prefix of Former, if that is not the one of Group.
+	FormerPrefix string
 }
 
 // Waits begins the lines of Config.Report that say what a restart waits for.
@@ -97,6 +101,9 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 	}
 	if st.Load != "loaded" {
 		return fmt.Errorf("%w %s: systemd reports %s", ErrNoUnit, c.Unit, st.Load)
+	}
+	if st.ID != "" && st.ID != c.Unit { // the limits and the quorum go by the name
+		return fmt.Errorf("%s is an alias of %s: try again", c.Unit, st.ID)
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.Wait)
 	defer cancel()

@@ -117,33 +117,34 @@ func isKept(t *testing.T, err error, words string) {
 // TestRun runs each case in a synctest bubble, so that no wait takes time.
 func TestRun(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *fleet){
-		"one after another":                         testOneAfterAnother,
-		"first come, first served":                  testInTurn,
-		"the next in the queue crashes":             testNextCrashes,
-		"a failure stops the others":                testFailureStops,
-		"the next restart takes over a kept slot":   testTakeOver,
-		"a unit that does not stay active":          testNotStable,
-		"a check that passes later":                 testCheckPasses,
-		"a check that never passes":                 testCheckFails,
-		"interrupted while waiting":                 testInterruptedWaiting,
-		"blocked before and with the slot":          testBlocked,
-		"a paused group":                            testPaused,
-		"interrupted with a kept slot":              testInterruptedTakeOver,
-		"interrupted during the restart":            testInterrupted,
-		"a restart that never ends":                 testDeadline,
-		"killed while waiting":                      testReleaseWaiting,
-		"killed before the restart":                 testReleaseHeld,
-		"killed during the restart":                 testReleaseUnderWay,
-		"cleaning up releases no other slot":        testReleaseOthers,
-		"a missing unit":                            testNotFound,
-		"a slot taken by hand":                      testByHand,
-		"a slot of a machine with the same id":      testClone,
-		"repeats a restart under another host name": testRenamed,
-		"a slot that an operator releases":          testSlotReleased,
-		"two units of a group on one machine":       testSameMachine,
-		"lost answers":                              testLostAnswers,
-		"no answer of the store at the end":         testStoreGone,
-		"no answer of the store at the beginning":   testStoreSilent,
+		"one after another":                           testOneAfterAnother,
+		"first come, first served":                    testInTurn,
+		"the next in the queue crashes":               testNextCrashes,
+		"a failure stops the others":                  testFailureStops,
+		"the next restart takes over a kept slot":     testTakeOver,
+		"a unit that does not stay active":            testNotStable,
+		"a check that passes later":                   testCheckPasses,
+		"a unit that dies during a check that passes": testDiesDuringCheck,
+		"a check that never passes":                   testCheckFails,
+		"interrupted while waiting":                   testInterruptedWaiting,
+		"blocked before and with the slot":            testBlocked,
+		"a paused group":                              testPaused,
+		"interrupted with a kept slot":                testInterruptedTakeOver,
+		"interrupted during the restart":              testInterrupted,
+		"a restart that never ends":                   testDeadline,
+		"killed while waiting":                        testReleaseWaiting,
+		"killed before the restart":                   testReleaseHeld,
+		"killed during the restart":                   testReleaseUnderWay,
+		"cleaning up releases no other slot":          testReleaseOthers,
+		"a missing unit":                              testNotFound,
+		"a slot taken by hand":                        testByHand,
+		"a slot of a machine with the same id":        testClone,
+		"repeats a restart under another host name":   testRenamed,
+		"a slot that an operator releases":            testSlotReleased,
+		"two units of a group on one machine":         testSameMachine,
+		"lost answers":                                testLostAnswers,
+		"no answer of the store at the end":           testStoreGone,
+		"no answer of the store at the beginning":     testStoreSilent,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, &fleet{t, coordtest.Start(t)}) })
@@ -345,6 +346,15 @@ func testCheckPasses(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 	f.free(c)
+}
+
+func testDiesDuringCheck(t *testing.T, f *fleet) {
+	c, systemd := f.config("a"), &fake{}
+	c.Health = func(context.Context) error {
+		systemd.after = []bus.Unit{{Load: "loaded", Active: "active", Invocation: "2"}}
+		return nil
+	}
+	isKept(t, Run(t.Context(), c, systemd), "systemd started it again")
 }
 
 func testCheckFails(t *testing.T, f *fleet) {

@@ -21,6 +21,16 @@ import (
 // Inhibitor is the name under which a restart blocks shutdowns.
 const Inhibitor = "locksmithctl restart"
 
+// Resolve replaces an alias in c.Unit by the unit's own name, so that all names of a unit have the same rules. If systemd does
+// not answer, [Run] says so.
+func (c *Config) Resolve(ctx context.Context, systemd Systemd) {
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
+	defer cancel()
+	if u, err := systemd.Unit(ctx, c.Unit); err == nil && u.ID != "" && u.ID != c.Unit {
+		c.Unit, c.Alias = u.ID, c.Unit
+	}
+}
+
 // Site is the store of a restart, and what the settings of the machine say about it.
 type Site struct {
 	Store       *clientv3.Client
@@ -78,13 +88,20 @@ func (s *Site) AddTemplate(c *Config) (err error) {
 	return err
 }
 
-// AddFormer sets c.Former, if the site has another prefix than the default and restarts have used the group there: earlier releases
-// do so whatever the agent's prefix is.
-func (s *Site) AddFormer(ctx context.Context, c *Config) error {
-	if s.Prefix == slots.DefaultPrefix {
+// AddFormer sets c.Former, if earlier releases take their turns in another group, and restarts have used that. They go by the name
+// that they are given. Unless they are given a prefix too, they use the default one, whatever the agent's is.
+func (s *Site) AddFormer(ctx context.Context, c *Config, isPrefixGiven bool) error {
+	prefix, name := slots.DefaultPrefix, c.Group.Name()
+	if isPrefixGiven {
+		prefix = s.Prefix
+	}
+	if c.Alias != "" && name == unitname.Group(c.Unit) {
+		name = unitname.Group(c.Alias)
+	}
+	if prefix == s.Prefix && name == c.Group.Name() {
 		return nil
 	}
-	former, err := slots.NewGroup(s.Store, slots.DefaultPrefix, c.Group.Name())
+	former, err := slots.NewGroup(s.Store, prefix, name)
 	if err != nil {
 		return err
 	}
@@ -94,6 +111,9 @@ func (s *Site) AddFormer(ctx context.Context, c *Config) error {
 	}
 	if len(events) > 0 {
 		c.Former = former
+	}
+	if c.Former != nil && prefix != s.Prefix {
+		c.FormerPrefix = prefix
 	}
 	return err
 }

@@ -102,8 +102,12 @@ func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
 // former returns the configuration for the slot of Former.
 func (c *Config) former() *Config {
 	f := *c
-	f.Group, f.Home = c.Former, ""
-	f.Report = func(line string) { c.Report(line + " (prefix " + slots.DefaultPrefix + ")") }
+	f.Group, f.Unit = c.Former, cmp.Or(c.Alias, c.Unit)
+	where := "group " + c.Former.Name()
+	if c.FormerPrefix != "" {
+		f.Home, where = "", "prefix "+c.FormerPrefix
+	}
+	f.Report = func(line string) { c.Report(line + " (" + where + ")") }
 	return &f
 }
 

@@ -1,0 +1,137 @@
+package slots
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/recipes/coordtest"
+)
+
+// TestOnlyTheFrontWakes: a grant wakes one waiter of its zone that was far, and none of the others.
+func TestOnlyTheFrontWakes(t *testing.T) {
+	t.Parallel()
+	onEachStore(t, func(t *testing.T, endpoint string) {
+		const zones, size = 2, 2 * (nearPlaces + 3)
+		g := newGroup(t, newClient(t, endpoint), DefaultGroup)
+		setPolicy(t, g, Policy{Max: at(1), PerZone: 1})
+		holder := acquire(t, g, "holder")
+		var waiters []*Waiter
+		ask := func(i int) error {
+			waiters[i].Watch(t.Context())
+			_, err := waiters[i].Acquire(t.Context(), Record{ID: fmt.Sprint(i), Zone: fmt.Sprint(i % zones)}, noon)
+			waiters[i].Watch(t.Context())
+			return err
+		}
+		wantAwake := func(want ...int) {
+			t.Helper()
+			for i, w := range waiters {
+				if isNear := i < zones*nearPlaces || slices.Contains(want, i); w.CanSleep(noon) == isNear || w.CanSleep(noon.Add(farPoll)) {
+					t.Errorf("waiter %d can sleep: %t", i, !isNear)
+				}
+			}
+		}
+		for i := range size {
+			waiters = append(waiters, &Waiter{Group: sibling(g, g.Name()), Foreign: func(Record) string { return "" }})
+			t.Cleanup(waiters[i].Detach)
+			if err := ask(i); !errors.Is(err, ErrFull) {
+				t.Fatal(err)
+			}
+		}
+		wantAwake()
+		release(t, holder)
+		must(t, ask(0))
+		const next = zones * nearPlaces
+		select {
+		case <-waiters[next].Watch(t.Context()):
+		case <-time.After(time.Minute):
+			t.Fatal("the grant has not woken the waiter that watches its machine")
+		}
+		wantAwake(next)
+		_ = ask(next)
+		wantAwake(next)
+	})
+}
+
+// TestGrantReadsOnlyExceptions: neither a later stage nor missing machines make the winner read the list.
+func TestGrantReadsOnlyExceptions(t *testing.T) {
+	t.Parallel()
+	const size = 100
+	var read atomic.Int64
+	g := newGroup(t, newClient(t, coorddtest.Start(t), countKeys(&read)), DefaultGroup)
+	setPolicy(t, g, Policy{Max: at(3), CountMissing: true})
+	var all []*fakeAgent
+	for i := range size {
+		all = append(all, boot(t, g, Status{ID: fmt.Sprint(i), Stage: 2 * i / size, Wanted: "a kernel"}))
+	}
+	for _, canary := range all[:size/2] {
+		canary.Wanted = ""
+		canary.report()
+	}
+	all[size/2].crash()
+	newFakeMonitor(t, g).run(statusTTL)
+	for i, refusal := range []Refusal{"", "", RefusedFull} {
+		want := all[size-1-i].queue()
+		read.Store(0)
+		turn(t, g, want, noon, refusal)
+		if n := read.Load(); n > size/4 {
+			t.Errorf("machine %s has read %d keys", want.ID, n)
+		}
+		all[size-1-i].crash() // it is down
+	}
+}
+
+// TestExceptionsDecideLikeTheList compares a machine's decision with that on a whole snapshot, while agents come, change and go.
+func TestExceptionsDecideLikeTheList(t *testing.T) {
+	t.Parallel()
+	client, proven := coordtest.Start(t).NewClient(t).Client, 0
+	for seed := range uint64(20) {
+		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
+		setPolicy(t, g, Policy{Max: at(1 + rng.IntN(2)), CountMissing: rng.IntN(2) == 0})
+		want, agents := boot(t, g, Status{ID: "asks", Stage: 1, Wanted: "a kernel"}).queue(), map[string]*fakeAgent{}
+		want.Group = g.Name()
+		for step := range 20 {
+			disturb(t, g, rng, agents)
+			s, asks := snapshot(t, g), sibling(g, g.Name())
+			asks.DryRun()
+			_, planned := s.Turns(g.Name(), noon).Next(&want)
+			if _, err := asks.AcquireInTurn(t.Context(), want, noon); (err == nil) != (planned == nil) {
+				t.Fatalf("seed %d, step %d: the machine gets %v, the plan says %v", seed, step, err, planned)
+			}
+			if isAll, _ := g.readExceptions(g.begin(t.Context(), "test"), newSnapshot(0), nil, 1); isAll {
+				proven++
+			}
+		}
+	}
+	if proven == 0 {
+		t.Error("counts have never replaced the list")
+	}
+}
+
+// disturb changes one of a few machines, some of which share an id.
+func disturb(t *testing.T, g *Group, rng *rand.Rand, agents map[string]*fakeAgent) {
+	t.Helper()
+	n := rng.IntN(4)
+	s := Status{ID: fmt.Sprint("id-", n%3), Hostname: fmt.Sprint("host-", n), Stage: rng.IntN(3), Wanted: []string{"", "", "a kernel"}[rng.IntN(3)]}
+	switch a, event := agents[s.Hostname], rng.IntN(8); {
+	case event == 0:
+		newFakeMonitor(t, g).run(statusTTL)
+	case a == nil && event == 1: // an agent of an earlier release
+		a = &fakeAgent{s, t, g, newLease(t, g.client)}
+		must(t, g.write(t.Context(), "report", g.putStatus(&machineKeys{}, a.lease, &Status{ID: "released-" + s.Hostname, Wanted: s.Wanted})...))
+		agents[s.Hostname] = a
+	case a == nil, event == 1: // the lease of the last agent may remain
+		agents[s.Hostname] = boot(t, g, s)
+	case event < 4:
+		a.crash()
+		delete(agents, s.Hostname)
+	default:
+		a.Wanted, a.Undecided = s.Wanted, event == 4
+		a.report()
+	}
+}
