@@ -146,7 +146,7 @@ func (c *child) protect(hold *recipes.Hold) (again <-chan time.Time) {
 
 	margin := min(max(time.Duration(c.options.ttlSeconds)*time.Second/20, minKillMargin), maxKillMargin)
 	remaining := hold.Remaining()
-	late := fmt.Errorf("the cluster has not answered in time, and another client may get the lock in %v", remaining.Round(time.Millisecond))
+	late := fmt.Errorf("the cluster has not renewed the session in time, and another client may get the lock in %v", remaining.Round(time.Millisecond))
 	if remaining <= margin {
 		c.why, c.did = whyLostOr(hold, late), "killed"
 		c.forward(os.Kill)

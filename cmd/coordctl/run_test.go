@@ -237,7 +237,7 @@ func TestRunEndsBeforeAnotherMayHold(t *testing.T) {
 		if code := b.end(t); code != exitLost {
 			t.Errorf("%s: exit code %d, want %d", did, code, exitLost)
 		}
-		want := regexp.MustCompile(`the cluster has not answered in time, and another client may get the lock in [0-9.]+m?s; ` + did + ` sh\n`)
+		want := regexp.MustCompile(`the cluster has not renewed the session in time, and another client may get the lock in [0-9.]+m?s; ` + did + ` sh\n`)
 		if text := b.stderr.String(); !want.MatchString(text) {
 			t.Errorf("%s: stderr does not give the reason: %s", did, text)
 		}
