@@ -130,7 +130,10 @@ class Client:
 
             def finish() -> None:
                 hold.check()
-                hold._session.call("sessions/finishrun", run, insist=True)
+                try:
+                    hold._session.call("sessions/finishrun", run, insist=True)
+                except UnavailableError as error:  # which would look as if the job had not begun
+                    raise LostError(f"lost {name}: the job has run, but that may not be recorded: {error}") from None
 
             hold.check()
             try:

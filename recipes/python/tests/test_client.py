@@ -64,6 +64,13 @@ class ClientTest(unittest.TestCase):
             self.client.run_once(self.id(), due, lambda _: signal.raise_signal(signal.SIGINT))
         self.assertTrue(self.client.run_once(self.id(), due, lambda _: None, wait=0))
 
+    def test_outage_after_the_job_differs_from_one_before_it(self) -> None:
+        def job(hold: coordd.Hold) -> None:
+            hold._session.call = mock.Mock(side_effect=coordd.UnavailableError("no member answers"))  # type: ignore[method-assign]
+
+        with self.assertRaisesRegex(coordd.LostError, "the job has run"):
+            self.client.run_once(self.id(), datetime(2024, 1, 1, tzinfo=timezone.utc), job)
+
     def test_job_that_only_returns_its_work_is_not_recorded(self) -> None:
         due, coroutine = datetime(2024, 1, 1, tzinfo=timezone.utc), asyncio.sleep(0)
         self.addCleanup(coroutine.close)
