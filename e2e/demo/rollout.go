@@ -107,6 +107,9 @@ func (d *demo) locksmithctl(t *experiment.T, args ...string) (stdout string, cod
 	} else if !ok {
 		t.Check(err)
 	}
+	if args[0] == "policy" { // it lists all settings
+		out = nil
+	}
 	for line := range strings.Lines(string(out)) {
 		fmt.Printf("%18s%s", "", line)
 	}

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
@@ -120,6 +121,7 @@ func (m *Machine) Boot() {
 	defer log.Close()
 	cmd := m.Command()
 	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Cancel = nil // it runs until Crash, however long the test takes
 	harness.Must(m.t, cmd.Start())
 	m.agent = cmd
 }
@@ -131,6 +133,14 @@ func (m *Machine) Crash() {
 		_ = m.agent.Wait() // it was killed
 		m.agent = nil
 	}
+}
+
+// Stop shuts the machine down. Its agent has time to say so.
+func (m *Machine) Stop() {
+	m.t.Helper()
+	harness.Must(m.t, m.agent.Process.Signal(syscall.SIGTERM))
+	harness.Must(m.t, m.agent.Wait())
+	m.agent = nil
 }
 
 // Want requests a reboot.

@@ -95,7 +95,7 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 		p.Why = withReasons("it has had a slot for more than "+limit, r.Reason)
 	case action != "reboot":
 		p.Why = "its " + action + " has not ended within " + limit
-	case r.Phase == slots.Rebooting && !hasAgent:
+	case r.Phase == slots.Rebooting: // the status of its agent may outlast it by a minute
 		p.Why = "it has not come back within " + limit + " of its reboot"
 	case r.TakenBy == slots.TakenByAgent && !hasAgent:
 		p.Why = "it has a slot, and its agent does not respond"
