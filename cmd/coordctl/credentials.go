@@ -162,9 +162,7 @@ func (i *issuer) inspect(r request) error {
 	if err != nil {
 		return err
 	}
-	i.isMoving = slices.ContainsFunc(view.GetMembers(), func(m *coordv1.MemberView) bool {
-		return m.GetState() != nil && (m.GetState().GetSecret() == nil || m.GetState().GetSecret().GetAllowPlain())
-	}) || slices.ContainsFunc(view.GetObservers(), func(o *coordv1.Observer) bool { return o.GetSecret().GetAllowPlain() })
+	i.isMoving = !view.RefusesStrangers()
 	if len(i.folder.endpoints) == 0 {
 		i.folder.endpoints = clientURLs(view.GetMembers())
 	}

@@ -30,9 +30,10 @@ type site struct{ *harness.Protected }
 func TestCredentials(t *testing.T) {
 	t.Parallel()
 	s := site{harness.StartProtected(t, 1)}
+	t.Run("the agent of a member", s.testMembersAgent)
 	t.Run("the manual", s.testManual) // turns users on
 	for name, test := range map[string]func(*testing.T){
-		"a machine": s.testMachine, "agents": s.testAgents, "an application": s.testApplication, "the backup": s.testBackup,
+		"a machine": s.testMachine, "an agent": s.testAgent, "an application": s.testApplication, "the backup": s.testBackup,
 		"a new password": s.testRenew, "a deleted user": s.testDeletedUser, "mistakes": s.testMistakes,
 		"a failure half-way": s.testRepeat, "the console": s.testConsole,
 	} {
@@ -123,33 +124,59 @@ func (s site) testMachine(t *testing.T) {
 	s.expect(t, "locksmithctl --credentials m2 --group any policy --max 9")
 }
 
-// testAgents lets a machine with a folder and one with the secret reboot.
-func (s site) testAgents(t *testing.T) {
-	for name, store := range map[string]string{
-		"a1": "{credentials: " + s.NewCredentials(t, "a1", "--role", "reboots") + "}",
-		"a2": "{secret_file: " + s.SecretFile + ", endpoints: ['" + s.Members[0].ClientURL + "']}",
-	} {
-		m := agenttest.New(t, name)
-		m.Set("store", store)
-		m.Set("machine.group", name)
-		m.Boot()
-		if name == "a1" { // the agent follows
-			m.AwaitLog("started")
-			s.Coordctl(t, "credentials", "renew", name)
-			m.AwaitLog("reloaded the settings")
-		}
-		m.Want()
-		m.AwaitDown()
-		m.Boot()
-		harness.Await(t, name+" keeps its slot", func() bool {
-			return strings.TrimSpace(s.Coordctl(t, "get", "--prefix", "locksmith/slots/holders/"+name+"/")) == ""
-		})
-		follower := s.Command(t, harness.Locksmithctl, "history")
-		follower.Env = append(follower.Env, "LOCKSMITHD_CONFIG="+m.Path("settings.yaml"))
-		if out, err := follower.CombinedOutput(); err != nil || !strings.Contains(string(out), "returned") {
-			t.Errorf("locksmithctl with the settings of %s: %v\n%s", name, err, out)
+// bootAgent starts a machine that follows rollouts, in a group of its name.
+func (s site) bootAgent(t *testing.T, name, store string) *agenttest.Machine {
+	t.Helper()
+	m := agenttest.New(t, name)
+	m.Configure("{rollouts: {reboot: true}, machine: {group: " + name + "}, store: " + store + "}")
+	m.Boot()
+	harness.Await(t, "the agent does not report", func() bool {
+		return strings.Contains(s.Coordctl(t, "get", "--prefix", "locksmith/agents/"+name+"/"), `"idle"`)
+	})
+	return m
+}
+
+// onMachine runs locksmithctl with the settings of an agent.
+func (s site) onMachine(t *testing.T, m *agenttest.Machine, args ...string) (string, error) {
+	t.Helper()
+	cmd := s.Command(t, harness.Locksmithctl, args...)
+	cmd.Env = append(cmd.Env, "LOCKSMITHD_CONFIG="+m.Path("settings.yaml"))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// finishRollout lets a machine reboot, and waits there for the end of its rollout.
+func (s site) finishRollout(t *testing.T, m *agenttest.Machine) {
+	t.Helper()
+	m.AwaitDown()
+	m.Boot()
+	if out, err := s.onMachine(t, m, "rollout", "wait"); err != nil {
+		t.Errorf("rollout wait: %v\n%s", err, out)
+	}
+}
+
+// testMembersAgent is the guide for three machines, which leaves users off.
+func (s site) testMembersAgent(t *testing.T) {
+	m := s.bootAgent(t, "a1", "{secret_file: "+s.SecretFile+", endpoints: ['"+s.Members[0].ClientURL+"']}")
+	if out, err := s.onMachine(t, m, "rollout", "start"); err != nil {
+		t.Fatalf("rollout start: %v\n%s", err, out)
+	}
+	s.finishRollout(t, m)
+}
+
+func (s site) testAgent(t *testing.T) {
+	m := s.bootAgent(t, "a2", "{credentials: "+s.NewCredentials(t, "a2", "--role", "reboots")+"}")
+	s.Coordctl(t, "credentials", "renew", "a2")
+	m.AwaitLog("reloaded the settings")
+	wantRefused := func(verb string) {
+		if out, _ := s.onMachine(t, m, "rollout", verb); !strings.Contains(out, "permission denied") {
+			t.Errorf("rollout %s by the machine: %s", verb, out)
 		}
 	}
+	wantRefused("start")
+	s.expect(t, "locksmithctl --credentials alice --group a2 rollout start")
+	wantRefused("cancel")
+	s.finishRollout(t, m)
 }
 
 func (s site) testApplication(t *testing.T) {
@@ -268,6 +295,18 @@ func (s site) testMistakes(t *testing.T) {
 		s.expect(t, program+"--credentials taken --cacert taken/ca.pem", "exclude")
 		s.expect(t, program+"--credentials taken $root", "secret")
 	}
+}
+
+// TestCredentialsDuringAMove: clients that have no credentials yet must go on working.
+func TestCredentialsDuringAMove(t *testing.T) {
+	t.Parallel()
+	s := site{harness.StartProtected(t, 1, "--allow-plain")}
+	s.expect(t, "coordctl $root credentials new shop --prefix /shop/", "Users stay off")
+	client := connectWith(t, filepath.Join(s.Dir, "shop"))
+	harness.Put(t, client, "/shop/x", "before")
+	s.expect(t, "coordctl $root auth status", "false")
+	s.expect(t, "coordctl $root auth enable")
+	harness.Put(t, client, "/shop/x", "after")
 }
 
 // testRepeat makes the state that a command leaves if it dies after it has added the user.

@@ -22,14 +22,15 @@ const (
 	application = writer // --prefix /b/ --locks
 )
 
-// forOperators are the routes of locksmith that a machine may not use.
+// forOperators are the routes of locksmith that a machine may not use. Requests that cannot succeed fail before they
+// write, so TestCredentials tests those of rollouts.
 var forOperators = []string{"set-max", "set-schedule", "hold", "unhold"}
 
 // withCredentials returns a row with the answers for a machine and an application.
 func (r row) withCredentials() row {
 	_, route, isLocksmith := strings.Cut(r.method, " /locksmith/v1/")
 	switch {
-	case isLocksmith && !slices.Contains(forOperators, route):
+	case isLocksmith && (r.rule.fails != "" || !slices.Contains(forOperators, route)):
 		r.rule.gets[machine] = served
 	case r.method == "coord.v1.Sessions/Open": // it reads the epoch and grants a lease
 		r.rule.gets[machine] = served
@@ -48,19 +49,22 @@ func TestGuardsWithASecret(t *testing.T) {
 	r := launch(t, cluster.Spec{Size: 3, SecretFile: file})
 	asRoot, err := secret.RootConfig(file)
 	harness.Must(t, err)
-	r.connectAll(t, asRoot)
-	r.admin = harness.Connect(t, clientv3.Config{Endpoints: []string{r.leader.ClientURL}, TLS: asRoot})
+	r.admin = harness.Connect(t, clientv3.Config{Endpoints: r.cluster.Endpoints(), TLS: asRoot})
+	leader, err := r.cluster.Leader(harness.Context(t), r.admin)
+	harness.Must(t, err)
+	r.admin.SetEndpoints(leader.ClientURL)
+	c := harness.Protected{Cluster: &cluster.Cluster{Members: r.cluster.Members}, SecretFile: file, Dir: t.TempDir()} // without the learner
+	r.dial(t, leader, asRoot)
 	r.take(t, []step{{"etcdserverpb.Auth/RoleAdd", `{"name": "reader"}`}, {"etcdserverpb.Auth/RoleAdd", `{"name": "writer"}`}})
 	r.names["v2Index"] = "1" // the v2 API accepts no certificate
 	r.prepareByGRPC(t)
 	r.addLearner(t)
 	withoutCertificate, err := secret.ClientConfig(file)
 	harness.Must(t, err)
-	r.connectAll(t, withoutCertificate)
+	r.dial(t, leader, withoutCertificate)
 	r.tokens[impostor] = "no-token.5"
 	t.Run("users are off", r.testOnlyRootIsServed)
 
-	c := harness.Protected{Cluster: &cluster.Cluster{Members: r.cluster.Members[:3]}, SecretFile: file, Dir: t.TempDir()}
 	for as, dir := range map[caller]string{
 		machine:     c.NewCredentials(t, "web-7", "--role", "reboots"),
 		application: c.NewCredentials(t, "shop", "--prefix", "/b/", "--locks"),
@@ -72,22 +76,19 @@ func TestGuardsWithASecret(t *testing.T) {
 	r.state = r.look(t)
 	for _, row := range table {
 		row = row.withCredentials()
-		questions := slices.DeleteFunc(row.questions(t, r.follower), func(q question) bool { return q.as == root })
+		questions := slices.DeleteFunc(row.questions(t, r.leader), func(q question) bool { return q.as == root })
 		t.Run(row.method, func(t *testing.T) { r.testRow(t, row, questions) })
 	}
 }
 
-// connectAll replaces the connections to the members. Any of them may lead.
-func (r *fixture) connectAll(t *testing.T, secure *tls.Config) {
+// dial replaces the connections to the leader.
+func (r *fixture) dial(t *testing.T, leader *cluster.Member, secure *tls.Config) {
 	t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(leader.ClientURL, "https://"), credentials.RequireTLS(secure)...)
+	harness.Must(t, err)
+	t.Cleanup(func() { conn.Close() })
+	r.leader = &member{Member: leader, role: "the leader", conn: conn}
 	r.web = harness.NewHTTPClient(t, &http.Transport{TLSClientConfig: secure.Clone(), MaxIdleConnsPerHost: atOnce})
-	for i, at := range []**member{&r.leader, &r.follower} {
-		m := r.cluster.Members[i]
-		conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(m.ClientURL, "https://"), credentials.RequireTLS(secure)...)
-		harness.Must(t, err)
-		t.Cleanup(func() { conn.Close() })
-		*at = &member{Member: m, role: m.Name, conn: conn}
-	}
 }
 
 // testOnlyRootIsServed checks that a caller gets nothing while users are off that it would not get otherwise.
@@ -95,7 +96,7 @@ func (r *fixture) testOnlyRootIsServed(t *testing.T) {
 	r.state = r.look(t)
 	var all []question
 	for _, row := range table {
-		all = append(all, slices.DeleteFunc(row.questions(t, r.follower), func(q question) bool {
+		all = append(all, slices.DeleteFunc(row.questions(t, r.leader), func(q question) bool {
 			return q.as > impostor || row.rule.gets[q.as] == served
 		})...)
 	}

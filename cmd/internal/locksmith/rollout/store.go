@@ -140,7 +140,7 @@ func decode(kv *mvccpb.KeyValue, value any) error {
 	return nil
 }
 
-// HasUsers reports whether the store asks its clients who they are.
+// HasUsers reports whether the store asks its clients who they are. A cluster with a secret does so also while users are off.
 func (s *Store) HasUsers(ctx context.Context) (bool, error) {
 	if s.hasUsers != nil {
 		return *s.hasUsers, nil
@@ -155,6 +155,8 @@ func (s *Store) HasUsers(ctx context.Context) (bool, error) {
 		return true, nil
 	case err != nil:
 		return false, fmt.Errorf("ask whether the store has users: %w", err)
+	case resp.Enabled:
+		return true, nil
 	}
-	return resp.Enabled, nil
+	return s.servesOnlyRoot(ctx)
 }
