@@ -74,18 +74,21 @@ func (s *session) readAccess(cfg *clientv3.Config) (err error) {
 	return nil
 }
 
-// explainRefusal replaces the advice about --user if the user comes from a folder.
-func (s *session) explainRefusal(err error) error {
-	if _, explained := errors.AsType[*advisedError](err); explained || s.folder == "" || s.user != "" {
+// explainRefusal replaces advice that does not fit a cluster with a secret.
+func (r request) explainRefusal(err error) error {
+	if _, explained := errors.AsType[*advisedError](err); explained || !r.isProtected() {
 		return err
 	}
-	switch {
-	case errors.Is(err, rpctypes.ErrAuthFailed):
-		return &advisedError{err, fmt.Sprintf("the user was deleted, or has another password than that in %s; run `coordctl credentials new` or `renew` on a member", s.folder)}
-	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return &advisedError{err, fmt.Sprintf("no role of the user in %s permits it; run this on a member, or give other --credentials", s.folder)}
+	switch denied := errors.Is(err, rpctypes.ErrPermissionDenied); {
 	case errors.Is(err, rpctypes.ErrUserEmpty):
 		return &advisedError{err, "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"}
+	case r.folder == "" || r.user != "":
+	case errors.Is(err, rpctypes.ErrAuthFailed):
+		return &advisedError{err, fmt.Sprintf("the user was deleted, or has another password than that in %s; run `coordctl credentials new` or `renew` on a member", r.folder)}
+	case denied && (r.cmd.Name() == "lock" || r.cmd.Name() == "elect"):
+		return &advisedError{err, fmt.Sprintf("this needs credentials with --locks and --prefix %s/", r.arg(0))}
+	case denied:
+		return &advisedError{err, fmt.Sprintf("no role of the user in %s permits it; run this on a member, or give other --credentials", r.folder)}
 	}
 	return err
 }

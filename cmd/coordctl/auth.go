@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -15,19 +16,7 @@ var authCommand = command{
 	example: `  coordctl user add root
   coordctl auth enable
   coordctl --user root auth disable`,
-	sub: []command{{
-		use:   "enable",
-		short: "Enable authentication",
-		long: `Enable authentication: from now on the cluster accepts only requests of known users.
-
-Create the user root first, with a password. If root does not have the role root, which permits everything, this command
-creates and grants it. Without a password, root needs a TLS client certificate with the common name root.
-The holder of a cluster's secret is root, and need not create it.`,
-		example: `  coordctl user add root
-  coordctl auth enable`,
-		formats: allFormats,
-		run:     func(r request) error { return r.call(enableAuth) },
-	}, {
+	sub: []command{withFlags(authEnableCommand), {
 		use:     "disable",
 		short:   "Disable authentication: every client may do everything",
 		example: `  coordctl --user root auth disable`,
@@ -49,6 +38,32 @@ The holder of a cluster's secret is root, and need not create it.`,
 			}), err
 		},
 	}},
+}
+
+func authEnableCommand(f *pflag.FlagSet) command {
+	force := f.Bool("force", false, "in a cluster with a secret, enable it although holders would lose their locks")
+	return command{
+		use:   "enable",
+		short: "Enable authentication",
+		long: `Enable authentication: from now on the cluster accepts only requests of known users.
+
+Create the user root first, with a password. If root does not have the role root, which permits everything, this command
+creates and grants it. Without a password, root needs a TLS client certificate with the common name root.
+The holder of a cluster's secret is root, and need not create it.`,
+		example: `  coordctl user add root
+  coordctl auth enable`,
+		formats: allFormats,
+		run: func(r request) error {
+			return r.connect(r.endpoints, func(r request) error {
+				if r.isProtected() && !*force {
+					if err := checkLocksSurvive(r); err != nil {
+						return err
+					}
+				}
+				return r.timed(enableAuth)
+			})
+		},
+	}
 }
 
 // enableAuth also warns if root cannot log in with a password, or if its password is empty. Only a login attempt shows

@@ -53,7 +53,9 @@ The first use turns users on. After a failure, run the same command again.
   --role operator   a person or script that also changes those
   --role root       everything. The backup needs it, and so does managing members and users
   --prefix /shop/   reading and writing the keys that begin with /shop/
-  --locks           all locks, elections and queues. 'coordctl lock NAME' and 'run' also need --prefix NAME/
+  --locks           all locks, elections and queues. 'coordctl lock NAME' and 'elect NAME' also need --prefix NAME/
+
+A new role reboots limits the prefixes that it writes, so that no machine can fill the store: see 'coordctl limit'.
 
 Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
 --credentials.`,

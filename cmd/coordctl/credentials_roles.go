@@ -31,7 +31,7 @@ const (
 	startSlots    = recipes.DefaultSemaphorePrefix + "/starting/" // of 50-start-slot.conf
 
 	// maxBytesOfMachines limits each prefix that machines write, so that none of them can fill the store.
-	maxBytesOfMachines = 128 << 20
+	maxBytesOfMachines = 100_000_000
 )
 
 // rights are the flags that say what new credentials may do.
@@ -81,6 +81,17 @@ type role struct {
 type permit struct {
 	kind     authpb.Permission_Type
 	key, end string
+}
+
+func (p permit) has(key string) bool {
+	return key == p.key || key > p.key && (key < p.end || p.end == "\x00")
+}
+
+func permitsOf(role *clientv3.AuthRoleGetResponse) (all []permit) {
+	for _, p := range role.Perm {
+		all = append(all, permit{p.PermType, string(p.Key), string(p.RangeEnd)})
+	}
+	return all
 }
 
 func permitPrefix(kind authpb.Permission_Type, prefix string) permit {
@@ -140,17 +151,13 @@ func (w *rights) named(name string) role {
 
 // ensure creates or completes the role.
 func (o *role) ensure(r request) error {
-	var missing []permit
-	err := r.timed(func(r request) (err error) {
-		missing, err = o.findMissing(r)
-		return err
-	})
+	missing, err := timedCall(r, o.findMissing)
 	if err != nil || len(missing) == 0 {
 		return err
 	}
 	for _, prefix := range o.limited {
 		if err := r.timed(func(r request) error { return limitUnlessLimited(r, prefix) }); err != nil {
-			r.notef("Warning: %s has no limit, so a machine can fill the store. When all members answer, run: coordctl limit %[1]s --bytes %dMiB", prefix, maxBytesOfMachines>>20)
+			r.notef("Warning: %s has no limit, so a machine can fill the store. When all members answer, run: coordctl limit %[1]s --bytes %d", prefix, maxBytesOfMachines)
 		}
 	}
 	for _, p := range missing {
@@ -182,10 +189,7 @@ func (o *role) findMissing(r request) ([]permit, error) {
 	case err != nil || len(o.permissions) == 0:
 		return nil, err
 	}
-	var has []permit
-	for _, p := range found.Perm {
-		has = append(has, permit{p.PermType, string(p.Key), string(p.RangeEnd)})
-	}
+	has := permitsOf(found)
 	missing, extra := without(o.permissions, has), without(has, o.permissions)
 	switch {
 	case len(extra) == 0:
@@ -209,5 +213,9 @@ func limitUnlessLimited(r request, prefix string) error {
 	if err != nil || slices.ContainsFunc(usage.GetFolders(), isLimit) {
 		return err
 	}
-	return errorOf(space.Limit(r.ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))}))
+	if _, err := space.Limit(r.ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))}); err != nil {
+		return err
+	}
+	r.notef("Limited %s to %s. Its history has a limit too, which --auto-compaction-retention of the members keeps free.", prefix, humanBytes(maxBytesOfMachines))
+	return nil
 }

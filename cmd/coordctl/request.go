@@ -62,6 +62,12 @@ func (r request) timed(f func(request) error) error {
 	return f(r)
 }
 
+// timedCall is timed for a function with a result.
+func timedCall[T any](r request, call func(request) (T, error)) (T, error) {
+	defer r.within(r.commandTimeout)()
+	return call(r)
+}
+
 // call runs f with a client for all endpoints, within the command timeout.
 func (r request) call(f func(request) error) error {
 	return r.connect(r.endpoints, func(r request) error { return r.timed(f) })

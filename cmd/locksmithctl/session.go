@@ -210,6 +210,9 @@ func (s *session) explain(doing string, err error) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		text = fmt.Sprintf("no answer from %s within %v: %v", strings.Join(s.client.Endpoints, ", "), s.client.Timeout, err)
 		hint = "Check that a majority of the store's members is running, or allow more time with -timeout."
+		if s.client.Credentials != "" { // etcd's client logs in again and again
+			hint += " Credentials also need users to be on: run 'coordctl auth status' on a member."
+		}
 		if secure, err := s.client.TLS(); err == nil {
 			if answering, problems := diagnose.ProbeAll(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
 				hint = problems + ". Check -endpoint."

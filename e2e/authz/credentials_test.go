@@ -185,6 +185,7 @@ func (s site) testApplication(t *testing.T) {
 	harness.Must(t, err)
 	harness.Must(t, hold.Unlock(harness.Context(t)))
 	s.expect(t, "coordctl --credentials app lock /app/job true")
+	s.expect(t, "! coordctl --credentials app lock job true", "--prefix job/")
 	for _, line := range []string{"epoch bump", "del --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
 		s.expect(t, "! coordctl --credentials app "+line, "permission denied")
 	}
@@ -301,11 +302,22 @@ func (s site) testMistakes(t *testing.T) {
 func TestCredentialsDuringAMove(t *testing.T) {
 	t.Parallel()
 	s := site{harness.StartProtected(t, 1, "--allow-plain")}
-	s.expect(t, "coordctl $root credentials new shop --prefix /shop/", "Users stay off")
+	s.expect(t, "coordctl $root credentials new shop --prefix /shop/ --locks", "Users stay off")
 	client := connectWith(t, filepath.Join(s.Dir, "shop"))
 	harness.Put(t, client, "/shop/x", "before")
 	s.expect(t, "coordctl $root auth status", "false")
+	sessions := coordv1.NewSessionsClient(client.ActiveConnection())
+	session, err := sessions.Open(harness.Context(t), &coordv1.OpenSessionRequest{TtlSeconds: 600})
+	harness.Must(t, err)
+	lock := &coordv1.AcquireRequest{Session: session.Session, Attempt: "1", Name: &coordv1.AcquireRequest_Lock{Lock: "job"}}
+	_, err = sessions.Acquire(harness.Context(t), lock)
+	harness.Must(t, err)
+
+	s.expect(t, "! coordctl $root auth enable", "would lose their locks", "role grant-permission locks readwrite --prefix job/")
+	s.expect(t, "coordctl $root role grant-permission locks readwrite --prefix job/")
 	s.expect(t, "coordctl $root auth enable")
+	_, err = sessions.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: session.Session})
+	harness.Must(t, err)
 	harness.Put(t, client, "/shop/x", "after")
 }
 
