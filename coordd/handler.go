@@ -87,6 +87,8 @@ type Reboots struct {
 	// Changed returns a channel that gets a value when a key with this prefix changes. Call stop
 	// afterwards, and Changed again for the next change.
 	Changed func(prefix string) (changed <-chan struct{}, stop func(), err error)
+	// Protected says that the member has a secret and serves no stranger, also while authentication is disabled.
+	Protected bool
 }
 
 // reboots returns the handler of /locksmith/, nil if the program has none.
@@ -96,7 +98,7 @@ func (c *clients) reboots() http.Handler {
 	}
 	client := c.rpc.InProcess("", false)
 	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(c.rpc.Conn()), client)
-	return c.cfg.OpenReboots(Reboots{Client: client, User: c.rpc.User, Changed: c.changed})
+	return c.cfg.OpenReboots(Reboots{Client: client, User: c.rpc.User, Changed: c.changed, Protected: c.cfg.onlySecret()})
 }
 
 // changed implements Reboots.Changed.

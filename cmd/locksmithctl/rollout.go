@@ -79,6 +79,8 @@ func (s *session) withRollouts(cmd *cobra.Command, doing string, args []string, 
 		switch {
 		case errors.Is(err, rollout.ErrInvalid):
 			return &failure{text: text, code: exitUsage}
+		case errors.Is(err, rollout.ErrConflict), errors.Is(err, rollout.ErrNoMachines):
+			return &failure{text: text}
 		case errors.Is(err, rollout.ErrNotFound):
 			return &failure{text: text, hint: "To list the rollouts, run: locksmithctl rollout list"}
 		case errors.Is(err, rpctypes.ErrPermissionDenied) && s.client.Credentials == "":
@@ -279,17 +281,24 @@ func (s *session) showOutcome(r *report.Report, all bool) error {
 }
 
 func newRolloutListCommand(s *session) *cobra.Command {
-	return s.rolloutCommand(&cobra.Command{
+	var cluster bool
+	cmd := s.rolloutCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List the rollouts",
 		Long:    `list shows the rollouts, the newest first. Of those that are over, the store keeps the last 20 of each group.`,
 		Example: `  locksmithctl rollout list --group web -o json`,
 		Args:    cobra.NoArgs,
 	}, "listing the rollouts", func(ctx context.Context, _ []string) error {
-		all, err := s.reports().List(ctx, s.rolloutGroup())
+		group := s.rolloutGroup()
+		if cluster {
+			group = ""
+		}
+		all, err := s.reports().List(ctx, group)
 		if err != nil {
 			return err
 		}
-		return s.show(all, func(w io.Writer) { printRollouts(w, s.rolloutGroup(), all) })
+		return s.show(all, func(w io.Writer) { printRollouts(w, group, all) })
 	})
+	cmd.Flags().BoolVar(&cluster, "cluster", false, "list those of all groups, whichever group this machine is in")
+	return cmd
 }

@@ -83,6 +83,15 @@ var commands = []command{
 	{"app", "locksmithctl pause --reason test", outcome{}},
 	{"app", "locksmithctl resume", outcome{}},
 	{"app", "locksmithctl forget m2", outcome{fails: "no machine"}},
+	{"app", "locksmithctl rollout start", outcome{fails: "has no machines"}},
+	{"app", "locksmithctl rollout list", outcome{}},
+	{"app", "locksmithctl rollout status", outcome{fails: "no rollout"}},
+	{"app", "locksmithctl rollout wait", outcome{fails: "no rollout"}},
+	{"app", "locksmithctl rollout pause", outcome{fails: "no rollout"}},
+	{"app", "locksmithctl rollout resume", outcome{fails: "no rollout"}},
+	{"app", "locksmithctl rollout cancel", outcome{fails: "no rollout"}},
+	{"app", "locksmithctl rollout retry", outcome{fails: "no rollout"}},
+	{"app", "locksmithctl rollout skip m1", outcome{fails: "no rollout"}},
 	{"app", "locksmithctl history", outcome{}},
 	{"app", "locksmithctl simulate", outcome{fails: "No agent"}},
 	{"app", "locksmithctl start-slot acquire starting --limit 3", outcome{}},
@@ -155,7 +164,7 @@ func TestCommandsWithUsers(t *testing.T) {
 			for _, line := range []string{
 				"user add root:root", "user grant-role root root", "user add app:app", "role add app", "user grant-role app app",
 				"role grant-permission app readwrite --prefix app/", "role grant-permission app readwrite --prefix /coordd/",
-				"role grant-permission app readwrite --prefix locksmith/", "auth enable",
+				"role grant-permission app readwrite --prefix locksmith/", "role grant-permission app readwrite --prefix locksmith-rollouts/", "auth enable",
 			} {
 				s.run(t, command{"", "coordctl " + line, outcome{}})
 			}

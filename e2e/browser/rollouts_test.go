@@ -166,6 +166,9 @@ func testLargeRollout(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("205 of 500 done, 1 stuck, 4 in progress, 290 waiting")
 	p.await(`document.querySelectorAll(".lane rect.expected").length === 290 && document.querySelectorAll("tr[data-key]").length === 8`)
 	p.photograph("rollout-500")
+	p.visit("#/rollouts/") // leads to the group that has one
+	p.sees("Reboot: kernel 6.12")
+	p.await(`location.hash === "#/rollouts/farm"`)
 	p.fill("find", "farm-49")
 	p.await(`document.querySelectorAll("tr[data-key]").length === 11`)
 }

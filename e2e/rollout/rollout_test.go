@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/agenttest"
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
@@ -47,18 +46,10 @@ type site struct {
 type message struct{ ID, Event, Message string }
 
 func newSite(t *testing.T) *site {
-	s := &site{T: t, dir: t.TempDir(), machines: map[string]*agenttest.Machine{}, reboots: map[string]int{}, messages: map[string]message{}}
-	secret := filepath.Join(s.dir, "secret")
-	harness.MustRun(t, harness.Coordctl, "secret", "new", secret)
-	endpoint := harness.StartSpec(t, cluster.Spec{Size: 3, SecretFile: secret}).Endpoints()[0]
-	for name, role := range map[string]string{"operator": "operator", "machine": "reboots"} {
-		cmd := harness.Command(t, harness.Coordctl, "--endpoints", endpoint, "--secret-file", secret, "--command-timeout=1m",
-			"credentials", "new", name, "--role", role, "--dir", filepath.Join(s.dir, name))
-		cmd.Env = []string{}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-	}
+	store := harness.StartProtected(t, 3)
+	s := &site{T: t, dir: store.Dir, machines: map[string]*agenttest.Machine{}, reboots: map[string]int{}, messages: map[string]message{}}
+	store.NewCredentials(t, "operator", "--role", "operator")
+	store.NewCredentials(t, "machine", "--role", "reboots")
 	webhook := httptest.NewServer(http.HandlerFunc(s.receive))
 	t.Cleanup(webhook.Close)
 	harness.WriteFile(t, filepath.Join(s.dir, "webhook"), []byte(webhook.URL))
@@ -67,7 +58,7 @@ func newSite(t *testing.T) *site {
 		m.Configure(fmt.Sprintf(`
 store: {credentials: %[1]s/machine, timeout: 30s}
 machine: {group: web, stage: %[2]d}
-rollouts: {reboot: true, restart: [nginx.service]}
+rollouts: {reboot: true}
 notify: {format: json, url_file: %[1]s/webhook}
 poll: 1s`, s.dir, min(i, 1)))
 		s.machines[m.Name] = m
@@ -152,9 +143,6 @@ func TestFiftyMachines(t *testing.T) {
 	s.machines[undrainable].Configure(`hooks: {before: [[/bin/sh, -c, "test -e DIR/repaired || { echo connections are left; exit 1; }"]]}`)
 	for _, m := range s.machines {
 		m.Boot()
-	}
-	for _, m := range s.machines {
-		m.AwaitLog("state=idle")
 	}
 	harness.AwaitEvery(t, time.Second, "the agents do not report", func() bool {
 		return strings.Contains(s.run(0, "plan", "--group", "web"), fmt.Sprint(machineCount, " idle"))

@@ -38,9 +38,10 @@ var rolloutKeys = rollout.Prefix(slots.DefaultPrefix)
 
 // Config has the dependencies of a [Handler]. The fields are those of coordd.Reboots.
 type Config struct {
-	Client  *clientv3.Client
-	User    func(context.Context) (string, error)
-	Changed func(prefix string) (changed <-chan struct{}, stop func(), err error)
+	Client    *clientv3.Client
+	User      func(context.Context) (string, error)
+	Changed   func(prefix string) (changed <-chan struct{}, stop func(), err error)
+	Protected bool
 }
 
 // Handler serves the routes. It may be used concurrently.
@@ -155,10 +156,11 @@ func (h *Handler) identify(r *http.Request, q *request) error {
 	user, err := h.User(r.Context())
 	address, _, _ := net.SplitHostPort(r.RemoteAddr)
 	q.by = cmp.Or(address, "localhost") // a local socket has no address
+	q.hasUsers = user != "" || h.Protected
 	if user == "" {
 		return rpctypes.Error(err)
 	}
-	q.by, q.hasUser = user+"@"+q.by, true
+	q.by = user + "@" + q.by
 	return nil
 }
 

@@ -27,12 +27,12 @@ type request struct {
 	scheduleFields
 	rolloutFields
 
-	fields  map[string]json.RawMessage // as they were sent
-	client  *clientv3.Client
-	by      string       // who makes the request, see identify
-	hasUser bool         // false if users are disabled
-	in      *slots.Group // Group
-	of      *slots.Scope // Group or, with Cluster, all groups
+	fields   map[string]json.RawMessage // as they were sent
+	client   *clientv3.Client
+	by       string       // who makes the request, see identify
+	hasUsers bool         // the store asks its clients who they are
+	in       *slots.Group // Group
+	of       *slots.Scope // Group or, with Cluster, all groups
 }
 
 // parse reads a request and rejects fields that are not allowed.

@@ -42,7 +42,7 @@ func (q *request) rejectEmpty() error {
 }
 
 func (q *request) reports() *report.Reader {
-	return report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUser)
+	return report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUsers)
 }
 
 func (q *request) rollouts() *rollout.Store {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/cmd/internal/locksmith/webapi"
+	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -63,4 +65,23 @@ func TestRollouts(t *testing.T) {
 		step{`rollout/cancel`, http.StatusOK, id},
 		step{`rollout/wait`, http.StatusOK, `"state":"canceled","summary":"0 of 2 done, 2 not begun"`},
 	)
+}
+
+// TestRolloutWithoutUsers checks that machines are said to refuse only on a member that serves strangers.
+func TestRolloutWithoutUsers(t *testing.T) {
+	t.Parallel()
+	for protected, want := range map[bool]report.State{false: report.Stuck, true: report.Running} {
+		m := start(t, func(cfg *coordd.Config) {
+			cfg.OpenReboots = func(r coordd.Reboots) http.Handler {
+				r.Protected = protected
+				return webapi.New(webapi.Config(r))
+			}
+		})
+		if _, err := m.client.Put(t.Context(), "locksmith/agents/web/1", `{"id":"1","rollouts":{"reboot":true}}`); err != nil {
+			t.Fatal(err)
+		}
+		if r := get[report.Report](t, m, `rollout/start {"group":"web","dry_run":true}`); r.State != want {
+			t.Errorf("protected %t: the rollout would be %s, with %v; want %s", protected, r.State, r.Problems, want)
+		}
+	}
 }

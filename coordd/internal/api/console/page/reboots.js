@@ -28,7 +28,7 @@ const phases = {held: "still up", draining: "moves its work elsewhere", rebootin
 const events = {
   granted: "got a slot", rebooting: "reboots", back: "is back", failed: "is not healthy", returned: "is back and healthy",
   released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "reboots continue",
-  forgotten: "was forgotten",
+  forgotten: "was forgotten", hold: "was put on hold", unhold: "is not on hold any more",
 };
 
 export function show(main, {place, options: {machine}}) {
@@ -112,7 +112,8 @@ function machines({group, machines: all = []}, chosen, forecast) {
         m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
       cell("Expected turn", turnOf(m)),
       el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger"),
-        isAbsent(m) && button("Forget…", () => forget(group, m, all), "quiet danger")));
+        isAbsent(m) && button("Forget…", () => forget(group, m, all), "quiet danger"),
+        (m.hold || m.standing !== "holds" && !isAbsent(m)) && holdButton(group, m, m.hold)));
   }));
 }
 
@@ -178,6 +179,23 @@ const unlock = (group, m) => ask({
   fields: {reason: {label: "Reason", required: true, maxlength: 300}},
   run: change("unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence}, "The slot is free."),
 });
+
+// holdButton puts a machine on hold, or ends its hold.
+export function holdButton(group, m, isHeld) {
+  const hold = () => ask({
+    title: `Hold ${nameOf(m)}?`, action: "Hold", text: "It gets no slot during that time. Later stages wait for it.",
+    fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true}, reason: {label: "Reason", required: true, maxlength: 200}},
+    async run(fields) {
+      const {warnings = []} = await call("locksmith/v1/hold", {group, machine: m.id, ...fields});
+      say(["It is on hold", ...warnings].join("; ") + ".");
+    },
+  });
+  const end = () => ask({
+    title: `End the hold of ${nameOf(m)}?`, action: "End the hold", text: "It may get a slot at once.",
+    run: change("unhold", {group, machine: m.id}, "The hold has ended."),
+  });
+  return isHeld ? button("End hold…", end, "quiet") : button("Hold…", hold, "quiet");
+}
 
 function forget(group, m, all) {
   const hasClone = all.some((other) => other !== m && other.id === m.id);

@@ -5,7 +5,7 @@ import {fromText, toText} from "./bytes.js";
 import {ask, say} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {many, moment, when} from "./format.js";
-import {choice} from "./reboots.js";
+import {choice, holdButton} from "./reboots.js";
 import {go, link} from "./route.js";
 import {begin, empty, followChanges, load, toRead} from "./state.js";
 import {term} from "./terms.js";
@@ -16,7 +16,7 @@ export const letter = "o";
 
 const mostListed = 20; // problems, and names in a sentence
 const kinds = {done: "good", paused: "warn", stuck: "warn", refused: "warn", missing: "warn", failed: "bad", expired: "bad"};
-const reasonField = {label: "Reason", required: true, maxlength: 300};
+const reasonField = {label: "Reason", required: true, maxlength: 200};
 
 export function show(main, {place, options}) {
   const group = toText(place) || "default";
@@ -27,9 +27,23 @@ export function show(main, {place, options}) {
   followChanges();
   const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
   const all = load(() => call("locksmith/v1/rollout/list", {group}, signal), {needs, everyMillis: 30_000});
-  const chosen = load(() => call("locksmith/v1/rollout/status", {group, id: options.id}, signal).catch((error) => {
-    if (error.code !== 5 || options.id) throw error; // else the group has none
-  }), {needs, everyMillis: 4000}); // a machine that does not return changes no key
+  const chosen = load(read, {needs, everyMillis: 4000}); // a machine that does not return changes no key
+
+  // read returns the rollout of the address. Without an ID, that is the newest one that is not over, or else the newest. Without
+  // a group, it may be of any.
+  async function read() {
+    const status = (request) => call("locksmith/v1/rollout/status", request, signal);
+    const where = place ? {group} : {};
+    if (options.id) return status({...where, id: options.id});
+    const found = await status(where).catch(async (error) => {
+      if (error.code === 5) return null;
+      if (error.code !== 9) throw error;
+      const listed = await call("locksmith/v1/rollout/list", where, signal); // several are not over
+      return status({id: (listed.find(({state}) => !["done", "canceled", "expired"].includes(state)) ?? listed[0]).id});
+    });
+    if (found && found.group !== group) location.replace(link("rollouts", fromText(found.group)));
+    return found;
+  }
 
   async function change(route, request, done) {
     const answer = await call(`locksmith/v1/${route}`, {group, ...request});
@@ -60,6 +74,7 @@ export function show(main, {place, options}) {
 const tag = (state) => el("span", {class: `tag ${kinds[state] ?? ""}`}, state);
 const actionOf = ({unit}) => unit ? `Restart of ${unit}` : "Reboot";
 const decided = (what, {by, reason}) => el("bdi", {}, `${what} by ${by}`, reason && `: ${reason}`);
+const machineLink = ({group}, m) => el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)}), title: nameOf(m)}, el("bdi", {}, nameOf(m)));
 const few = (names) => names.slice(0, mostListed).join(", ") + (names.length > mostListed ? ` and ${names.length - mostListed} more` : "");
 
 function summary(r) {
@@ -78,7 +93,7 @@ function problems(r, change) {
   const {problems: all = []} = r;
   const machineOf = (p) => r.targets.find((m) => m.id === p.id && m.hostname === p.hostname);
   return all.length > 0 && [table("cards", ["Needs a person", "Why", "What helps", ""], all.slice(0, mostListed).map((p) => el("tr", {},
-    el("th", {scope: "row"}, el("bdi", {}, p.id ? nameOf(p) : "The group"), tag(p.kind)),
+    el("th", {scope: "row"}, p.id ? machineLink(r, p) : el("a", {href: link("reboots", fromText(r.group))}, "The group"), tag(p.kind)),
     cell("Why", el("bdi", {}, p.why)),
     cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
     el("td", {}, machineOf(p) && machineActions(r, machineOf(p), change))))),
@@ -86,7 +101,7 @@ function problems(r, change) {
 }
 
 function picture(r, wanted, find, change) {
-  const label = (m) => el("a", {href: link("reboots", fromText(r.group), {machine: fromText(m.id)}), title: nameOf(m)}, el("bdi", {}, nameOf(m)));
+  const label = (m) => machineLink(r, m);
   const details = (m) => el("div", {class: "bar"}, el("span", {title: m.why}, tag(m.stuck ? "stuck" : m.state)),
     m.state === "done" && !r.unit ? el("bdi", {class: "note wide"}, m.kernel) : m.held && el("span", {class: "note"}, "held"),
     m.state === "waiting" && !m.stuck && machineActions(r, m, change));
@@ -136,14 +151,9 @@ function machineActions(r, m, change) {
     title: `Go on without ${nameOf(m)}?`, action: "Skip", done: "It is left out.", fields: {reason: reasonField},
     text: "This rollout leaves it out. If it has a slot, it keeps that.",
   });
-  const hold = about("hold", {machine: m.name}, {
-    title: `Hold ${nameOf(m)}?`, action: "Hold", done: "It is held.", text: "It does not reboot during that time, whoever asks.",
-    fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true}, reason: reasonField},
-  });
-  const release = about("unhold", {machine: m.name}, {title: `End the hold of ${nameOf(m)}?`, action: "End the hold", done: "The hold has ended.", text: "It may begin at once."});
   return !r.ended && el("div", {class: "actions"},
     m.state === "failed" && button("Retry…", retry, "quiet"),
-    m.held ? button("End hold…", release, "quiet") : m.state === "waiting" && !m.stuck && button("Hold…", hold, "quiet"),
+    (m.held || m.state === "waiting" && !m.stuck) && holdButton(r.group, m, m.held),
     button("Skip…", skip, "quiet"));
 }
 
