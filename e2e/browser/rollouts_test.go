@@ -75,9 +75,10 @@ func (g *stagedGroup) reboot(i int, began time.Time, steps int, state, why strin
 		progress["ended"] = began.Add(time.Minute)
 	}
 	g.put(fmt.Sprintf("locksmith/rollouts/%s/progress/%s/%[2]s", g.id, g.host(i)), progress)
-	if state == "done" {
+	if i == 0 { // the history tells how long a reboot takes
 		history := "locksmith/history/" + g.name + "/" + g.host(i)
 		g.put(history+"-1", slots.Event{Kind: slots.Granted, ID: g.host(i), Time: began})
+		g.flush()
 		g.put(history+"-2", slots.Event{Kind: slots.Returned, ID: g.host(i), Time: began.Add(3 * time.Minute)})
 	}
 }
@@ -166,11 +167,11 @@ func testLargeRollout(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("205 of 500 done, 1 stuck, 4 in progress, 290 waiting")
 	p.await(`document.querySelectorAll(".lane rect.expected").length === 290 && document.querySelectorAll("tr[data-key]").length === 8`)
 	p.photograph("rollout-500")
+	p.fill("find", "farm-49")
+	p.await(`document.querySelectorAll("tr[data-key]").length === 11`)
 	p.visit("#/rollouts/") // leads to the group that has one
 	p.sees("Reboot: kernel 6.12")
 	p.await(`location.hash === "#/rollouts/farm"`)
-	p.fill("find", "farm-49")
-	p.await(`document.querySelectorAll("tr[data-key]").length === 11`)
 }
 
 // photograph saves the page in light and in dark colours, if -pictures asks for that.
