@@ -132,7 +132,7 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string) *rol
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	for i, name := range []string{"a", "b", "c"} {
 		m := r.Add(machines.Spec{
-			Name: name, Programs: packages,
+			Name: name, Programs: packages, Disk: "/var/lib/locksmith",
 			Files: map[string]string{
 				"/var/lib/dpkg/status": status, "/var/lib/dpkg/available": "", "/var/lib/dpkg/info/format": "1\n",
 				"/usr/local/bin/hook": hookProgram, "/usr/local/bin/selftest": selftest, "/usr/local/bin/ssh": ssh,

@@ -71,6 +71,9 @@ func NewFleet(t testing.TB, logs string) *Fleet {
 	t.Cleanup(func() {
 		for _, m := range f.Machines {
 			m.kill()
+			if m.spec.Disk != "" {
+				f.check(syscall.Unmount(m.path(m.spec.Disk), syscall.MNT_DETACH))
+			}
 			f.check(errors.Join(syscall.Unmount(m.path("usr"), syscall.MNT_DETACH), os.RemoveAll(m.dir)))
 		}
 	})
@@ -107,6 +110,8 @@ type Spec struct {
 	// Vital units must be active before the machine counts as up. Units that must start later require
 	// boot-complete.target and are ordered after it.
 	Vital []string
+	// Disk is a directory that does not look like a tmpfs. All directories survive reboots, but programs cannot tell.
+	Disk string
 }
 
 // Add adds a machine, which is off. Add all machines before the first one starts, because they know each

@@ -73,6 +73,9 @@ func (m *Machine) install() {
 	}
 	layers := fmt.Sprintf("lowerdir=/usr,upperdir=%s/upper,workdir=%[1]s/work", m.dir)
 	check(syscall.Mount("overlay", m.path("usr"), "overlay", 0, layers))
+	if m.spec.Disk != "" {
+		m.mountDisk()
+	}
 	cp := exec.Command("cp", "-a", "-t", m.path("etc"))
 	for _, name := range hostFiles {
 		if _, err := os.Lstat("/etc/" + name); err == nil {
@@ -84,6 +87,16 @@ func (m *Machine) install() {
 	// As the scripts of packages do after the installation.
 	check(experiment.Exec(exec.Command("systemd-sysusers", "--root="+m.path())))
 	check(os.Link(pipePath, m.path("harness/events")))
+}
+
+// mountDisk mounts an empty overlay at the spec's Disk.
+func (m *Machine) mountDisk() {
+	layers := filepath.Join(m.dir, "disk")
+	for _, dir := range []string{layers + "/lower", layers + "/upper", layers + "/work", m.path(m.spec.Disk)} {
+		m.Fleet.check(os.MkdirAll(dir, 0o755))
+	}
+	options := fmt.Sprintf("lowerdir=%s/lower,upperdir=%[1]s/upper,workdir=%[1]s/work", layers)
+	m.Fleet.check(syscall.Mount("overlay", m.path(m.spec.Disk), "overlay", 0, options))
 }
 
 func (m *Machine) writeFiles() {
