@@ -110,6 +110,9 @@ func (p *ports) secretState(cfg *Config) *coordv1.SecretState {
 			state.Error = err.Error()
 		}
 	}
+	if call := p.security.peer.LastStranger(); call != nil && time.Since(call.At) < quietFor*cfg.ElectionTimeout {
+		state.Stranger = call.Host
+	}
 	return state
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,6 +24,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/coordd/coordd/coordd/certs"
+	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -372,34 +374,93 @@ func TestGivenCertificateServesOnlyItsNames(t *testing.T) {
 	}
 }
 
-// A reinstalled machine with a new secret must not found a cluster beside the real one, nor may a backup with one.
-func TestAnotherSecretStartsNoSecondCluster(t *testing.T) {
+// TestAnotherSecretFoundsNoSecondCluster starts a machine whose list names only itself, while a cluster calls it.
+func TestAnotherSecretFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
-	line := secret.New()
-	running, fresh := withSecret(t, machine(t, "a"), line), withSecret(t, machine(t, "b"), secret.New())
-	running.Join = running.ListenPeerURLs
-	founder, err := Start(running, quiet)
-	check(t, err)
-	<-founder.Failed()
-	founder.Stop()
-	running.Join = append(running.Join, fresh.ListenPeerURLs...)
-	serveUntilCleanup(t, running)
+	line, running, fresh := secret.New(), newHost(t, "running"), newHost(t, "fresh")
+	running.Config, fresh.Config = withSecret(t, running.Config, line), withSecret(t, fresh.Config, line)
+	running.Join, fresh.Join = running.ListenPeerURLs, running.ListenPeerURLs
+	running.start()
+	running.put("fruit")
+	running.until("the pause", func(s *Server) bool { // the second machine must not become a voter
+		_, err := s.replica.Node.Propose(t.Context(), &coordv1.KeepRequest{Paused: new(true)})
+		return err == nil
+	})
+	running.stop()
+	running.Join = slices.Concat(running.Join, fresh.ListenPeerURLs)
+	startHosts(running, fresh)
+	fresh.awaitKeys("fruit")
+	fresh.stop()
 
-	for want, list := range map[string][]string{"calls from 127.0.0.1, and it has another secret": fresh.ListenPeerURLs} {
-		fresh.Join = list
-		s, err := Start(fresh, quiet)
+	fresh.DataDir, fresh.Join, fresh.ElectionTimeout = t.TempDir(), fresh.ListenPeerURLs, time.Second // it waits long for a call
+	writeSecrets(t, fresh.SecretFile, secret.New())
+	fresh.start()
+	fresh.awaitReason("calls from 127.0.0.1, and it has another secret")
+	for _, h := range []*host{running, fresh} {
+		keyring, err := secret.Load(h.SecretFile)
 		check(t, err)
-		soon(t, want, func() bool { return strings.Contains(s.Waits(), want) })
-		for _, file := range []string{running.SecretFile, fresh.SecretFile} {
-			keyring, err := secret.Load(file)
-			check(t, err)
-			if !strings.Contains(s.Waits(), keyring.Fingerprints()[0]) {
-				t.Errorf("%q lacks a fingerprint", s.Waits())
-			}
-		}
-		writeSecrets(t, fresh.SecretFile, line)
-		<-s.Failed()
-		s.Stop()
+		fresh.awaitReason(keyring.Fingerprints()[0])
 	}
-	serveUntilCleanup(t, fresh)
+	writeSecrets(t, fresh.SecretFile, line)
+	fresh.awaitKeys("fruit")
+}
+
+// TestRemovedCALosesItsConnections ends with the move of the stopped member from its own certificates to a secret.
+func TestRemovedCALosesItsConnections(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	kept, removed := certtest.NewCA(t, dir, "kept"), certtest.NewCA(t, dir, "removed")
+	trust := func(file string, cas ...*certtest.CA) string {
+		var all []string
+		for _, ca := range cas {
+			pem, err := os.ReadFile(ca.File)
+			check(t, err)
+			all = append(all, string(pem))
+		}
+		return writeSecrets(t, filepath.Join(dir, file), all...)
+	}
+	withCA := func(name string, ca *certtest.CA) Config {
+		cfg, pair := withSecret(t, machine(t, name), ""), ca.Issue(t, dir, name, name, nil)
+		cfg.SecretFile = ""
+		cfg.PeerTLS = TLS{CertFile: pair.CertFile, KeyFile: pair.KeyFile, TrustedCAFile: trust(name+"-trusts", kept, removed)}
+		cfg.ClientTLS = cfg.PeerTLS
+		return cfg
+	}
+	cfg := withCA("source", kept)
+	source, stop := serveUntilCleanup(t, cfg)
+	streams := map[string]grpc.ServerStreamingClient[coordv1.ObserveMembersResponse]{}
+	for name, ca := range map[string]*certtest.CA{"stays": kept, "thief": removed, "leaves": kept} {
+		observing := withCA(name, ca)
+		observing.Observe, observing.DataDir = cfg.ListenPeerURLs, ""
+		serveUntilCleanup(t, observing)
+		config, err := observing.ClientTLS.ClientConfig()
+		check(t, err)
+		streams[name], err = coordv1.NewMembersClient(dialTLS(t, source.ClientURLs()[0], config)).Observe(t.Context(), &coordv1.ObserveMembersRequest{})
+		check(t, err)
+		_, err = streams[name].Recv()
+		check(t, err)
+	}
+	soon(t, "all observers report", func() bool { return len(source.replica.Observers.List()) == 3 })
+
+	trust("source-trusts", kept)
+	trust("leaves-trusts", removed)
+	soon(t, "only one observer is left", func() bool {
+		left := source.replica.Observers.List()
+		return len(left) == 1 && left[0].GetName() == "stays"
+	})
+	soon(t, "the thief's client is cut off", func() bool {
+		_, err := streams["thief"].Recv()
+		return err != nil
+	})
+	soon(t, "the other client sees that", func() bool {
+		view, err := streams["stays"].Recv()
+		check(t, err)
+		return len(view.GetObservers()) == 1 && view.GetObservers()[0].GetName() == "stays"
+	})
+
+	stop()
+	cfg.ClientTLS, cfg.PeerTLS, cfg.SecretFile = TLS{}, TLS{}, secretFile(t, secret.New())
+	source, _ = serveUntilCleanup(t, cfg)
+	_, err := rootClient(t, source, cfg.SecretFile).Put(t.Context(), "k", "v")
+	check(t, err)
 }

@@ -103,6 +103,7 @@ type machineSecrets struct {
 	AllowPlain   bool     `json:"allow_plain"`
 	Switched     bool     `json:"switched"`
 	PlainClients []string `json:"plain_clients,omitempty"`
+	Stranger     string   `json:"stranger,omitempty"`
 }
 
 // awaitSecrets returns the first report that is good enough, or after the timeout the last one.
@@ -162,7 +163,7 @@ func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
 	add := func(id uint64, name, role string, s *coordv1.SecretState, silence string) {
 		all = append(all, machineSecrets{
 			Name: cmp.Or(name, hexID(id)), Role: role, Fingerprints: append([]string{}, s.GetFingerprints()...), Error: cmp.Or(silence, s.GetError()),
-			AllowPlain: s.GetAllowPlain(), Switched: s.GetSwitched(), PlainClients: s.GetPlainClients(),
+			AllowPlain: s.GetAllowPlain(), Switched: s.GetSwitched(), PlainClients: s.GetPlainClients(), Stranger: s.GetStranger(),
 		})
 	}
 	for _, m := range view.GetMembers() {
@@ -188,6 +189,15 @@ func (s *secretReport) names(holds func(machineSecrets) bool) string {
 		}
 	}
 	return strings.Join(names, ", ")
+}
+
+// hosts lists what any machine has seen.
+func (s *secretReport) hosts(seenBy func(machineSecrets) []string) string {
+	var all []string
+	for _, m := range s.Machines {
+		all = append(all, seenBy(m)...)
+	}
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), ", ")
 }
 
 func (s *secretReport) agrees() bool { return s.disagreement() == nil }
@@ -223,22 +233,22 @@ func (s *secretReport) next() (string, error) {
 	if err := s.disagreement(); err != nil {
 		return "", fmt.Errorf("the next step is not safe: %w", err)
 	}
-	var plain []string
-	for _, m := range s.Machines {
-		plain = append(plain, m.PlainClients...)
-	}
+	plain := s.hosts(func(m machineSecrets) []string { return m.PlainClients })
+	strangers := s.hosts(func(m machineSecrets) []string { return strings.Fields(m.Stranger) })
 	open, inUse := s.names(func(m machineSecrets) bool { return m.AllowPlain }), s.Machines[0].Fingerprints
 	switch {
 	case len(inUse) == 0:
 		return "The cluster has no secret. To move it to one: " + restartWithSecret + ".", nil
 	case !s.switched():
 		return "Next: run 'coordctl secret switch'.", nil
-	case open != "" && len(plain) > 0:
-		return "Next: give credentials to the clients that have lately called without TLS: " + strings.Join(slices.Compact(slices.Sorted(slices.Values(plain))), ", ") + ".", nil
+	case open != "" && plain != "":
+		return "Next: give credentials to the clients that have lately called without TLS: " + plain + ".", nil
 	case open != "" && !s.UsersEnabled:
 		return "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others.", nil
 	case open != "":
 		return "Next: restart " + open + " without --allow-plain, one after the other.", nil
+	case len(inUse) == 1 && strangers != "":
+		return "The listed machines agree, and keep out " + strangers + ", which has another secret. If it belongs to the cluster, give it the file.", nil
 	case len(inUse) > 1:
 		return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem, then move the new line to the top. "+
 			"If it is the new one, delete the other lines.", inUse[0]), nil

@@ -47,7 +47,7 @@ func checksum(key []byte) []byte {
 func parseKey(line string) ([]byte, error) {
 	digits, ok := strings.CutPrefix(line, prefix)
 	if !ok {
-		return nil, errors.New("is no secret of this release; make one with 'coordctl secret new'")
+		return nil, errors.New("is no secret: one from 'coordctl secret new' begins with " + prefix)
 	}
 	raw, err := hex.DecodeString(digits)
 	if err != nil || len(raw) != keyBytes+checksumBytes || !bytes.Equal(raw[keyBytes:], checksum(raw[:keyBytes])) {
@@ -64,7 +64,7 @@ type Keyring struct {
 // Parse returns the keyring for the content of a file.
 func Parse(content []byte) (*Keyring, error) {
 	k := &Keyring{}
-	for i, line := range strings.Split(string(content), "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(string(content), "\ufeff"), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

@@ -55,7 +55,7 @@ func TestParseRefusesOtherText(t *testing.T) {
 		good[:len(good)-1]:                     "damaged",
 		good + "00":                            "damaged",
 		strings.Replace(pinned, "0a", "a0", 1): "damaged",
-		strings.Replace(good, "-1-", "-2-", 1): "no secret of this release",
+		strings.Replace(good, "-1-", "-2-", 1): "begins with coordd-secret-1-",
 		good + New():                           "damaged",
 		good + "\n\n" + good:                   "line 3 repeats",
 		strings.Join(many, "\n"):               "more than 8",
@@ -65,7 +65,7 @@ func TestParseRefusesOtherText(t *testing.T) {
 			t.Errorf("Parse(%q): %v, want %q and nothing of the secret", content, err, want)
 		}
 	}
-	if got := keyring(t, "# new\r", " "+good+"\r", "", pinned).Fingerprints(); len(got) != 2 {
+	if got := keyring(t, "\ufeff# new\r", " "+good+"\r", "", pinned).Fingerprints(); len(got) != 2 {
 		t.Errorf("fingerprints %v, want two", got)
 	}
 }

@@ -636,7 +636,9 @@ type SecretState struct {
 	// switched says that it calls other machines only with TLS.
 	Switched bool `protobuf:"varint,4,opt,name=switched,proto3" json:"switched,omitempty"`
 	// plain_clients has hosts that have lately been connected to a client port without TLS; of many, some.
-	PlainClients  []string `protobuf:"bytes,5,rep,name=plain_clients,json=plainClients,proto3" json:"plain_clients,omitempty"`
+	PlainClients []string `protobuf:"bytes,5,rep,name=plain_clients,json=plainClients,proto3" json:"plain_clients,omitempty"`
+	// stranger is a host that has lately called the peer port and claimed another secret. Anybody can claim that.
+	Stranger      string `protobuf:"bytes,6,opt,name=stranger,proto3" json:"stranger,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,6 +706,13 @@ func (x *SecretState) GetPlainClients() []string {
 		return x.PlainClients
 	}
 	return nil
+}
+
+func (x *SecretState) GetStranger() string {
+	if x != nil {
+		return x.Stranger
+	}
+	return ""
 }
 
 // BackupState is the last report of a continuous backup.
@@ -2284,14 +2293,15 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06secret\x18\x10 \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa9\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
 	"\vSecretState\x12\"\n" +
 	"\ffingerprints\x18\x01 \x03(\tR\ffingerprints\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1f\n" +
 	"\vallow_plain\x18\x03 \x01(\bR\n" +
 	"allowPlain\x12\x1a\n" +
 	"\bswitched\x18\x04 \x01(\bR\bswitched\x12#\n" +
-	"\rplain_clients\x18\x05 \x03(\tR\fplainClients\"J\n" +
+	"\rplain_clients\x18\x05 \x03(\tR\fplainClients\x12\x1a\n" +
+	"\bstranger\x18\x06 \x01(\tR\bstranger\"J\n" +
 	"\vBackupState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtime_millis\x18\x02 \x01(\x03R\n" +

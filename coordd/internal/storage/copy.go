@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -28,6 +29,9 @@ var ErrNoSource = errors.New("coordd: no source of --observe answers")
 // openCopy opens the observer's copy of the cluster that its sources belong to.
 func (s *Storage) openCopy() error {
 	cluster, err := s.askMembers(context.Background(), member.At(s.Observe), func(*coordpb.MembersResponse) error { return nil })
+	if why := peer.TLSFailure(err); why != "" && s.HasSecret {
+		return fmt.Errorf("%w: %s", ErrNoSource, why)
+	}
 	if err != nil {
 		return fmt.Errorf("%w; give the peer URLs of members, not their client URLs: %w", ErrNoSource, err)
 	}

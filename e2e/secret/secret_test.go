@@ -1,0 +1,142 @@
+package secret_test
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+func TestOpenClusterMovesUnderLoad(t *testing.T) {
+	t.Parallel()
+	for name, join := range map[string]bool{"--join": true, "--initial-cluster": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := planFleet(t, join)
+			f.start()
+			plainClient := harness.NewClient(t, local.Endpoints(f.machines[:3])...)
+			plain, before := startLoad(t, plainClient, "plain"), harness.ListMembers(t, plainClient)
+			f.await(f.open(), "secret switch", 1, "no machine has a secret")
+
+			for i, m := range f.machines {
+				if i == 3 {
+					f.await(f.open(), "secret switch", 1, "nothing was changed: no secret on "+m.Name)
+				}
+				f.restart(m, "--secret-file", f.fileOf(m), "--allow-plain")
+				harness.AwaitLog(t, m, "not protected")
+			}
+			f.await(f.holder(), "secret status", 0, "Next: run 'coordctl secret switch'")
+			f.await(f.holder(), "secret switch", 0, "All machines call each other with TLS")
+			client, _ := f.credentials("app")
+			moved := startLoad(t, client, "moved")
+			f.await(f.holder(), "secret status", 0, "called without TLS: 127.0.0.1")
+
+			f.machines[0].Kill()
+			harness.ExpectRefusal(t, f.machines[0], "give --secret-file again")
+			harness.StartReady(t, f.machines[0], "--secret-file", f.fileOf(f.machines[0]), "--allow-plain")
+			plain.end("the switch")
+
+			f.await(f.holder(), "auth enable", 0, "Enabled")
+			moved.check("auth enable")
+			for _, m := range f.machines {
+				f.useSecret(m)
+				f.restart(m)
+			}
+			f.await(f.holder(), "secret status", 0, "nothing is left to do")
+			moved.end("the restarts without --allow-plain")
+
+			for _, m := range before {
+				f.await(f.holder(), "member list", 0, ", started, "+m.Name+", "+withTLS(m.PeerURLs)[0]+", https://")
+			}
+			for _, m := range f.machines {
+				if log := string(harness.ReadFile(t, m.LogFile)); strings.Contains(log, "at another address") || strings.Contains(harness.LogOf(t, m), "not protected") {
+					t.Errorf("%s was displaced, or is not protected:\n%s", m.Name, log)
+				}
+			}
+		})
+	}
+}
+
+func TestSecretChangesUnderLoad(t *testing.T) {
+	t.Parallel()
+	f := planFleet(t, true)
+	for _, m := range f.machines {
+		f.useSecret(m)
+	}
+	f.start()
+	client, folder := f.credentials("app")
+	work := startLoad(t, client, "work")
+	config, err := secret.RootConfig(f.file)
+	harness.Must(t, err)
+	ofRoot := startLoad(t, harness.NewTLSClient(t, config, withTLS(local.Endpoints(f.machines[:3]))...), "root") // its connections get closed
+	giveCAs := func() {
+		harness.WriteFile(t, filepath.Join(folder, "ca.pem"), []byte(harness.MustRun(t, coordctl, "secret", "ca", f.file)))
+	}
+	old, next := string(harness.ReadFile(t, f.file)), harness.MustRun(t, coordctl, "secret", "new", "-")
+	stolen, kept := f.machines[3], f.machines[:3]
+
+	harness.WriteFile(t, f.file, []byte(old+next))
+	f.copySecret(kept...)
+	f.await(f.holder(), "secret status", 1, "the secret file on "+stolen.Name+" differs")
+	f.copySecret(stolen)
+	f.await(f.holder(), "secret status", 0, "move the new line to the top")
+	giveCAs()
+
+	harness.WriteFile(t, f.file, []byte(next+old))
+	f.copySecret(f.machines...)
+	f.await(f.holder(), "secret status", 0, "delete the other lines")
+	work.check("the new secret signs")
+
+	harness.WriteFile(t, f.file, []byte(next))
+	harness.WriteFile(t, f.fileOf(stolen), []byte(old))
+	harness.WriteFile(t, f.fileOf(kept[0]), []byte(next[1:]))
+	f.await(f.holder(), "secret status", 1, "line 1 is no secret")
+	f.copySecret(kept...)
+	giveCAs()
+	f.await(f.holder(), "secret status", 0, "keep out 127.0.0.1, which has another secret")
+	harness.AwaitLog(t, stolen, "another machine has another secret")
+	for _, m := range kept {
+		harness.AwaitLog(t, m, "closed connections that are not admitted anymore")
+	}
+	f.await(f.holder(), "put after-the-change x", 0, "OK")
+	work.check("the old secret is gone")
+	ofRoot.end("the old secret is gone")
+	thief := []string{"--secret-file", f.fileOf(stolen), "--endpoints", withTLS([]string{stolen.ClientURL})[0]}
+	f.await(thief, "get after-the-change --consistency s --count-only -w fields", 0, `"Count" : 0`)
+
+	f.copySecret(stolen)
+	f.await(thief, "get after-the-change", 0, "x")
+	for _, m := range kept { // so that the client connects anew
+		f.restart(m)
+	}
+	work.end("the change")
+}
+
+func TestBackupRestoresUnderAnotherSecret(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old, next, backup := filepath.Join(dir, "old"), filepath.Join(dir, "next"), filepath.Join(dir, "backup.db")
+	harness.MustRun(t, coordctl, "secret", "new", old)
+	harness.MustRun(t, coordctl, "secret", "new", next)
+	first := harness.StartSpec(t, cluster.Spec{SecretFile: old}).Members[0]
+	for _, command := range [][]string{{"put", "fruit", "apple"}, {"snapshot", "save", backup}} {
+		harness.MustRun(t, coordctl, slices.Concat([]string{"--secret-file", old, "--endpoints", first.ClientURL}, command)...)
+	}
+
+	// The old member still serves, and the restored one cannot ask it.
+	c := harness.Plan(t, cluster.Spec{SecretFile: next, Join: 1, Flags: []string{"--join", first.PeerURL}})
+	second := c.Members[0]
+	harness.Restore(t, coordctl, backup, c, c.Members)
+	harness.Must(t, second.Start())
+	harness.AwaitLog(t, second, "the old cluster may still serve at "+first.PeerURL)
+	first.Stop()
+	harness.Must(t, second.AwaitReady(harness.Context(t)))
+	if got := harness.MustRun(t, coordctl, "--secret-file", next, "--endpoints", second.ClientURL, "get", "fruit"); got != "fruit\napple\n" {
+		t.Errorf("the restored member has %q", got)
+	}
+}
