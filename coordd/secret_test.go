@@ -405,6 +405,21 @@ func TestAnotherSecretFoundsNoSecondCluster(t *testing.T) {
 	fresh.awaitKeys("fruit")
 }
 
+func TestMachineThatLacksTheSecretSaysSo(t *testing.T) {
+	t.Parallel()
+	cfg := withSecret(t, machine(t, "a"), secret.New())
+	serveUntilCleanup(t, cfg)
+	other, none, plain := newHost(t, "other"), newHost(t, "none"), newHost(t, "plain")
+	other.Config = withSecret(t, other.Config, secret.New())
+	other.Join, none.Join, plain.Join = cfg.ListenPeerURLs, cfg.ListenPeerURLs, []string{strings.TrimPrefix(cfg.ListenPeerURLs[0], "https://")}
+	startHosts(other, none, plain)
+	for h, want := range map[*host]string{other: "it has another secret", none: "needs --secret-file", plain: "needs --secret-file"} {
+		h.until("a wait with «"+want+"», and no advice to do without the cluster", func(s *Server) bool {
+			return strings.Contains(s.Waits(), want) && !strings.Contains(s.Waits(), "remove it from --join")
+		})
+	}
+}
+
 // TestRemovedCALosesItsConnections ends with the move of the stopped member from its own certificates to a secret.
 func TestRemovedCALosesItsConnections(t *testing.T) {
 	t.Parallel()

@@ -229,9 +229,13 @@ func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy st
 		meets = append(meets, s.Process)
 	}
 	var unreachable []string
+	advice := ". If one of them will never come, remove it from --join on all machines"
 	for _, a := range others {
 		if a.Err != nil {
 			unreachable = append(unreachable, fmt.Sprintf("%s (%s)", a.From.Name, explain(a.Err)))
+		}
+		if peer.TLSFailure(a.Err) != "" { // a cluster may run there
+			advice = ""
 		}
 		meets = append(meets, a.Response.GetWaiting().GetProcess())
 	}
@@ -251,7 +255,7 @@ func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy st
 		return nil, "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
 			". If they are lost, run `coordctl member plan` on the machine that calls (peer URL: " + cmp.Or(caller, "unknown") + "): it says which one to start with --force-new-cluster"
 	case len(unreachable) > 0:
-		return nil, "no answer from " + strings.Join(unreachable, ", ") + ". If one of them will never come, remove it from --join on all machines"
+		return nil, "no answer from " + strings.Join(unreachable, ", ") + advice
 	case !slices.Contains(meets, s.Process):
 		return nil, "it is not in --join, and the listed machines have not started a cluster yet"
 	}

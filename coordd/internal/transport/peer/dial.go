@@ -19,6 +19,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -131,9 +132,18 @@ func (secure ClientTLS) dialURL(ctx context.Context, s, protocol string) (net.Co
 	secured := tls.Client(conn, config)
 	if err := secured.HandshakeContext(ctx); err != nil {
 		conn.Close()
-		return nil, err
+		return nil, explainHandshake(err)
 	}
 	return secured, nil
+}
+
+// explainHandshake replaces the error of a machine without a secret that has called one with a secret.
+func explainHandshake(err error) error {
+	unknown, ok := errors.AsType[*tls.CertificateVerificationError](err)
+	if ok && len(unknown.UnverifiedCertificates) > 0 && secret.FingerprintOf(unknown.UnverifiedCertificates[0]) != "" {
+		return errors.New("tls: it uses a secret, so this machine needs --secret-file too")
+	}
+	return err
 }
 
 // dialPlain is dialURL without a TLS handshake.
