@@ -147,6 +147,7 @@ var notRun = map[string][]string{
 		"coordctl options", "coordctl snapshot restore", "coordctl snapshot status", "locksmithd config",
 	},
 	"asks Kubernetes; see e2e/kubernetes":     {"coordctl tls-secrets"},
+	"needs a secret; see e2e/secret":          {"coordctl secret ca", "coordctl secret new", "coordctl secret status", "coordctl secret switch"},
 	"starts its own cluster":                  {"coordctl play"},
 	"needs a secret; see credentials_test.go": {"coordctl console", "coordctl credentials new", "coordctl credentials renew"},
 	"prints nothing; see cmd/coordctl":        {"coordctl make-mirror"},
