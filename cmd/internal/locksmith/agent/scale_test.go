@@ -35,7 +35,7 @@ const (
 	scaleConnections = 50
 	scaleCanaries    = 5
 	scaleZones       = 3
-	scaleGrants      = 200 // that are measured
+	scaleGrants      = 100 // that are measured
 )
 
 // traffic counts the messages between clients and the store.
@@ -58,6 +58,7 @@ func (c *traffic) HandleRPC(_ context.Context, s stats.RPCStats) {
 type crowd struct {
 	tb      testing.TB
 	ctx     context.Context
+	prefix  string
 	traffic traffic
 	clients []*clientv3.Client
 	group   *slots.Group
@@ -67,15 +68,13 @@ type crowd struct {
 }
 
 func newCrowd(tb testing.TB, endpoint string, connections int) *crowd {
-	ctx, cancel := context.WithCancel(tb.Context())
-	c := &crowd{tb: tb, ctx: ctx}
+	c := &crowd{tb: tb, ctx: tb.Context(), prefix: "test/" + tb.Name()}
 	for range connections {
 		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithStatsHandler(&c.traffic)}})
 		c.must(err)
 		tb.Cleanup(func() { client.Close() })
 		c.clients = append(c.clients, client)
 	}
-	tb.Cleanup(func() { cancel(); c.running.Wait() })
 	c.group = c.groupOf(0)
 	return c
 }
@@ -87,11 +86,18 @@ func (c *crowd) must(err error) {
 	}
 }
 
-func (c *crowd) prefix() string { return "test/" + c.tb.Name() }
-
 func (c *crowd) groupOf(i int) *slots.Group {
-	g, _ := slots.NewGroup(c.clients[i%len(c.clients)], c.prefix(), "web") // the name is valid
+	g, _ := slots.NewGroup(c.clients[i%len(c.clients)], c.prefix, "web") // the name is valid
 	return g
+}
+
+func memoryDir(tb testing.TB) string {
+	dir, err := os.MkdirTemp("/dev/shm", "agent-test-")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
 }
 
 // await polls until done is true.
@@ -113,7 +119,7 @@ func (c *crowd) run(i int, settings *config.Config, stateDir string, queued *ato
 	isCounted := self.Stage == 0
 	for ; c.ctx.Err() == nil; m.boot++ {
 		a := New(Config{
-			Settings: settings, Group: c.groupOf(i), Rollouts: rollout.NewStore(c.clients[i%len(c.clients)], c.prefix()), Machine: m, Schedule: schedule,
+			Settings: settings, Group: c.groupOf(i), Rollouts: rollout.NewStore(c.clients[i%len(c.clients)], c.prefix), Machine: m, Schedule: schedule,
 			Self: self, StateDir: host.StateDir(stateDir), Log: slog.New(slog.DiscardHandler), Metrics: metrics,
 			OnStatus: func(s slots.Status, _ time.Duration) {
 				if !isCounted && s.State == Queued.String() && len(s.Blocked) > 0 {
@@ -127,27 +133,29 @@ func (c *crowd) run(i int, settings *config.Config, stateDir string, queued *ato
 	}
 }
 
-// start starts a rollout for n machines. It returns when the canaries are done, and all others wait in the queue of the paused group.
+// start starts a rollout for n machines. It returns when the canaries are done, and all others wait in the queue for the soak time.
 func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
-	dir, err := os.MkdirTemp("/dev/shm", "agent-test-")
-	c.must(err)
-	c.tb.Cleanup(func() { c.running.Wait(); os.RemoveAll(dir) })
-	_, _, err = c.group.ChangePolicy(c.ctx, func(p *slots.Policy) { *p = policy; p.SoakSeconds = int64(time.Hour / time.Second) })
+	dir := memoryDir(c.tb)
+	c.tb.Cleanup(c.running.Wait) // the context ends before that
+	_, _, err := c.group.ChangePolicy(c.ctx, func(p *slots.Policy) { *p = policy; p.SoakSeconds = int64(time.Hour / time.Second) })
 	c.must(err)
 	settings := &config.Config{Poll: 5 * time.Second, Rollouts: config.Rollouts{Reboot: true, WithoutUsers: true}}
 	var queued atomic.Int64
+	began := time.Now()
 	for i := range n {
 		c.must(os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o700))
 		c.running.Go(func() { c.run(i, settings, filepath.Join(dir, fmt.Sprint(i)), &queued) })
 	}
-	var fleet *slots.Snapshot
 	c.await("reported", func() bool {
-		fleet, err = c.group.Snapshot(c.ctx)
-		return err == nil && len(fleet.Groups["web"].Agents) == n
+		resp, err := c.clients[0].Get(c.ctx, c.prefix+"/agents/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		return err == nil && resp.Count == int64(n)
 	})
-	v, err := rollout.NewStore(c.clients[0], c.prefix()).Start(c.ctx, rollout.Request{Group: "web", Reason: "a new kernel"}, fleet, time.Now())
+	fleet, err := c.group.Snapshot(c.ctx)
+	c.must(err)
+	v, err := rollout.NewStore(c.clients[0], c.prefix).Start(c.ctx, rollout.Request{Group: "web", Reason: "a new kernel"}, fleet, time.Now())
 	c.must(err)
 	c.await("queued", func() bool { return queued.Load() == int64(n-scaleCanaries) })
+	c.tb.Logf("%d agents are queued after %v", n, time.Since(began).Round(time.Second))
 	return &v.Rollout
 }
 
@@ -184,13 +192,29 @@ func (c *crowd) grant(n int64) {
 	c.await("rebooted", func() bool { return c.reboots.Load() >= end })
 }
 
+// TestCrowd has more agents than watch the group. Each reboots once.
+func TestCrowd(t *testing.T) {
+	t.Parallel()
+	const n = 30
+	c := newCrowd(t, store, 2)
+	r := c.start(n, slots.Policy{Max: new(2)})
+	c.grant(n - scaleCanaries)
+	c.await("reported their return", func() bool {
+		r, err := rollout.NewStore(c.clients[0], c.prefix).Find(c.ctx, r.ID)
+		return err == nil && r.Pending == 0
+	})
+	if got := c.reboots.Load(); got != n {
+		t.Errorf("%d machines have rebooted %d times", n, got)
+	}
+}
+
 // BenchmarkRollout measures what a whole reboot costs the store while all other agents of a group wait: grant, return and release.
 // Waiting agents renew leases and poll whether or not anybody reboots. That is measured for a minute, reported for each agent, and
 // subtracted in the "net" figures. Build the store first.
 func BenchmarkRollout(b *testing.B) {
 	for _, n := range []int{500, 5000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			store, err := cluster.Start(b.Context(), cluster.Spec{Program: *scaleStore, Size: 1, Dir: b.TempDir(), Plain: true})
+			store, err := cluster.Start(b.Context(), cluster.Spec{Program: *scaleStore, Size: 1, Dir: memoryDir(b), Plain: true})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -200,7 +224,7 @@ func BenchmarkRollout(b *testing.B) {
 			r := c.start(n, slots.Policy{Max: new(scaleZones), PerZone: 1, CountMissing: true})
 			idle := c.measure(func() { time.Sleep(time.Minute) })
 			status := c.measure(func() {
-				_, err := report.NewReader(c.clients[0], c.prefix()).Read(c.ctx, r)
+				_, err := report.NewReader(c.clients[0], c.prefix).Read(c.ctx, r)
 				c.must(err)
 			})
 			all := c.measure(func() { c.grant(scaleGrants) })
