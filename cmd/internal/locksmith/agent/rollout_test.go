@@ -191,6 +191,14 @@ func TestRolloutsAreNoLoop(t *testing.T) {
 	})
 }
 
+// TestReasonStaysText: somebody has written the record without locksmithctl.
+func TestReasonStaysText(t *testing.T) {
+	r := task{Assignment: rollout.Assignment{Rollout: rollout.Rollout{Reason: "a\x00\n\x1b[2J"}}}
+	if got := r.reason(); strings.ContainsAny(got, "\x00\n\x1b") {
+		t.Errorf("hooks and terminals get %q", got)
+	}
+}
+
 func TestRolloutNeedsConsent(t *testing.T) {
 	for why, withdraw := range map[string]func(w *world){
 		"set rollouts.reboot":        func(w *world) { w.allowed.Reboot = false },

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/line"
 )
 
 // A rollout is a trigger that requests one reboot for each attempt. So it needs none of the guards against requests that repeat.
@@ -21,7 +22,8 @@ func (a *Agent) askRollouts(now time.Time) (requests []host.Request) {
 	for _, t := range f.Tasks {
 		if t.isReboot() && t.BootID == a.bootID && a.isDue(t, now) {
 			f.requested = append(f.requested, t)
-			requests = append(requests, host.Request{Why: t.reason(), Made: t.Progress.Waiting, For: host.Release{Kernel: t.Rollout.Kernel}})
+			kernel := host.Release{Kernel: line.Of(t.Rollout.Kernel, maxWhy)}
+			requests = append(requests, host.Request{Why: t.reason(), Made: t.Progress.Waiting, For: kernel})
 		}
 	}
 	return requests

@@ -26,19 +26,34 @@ type Units interface {
 // rollout: with its slot, it asks the agent.
 type restartJob struct {
 	Units
-	task   *task // only for the agent
+	task   *task // owned by the agent
 	cancel func()
 	wakeUp func()
 
-	asks        chan chan<- error // for the permission to restart
-	done        chan error        // gets the result
-	waits       atomic.Pointer[string]
-	isRestarted atomic.Bool // systemd has restarted the unit
-	isAllowed   bool        // only for the agent
-	isCleanUp   bool        // it only releases what an earlier job has left
+	asks        chan chan<- error      // for the permission to restart
+	done        chan error             // gets the result
+	waits       atomic.Pointer[string] // what it waits for
+	isBlocked   atomic.Bool            // by the rule for members of the store
+	isRestarted atomic.Bool            // systemd has restarted the unit
+
+	isCleanUp bool // it only releases what an earlier job has left
+	isAllowed bool // the agent has allowed the restart; owned by the agent
 }
 
 var errNotNow = errors.New("the restart must wait")
+
+// Prepare lets the agent see whether the restart is blocked.
+func (j *restartJob) Prepare(ctx context.Context, c *restart.Config) error {
+	err := j.Units.Prepare(ctx, c)
+	if blocked := c.Blocked; blocked != nil {
+		c.Blocked = func(ctx context.Context) ([]string, error) {
+			why, err := blocked(ctx)
+			j.isBlocked.Store(len(why) > 0 || err != nil)
+			return why, err
+		}
+	}
+	return err
+}
 
 // Restart notes when the checks begin.
 func (j *restartJob) Restart(ctx context.Context, unit string) error {
@@ -85,6 +100,9 @@ func (a *Agent) stepRestart(ctx context.Context, now time.Time) {
 		case t.isReboot(), f.job != nil && f.job.task == t:
 		case t.Began:
 			a.beginJob(ctx, t, now)
+			if t.jobError != "" && t.Progress.State == rollout.Waiting {
+				a.restartWaits(t, restartWait{state: rollout.Waiting}, now)
+			}
 		case !t.isCurrent, t.Progress.State == rollout.Done, t.Progress.State == rollout.Failed:
 		case t.Acted:
 			a.progress(t, rollout.Failed, "the agent was interrupted before "+t.Rollout.Unit+" was healthy", now)
@@ -107,9 +125,7 @@ func (a *Agent) awaitRestart(ctx context.Context, t *task, now time.Time) {
 	if w.why == "" {
 		a.beginJob(ctx, t, now)
 	}
-	if w.why != "" || t.Began {
-		a.restartWaits(t, w, now)
-	}
+	a.restartWaits(t, w, now)
 }
 
 // restartWait is why a restart does not begin.
@@ -117,10 +133,13 @@ type restartWait struct {
 	state     rollout.State
 	why       string    // "": it may begin
 	opens     time.Time // the closed window
-	isBlocked bool      // a blocker objects, or the window never opens
+	isBlocked bool      // it will not begin unless something changes
 }
 
 func (a *Agent) restartWaits(t *task, w restartWait, now time.Time) {
+	if w.why == "" && t.jobError != "" {
+		w.why, w.isBlocked = "a step failed and is retried: "+t.jobError, true
+	}
 	since := cmp.Or(t.Progress.Blocked, now)
 	a.progress(t, w.state, w.why, now)
 	t.Progress.Opens = w.opens.UTC()
@@ -208,6 +227,7 @@ func (a *Agent) stepJob(ctx context.Context, now time.Time) {
 		a.endRestart(err, now)
 		return
 	case answer := <-job.asks:
+		t.jobError = ""
 		answer <- a.allowRestart(ctx, job, now)
 	default:
 	}
@@ -220,7 +240,7 @@ func (a *Agent) stepJob(ctx context.Context, now time.Time) {
 		if w.why != "" {
 			job.cancel()
 		} else if waits := job.waits.Load(); waits != nil {
-			w.why = *waits
+			w.why, w.isBlocked, t.jobError = *waits, job.isBlocked.Load(), ""
 		}
 		a.restartWaits(t, w, now)
 	}
@@ -258,10 +278,7 @@ func (a *Agent) endRestart(err error, now time.Time) {
 	case errors.Is(err, errNotNow), errors.Is(err, context.Canceled):
 		t.Began = true // if the store did not answer, it has left a slot
 	default:
-		t.Began, f.nextJob = true, now.Add(maxBackoff)
-		if t.Progress.State == rollout.Waiting {
-			a.progress(t, rollout.Waiting, "a step failed and is retried: "+err.Error(), now)
-		}
+		t.Began, t.jobError, f.nextJob = true, err.Error(), now.Add(maxBackoff)
 	}
 }
 

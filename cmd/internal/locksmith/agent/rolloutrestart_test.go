@@ -22,6 +22,8 @@ type simulatedUnits struct {
 	w         *world
 	lockDir   string
 	isMissing bool
+	busErr    error    // of Unit
+	quorum    []string // why the store cannot spare the unit
 	onRestart func(context.Context) error
 	restarts  atomic.Int32
 }
@@ -33,6 +35,7 @@ func (u *simulatedUnits) group() *slots.Group {
 
 func (u *simulatedUnits) Prepare(_ context.Context, c *restart.Config) error {
 	c.Group, c.LockDir = u.group(), u.lockDir
+	c.Blocked = func(context.Context) ([]string, error) { return u.quorum, nil }
 	return nil
 }
 
@@ -48,7 +51,7 @@ func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
 	if u.isMissing {
 		return bus.Unit{Load: "not-found"}, nil
 	}
-	return bus.Unit{Load: "loaded", Active: "active"}, nil
+	return bus.Unit{Load: "loaded", Active: "active"}, u.busErr
 }
 
 // awaitJob waits until the job has news.
@@ -194,4 +197,29 @@ func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
 		late.now = late.now.Add(time.Minute)
 		late.restarted(1)
 	})
+}
+
+// TestRestartSaysSinceWhenItIsBlocked: by that, the status tells a machine that is stuck from one that waits for its turn.
+func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
+	for why, block := range map[string]func(w *world){
+		inhibited[0].Why: func(w *world) { w.machine.blocks = inhibited },
+		"no bus":         func(w *world) { w.units.busErr = errors.New("no bus") },
+		"no quorum":      func(w *world) { w.units.quorum = []string{"no quorum"} },
+	} {
+		t.Run(why, func(t *testing.T) {
+			inRollouts(t, func(w *world) {
+				r := w.startRollout(rollout.Request{Unit: web})
+				block(w)
+				for range 3 {
+					for w.settle(); w.agent.follower.job != nil && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
+						w.awaitJob()
+					}
+					if p := w.reported(r, rollout.Waiting, why); !p.Blocked.Equal(noon) {
+						t.Errorf("the machine is blocked since %v", p.Blocked)
+					}
+					w.now = w.now.Add(time.Minute)
+				}
+			})
+		})
+	}
 }

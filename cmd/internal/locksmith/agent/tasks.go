@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/line"
 )
 
 // task is the machine's part in a rollout.
@@ -21,6 +22,7 @@ type task struct {
 	Ended              string           `json:"ended,omitempty"` // why the rollout is over; a restored store may not know
 
 	isCurrent bool      // the last read has found the assignment, or did not need to
+	jobError  string    // why the last job of a restart did not get as far as the queue
 	turnSince time.Time // since when no earlier stage is pending; zero: one is
 }
 
@@ -39,7 +41,7 @@ func (t *task) reason() string {
 	if t.Rollout.Reason == "" {
 		return "rollout " + t.Rollout.ID
 	}
-	return "rollout " + t.Rollout.ID + ": " + t.Rollout.Reason
+	return "rollout " + t.Rollout.ID + ": " + line.Of(t.Rollout.Reason, maxWhy)
 }
 
 // update takes over what the store says now.

@@ -101,6 +101,9 @@ func TestWrongSettings(t *testing.T) {
 
 		{"triggers: {sentinel_file: reboot}", ":1: triggers.sentinel_file: "},
 		{"triggers: {sentinel_file: \"\"}", "triggers: no trigger is set"},
+		{"rollouts: {restart: [nginx]}", `:1: rollouts.restart[0]: "nginx" is not a full unit name`},
+		{"rollouts: {restart: [locksmithd.service]}", ":1: rollouts.restart[0]: the agent cannot check its own restart"},
+		{"rollouts: {reboot: true}\nstrategy: reboot", "rollouts: a rollout takes slots"},
 		{"triggers: {sentinel_command: check}", ":1: triggers.sentinel_command: expected a list"},
 		{"triggers: {sentinel_command: [\"\"]}", ":1: triggers.sentinel_command: "},
 		{"triggers: {needrestart: maybe}", `:1: triggers.needrestart: "maybe" is not true or false`},

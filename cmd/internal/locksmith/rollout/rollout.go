@@ -153,7 +153,7 @@ type Progress struct {
 	// Only for a restart that waits. For a reboot, the agent's status has the same.
 
 	Opens   time.Time `json:"opens,omitzero"`   // when its closed window opens
-	Blocked time.Time `json:"blocked,omitzero"` // since when a blocker objects, or the window never opens
+	Blocked time.Time `json:"blocked,omitzero"` // since when a blocker objects, a step fails, or the window never opens
 }
 
 // Enter changes the state, and notes the time of a new one.
