@@ -200,7 +200,7 @@ func (c *Config) Defaults() {
 		Reboot:   Reboot{Method: MethodReboot, Timeout: time.Minute, BackOff: 5 * time.Minute},
 		Health:   Health{BootComplete: true, Timeout: 10 * time.Second, StableFor: 10 * time.Second, Deadline: 15 * time.Minute},
 		Poll:     5 * time.Second,
-		Notify:   Notify{StuckAfter: 15 * time.Minute},
+		Notify:   Notify{StuckAfter: defaultStuckAfter},
 	}
 }
 

@@ -24,6 +24,8 @@ type Notify struct {
 	StuckAfter time.Duration `yaml:"stuck_after"` // how long one step of a machine may take, outside of rollouts
 }
 
+const defaultStuckAfter = 15 * time.Minute // as for rollouts
+
 // Format is what a webhook understands.
 type Format string
 
@@ -43,7 +45,7 @@ func (n *Notify) IsSet() bool { return n.URL != "" || n.URLFile != "" }
 func (n *Notify) validate(f *setting.Errors) {
 	f.Between("notify.stuck_after", n.StuckAfter, time.Second, 30*24*time.Hour)
 	if !n.IsSet() {
-		f.If(*n != Notify{StuckAfter: n.StuckAfter}, "notify.url_file", "it is empty, but other notify settings are set")
+		f.If(*n != Notify{StuckAfter: defaultStuckAfter}, "notify.url_file", "it is empty, but other notify settings are set")
 		return
 	}
 	isKnown := slices.Contains([]Format{FormatSlack, FormatMattermost, FormatTeams, FormatNtfy, FormatJSON}, n.Format)

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -46,6 +47,7 @@ func TestNotifier(t *testing.T) {
 		"a rollout with three problems":    testRollout,
 		"scheduled, canceled and old ones": testOtherRollouts,
 		"the webhook fails":                testFailingWebhook,
+		"a sent event cannot be recorded":  testUnrecorded,
 		"a group without a notifier":       testOrphans,
 		"many machines":                    testManyMachines,
 	} {
@@ -305,6 +307,20 @@ func testFailingWebhook(w *world) {
 		w.Errorf("the attempts were %+v, and then %+v", tried, sent)
 	}
 	w.expect(second)
+}
+
+// testUnrecorded: the store refuses the write after the webhook has accepted an event, as a full one would in each round.
+func testUnrecorded(w *world) {
+	n := w.notifier("web")
+	w.expect(n)
+	w.missing("web", "web-1")
+	ledgers, err := n.review(w.Context(), false)
+	w.must(err)
+	w.put("/notifications/web", ledgers["web"])
+	if err := n.deliver(w.Context(), "web", ledgers["web"]); !errors.Is(err, errOvertaken) || len(w.take()) != 1 {
+		w.Fatalf("the delivery: %v", err)
+	}
+	w.expect(n)
 }
 
 func testOrphans(w *world) {

@@ -28,8 +28,8 @@ func Test(group, machine string, now time.Time) *Event {
 	return &Event{ID: digest(rand.Text()), Kind: test, Time: now.UTC(), Group: group, Summary: "the webhook of " + machine + " works"}
 }
 
-// Send posts an event once. It reads the files of the settings each time, and follows no redirect. Its errors may name the
-// host of the URL, but nothing else of it, and nothing of the answer: that may repeat the request.
+// Send posts an event once. It reads the files of the settings each time, and follows no redirect. Its errors have
+// nothing of the URL but its port, and nothing of the answer: that may repeat the request.
 func Send(ctx context.Context, c *config.Notify, e *Event) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
@@ -47,8 +47,8 @@ func Send(ctx context.Context, c *config.Notify, e *Event) error {
 		return fmt.Errorf("the webhook does not answer within %v", sendTimeout)
 	case err != nil && strings.Contains(err.Error(), "malformed"): // the text quotes the answer
 		return errors.New("the webhook does not answer in HTTP")
-	case err != nil:
-		return fmt.Errorf("cannot reach the webhook: %s", line.Of(err.Error(), maxWhy))
+	case err != nil: // some services have the secret in the host name
+		return fmt.Errorf("cannot reach the webhook: %s", line.Of(strings.ReplaceAll(err.Error(), request.URL.Hostname(), "HOST"), maxWhy))
 	}
 	defer response.Body.Close()
 	return checkStatus(response.StatusCode)

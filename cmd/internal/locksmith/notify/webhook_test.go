@@ -137,7 +137,7 @@ func TestErrorsHideTheURL(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch _, _ = io.Copy(io.Discard, r.Body); r.URL.RawQuery {
 		case "redirect":
-			http.Redirect(w, r, r.URL.Path, http.StatusTemporaryRedirect)
+			http.Redirect(w, r, "/s3cret", http.StatusTemporaryRedirect)
 		case "echo":
 			conn, _, _ := http.NewResponseController(w).Hijack()
 			fmt.Fprintf(conn, "POST %s HTTP/1.1\r\n\r\n", r.URL)
@@ -156,7 +156,7 @@ func TestErrorsHideTheURL(t *testing.T) {
 		server.URL + "/s3cret?bad":      "400 Bad Request: check notify.format",
 		server.URL + "/s3cret?redirect": "307 Temporary Redirect: use the URL to which",
 		server.URL + "/s3cret?echo":     "does not answer in HTTP",
-		gone.URL + "/s3cret":            "connection refused",
+		gone.URL + "/s3cret":            "dial tcp HOST:",
 		"example.com/s3cret":            "must be a URL",
 		server.URL + "/%s3cret":         "must be a URL",
 	} {
