@@ -247,6 +247,9 @@ var table = []row{
 	{"POST /locksmith/v1/rollout/cancel", `{}`, otherKeys.failing("no rollout")},
 	{"POST /locksmith/v1/rollout/retry", `{}`, otherKeys.failing("no rollout")},
 	{"POST /locksmith/v1/rollout/skip", `{"machines": ["m9"]}`, otherKeys.failing("no rollout")},
+	{"POST /locksmith/v1/set-schedule", `{"group": "db", "pause_between": "1m"}`, otherKeys},
+	{"POST /locksmith/v1/hold", `{"group": "db", "machine": "m8", "for": "1h", "reason": "r", "force": true}`, otherKeys},
+	{"POST /locksmith/v1/unhold", `{"group": "db", "machine": "m9"}`, otherKeys.failing("not on hold")},
 	{"POST /locksmith/v1/forget", `{"machine": "m9", "reason": "r"}`, otherKeys.failing("no machine of the group")},
 
 	// Health, version, metrics and profiles.
