@@ -19,11 +19,15 @@ type findings struct {
 	facts  []fact
 	scopes map[string]bool // that last
 
-	inRollout map[string]bool // machines whose reboot a rollout watches, by machineKey
+	inRollout map[machine]bool      // a rollout watches their reboots
+	lastIn    map[machine]time.Time // when one last did; it outlasts the round
 }
 
-func newFindings(group string, now time.Time) *findings {
-	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: map[string]bool{}}
+// leaveTime is how long an agent may take to notice that a rollout no longer asks anything of it.
+const leaveTime = time.Minute
+
+func newFindings(group string, now time.Time, lastIn map[machine]time.Time) *findings {
+	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: map[machine]bool{}, lastIn: lastIn}
 }
 
 func (f *findings) add(scope, name string, e *Event) {
@@ -36,15 +40,18 @@ func (f *findings) event(kind Kind, rollout, summary string, problems ...report.
 	return e
 }
 
-func machineKey(id, hostname string) string { return id + "/" + strings.ToLower(hostname) }
+// machine identifies a machine. Clones may share an id.
+type machine struct{ id, hostname string }
+
+func machineOf(id, hostname string) machine { return machine{id, strings.ToLower(hostname)} }
 
 // machineScope returns the scope of a problem outside of rollouts. That of a missing machine lasts until it responds, and that
 // of the others until it needs no reboot: a drain that fails every five minutes is told once.
 func machineScope(kind report.Kind, id, hostname string) string {
 	if kind == report.KindMissing {
-		return digest("missing", machineKey(id, hostname))
+		return digest("missing", id, strings.ToLower(hostname))
 	}
-	return digest("reboot", machineKey(id, hostname))
+	return digest("reboot", id, strings.ToLower(hostname))
 }
 
 // addPlan adds the machines that need a person, and the circuit breaker.
@@ -60,7 +67,8 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 		if m.Wanted != "" || m.Holder != nil || m.Undecided {
 			f.scopes[machineScope(report.KindFailed, m.ID, m.Hostname)] = true
 		}
-		if problem := report.Diagnose(f.group, m, stuckAfter, f.now); problem != nil {
+		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn[machineOf(m.ID, m.Hostname)]) < leaveTime
+		if problem := report.Diagnose(f.group, m, stuckAfter, f.now); problem != nil && !isLeaving {
 			f.addProblem(problem)
 		}
 	}
@@ -71,7 +79,7 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 }
 
 func (f *findings) addProblem(p *report.Problem) {
-	if !f.inRollout[machineKey(p.ID, p.Hostname)] {
+	if !f.inRollout[machineOf(p.ID, p.Hostname)] {
 		f.add(machineScope(p.Kind, p.ID, p.Hostname), string(p.Kind), f.event(machineKind(p.Kind), "", "", *p))
 	}
 }
@@ -132,18 +140,18 @@ func (f *findings) addRollout(r *report.Report, wasTold, isSettled bool) {
 
 // addTargets adds each problem of a machine once for each attempt.
 func (f *findings) addTargets(r *report.Report) {
-	attempts := map[string]int{}
+	attempts := map[machine]int{}
 	for _, m := range r.Targets {
-		key := machineKey(m.ID, m.Hostname)
+		key := machineOf(m.ID, m.Hostname)
 		attempts[key] = m.Attempt
 		if r.Unit == "" && !r.State.IsOver() && m.State != rollout.Done && m.State != report.Skipped {
-			f.inRollout[key] = true
+			f.inRollout[key], f.lastIn[key] = true, f.now
 		}
 	}
 	for _, p := range r.Problems {
-		key := machineKey(p.ID, p.Hostname)
+		key := machineOf(p.ID, p.Hostname)
 		if attempt, isTarget := attempts[key]; isTarget {
-			f.add(rolloutScope(r.ID), digest(key, string(p.Kind), fmt.Sprint(attempt)), f.event(machineKind(p.Kind), r.ID, "", p))
+			f.add(rolloutScope(r.ID), digest(key.id, key.hostname, string(p.Kind), fmt.Sprint(attempt)), f.event(machineKind(p.Kind), r.ID, "", p))
 			f.add(machineScope(p.Kind, p.ID, p.Hostname), string(p.Kind), nil)
 		}
 	}

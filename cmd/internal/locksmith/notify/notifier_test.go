@@ -46,6 +46,7 @@ func TestNotifier(t *testing.T) {
 		"a failure between two rounds":     testShortFailure,
 		"a rollout with three problems":    testRollout,
 		"scheduled, canceled and old ones": testOtherRollouts,
+		"an agent has yet to see a cancel": testSlowToLeave,
 		"the webhook fails":                testFailingWebhook,
 		"a sent event cannot be recorded":  testUnrecorded,
 		"a group without a notifier":       testOrphans,
@@ -288,6 +289,21 @@ func testOtherRollouts(w *world) {
 	w.expect(n, "rollout_started", "rollout_expired 1 not begun")
 }
 
+func testSlowToLeave(w *world) {
+	n := w.notifier("web")
+	w.alive("web-1", slots.Status{State: "blocked", Wanted: "a rollout"})
+	v := w.start(rollout.Request{StuckAfter: 24 * time.Hour})
+	w.progress(v, "web-1", 1, rollout.Waiting, "")
+	w.now = w.now.Add(time.Hour)
+	w.expect(n, "rollout_started")
+	_, err := rollout.NewStore(w.client, w.Name()).Cancel(w.Context(), v.ID, rollout.Decision{At: w.now})
+	w.must(err)
+	w.expect(n, "rollout_canceled")
+	w.expect(n)
+	w.now = w.now.Add(leaveTime) // it wants a reboot for another reason
+	w.expect(n, "machine_stuck web-1: it has been blocked")
+}
+
 func testFailingWebhook(w *world) {
 	first, second := w.notifier("web"), w.notifier("web")
 	w.answer(http.StatusBadGateway)
@@ -363,7 +379,7 @@ func testManyMachines(w *world) {
 }
 
 func TestOutboxIsBounded(t *testing.T) {
-	l, found := &ledger{Outbox: []Event{{ID: "may have been sent", Kind: machineKind(report.KindMissing)}}}, newFindings("web", noon)
+	l, found := &ledger{Outbox: []Event{{ID: "may have been sent", Kind: machineKind(report.KindMissing)}}}, newFindings("web", noon, nil)
 	for i := range 2 * maxOutbox {
 		found.add(fmt.Sprint(i), started, found.event(rolloutStarted, fmt.Sprint(i), ""))
 	}

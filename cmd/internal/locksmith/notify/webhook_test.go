@@ -85,7 +85,7 @@ func FuzzLedger(f *testing.F) {
 	f.Add(`null`)
 	f.Fuzz(func(t *testing.T, value string) {
 		l := decodeLedger([]byte(value))
-		if l.update(newFindings("web", noon), noon); !json.Valid([]byte(l.encode())) {
+		if l.update(newFindings("web", noon, nil), noon); !json.Valid([]byte(l.encode())) {
 			t.Errorf("%q becomes %s", value, l.encode())
 		}
 	})
