@@ -1,12 +1,17 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/recipes/credentials"
@@ -24,10 +29,28 @@ func (r request) discover() error {
 	if err := r.discoverSRV(); err != nil {
 		return err
 	}
-	if !r.isProtected() && !r.hasTLSFlags() && !environment.HasPlain(r.endpoints) && environment.IsReadable(environment.SecretFile) {
+	if !r.isProtected() && !r.hasTLSFlags() && !environment.HasPlain(r.endpoints) && environment.IsReadable(environment.SecretFile) &&
+		!awaitsSecret(r.ctx, r.endpoints, environment.SecretFile, packagedMemberDir) {
 		r.secretFile = environment.SecretFile
 	}
 	return nil
+}
+
+const packagedMemberDir = "/var/lib/coordd/member"
+
+// awaitsSecret reports whether the secret is there for a move, and an endpoint does not have it yet. Only a machine whose
+// member has never been protected asks that: no other ever falls back from TLS.
+func awaitsSecret(ctx context.Context, endpoints []string, file, memberDir string) bool {
+	if _, err := os.Stat(filepath.Join(memberDir, "protected")); !errors.Is(err, fs.ErrNotExist) || !environment.IsReadable(memberDir) {
+		return false
+	}
+	secure, err := secret.ClientConfig(file)
+	if err != nil {
+		return false
+	}
+	plain, _ := diagnose.ProbeAll(ctx, endpoints, nil)
+	protected, _ := diagnose.ProbeAll(ctx, plain, secure)
+	return len(protected) < len(plain)
 }
 
 // isProtected reports whether the session is for a cluster with a secret.

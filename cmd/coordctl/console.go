@@ -108,9 +108,9 @@ type forwarder struct {
 func (f *forwarder) handler() http.Handler {
 	proxy := &httputil.ReverseProxy{
 		Rewrite:       func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = "http", "member" }, // dial adds TLS
-		Transport:     &http.Transport{DialContext: f.dial, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute},
-		FlushInterval: -1,                         // the page reads streams
-		ErrorLog:      log.New(io.Discard, "", 0), // the page shows a stream that breaks
+		Transport:     &http.Transport{DialContext: f.dial, DisableKeepAlives: true},                          // each handshake shows a frozen member
+		FlushInterval: -1,                                                                                     // the page reads streams
+		ErrorLog:      log.New(io.Discard, "", 0),                                                             // the page shows a stream that breaks
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 		},

@@ -165,6 +165,11 @@ func ifUnimplemented(err, instead error) error {
 	return err
 }
 
+// isRefusal reports whether err says that the caller has no user, or a user without the permission.
+func isRefusal(err error) bool {
+	return errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrAuthFailed) || errors.Is(err, rpctypes.ErrUserEmpty)
+}
+
 // unreachable reports whether err means that no response came.
 func unreachable(err error) bool {
 	if _, answered := errors.AsType[rpctypes.EtcdError](err); answered {

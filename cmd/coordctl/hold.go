@@ -21,7 +21,10 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 			return err
 		}
 		err = f(r)
-		closeErr := r.owner.Close() // also after a failure
+		closeErr := r.owner.Close()                         // also after a failure
+		if errors.Is(err, errLost) && isRefusal(closeErr) { // so were the renewals
+			return fmt.Errorf("%w; the cluster refuses this user: %w", err, closeErr)
+		}
 		if err != nil {
 			return err
 		}

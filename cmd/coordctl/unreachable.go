@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/environment"
 )
 
 const noLeaderAdvice = "the cluster has no leader: most of its members are down or cannot reach each other; `coordctl member list --consistency s` lists them"
@@ -71,6 +72,9 @@ func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 		return "" // the same settings worked before
 	}
 	answering, problems := diagnose.ProbeAll(ctx, s.endpoints, cfg.TLS)
+	if len(answering) == 0 && s.secretFile == environment.SecretFile {
+		return problems + "; coordctl uses " + s.secretFile + ", unless --endpoints begin with http://"
+	}
 	if len(answering) == 0 {
 		return problems + "; check --endpoints"
 	}

@@ -133,7 +133,7 @@ func (w *watch) follow(r request) error {
 	}
 	changes := r.Watch(clientv3.WithRequireLeader(r.ctx), w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithRev(w.rev),
 		optionIf(w.prevKV, clientv3.WithPrevKV()), optionIf(w.progress, clientv3.WithProgressNotify()))
-	canceled := errors.New("no reason given")
+	var canceled error
 	for resp := range changes {
 		if r.ctx.Err() != nil {
 			return nil
@@ -150,7 +150,19 @@ func (w *watch) follow(r request) error {
 			}
 		}
 	}
+	if canceled == nil {
+		canceled = w.whyCanceled(r)
+	}
 	return withCode(exitInterrupted, fmt.Errorf("watch is canceled by the server (%w)", canceled))
+}
+
+// whyCanceled finds out whether the user has lost the permission. etcd's client drops that reason.
+func (w *watch) whyCanceled(r request) error {
+	defer r.within(r.commandTimeout)()
+	if _, err := r.Get(r.ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly()); isRefusal(err) {
+		return err
+	}
+	return errors.New("no reason given")
 }
 
 func (w *watch) run(r request, rev int64, event *clientv3.Event) error {

@@ -35,7 +35,7 @@ func TestCredentials(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"a machine": s.testMachine, "an agent": s.testAgent, "an application": s.testApplication, "the backup": s.testBackup,
 		"a new password": s.testRenew, "a deleted user": s.testDeletedUser, "mistakes": s.testMistakes,
-		"a failure half-way": s.testRepeat, "the console": s.testConsole,
+		"a failure half-way": s.testRepeat, "the console": s.testConsole, "commands of a deleted user": s.testCommandsOfADeletedUser,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -295,6 +295,29 @@ func (s site) testMistakes(t *testing.T) {
 		s.expect(t, program+"--credentials taken --endpoints http://127.0.0.1:1", "write https://")
 		s.expect(t, program+"--credentials taken --cacert taken/ca.pem", "exclude")
 		s.expect(t, program+"--credentials taken $root", "secret")
+	}
+}
+
+// testCommandsOfADeletedUser: commands that wait say why they end.
+func (s site) testCommandsOfADeletedUser(t *testing.T) {
+	for user, args := range map[string][]string{
+		"holder":  {"lock", "/gone/lock", "--ttl", "6", "--", "sh", "-c", "echo held; exec sleep 600"},
+		"watcher": {"watch", "/gone/x", "--rev", "1"},
+	} {
+		s.NewCredentials(t, user, "--prefix", "/gone/", "--locks")
+		s.Coordctl(t, "put", "/gone/x", "1")
+		var log strings.Builder
+		cmd := s.Command(t, harness.Coordctl, append([]string{"--credentials", user}, args...)...)
+		out, err := cmd.StdoutPipe()
+		harness.Must(t, err)
+		cmd.Stderr = &log
+		harness.Must(t, cmd.Start())
+		_, err = bufio.NewReader(out).ReadString('\n')
+		harness.Must(t, err)
+		s.Coordctl(t, "user", "delete", user)
+		if err := cmd.Wait(); err == nil || !strings.Contains(log.String(), "the user was deleted") {
+			t.Errorf("the %s ends with %v\n%s", user, err, &log)
+		}
 	}
 }
 

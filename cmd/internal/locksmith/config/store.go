@@ -71,7 +71,7 @@ func (s *Store) IsProtected() bool { return s.Credentials != "" || s.SecretFile 
 
 func (s *Store) hasOwnAccess() bool { return s.CAFile != "" || s.CertFile != "" || s.Username != "" }
 
-const defaultCredentials = "/etc/locksmith/credentials" //nolint:gosec // a path
+const defaultCredentials = "/etc/locksmith/credentials"
 
 // LocalMember is the default endpoint of a machine that has the secret.
 const LocalMember = "https://127.0.0.1:2379"
