@@ -109,14 +109,12 @@ func rejectEmpty(cmd *cobra.Command, args []string, flags ...string) error {
 	return nil
 }
 
-func (s *session) reports() *report.Reader { return report.NewReader(s.store, s.prefix()) }
-
-func (s *session) rollouts() *rollout.Store {
-	store := rollout.NewStore(s.store, s.prefix())
+func (s *session) reports() *report.Reader {
+	reader := report.NewReader(s.store, s.prefix())
 	if s.dryRun {
-		return store.DryRun()
+		return reader.DryRun()
 	}
-	return store
+	return reader
 }
 
 // rolloutGroup returns the group in which to look for rollouts, or "" for all.
@@ -214,7 +212,7 @@ func (o *startFlags) resolve(cmd *cobra.Command, now time.Time) (err error) {
 func (s *session) startRollout(o *startFlags) error {
 	var r *report.Report
 	err := s.within(func(ctx context.Context) (err error) {
-		r, err = s.reports().Start(ctx, o.Request, s.dryRun)
+		r, err = s.reports().Start(ctx, o.Request)
 		return err
 	})
 	if errors.Is(err, rollout.ErrNoMachines) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,7 +30,7 @@ The rollout still expires, and 'rollout wait' goes on waiting. To stop all reboo
 		Args:    cobra.MaximumNArgs(1),
 	}, "pausing the rollout", func(ctx context.Context, args []string) error {
 		return s.changeRollout(ctx, args, "Would pause", "Paused", func(id string) (*rollout.Rollout, error) {
-			return s.rollouts().Pause(ctx, id, decision(reason))
+			return s.reports().Store().Pause(ctx, id, decision(reason))
 		})
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
@@ -52,7 +53,7 @@ func newRolloutResumeCommand(s *session) *cobra.Command {
 			return s.say(r, "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group '%[2]s'\n", r.ID, line.Printable(r.Group))
 		}
 		return s.changeRollout(ctx, []string{r.ID}, "Would resume", "Resumed", func(id string) (*rollout.Rollout, error) {
-			return s.rollouts().Resume(ctx, id, time.Now())
+			return s.reports().Store().Resume(ctx, id, time.Now())
 		})
 	})
 }
@@ -68,7 +69,7 @@ goes on; cancel names those. Failed machines keep their slots.`,
 		Args:    cobra.MaximumNArgs(1),
 	}, "canceling the rollout", func(ctx context.Context, args []string) error {
 		return s.changeRollout(ctx, args, "Would cancel", "Canceled", func(id string) (*rollout.Rollout, error) {
-			return s.rollouts().Cancel(ctx, id, decision(reason))
+			return s.reports().Store().Cancel(ctx, id, decision(reason))
 		})
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
@@ -91,9 +92,9 @@ func (s *session) changeRollout(ctx context.Context, args []string, would, done 
 	return s.did(nil, r, would+what, done+what)
 }
 
-// warnOfDown names the machines for which it is too late to stop a rollout.
+// warnOfDown names the machines for which it is too late to stop a rollout, and the slots that outlast it.
 func (s *session) warnOfDown(ctx context.Context, r *rollout.Rollout) {
-	v, err := s.rollouts().Read(ctx, r, nil)
+	v, fleet, err := s.reports().View(ctx, r)
 	if err != nil {
 		s.warn("cannot tell which machines have begun: %v", err)
 		return
@@ -107,6 +108,10 @@ func (s *session) warnOfDown(ctx context.Context, r *rollout.Rollout) {
 	if len(names) > 0 {
 		s.warn("too late for the %s on %s.", line.Printable(r.Action()), few(names))
 	}
+	if r.Canceled != nil {
+		failed := slices.DeleteFunc(v.Targets, func(m rollout.Machine) bool { return m.Progress.State != rollout.Failed })
+		s.warnOfSlots(report.KeptSlots(r, failed, fleet))
+	}
 }
 
 func newRolloutRetryCommand(s *session) *cobra.Command {
@@ -115,16 +120,13 @@ func newRolloutRetryCommand(s *session) *cobra.Command {
 		Use:   "retry [HOST...]",
 		Short: "Let failed machines try again",
 		Long: `retry lets machines that have failed act once more; without a host, all of them. It also takes back a
-machine that was skipped. A machine that has kept its slot waits until it is healthy, or until 'unlock'.`,
+machine that was skipped. A failed drain or restart is repeated only after retry. A machine that is not healthy
+after its reboot is done as soon as it recovers; to reboot it again, 'unlock' it first.`,
 		Example:           `  locksmithctl rollout retry web-3`,
 		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
 	}, "retrying", func(ctx context.Context, args []string) error {
-		return s.changeMachines(ctx, id, "Would retry", "Retrying", func(v *rollout.View) ([]rollout.Machine, error) {
-			machines, err := v.ToRetry(args...)
-			if err != nil {
-				return nil, err
-			}
-			return machines, s.rollouts().Retry(ctx, v, machines, time.Now())
+		return s.changeMachines(ctx, id, "Would retry", "Retrying", func(r *rollout.Rollout) (*report.Change, error) {
+			return s.reports().Retry(ctx, r, args)
 		})
 	})
 	cmd.Flags().StringVar(&id, "id", "", "the rollout (default the one that is not over)")
@@ -142,12 +144,8 @@ takes one back. A machine keeps its slot: 'unlock' frees that, and lets one more
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
 	}, "skipping", func(ctx context.Context, args []string) error {
-		return s.changeMachines(ctx, id, "Would skip", "Skipped", func(v *rollout.View) ([]rollout.Machine, error) {
-			machines, err := v.Named(args...)
-			if err != nil {
-				return nil, err
-			}
-			return machines, s.rollouts().Skip(ctx, v, machines, decision(reason))
+		return s.changeMachines(ctx, id, "Would skip", "Skipped", func(r *rollout.Rollout) (*report.Change, error) {
+			return s.reports().Skip(ctx, r, args, decision(reason))
 		})
 	})
 	cmd.Flags().StringVar(&id, "id", "", "the rollout (default the one that is not over)")
@@ -156,22 +154,26 @@ takes one back. A machine keeps its slot: 'unlock' frees that, and lets one more
 }
 
 // changeMachines changes some machines of a rollout, and says so.
-func (s *session) changeMachines(ctx context.Context, id, would, done string, change func(*rollout.View) ([]rollout.Machine, error)) error {
+func (s *session) changeMachines(ctx context.Context, id, would, done string, change func(*rollout.Rollout) (*report.Change, error)) error {
 	r, err := s.chooseRollout(ctx, id)
 	if err != nil {
 		return err
 	}
-	changed, err := s.reports().Change(ctx, r, change)
+	changed, err := change(r)
 	if err != nil {
 		return err
 	}
-	for _, kept := range changed.Slots {
-		s.warn("%s", line.Printable(kept.Machine+" keeps its slot. To free it, run: "+kept.Command))
-	}
+	s.warnOfSlots(changed.Slots)
 	if s.dryRun {
 		done = would
 	}
 	return s.show(changed, func(w io.Writer) { printChange(w, done, changed) })
+}
+
+func (s *session) warnOfSlots(all []report.KeptSlot) {
+	for _, kept := range all {
+		s.warn("%s", line.Printable(kept.Machine+" keeps its slot. To free it, run: "+kept.Command))
+	}
 }
 
 func printChange(w io.Writer, done string, c *report.Change) {

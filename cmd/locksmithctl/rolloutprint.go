@@ -136,6 +136,8 @@ func printExpectedEnd(w io.Writer, r *report.Report) {
 		fmt.Fprintln(w, "Expected end: unknown until a machine is back.")
 	case r.ExpectedEnd.Add(-r.Usual).After(r.Expires):
 		fmt.Fprintf(w, "Expected end: %s. But the rollout expires before that, %s.\n", fromNow(r.ExpectedEnd, r.Now), r.Expires.Local().Format(minuteLayout))
+	case len(r.Unforeseen) > 0:
+		fmt.Fprintf(w, "Expected end: unknown, because of %s. At the earliest %s.\n", few(r.Unforeseen), fromNow(r.ExpectedEnd, r.Now))
 	case len(r.Problems) > 0:
 		fmt.Fprintf(w, "Expected end: %s, for the machines that can go on.\n", fromNow(r.ExpectedEnd, r.Now))
 	default:

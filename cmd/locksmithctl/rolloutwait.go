@@ -94,6 +94,8 @@ func (s *session) awaitRollout(r *rollout.Rollout, timeout time.Duration) error 
 		return &failure{text: "The wait was interrupted.", hint: goesOn}
 	case ctx.Err() == nil:
 		return err
+	case last != nil && last.State.IsOutcome():
+		return s.showOutcome(last, false)
 	case last != nil:
 		if err := s.show(last, func(w io.Writer) { s.printReport(w, last, false) }); err != nil {
 			return err

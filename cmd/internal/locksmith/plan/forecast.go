@@ -11,8 +11,8 @@ import (
 
 const (
 	maxTurns = 1000 // of a forecast
-	// overdue is how many usual reboots a holder may take before a forecast no longer counts on its return.
-	overdue = 3
+	// Overdue is how many usual reboots a holder may take before a forecast no longer counts on its return.
+	Overdue = 3
 )
 
 // Forecast says when the machines of a group will probably get a slot.
@@ -51,7 +51,7 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 	}
 	s.awaited = heldUp(snapshot, group, now)
 	for _, r := range snapshot.Down() {
-		if r.Group != group || r.IsAbsent() || r.Failed != "" || each == 0 || now.Sub(r.Since) > overdue*each {
+		if r.Group != group || r.IsAbsent() || r.Failed != "" || each == 0 || now.Sub(r.Since) > Overdue*each {
 			s.stuck = append(s.stuck, r)
 			continue
 		}

@@ -14,16 +14,13 @@ import (
 
 // Start starts a rollout, and returns its first report. After a dry run the report has no ID. Nor has it one if all machines run
 // the wanted kernel: that is no error, so that a script can run twice.
-func (rd *Reader) Start(ctx context.Context, q rollout.Request, dryRun bool) (*Report, error) {
+func (rd *Reader) Start(ctx context.Context, q rollout.Request) (*Report, error) {
 	fleet, err := rd.Fleet(ctx)
 	if err != nil {
 		return nil, err
 	}
-	store, now := rd.store, time.Now()
-	if dryRun {
-		store = store.DryRun()
-	}
-	v, err := store.Start(ctx, q, fleet, now)
+	now := time.Now()
+	v, err := rd.store.Start(ctx, q, fleet, now)
 	if errors.Is(err, rollout.ErrNothingToDo) {
 		r := Of(&rollout.View{Rollout: rollout.Rollout{Group: q.Group, Kernel: q.Kernel, Started: now.UTC(), Expires: now.UTC()}}, fleet, 0, now)
 		r.Summary = err.Error()
@@ -32,7 +29,7 @@ func (rd *Reader) Start(ctx context.Context, q rollout.Request, dryRun bool) (*R
 	if err != nil {
 		return nil, err
 	}
-	if dryRun {
+	if rd.dryRun {
 		v.ID = ""
 	}
 	r, err := rd.Of(ctx, v, fleet, now)
@@ -77,35 +74,64 @@ type Change struct {
 	Slots    []KeptSlot `json:"slots,omitempty"`
 }
 
-// KeptSlot is a slot that neither a retry nor a skip has released.
+// KeptSlot is the slot of a machine that has failed or is down. No change of a rollout releases it.
 type KeptSlot struct {
 	Machine string `json:"machine"`
 	Command string `json:"command"` // that releases it
 }
 
-// Change reads a rollout, and calls a function that changes some of its machines and returns them.
-func (rd *Reader) Change(ctx context.Context, r *rollout.Rollout, change func(*rollout.View) ([]rollout.Machine, error)) (*Change, error) {
-	fleet, err := rd.Fleet(ctx)
-	if err != nil {
-		return nil, err
-	}
-	v, err := rd.store.Read(ctx, r, fleet)
-	if err != nil {
-		return nil, err
-	}
-	machines, err := change(v)
-	if err != nil {
-		return nil, err
-	}
-	c, holders := &Change{ID: r.ID, Group: r.Group}, fleet.Holders()
-	for _, m := range machines {
-		c.Machines = append(c.Machines, m.Name())
-		i := slices.IndexFunc(holders, func(h slots.Record) bool {
-			return h.Group == slotGroup(r) && key(h.ID, h.Hostname) == key(m.ID, m.Hostname)
-		})
-		if i >= 0 && (holders[i].Failed != "" || m.Progress.State == rollout.Down) { // others release theirs
-			c.Slots = append(c.Slots, KeptSlot{m.Name(), unlock(&holders[i])})
+// KeptSlots returns those slots of some machines of a rollout.
+func KeptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snapshot) (kept []KeptSlot) {
+	holders := map[string]*slots.Record{}
+	for _, h := range fleet.Holders() {
+		if h.Group == slotGroup(r) {
+			holders[key(h.ID, h.Hostname)] = &h
 		}
 	}
-	return c, nil
+	for _, m := range machines {
+		if h := holders[key(m.ID, m.Hostname)]; h != nil && (h.Failed != "" || m.Progress.State == rollout.Down) {
+			kept = append(kept, KeptSlot{m.Name(), unlock(h)})
+		}
+	}
+	return kept
+}
+
+// Retry is [rollout.Store.Retry] for the machines with these names or, without names, for those that have failed.
+func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string) (*Change, error) {
+	v, fleet, err := rd.View(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	machines, err := v.ToRetry(names...)
+	if err != nil {
+		return nil, err
+	}
+	c := changeOf(r, machines)
+	if r.Unit == "" { // a restart is repeated with the slot that it has kept
+		c.Slots = KeptSlots(r, machines, fleet)
+	}
+	return c, rd.store.Retry(ctx, v, machines, time.Now())
+}
+
+// Skip is [rollout.Store.Skip] for the machines with these names.
+func (rd *Reader) Skip(ctx context.Context, r *rollout.Rollout, names []string, d rollout.Decision) (*Change, error) {
+	v, fleet, err := rd.View(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	machines, err := v.Named(names...)
+	if err != nil {
+		return nil, err
+	}
+	c := changeOf(r, machines)
+	c.Slots = KeptSlots(r, machines, fleet)
+	return c, rd.store.Skip(ctx, v, machines, d)
+}
+
+func changeOf(r *rollout.Rollout, machines []rollout.Machine) *Change {
+	c := &Change{ID: r.ID, Group: r.Group}
+	for _, m := range machines {
+		c.Machines = append(c.Machines, m.Name())
+	}
+	return c
 }

@@ -121,6 +121,9 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	if why := strings.Join(seen.Why, "; "); why != "" && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
 		m.Why = why
 	}
+	if j.isUnforeseen(m, progress, seen) {
+		j.Unforeseen = append(j.Unforeseen, m.Name)
+	}
 	if hasSlot := seen.Holder != nil && seen.Holder.Group == r.Group && seen.Holder.TakenBy != slots.TakenByOperator; hasSlot || m.IsActive() {
 		j.goesOn = true
 		j.expect(later(j.Now, j.beginning(m, seen).Add(j.Usual)))
@@ -136,6 +139,14 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	j.scenario.Asking = append(j.scenario.Asking, r)
+}
+
+// isUnforeseen reports whether nobody can tell when a machine goes on, although it is not stuck yet.
+func (j *judge) isUnforeseen(m *Machine, progress *rollout.Progress, seen *plan.Machine) bool {
+	if m.IsActive() || seen.Holder != nil {
+		return j.Usual > 0 && j.Now.Sub(j.beginning(m, seen)) > plan.Overdue*j.Usual
+	}
+	return seen.IsAbsent() || !progress.Blocked.IsZero() || j.Unit == "" && seen.Standing == plan.Kept && seen.Opens.IsZero()
 }
 
 // beginning returns since when a machine acts.

@@ -15,35 +15,52 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Reader reads the reports of the rollouts below one prefix.
+// Reader reads the reports of the rollouts below one prefix. It also makes the changes whose answers need the fleet.
 type Reader struct {
 	client *clientv3.Client
 	prefix string
 	store  *rollout.Store
+	dryRun bool
 }
 
 // NewReader returns a reader, given the prefix of the slots.
 func NewReader(c *clientv3.Client, prefix string) *Reader {
-	return &Reader{c, prefix, rollout.NewStore(c, prefix)}
+	return &Reader{client: c, prefix: prefix, store: rollout.NewStore(c, prefix)}
 }
 
 // KnowingUsers is [rollout.Store.KnowingUsers].
 func (rd *Reader) KnowingUsers(has bool) *Reader {
-	return &Reader{rd.client, rd.prefix, rd.store.KnowingUsers(has)}
+	return &Reader{rd.client, rd.prefix, rd.store.KnowingUsers(has), rd.dryRun}
 }
+
+// DryRun is [rollout.Store.DryRun].
+func (rd *Reader) DryRun() *Reader { return &Reader{rd.client, rd.prefix, rd.store.DryRun(), true} }
+
+// Store returns the store of the rollouts.
+func (rd *Reader) Store() *rollout.Store { return rd.store }
 
 // Fleet reads the slots and the machines of all groups.
 func (rd *Reader) Fleet(ctx context.Context) (*slots.Snapshot, error) {
 	return slots.NewFleet(rd.client, rd.prefix).Snapshot(ctx)
 }
 
+// View reads the fleet, and all of a rollout.
+func (rd *Reader) View(ctx context.Context, r *rollout.Rollout) (*rollout.View, *slots.Snapshot, error) {
+	fleet, err := rd.Fleet(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	v, err := rd.store.Read(ctx, r, fleet)
+	return v, fleet, err
+}
+
 // Read returns the report of a rollout as it is now.
 func (rd *Reader) Read(ctx context.Context, r *rollout.Rollout) (*Report, error) {
-	fleet, err := rd.Fleet(ctx)
+	v, fleet, err := rd.View(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return rd.ReadWith(ctx, r, fleet, time.Now())
+	return rd.Of(ctx, v, fleet, time.Now())
 }
 
 // ReadWith is Read for a caller that has just read the fleet.

@@ -47,11 +47,13 @@ type Brief struct {
 // Report is the status of a rollout. In JSON, it is the output of 'locksmithctl rollout status -o json' and of package webapi.
 type Report struct {
 	Brief
-	Counts      Counts        `json:"counts"`
-	Now         time.Time     `json:"now"`
-	Ended       time.Time     `json:"ended,omitzero"`        // if it is over
-	ExpectedEnd time.Time     `json:"expected_end,omitzero"` // of the machines that can go on; zero if nobody can tell
-	Usual       time.Duration `json:"usual_ns,omitempty"`    // how long a machine usually takes; 0 if that is unknown
+	Counts      Counts    `json:"counts"`
+	Now         time.Time `json:"now"`
+	Ended       time.Time `json:"ended,omitzero"`        // if it is over
+	ExpectedEnd time.Time `json:"expected_end,omitzero"` // of the machines that can go on; zero if nobody can tell
+	// Unforeseen names machines that are blocked, silent or overdue. The expected times assume that they go on at once.
+	Unforeseen []string      `json:"unforeseen,omitempty"`
+	Usual      time.Duration `json:"usual_ns,omitempty"` // how long a machine usually takes; 0 if that is unknown
 
 	// Problems has only causes: the machine that does not return, and not those that wait for its slot. It may name machines
 	// outside the rollout.

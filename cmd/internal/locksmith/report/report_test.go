@@ -56,6 +56,17 @@ func TestExpectedEnd(t *testing.T) {
 			f.want(r, report.Scheduled)
 			f.wantEnd(r, 8*time.Hour+usual+time.Hour+2*usual)
 		},
+		"blocked, silent or overdue": func(f *fleet) {
+			f.start(rollout.Request{})
+			f.kept("a", agent.Blocked.String(), "no quorum", time.Time{})
+			f.silence("b")
+			f.goDown("c")
+			for after, want := range map[time.Duration]string{usual: "a b", 13 * time.Minute: "a b c"} {
+				if got := strings.Join(f.after(after).Unforeseen, " "); got != want {
+					f.Errorf("after %v nobody can foresee %q, want %q", after, got, want)
+				}
+			}
+		},
 		"a machine's window": func(f *fleet) {
 			f.start(rollout.Request{Names: []string{"a"}})
 			f.kept("a", agent.Closed.String(), "the window is closed", f.now.Add(30*time.Hour))

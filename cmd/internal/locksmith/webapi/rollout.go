@@ -42,15 +42,11 @@ func (q *request) rejectEmpty() error {
 }
 
 func (q *request) reports() *report.Reader {
-	return report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUsers)
-}
-
-func (q *request) rollouts() *rollout.Store {
-	store := rollout.NewStore(q.client, slots.DefaultPrefix)
+	reader := report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUsers)
 	if q.DryRun {
-		return store.DryRun()
+		return reader.DryRun()
 	}
-	return store
+	return reader
 }
 
 // rolloutGroup returns the group in which to look for rollouts, or "" for all.
@@ -91,7 +87,7 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 			return nil, invalid("stuck_after: %.40q is not a duration such as 30m", q.StuckAfter)
 		}
 	}
-	return q.reports().Start(ctx, wanted, q.DryRun)
+	return q.reports().Start(ctx, wanted)
 }
 
 func (q *request) listRollouts(ctx context.Context) (any, error) {
@@ -111,7 +107,7 @@ func (q *request) pauseRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.rollouts().Pause(ctx, r.ID, q.decision())
+	return q.reports().Store().Pause(ctx, r.ID, q.decision())
 }
 
 func (q *request) resumeRollout(ctx context.Context) (any, error) {
@@ -119,7 +115,7 @@ func (q *request) resumeRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.rollouts().Resume(ctx, r.ID, time.Now())
+	return q.reports().Store().Resume(ctx, r.ID, time.Now())
 }
 
 func (q *request) cancelRollout(ctx context.Context) (any, error) {
@@ -127,7 +123,7 @@ func (q *request) cancelRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.rollouts().Cancel(ctx, r.ID, q.decision())
+	return q.reports().Store().Cancel(ctx, r.ID, q.decision())
 }
 
 func (q *request) retry(ctx context.Context) (any, error) {
@@ -135,13 +131,7 @@ func (q *request) retry(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Change(ctx, r, func(v *rollout.View) ([]rollout.Machine, error) {
-		machines, err := v.ToRetry(q.Machines...)
-		if err != nil {
-			return nil, err
-		}
-		return machines, q.rollouts().Retry(ctx, v, machines, time.Now())
-	})
+	return q.reports().Retry(ctx, r, q.Machines)
 }
 
 func (q *request) skip(ctx context.Context) (any, error) {
@@ -152,13 +142,7 @@ func (q *request) skip(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Change(ctx, r, func(v *rollout.View) ([]rollout.Machine, error) {
-		machines, err := v.Named(q.Machines...)
-		if err != nil {
-			return nil, err
-		}
-		return machines, q.rollouts().Skip(ctx, v, machines, q.decision())
-	})
+	return q.reports().Skip(ctx, r, q.Machines, q.decision())
 }
 
 // waitForRollout answers when a rollout has an outcome. It holds no reader between its reads.

@@ -77,12 +77,16 @@ const decided = (what, {by, reason}) => el("bdi", {}, `${what} by ${by}`, reason
 const machineLink = ({group}, m) => el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)}), title: nameOf(m)}, el("bdi", {}, nameOf(m)));
 const few = (names) => names.slice(0, mostListed).join(", ") + (names.length > mostListed ? ` and ${names.length - mostListed} more` : "");
 
+function expectedEnd({expected_end: end, unforeseen}) {
+  return unforeseen ? el("bdi", {}, `The end is unknown, because of ${few(unforeseen)}. At the earliest ${when(end)}.`) : `Expected end: ${when(end)}.`;
+}
+
 function summary(r) {
   const {done, skipped} = r.counts;
   return el("section", {class: "panel", "aria-label": "Rollout"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]), tag(r.state)),
     el("progress", {max: r.machines, value: done + skipped, "aria-label": "Machines that are done"}),
-    el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && `Expected end: ${when(r.expected_end)}.`,
+    el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && expectedEnd(r),
       r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Canceled", r.canceled),
       r.restored && r.state === "canceled" && "The store was restored since it began."),
     el("div", {class: "facts note"}, el("code", {}, r.id), el("span", {}, "by ", el("bdi", {}, r.by)), el("span", {}, `from ${moment(r.begins)}`),
