@@ -71,7 +71,7 @@ func (s *session) awaitRollout(r *rollout.Rollout, timeout time.Duration) error 
 	shown := newProgress(s.cmd.ErrOrStderr())
 	var last *report.Report
 	outcome, err := report.Wait(ctx, func() (*report.Report, error) {
-		readCtx, cancel := context.WithTimeout(ctx, s.client.Timeout)
+		readCtx, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout) // even the shortest wait looks once
 		defer cancel()
 		now, err := s.reports().Read(readCtx, r)
 		switch {
