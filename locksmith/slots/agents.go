@@ -112,7 +112,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 		s.Wanted = k.entry.Wanted
 	}
 	lasting = g.listAlive(&k, &s, time.Now())
-	if hasRebooted && !holds && k.entry.Wanted != "" {
+	if hasRebooted && !holds {
 		soak, err := g.beginSoak(t, &s)
 		if err != nil {
 			return nil, nil, err
@@ -125,7 +125,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 	return status, lasting, nil
 }
 
-// beginSoak returns the writes for a machine that has had the reboot it wanted, but without a slot.
+// beginSoak returns the writes for a machine that has booted without a slot: by hand, or after a crash.
 func (g *Group) beginSoak(t *operation, s *Status) ([]clientv3.Op, error) {
 	terms, err := t.readTerms()
 	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged { // no machine gets a slot

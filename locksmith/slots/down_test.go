@@ -222,6 +222,17 @@ func testCanaryOutsideQueue(t *testing.T, g *Group) {
 	turn(t, g, web.queue(), noon, "")
 }
 
+// A canary that crashes and boots again at once is never missing.
+func testCrashBeginsTheSoakAgain(t *testing.T, g *Group) {
+	setPolicy(t, g, Policy{Max: at(9), SoakSeconds: 3600})
+	boot(t, g, Status{ID: "canary"}).crash()
+	web := boot(t, g, Status{ID: "web", Stage: 1}).queue()
+	crash := noon.Add(50 * time.Minute)
+	boot(t, g, Status{ID: "canary", BootID: "after a panic", Since: crash})
+	turn(t, g, web, crash.Add(59*time.Minute), RefusedStage)
+	turn(t, g, web, crash.Add(time.Hour), "")
+}
+
 func testCanarySoaks(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{Max: at(9), SoakSeconds: 3600})
 	back := noon.Add(5 * time.Hour)

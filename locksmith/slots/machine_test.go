@@ -117,6 +117,7 @@ func TestList(t *testing.T) {
 			"the limit 0 stops a holder":            testLimitZeroStops,
 			"a failure without a slot takes one":    testFailWithoutSlot,
 			"canaries outside the queue go first":   testCanaryOutsideQueue,
+			"a crash begins the soak again":         testCrashBeginsTheSoakAgain,
 			"a canary must soak":                    testCanarySoaks,
 			"canaries report after an outage":       testStagesAfterOutage,
 			"the monitor confirms":                  testMonitorConfirms,
