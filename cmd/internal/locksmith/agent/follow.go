@@ -21,6 +21,7 @@ import (
 type follower struct {
 	journal
 	inbox    *rollout.Inbox // nil: the agent has not followed in this group
+	readAt   time.Time      // when the last read that succeeded began
 	nextRead time.Time
 	hasUsers bool          // the store, at the last read that needed it
 	denied   string        // why the store does not let the agent read its inbox; "": it does
@@ -152,7 +153,7 @@ func (a *Agent) readInbox(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	f.denied, f.nextRead = "", now.Add(a.inboxInterval())
+	f.denied, f.readAt, f.nextRead = "", now, now.Add(a.inboxInterval())
 	f.prune(now)
 	return nil
 }
@@ -178,6 +179,9 @@ func (a *Agent) readAssignments(ctx context.Context, now time.Time) error {
 	}
 	for _, t := range f.Tasks {
 		t.isCurrent = current[t.Rollout.ID]
+	}
+	if revision < f.Revision { // the watch waits for a revision that is far off
+		f.unwatch()
 	}
 	f.observe(revision)
 	for i := range assignments {

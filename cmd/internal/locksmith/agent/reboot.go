@@ -113,6 +113,9 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	if a.waiter.CanSleep(now) {
 		return a.Settings.Poll, nil
 	}
+	if a.isForRollout() && now.Sub(a.follower.readAt).Abs() > maxBackoff { // no watch reports a restore
+		return 0, a.readInbox(ctx, now)
+	}
 	if err := a.findMember(ctx, now, checkTimeout); err != nil {
 		return 0, err
 	}
@@ -206,23 +209,22 @@ func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) 
 // without the record, a reboot could look like a restart of the agent.
 func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	clock := clockFrom(now)
-	if a.drained { // the store has not answered since
-		if stopped, err := a.isStopped(ctx, clock); stopped {
-			return err
+	if !a.drained { // otherwise the store has not answered since
+		a.setPlaceholder(ctx)
+		a.setDrained(a.bootID)
+		s := a.runBefore(ctx, clock)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case s != nil:
+			a.abort(clock(), s.next, s.why)
+			return nil
 		}
-		return a.advance(ctx, now, Rebooting, slots.Rebooting)
+		a.drained = true
 	}
-	a.setPlaceholder(ctx)
-	a.setDrained(a.bootID)
-	s := a.runBefore(ctx, clock)
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case s != nil:
-		a.abort(clock(), s.next, s.why)
-		return nil
+	if stopped, err := a.isStopped(ctx, clock); stopped { // before the history says that the machine reboots
+		return err
 	}
-	a.drained = true
 	return a.advance(ctx, now, Rebooting, slots.Rebooting)
 }
 

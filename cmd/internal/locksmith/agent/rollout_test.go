@@ -256,6 +256,28 @@ func TestRolloutBrakes(t *testing.T) {
 	}
 }
 
+// TestStoppedDrainIsNoReboot: the history does not say that the machine went down.
+func TestStoppedDrainIsNoReboot(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		r := w.startRollout(rollout.Request{})
+		w.stepUntil(Draining)
+		w.machine.did = func(string) { w.cancel(r) }
+		w.steps(GivingUp)
+	})
+}
+
+// TestEndedRolloutTakesNoSlot: no watch tells the agent, as after a restore.
+func TestEndedRolloutTakesNoSlot(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		other, r := w.take("m0", slots.TakenByAgent), w.startRollout(rollout.Request{})
+		w.settle()
+		w.cancel(r)
+		w.release(other)
+		w.now = w.now.Add(inboxPoll / 2)
+		w.steps(Queued, Idle)
+	})
+}
+
 func (w *world) useGroup() {
 	var err error
 	w.group, err = slots.NewGroup(w.client, "test/"+w.Name(), "web")
