@@ -52,7 +52,7 @@ It is the ca.pem of credentials.`,
 			_, err = r.stdout.Write(keyring.ClientCAsPEM())
 			return err
 		},
-	}, secretStatusCommand, secretSwitchCommand},
+	}, withFlags(secretStatusCommand), secretSwitchCommand},
 }
 
 func newSecret(r request) error {

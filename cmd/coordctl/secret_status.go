@@ -5,37 +5,48 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-var secretStatusCommand = command{
-	use:   "status",
-	short: "Show which secrets the machines use, and the next step",
-	long: `Show the fingerprints of the secrets that each member and observer uses, and the next step of a change of the secret
+func secretStatusCommand(f *pflag.FlagSet) command {
+	lost := f.StringSlice("lost", nil, "names of observers that are lost or stolen: they get no new secret, so do not wait for them")
+	return command{
+		use:   "status",
+		short: "Show which secrets the machines use, and the next step",
+		long: `Show the fingerprints of the secrets that each member and observer uses, and the next step of a change of the secret
 or of the move of an open cluster.
 
 It exits with 1 while the next step is not safe: if the machines differ, a member does not answer, or a file cannot be used.
-Observers that are off or cut off are not listed: check that none is missing.`,
-	example: `  coordctl secret status`,
-	formats: recordFormats,
-	run: func(r request) error {
-		return r.connect(r.endpoints, func(r request) error {
-			report, err := r.awaitSecrets(settleTime, (*secretReport).agrees)
-			if err != nil {
-				return err
-			}
-			next, unsafe := report.next()
-			report.Safe, report.Next = unsafe == nil, next
-			if err := r.printUnless(result{json: report, text: report.print}, nil); err != nil {
-				return err
-			}
-			return unsafe
-		})
-	},
+Observers that are off or cut off are not listed: check that none is missing.
+
+A stolen machine may go on as an observer after 'member remove', until its secret is deleted. Name it with --lost.`,
+		example: `  coordctl secret status
+  coordctl secret status --lost n4`,
+		formats: recordFormats,
+		run: func(r request) error {
+			return r.connect(r.endpoints, func(r request) error { return showSecrets(r, *lost) })
+		},
+	}
+}
+
+func showSecrets(r request, lost []string) error {
+	report, err := r.awaitSecrets(settleTime, lost, (*secretReport).agrees)
+	if err != nil {
+		return err
+	}
+	next, unsafe := report.next()
+	report.Safe, report.Next = unsafe == nil, next
+	if err := r.print(result{json: report, text: report.print}); err != nil {
+		return err
+	}
+	return unsafe
 }
 
 var secretSwitchCommand = command{
@@ -54,7 +65,7 @@ From then on, no machine starts without the secret. You can repeat the command.`
 const settleTime = 3 * time.Second
 
 func switchToSecret(r request) error {
-	report, err := r.awaitSecrets(settleTime, (*secretReport).agrees)
+	report, err := r.awaitSecrets(settleTime, nil, (*secretReport).agrees)
 	if err != nil {
 		return err
 	}
@@ -73,7 +84,7 @@ func switchToSecret(r request) error {
 			return fmt.Errorf("change the URLs of member %s; repeat the command: %w", hexID(id), err)
 		}
 	}
-	if report, err = r.awaitSecrets(settleTime+r.commandTimeout, (*secretReport).switched); err != nil {
+	if report, err = r.awaitSecrets(settleTime+r.commandTimeout, nil, (*secretReport).switched); err != nil {
 		return err
 	}
 	if !report.switched() {
@@ -87,11 +98,13 @@ func switchToSecret(r request) error {
 // secretReport is what the machines say about their secrets.
 type secretReport struct {
 	Machines     []machineSecrets `json:"machines"`
+	Lost         []machineSecrets `json:"lost,omitempty"` // observers of --lost; they do not count
 	UsersEnabled bool             `json:"users_enabled"`
 	Safe         bool             `json:"safe"`
 	Next         string           `json:"next,omitempty"`
 
 	withoutTLS map[uint64][]string // the members whose peer URLs lack TLS, and the URLs that they need
+	lost       []string            // --lost
 }
 
 // machineSecrets has the fields of coordv1.SecretState.
@@ -107,8 +120,8 @@ type machineSecrets struct {
 }
 
 // awaitSecrets returns the first report that is good enough, or after the timeout the last one.
-func (r request) awaitSecrets(timeout time.Duration, enough func(*secretReport) bool) (*secretReport, error) {
-	report := &secretReport{}
+func (r request) awaitSecrets(timeout time.Duration, lost []string, enough func(*secretReport) bool) (*secretReport, error) {
+	report := &secretReport{lost: lost}
 	if err := r.timed(report.askCluster); err != nil {
 		return nil, err
 	}
@@ -128,7 +141,7 @@ func (r request) awaitSecrets(timeout time.Duration, enough func(*secretReport) 
 		if err != nil {
 			return nil, ifUnimplemented(err, errors.New("only coordd can use a secret"))
 		}
-		if report.Machines = secretsOf(view); first {
+		if report.setMachines(secretsOf(view)); first {
 			limit.Reset(timeout)
 		}
 	}
@@ -180,6 +193,17 @@ func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
 	return all
 }
 
+func (s *secretReport) setMachines(all []machineSecrets) {
+	s.Machines, s.Lost = nil, nil
+	for _, m := range all {
+		if m.Role == "observer" && slices.Contains(s.lost, m.Name) {
+			s.Lost = append(s.Lost, m)
+		} else {
+			s.Machines = append(s.Machines, m)
+		}
+	}
+}
+
 // names lists the machines that fulfill a condition.
 func (s *secretReport) names(holds func(machineSecrets) bool) string {
 	var names []string
@@ -195,7 +219,12 @@ func (s *secretReport) names(holds func(machineSecrets) bool) string {
 func (s *secretReport) hosts(seenBy func(machineSecrets) []string) string {
 	var all []string
 	for _, m := range s.Machines {
-		all = append(all, seenBy(m)...)
+		for _, host := range seenBy(m) {
+			if ip, err := netip.ParseAddr(host); err != nil || ip.IsLoopback() { // every machine has these
+				host += " on " + m.Name
+			}
+			all = append(all, host)
+		}
 	}
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), ", ")
 }
@@ -206,15 +235,21 @@ func (s *secretReport) switched() bool {
 	return s.agrees() && len(s.withoutTLS) == 0 && s.names(func(m machineSecrets) bool { return !m.Switched }) == ""
 }
 
-const restartWithSecret = "Restart each machine with --secret-file and --allow-plain, one after the other"
+const (
+	restartWithSecret = "Restart each machine with --secret-file and --allow-plain, one after the other"
+	ifLost            = "A machine that is lost or stolen must get no new secret: 'coordctl member remove' it, and name it in 'secret status --lost'"
+)
 
 // disagreement returns nil if all machines answer, and use the same secrets in the same order, or all use none.
 func (s *secretReport) disagreement() error {
 	if len(s.Machines) == 0 {
 		return errors.New("the asked machine knows no members yet")
 	}
+	if names := s.names(func(m machineSecrets) bool { return slices.Contains(s.lost, m.Name) }); names != "" {
+		return fmt.Errorf("--lost names a member: %s. First run 'coordctl member remove'", names)
+	}
 	if names := s.names(func(m machineSecrets) bool { return m.Error != "" }); names != "" {
-		return fmt.Errorf("no answer, or no usable secret file, on %s. Mend that first, or remove a member that is lost", names)
+		return fmt.Errorf("no answer, or no usable secret file, on %s. Mend that first. %s", names, ifLost)
 	}
 	first := s.Machines[0]
 	differ := s.names(func(m machineSecrets) bool { return !slices.Equal(m.Fingerprints, first.Fingerprints) })
@@ -225,7 +260,7 @@ func (s *secretReport) disagreement() error {
 	case lack != "":
 		return fmt.Errorf("no secret on %s. %s", lack, restartWithSecret)
 	}
-	return fmt.Errorf("the secret file on %s differs from that on %s. Give all machines the same lines in the same order", differ, first.Name)
+	return fmt.Errorf("the secret file on %s differs from that on %s. Your machines need the same lines in the same order. %s", differ, first.Name, ifLost)
 }
 
 // next returns the next step, or why none is safe.
@@ -247,11 +282,13 @@ func (s *secretReport) next() (string, error) {
 		return "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others.", nil
 	case open != "":
 		return "Next: restart " + open + " without --allow-plain, one after the other.", nil
-	case len(inUse) == 1 && strangers != "":
-		return "The listed machines agree, and keep out " + strangers + ", which has another secret. If it belongs to the cluster, give it the file.", nil
 	case len(inUse) > 1:
 		return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem, then move the new line to the top. "+
 			"If it is the new one, delete the other lines.", inUse[0]), nil
+	case slices.ContainsFunc(s.Lost, func(m machineSecrets) bool { return slices.Contains(m.Fingerprints, inUse[0]) }):
+		return "Next: change the secret. A lost machine has it.", nil
+	case strangers != "":
+		return "The listed machines agree, and keep out " + strangers + ", which has another secret. Give it the file only if it is yours, and was not lost.", nil
 	}
 	return "All machines use the same secret, and nothing is left to do.", nil
 }
@@ -267,6 +304,9 @@ func (s *secretReport) print(t *text) {
 			note = "not protected: --allow-plain"
 		}
 		t.linef("%s\t%s\t%s\t%s\t%s", t.cell([]byte(m.Name)), m.Role, signs, trusts, t.cell([]byte(note)))
+	}
+	for _, m := range s.Lost {
+		t.linef("%s\t%s\t-\t-\tlost, but still connected", t.cell([]byte(m.Name)), m.Role)
 	}
 	t.align(0)
 	if s.Next != "" {

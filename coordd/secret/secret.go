@@ -49,6 +49,9 @@ func parseKey(line string) ([]byte, error) {
 	if !ok {
 		return nil, errors.New("is no secret: one from 'coordctl secret new' begins with " + prefix)
 	}
+	if strings.Contains(digits, prefix) {
+		return nil, errors.New("has two secrets; put a line break between them")
+	}
 	raw, err := hex.DecodeString(digits)
 	if err != nil || len(raw) != keyBytes+checksumBytes || !bytes.Equal(raw[keyBytes:], checksum(raw[:keyBytes])) {
 		return nil, errors.New("is damaged or incomplete; copy the secret again")

@@ -56,7 +56,7 @@ func TestParseRefusesOtherText(t *testing.T) {
 		good + "00":                            "damaged",
 		strings.Replace(pinned, "0a", "a0", 1): "damaged",
 		strings.Replace(good, "-1-", "-2-", 1): "begins with coordd-secret-1-",
-		good + New():                           "damaged",
+		good + New():                           "put a line break",
 		good + "\n\n" + good:                   "line 3 repeats",
 		strings.Join(many, "\n"):               "more than 8",
 	} {

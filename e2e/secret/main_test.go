@@ -4,6 +4,7 @@ package secret_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -23,7 +24,15 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-const coordctl = "bin/coordctl"
+const coordctl = harness.Coordctl
+
+// TestMain runs all tests at once: they mostly wait for restarts and renewals.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "4"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // fleet is three members and an observer, each with its own secret file, and an operator who has one too.
 type fleet struct {

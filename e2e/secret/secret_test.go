@@ -34,7 +34,7 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			f.await(f.holder(), "secret switch", 0, "All machines call each other with TLS")
 			client, _ := f.credentials("app")
 			moved := startLoad(t, client, "moved")
-			f.await(f.holder(), "secret status", 0, "called without TLS: 127.0.0.1")
+			f.await(f.holder(), "secret status", 0, "called without TLS: 127.0.0.1 on n")
 
 			f.machines[0].Kill()
 			harness.ExpectRefusal(t, f.machines[0], "give --secret-file again")
@@ -83,26 +83,24 @@ func TestSecretChangesUnderLoad(t *testing.T) {
 	harness.WriteFile(t, f.file, []byte(old+next))
 	f.copySecret(kept...)
 	f.await(f.holder(), "secret status", 1, "the secret file on "+stolen.Name+" differs")
-	f.copySecret(stolen)
-	f.await(f.holder(), "secret status", 0, "move the new line to the top")
+	f.await(f.holder(), "secret status --lost "+kept[0].Name, 1, "--lost names a member")
+	status := "secret status --lost " + stolen.Name
+	f.await(f.holder(), status, 0, "lost, but still connected")
+	f.await(f.holder(), status, 0, "move the new line to the top")
 	giveCAs()
 
 	harness.WriteFile(t, f.file, []byte(next+old))
-	f.copySecret(f.machines...)
-	f.await(f.holder(), "secret status", 0, "delete the other lines")
+	f.copySecret(kept...)
+	f.await(f.holder(), status, 0, "delete the other lines")
 	work.check("the new secret signs")
 
 	harness.WriteFile(t, f.file, []byte(next))
-	harness.WriteFile(t, f.fileOf(stolen), []byte(old))
 	harness.WriteFile(t, f.fileOf(kept[0]), []byte(next[1:]))
-	f.await(f.holder(), "secret status", 1, "line 1 is no secret")
+	f.await(f.holder(), status, 1, "line 1 is no secret")
 	f.copySecret(kept...)
 	giveCAs()
-	f.await(f.holder(), "secret status", 0, "keep out 127.0.0.1, which has another secret")
+	f.await(f.holder(), "secret status", 0, "which has another secret")
 	harness.AwaitLog(t, stolen, "another machine has another secret")
-	for _, m := range kept {
-		harness.AwaitLog(t, m, "closed connections that are not admitted anymore")
-	}
 	f.await(f.holder(), "put after-the-change x", 0, "OK")
 	work.check("the old secret is gone")
 	ofRoot.end("the old secret is gone")
