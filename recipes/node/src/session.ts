@@ -1,6 +1,7 @@
 // A session of coord.v1. Each acquisition has one of its own, so whatever a failed call has left in the store ends with it.
 
-import { ClosedError, LostError } from "./errors.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { ClosedError, LostError, UnavailableError } from "./errors.js";
 import { type CallOptions, Code, isRefusal, messageOf, now, type Transport } from "./transport.js";
 
 const retryMs = 200;
@@ -128,11 +129,26 @@ export class Session {
     if (why) throw this.#lose(why);
   }
 
-  /** Releases what the session has. If no member answers, the session ends with its TTL. */
+  /** Releases what the session has. If no member answers, it keeps trying in the background. */
   async close(): Promise<void> {
     const timeoutMs = Math.max(1000, this.loss() ? 0 : Math.min(this.timeoutMs, this.#deadline - now()));
     this.#finish(new ClosedError(`${this.name} was released`));
-    await this.transport.call("sessions/close", { session: this.id }, { timeoutMs }).catch(() => {});
+    if (!(await this.#revoke(timeoutMs))) void this.#revokeLater();
+  }
+
+  /** Ends the session in the cluster. Returns whether a member has answered. */
+  #revoke(timeoutMs: number): Promise<boolean> {
+    return this.transport.call("sessions/close", { session: this.id }, { timeoutMs }).then(
+      () => true,
+      (error) => !(error instanceof UnavailableError),
+    );
+  }
+
+  /** After an outage, a cluster gives each lease its TTL again. So it would keep the lock, or even grant it. */
+  async #revokeLater(): Promise<void> {
+    do {
+      await sleep(1000, undefined, { ref: false }); // the process may exit here
+    } while (!this.transport.closed && !(await this.#revoke(this.timeoutMs)));
   }
 
   #lose(why: string): Error {

@@ -65,6 +65,7 @@ interface Try {
 
 /** Stays with one member until it fails. Idle connections do not keep the process alive. */
 export class Transport {
+  closed = false;
   readonly #access: Access;
   readonly #memberTimeoutMs: number; // after which a silent member is left
   readonly #plain = new http.Agent({ keepAlive: true, maxFreeSockets: 32 });
@@ -115,6 +116,7 @@ export class Transport {
   }
 
   close(): void {
+    this.closed = true;
     this.#plain.destroy();
     this.#secure.destroy();
   }

@@ -127,3 +127,23 @@ test("bad input", async () => {
   }
   await assert.rejects(client.lock("", assert.fail), RefusedError);
 });
+
+test("a release is repeated after an outage", async (t) => {
+  let outage = false;
+  let released;
+  const server = createServer((request, response) => {
+    if (outage) return response.writeHead(503).end();
+    if (request.url.endsWith("/close")) released();
+    response.end(JSON.stringify({ session: "1-0", valid_for_ms: 600_000, granted: { token: "t" } }));
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const flaky = new Client({ endpoints: `127.0.0.1:${server.address().port}`, timeoutMs: 5000 });
+  t.after(() => flaky.close().then(() => server.close()));
+  await flaky.lock("l", () => {
+    outage = true;
+  });
+  outage = false;
+  await new Promise((resolve) => {
+    released = resolve;
+  });
+});

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ._callbacks import check_callback, check_result
-from ._errors import ClosedError, Error, LostError, RefusedError
+from ._errors import ClosedError, Error, LostError, RefusedError, UnavailableError
 from ._transport import ABORTED, JSON, Transport, now
 
 _RETRY_SECONDS = 0.2
@@ -104,7 +104,7 @@ class Session:
         """Release what the session has, and return the loss of a hold that has not lasted until now.
 
         With confirm, the cluster is asked whether the hold was broken since the last renewal. If no member answers,
-        the session ends with its TTL.
+        a thread keeps trying.
         """
         if self._inherited():
             return None
@@ -122,9 +122,23 @@ class Session:
             with self._changed:
                 self.closed = self._released = True
                 self._changed.notify_all()
-            with suppress(Error):
-                self._transport.call("sessions/close", {"session": self.id}, max(end - now(), 1))
+            if not self._revoke(max(end - now(), 1)):
+                threading.Thread(target=self._revoke_later, name=f"coordd {self.name} release", daemon=True).start()
         return loss
+
+    def _revoke(self, timeout: float) -> bool:
+        """End the session in the cluster. Return whether a member has answered."""
+        try:
+            self._transport.call("sessions/close", {"session": self.id}, timeout)
+        except Error as error:
+            return not isinstance(error, UnavailableError)
+        return True
+
+    def _revoke_later(self) -> None:
+        """After an outage, a cluster gives each lease its TTL again. So it would keep the lock, or even grant it."""
+        with suppress(OSError, ValueError):  # the credentials are gone
+            while not self._transport.closed and not self._revoke(self._timeout):
+                pass
 
     def _inherited(self) -> bool:
         """Report whether this is a fork. It hears of no renewal or release, and may find _changed locked for ever."""

@@ -127,7 +127,7 @@ class Transport:
             (access.folder / "ca.pem").read_bytes()
         self._turn = 0  # how many members were left; it selects the present one
         self._token: str | None = None  # None before the login; "" if none is needed
-        self._closed = False
+        self.closed = False
         self._progress = 0.0  # when a call of begin was last answered
         self._outage = "no member answers"  # what the last call that was not answered said
         self._idle: deque[_Connection] = deque()
@@ -181,7 +181,7 @@ class Transport:
 
     def close(self) -> None:
         """Close the idle connections, and keep none from now on."""
-        self._closed = True
+        self.closed = True
         self._take(turn=-1)
 
     def _try(self, turn: int, method: str, request: JSON, deadline: float) -> JSON:
@@ -189,7 +189,7 @@ class Transport:
         try:
             return self._post(connection, "/coord.v1/" + method, request, deadline)
         finally:
-            if connection.answered and not self._closed and len(self._idle) < _MAX_IDLE_CONNECTIONS:
+            if connection.answered and not self.closed and len(self._idle) < _MAX_IDLE_CONNECTIONS:
                 self._idle.append(connection)
             else:
                 connection.http.close()

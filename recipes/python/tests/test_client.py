@@ -52,6 +52,22 @@ class ClientTest(unittest.TestCase):
             self.assertFalse(hold.valid)
         self.assertTrue(stopped.is_set())
 
+    def test_release_is_repeated_after_an_outage(self) -> None:
+        call, outage = self.client._transport.call, threading.Event()
+
+        def unless_outage(method: str, *args: Any) -> Any:
+            if outage.is_set():
+                time.sleep(0.01)
+                raise coordd.UnavailableError("no member answers")
+            return call(method, *args)
+
+        with mock.patch.object(self.client._transport, "call", unless_outage):
+            with self.client.lock(self.id()):
+                outage.set()
+            outage.clear()
+            with self.client.lock(self.id(), wait=100):
+                pass
+
     def test_hold_ends_with_its_block(self) -> None:
         with self.client.lock(self.id()) as hold:
             hold.sleep(0.01)
