@@ -57,7 +57,7 @@ func CompareInQueue(a, b Record) int {
 }
 
 // A machine reads the first of those ahead in the queue, and aheadGrowth times as many while none of them goes before it.
-const firstAhead, aheadGrowth = 64, 8
+const firstAhead, aheadGrowth = 16, 8
 
 // ahead returns the reads of the machines ahead of a position in the queue: those of better ranks, and those of the same rank
 // that came earlier.

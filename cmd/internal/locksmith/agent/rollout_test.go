@@ -355,6 +355,23 @@ func TestRolloutOutlastsALostStateDirectory(t *testing.T) {
 	})
 }
 
+func TestRolloutGoesOnAfterARecovery(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		r := w.startRollout(rollout.Request{})
+		w.rebooted(1)
+		w.health, w.machine.uptime, w.machine.sick = config.Health{Deadline: time.Minute, StableFor: time.Minute}, time.Hour, "no network"
+		w.boot()
+		w.settle()
+		w.reported(r, rollout.Failed, "no network")
+		w.machine.sick = ""
+		w.settle()
+		w.reported(r, rollout.Checking, "all checks pass")
+		w.now = w.now.Add(time.Minute)
+		w.rebooted(1)
+		w.reported(r, rollout.Done, "")
+	})
+}
+
 // TestRetryCrossesARecovery: the machine becomes healthy before it sees the retry.
 func TestRetryCrossesARecovery(t *testing.T) {
 	inRollouts(t, func(w *world) {
@@ -379,8 +396,14 @@ func TestRolloutForAKernel(t *testing.T) {
 		w.rebooted(1)
 		w.boot()
 		w.rebooted(1)
-		w.reported(r, rollout.Failed, "but runs "+oldRelease.Kernel+" again")
+		w.reported(r, rollout.Failed, "runs kernel "+oldRelease.Kernel+" after its reboot")
 		w.phases(slots.Verifying)
+		slot, err := w.group.Find(t.Context(), "m1")
+		w.must(err)
+		w.release(slot)
+		w.agent.Settings.Health.StableFor = time.Minute
+		w.settle()
+		w.reported(r, rollout.Failed, "runs kernel "+oldRelease.Kernel+" after its reboot")
 		w.machine.running.Kernel = "5.10"
 		w.boot()
 		w.rebooted(1)

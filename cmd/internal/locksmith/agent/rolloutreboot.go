@@ -112,11 +112,14 @@ func (a *Agent) trackReturn(ctx context.Context, t *task, now time.Time) {
 	case a.state == Verifying:
 		a.progress(t, rollout.Checking, strings.Join(a.why, "; "), now)
 		return
-	case a.state == Failed:
-		a.progress(t, rollout.Failed, strings.Join(a.why, "; "), now)
-		return
 	case kernel != "" && !rollout.RunsKernel(a.running.Kernel, kernel):
 		a.progress(t, rollout.Failed, fmt.Sprintf("the machine runs kernel %s after its reboot, not %s", a.running.Kernel, kernel), now)
+		return
+	case a.state == Failed && !a.health.passing.IsZero(): // it recovers; that is no reason for a failure
+		a.progress(t, rollout.Checking, strings.Join(a.why, "; "), now)
+		return
+	case a.state == Failed:
+		a.progress(t, rollout.Failed, strings.Join(a.why, "; "), now)
 		return
 	}
 	if !a.isVerified { // it has booted without the agent
