@@ -61,12 +61,16 @@ func examples(t *testing.T) map[string]string {
 	return found
 }
 
-// prometheus starts a server on the bridge that reports no alerts.
+// prometheus starts a server on the bridge that reports no alerts, also as Alertmanager.
 func prometheus(t *testing.T) (url string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", machines.HostIP+":0")
 	harness.Must(t, err)
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/api/v2/alerts" {
+			fmt.Fprint(w, "[]")
+			return
+		}
 		fmt.Fprint(w, `{"status":"success","data":{"resultType":"vector","result":[]}}`)
 	})}
 	go server.Serve(listener)
@@ -107,7 +111,9 @@ func TestExamplesInTheSandbox(t *testing.T) {
 		if setting == "kubernetes" {
 			continue // TestKubernetes has it
 		}
-		m.WriteFile(examplesDir+"50-"+setting+".yaml", strings.ReplaceAll(block, "https://prometheus.example.com/", prometheus(t)))
+		url := prometheus(t)
+		servers := strings.NewReplacer("https://prometheus.example.com/", url, "https://alertmanager.example.com/", url)
+		m.WriteFile(examplesDir+"50-"+setting+".yaml", servers.Replace(block))
 	}
 	m.WriteFile(examplesDir+"60-one-member.yaml", "blockers: {quorum: false, min_uptime: 0s}\n")
 	m.WriteFile(examplesDir+"60-no-rpm.yaml", "triggers: {dnf: false}\n") // TestDNF has it
