@@ -105,7 +105,8 @@ func printProgress(w io.Writer, r *report.Report, withBar bool) {
 	case report.Paused:
 		fmt.Fprintf(w, "It is %s\nTo go on, run: locksmithctl rollout resume %s\n", line.Printable(report.Decided("paused", r.Paused)), r.ID)
 	case report.Failed, report.Stuck:
-		fmt.Fprintf(w, "No machine can go on without a person. The rollout expires %s.\n", fromNow(r.Expires, r.Now))
+		fmt.Fprintf(w, "No machine can go on without a person. The rollout stays open until %s.\nTo end it, run: locksmithctl rollout cancel %s\n",
+			r.Expires.Local().Format(minuteLayout), r.ID)
 	case report.Done:
 		fmt.Fprintf(w, "It took %s.\n", report.Duration(max(r.Ended.Sub(r.Begins), 0)))
 	case report.Canceled:

@@ -243,7 +243,7 @@ func (j *judge) record(m *Machine, p *Problem) {
 		p.Advice = append(p.Advice, Advice{"to try again", j.command("retry", m)})
 	} else {
 		m.Stuck = true
-		m.Steps = append(m.Steps, Step{stuckStep, later(p.Since, j.Begins)})
+		m.Steps = append(m.Steps, Step{stuckStep, later(p.Since, j.Started)})
 	}
 	if p.Kind == KindMissing && !j.plan.Policy.CountMissing { // to forget it would not help the rollout
 		p.Advice = nil
