@@ -145,10 +145,12 @@ func (s *simulation) admit() (goes []slots.Record) {
 	refused := map[kind]bool{}
 	s.allowed = nil
 	noOtherZone := false
+	passed := kind{stage: -1} // the last kind that was refused; neighbours are often of one, and a comparison is cheaper than the maps
 	for i := 0; i < len(s.queue); i++ {
 		r := s.queue[i]
 		k := kind{r.Zone, r.Stage, r.Member != ""}
-		if noOtherZone && !isDown[r.Zone] || refused[k] {
+		if k == passed || noOtherZone && !isDown[r.Zone] || refused[k] {
+			passed = k
 			continue
 		}
 		_, err := turns.Next(r)
