@@ -48,7 +48,7 @@ func (s *session) warnIfAwaited(ctx context.Context, id string) {
 	for _, m := range p.Machines {
 		isLater := func(other plan.Machine) bool { return other.Stage > m.Stage }
 		if m.ID == id && m.Failed && !m.IsAbsent() && slices.ContainsFunc(p.Machines, isLater) {
-			fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: later stages wait until %s is healthy, or has their stage.\n", line.Printable(m.Name()))
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: later stages wait until %s passes its health checks, or has their stage.\n", line.Printable(m.Name()))
 		}
 		if m.ID == id && m.IsAbsent() && (m.Down || slices.ContainsFunc(p.Machines, isLater)) {
 			fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: %[1]s does not respond, so others may still wait for it. To go on without it, run: "+

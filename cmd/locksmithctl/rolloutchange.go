@@ -138,8 +138,9 @@ func newRolloutSkipCommand(s *session) *cobra.Command {
 	cmd := s.rolloutCommand(&cobra.Command{
 		Use:   "skip HOST...",
 		Short: "Go on without some machines",
-		Long: `skip takes machines out of a rollout, so that later stages and its end do not wait for them. 'rollout retry HOST'
-takes one back. A machine keeps its slot: 'unlock' frees that, and lets one more machine go down.`,
+		Long: `skip takes machines out of a rollout, so that it does not wait for them. 'rollout retry HOST' takes one back.
+A machine keeps its slot: 'unlock' frees that, and lets one more machine go down. Later stages still wait for a
+canary that is unhealthy after its reboot, and for one that has not come back until you 'forget' it.`,
 		Example:           `  locksmithctl rollout skip web-3 --reason 'its disk is broken'`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),

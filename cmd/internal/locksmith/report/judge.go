@@ -245,12 +245,25 @@ func (j *judge) record(m *Machine, p *Problem) {
 		m.Stuck = true
 		m.Steps = append(m.Steps, Step{stuckStep, later(p.Since, j.Started)})
 	}
-	if p.Kind == KindMissing && !j.plan.Policy.CountMissing { // to forget it would not help the rollout
+	if p.Kind == KindMissing { // to forget it does not always help the rollout
 		p.Advice = nil
+	}
+	if j.isAwaitedAfterSkip(m, p) {
+		p.Advice = append(p.Advice, Advice{"so that none waits", forget(j.Group, m.Name)})
 	}
 	p.Advice = append(p.Advice, Advice{"to go on without it", j.command("skip", m)})
 	m.Why = p.Why
 	j.Problems = append(j.Problems, *p)
+}
+
+// isAwaitedAfterSkip reports whether the rules of the slots make others wait for a machine that does not respond, until it is forgotten.
+func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
+	seen := j.planned[key(m.ID, m.Hostname)]
+	if seen == nil || seen.State != "" && m.State != rollout.Down || p.Kind != KindMissing && j.Unit != "" {
+		return false
+	}
+	isCanary := j.Unit == "" && m.Stage < j.Targets[len(j.Targets)-1].Stage
+	return j.plan.Policy.CountMissing || isCanary && (seen.Wanted != "" || seen.Failed)
 }
 
 // command returns a command about a machine of the rollout.
@@ -279,7 +292,7 @@ type awaited struct {
 	problem *Problem
 }
 
-// awaitOthers adds to the scenario the other machines of the group that have a problem, and want a reboot or have not soaked.
+// awaitOthers adds to the scenario the other machines of the group that have a problem, and want a reboot, are not healthy or have not soaked.
 func (j *judge) awaitOthers() (all []awaited) {
 	if j.Unit != "" {
 		return nil
@@ -287,10 +300,17 @@ func (j *judge) awaitOthers() (all []awaited) {
 	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
 	for i, m := range j.plan.Machines {
 		diedSoaking := m.IsAbsent() && soak > 0 && m.Rebooted.Add(soak).After(j.Begins)
-		if j.pending[key(m.ID, m.Hostname)] != nil || m.Holder != nil || m.Wanted == "" && !diedSoaking {
+		if j.pending[key(m.ID, m.Hostname)] != nil || m.Holder != nil || m.Wanted == "" && !m.Failed && !diedSoaking {
 			continue
 		}
-		if p := Diagnose(j.Group, &j.plan.Machines[i], j.stuckAfter, j.Now); p != nil {
+		p := Diagnose(j.Group, &j.plan.Machines[i], j.stuckAfter, j.Now)
+		if limit := m.Since.Add(j.stuckAfter); m.Failed && !m.IsAbsent() && j.Now.After(limit) {
+			p = &Problem{
+				Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit,
+				Why: withReasons("later stages wait until it passes its health checks, or has their stage", m.Why...),
+			}
+		}
+		if p != nil {
 			j.scenario.Awaited = append(j.scenario.Awaited, slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.Group, Stage: m.Stage})
 			all = append(all, awaited{m.Stage, p})
 		}

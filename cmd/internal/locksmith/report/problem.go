@@ -62,7 +62,7 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 		return diagnoseSlot(m.Holder, m.State != "", stuckAfter, now)
 	case m.Standing == plan.Missing:
 		p.Kind, p.Why = KindMissing, "its agent does not respond: the machine is off or cut off"
-		p.Advice = []Advice{{"if it is gone for good", command("--group "+word(group)+" forget", m.Name())}}
+		p.Advice = []Advice{{"if it is gone for good", forget(group, m.Name())}}
 	case m.Standing != plan.Kept:
 		return nil
 	case m.State == agentBackingOff:
@@ -104,6 +104,8 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 	}
 	return p
 }
+
+func forget(group, machine string) string { return command("--group "+word(group)+" forget", machine) }
 
 func unlock(r *slots.Record) string { return command("--group "+word(r.Group)+" unlock", r.Name()) }
 

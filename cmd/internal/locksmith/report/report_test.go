@@ -190,6 +190,23 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.lose("canary")
 			f.want(f.after(late), report.Stuck, "canary missing|forget canary")
 		},
+		"a canary that does not return": func(f *fleet) {
+			f.agent("canary", func(*slots.Status) {})
+			f.start(rollout.Request{})
+			f.agent("canary", func(s *slots.Status) { s.Wanted = "a reboot" })
+			f.goDown("canary")
+			f.want(f.after(late), report.Stuck, "canary stuck|unlock canary|forget canary|skip")
+			f.delete("/slots/holders/web/id-canary")
+			f.leaveOut("canary")
+			f.lose("canary")
+			f.want(f.after(late), report.Stuck, "canary missing|forget canary")
+		},
+		"an unhealthy canary that is skipped and unlocked": func(f *fleet) {
+			f.agent("canary", func(s *slots.Status) { s.State = agent.Failed.String() })
+			f.start(rollout.Request{})
+			f.leaveOut("canary")
+			f.want(f.after(late), report.Stuck, "canary stuck|health checks")
+		},
 		"a blocked canary outside the rollout": func(f *fleet) {
 			f.start(rollout.Request{})
 			f.kept("canary", agent.Blocked.String(), "an inhibitor", time.Time{})
