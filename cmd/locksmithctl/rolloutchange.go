@@ -165,6 +165,9 @@ func (s *session) changeMachines(ctx context.Context, id, would, done string, ch
 		return err
 	}
 	s.warnOfSlots(changed.Slots)
+	for _, warning := range changed.Warnings {
+		s.warn("%s", line.Printable(warning))
+	}
 	if s.dryRun {
 		done = would
 	}

@@ -72,6 +72,7 @@ type Change struct {
 	Group    string     `json:"group"`
 	Machines []string   `json:"machines"`
 	Slots    []KeptSlot `json:"slots,omitempty"`
+	Warnings []string   `json:"warnings,omitempty"`
 }
 
 // KeptSlot is the slot of a machine that has failed or is down. No change of a rollout releases it.
@@ -110,6 +111,9 @@ func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 	if r.Unit == "" { // a restart is repeated with the slot that it has kept
 		c.Slots = KeptSlots(r, machines, fleet)
 	}
+	if v.Pending == 0 {
+		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
+	}
 	return c, rd.store.Retry(ctx, v, machines, time.Now())
 }
 
@@ -125,6 +129,11 @@ func (rd *Reader) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 	}
 	c := changeOf(r, machines)
 	c.Slots = KeptSlots(r, machines, fleet)
+	for _, m := range machines {
+		if r.Unit == "" && m.Progress.State == rollout.Down && m.Stage < v.Targets[len(v.Targets)-1].Stage {
+			c.Warnings = append(c.Warnings, "later stages wait until "+m.Name()+" is back. If it is lost, unlock it and run: "+forget(r.Group, m.Name()))
+		}
+	}
 	return c, rd.store.Skip(ctx, v, machines, d)
 }
 

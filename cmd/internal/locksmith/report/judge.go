@@ -263,7 +263,7 @@ func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
 		return false
 	}
 	isCanary := j.Unit == "" && m.Stage < j.Targets[len(j.Targets)-1].Stage
-	return j.plan.Policy.CountMissing || isCanary && (seen.Wanted != "" || seen.Failed)
+	return j.plan.Policy.CountMissing || isCanary && (seen.Holder != nil || seen.Wanted != "" || seen.Failed)
 }
 
 // command returns a command about a machine of the rollout.

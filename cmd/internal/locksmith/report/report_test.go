@@ -197,7 +197,10 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.goDown("canary")
 			f.want(f.after(late), report.Stuck, "canary stuck|unlock canary|forget canary|skip")
 			f.delete("/slots/holders/web/id-canary")
-			f.leaveOut("canary")
+			change, err := f.reader.Skip(f.Context(), f.rollout, []string{"canary"}, rollout.Decision{At: f.now})
+			if f.must(err); !strings.Contains(strings.Join(change.Warnings, ""), "--group web forget canary") {
+				f.Errorf("the skip warns %q", change.Warnings)
+			}
 			f.lose("canary")
 			f.want(f.after(late), report.Stuck, "canary missing|forget canary")
 		},
