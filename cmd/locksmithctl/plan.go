@@ -28,7 +28,8 @@ func newPlanCommand(s *session) *cobra.Command {
   next     gets the next slot
   waits    is in the queue
   blocked  needs a reboot, but a window, a hold or a blocker forbids it ("kept" in JSON)
-  missing  its agent does not respond; it stays listed until it returns or is forgotten
+  missing  its agent does not respond; it stays listed until it returns or is forgotten. SINCE counts
+           from when it was last known to be alive; it may have run longer
   silent   likewise, but no other agent has confirmed yet that the store could be reached
   failed   is not healthy after its reboot, and was unlocked; only later stages wait for it
   unknown  its agent cannot tell whether it needs a reboot
