@@ -44,7 +44,7 @@ func checkLocksSurvive(r request) error {
 	prefixes := slices.Sorted(maps.Keys(missing))
 	return &advisedError{
 		fmt.Errorf("holders would lose their locks, which also have keys that their users may not write, in: %s", line.Few(prefixes, ", ", maxPrefixesShown)),
-		fmt.Sprintf("permit each, as with `coordctl role grant-permission locks readwrite --prefix %s`; if root holds them, add --force", prefixes[0]),
+		fmt.Sprintf("permit each, as with `coordctl role grant-permission locks readwrite --prefix %s`; if root holds them, add --force. Holders without credentials lose theirs anyway: `coordctl secret status` lists hosts that call without TLS", prefixes[0]),
 	}
 }
 

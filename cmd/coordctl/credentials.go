@@ -166,7 +166,11 @@ func (i *issuer) inspect(r request) error {
 	}
 	i.isMoving = !view.RefusesStrangers()
 	if len(i.folder.endpoints) == 0 {
-		i.folder.endpoints = clientURLs(view.GetMembers())
+		machines, wanted := voterURLs(view)
+		i.folder.endpoints = clientURLs(slices.Concat(machines...))
+		if len(machines) < wanted {
+			r.notef("Warning: the folder names only %d of %d voters. When the others run, add their URLs to its file endpoints.", len(machines), wanted)
+		}
 	}
 	if len(i.folder.endpoints) == 0 {
 		return badArguments("no member advertises a host and port; give --client-urls")
@@ -176,19 +180,34 @@ func (i *issuer) inspect(r request) error {
 	return err
 }
 
-// clientURLs returns where clients reach the members with TLS. It has loopback addresses only if there are no others.
-func clientURLs(members []*coordv1.MemberView) []string {
+// voterURLs returns the client URLs of each member, and how many voters the cluster wants. While it has fewer, as after a
+// restore, the observers that can become voters count too.
+func voterURLs(view *coordv1.ObserveMembersResponse) (machines [][]string, wanted int) {
+	wanted = int(view.GetPolicy().GetVoters())
+	for _, m := range view.GetMembers() {
+		if len(m.GetClientUrls()) > 0 {
+			machines = append(machines, m.GetClientUrls())
+		}
+	}
+	for _, o := range view.GetObservers() {
+		if len(machines) < wanted && o.GetMayVote() && !o.GetBarred() {
+			machines = append(machines, o.GetClientUrls())
+		}
+	}
+	return machines, wanted
+}
+
+// clientURLs returns the URLs for clients with TLS. It has loopback addresses only if there are no others.
+func clientURLs(advertised []string) []string {
 	var remote, local []string
-	for _, m := range members {
-		for _, url := range m.GetClientUrls() {
-			address := diagnose.Address(url)
-			switch host, _, _ := net.SplitHostPort(address); {
-			case !strings.HasPrefix(url, "http"): // a Unix socket
-			case isLoopback(host):
-				local = append(local, "https://"+address)
-			default:
-				remote = append(remote, "https://"+address)
-			}
+	for _, url := range advertised {
+		address := diagnose.Address(url)
+		switch host, _, _ := net.SplitHostPort(address); {
+		case !strings.HasPrefix(url, "http"): // a Unix socket
+		case isLoopback(host):
+			local = append(local, "https://"+address)
+		default:
+			remote = append(remote, "https://"+address)
 		}
 	}
 	if len(remote) == 0 {
