@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -38,7 +40,7 @@ const (
 	scaleGrants      = 100 // that are measured
 )
 
-// traffic counts the messages between clients and the store.
+// traffic counts the messages between clients and the store, except renewals of leases.
 type traffic struct{ requests, bytes atomic.Int64 }
 
 func (*traffic) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
@@ -47,14 +49,18 @@ func (*traffic) HandleConn(context.Context, stats.ConnStats)                    
 func (c *traffic) HandleRPC(_ context.Context, s stats.RPCStats) {
 	switch s := s.(type) {
 	case *stats.OutPayload:
-		c.requests.Add(1)
-		c.bytes.Add(int64(s.Length))
+		if _, isRenewal := s.Payload.(*pb.LeaseKeepAliveRequest); !isRenewal {
+			c.requests.Add(1)
+			c.bytes.Add(int64(s.Length))
+		}
 	case *stats.InPayload:
-		c.bytes.Add(int64(s.Length))
+		if _, isRenewal := s.Payload.(*pb.LeaseKeepAliveResponse); !isRenewal {
+			c.bytes.Add(int64(s.Length))
+		}
 	}
 }
 
-// crowd is a group of agents that run as in locksmithd, on simulated machines that reboot at once.
+// crowd is a group of agents on simulated machines that reboot at once.
 type crowd struct {
 	tb      testing.TB
 	ctx     context.Context
@@ -65,10 +71,15 @@ type crowd struct {
 	pid     int // of the store; 0: it is this process
 	reboots atomic.Int64
 	running sync.WaitGroup
+
+	// If frozen is set, the clock of the agents stands still. So they do not poll, and take a step only for a change in the store.
+	frozen  time.Time
+	signals []chan struct{} // by machine: it reads its rollouts
+	permits chan struct{}   // bounds the steps in progress: all agents share this machine's CPUs
 }
 
 func newCrowd(tb testing.TB, endpoint string, connections int) *crowd {
-	c := &crowd{tb: tb, ctx: tb.Context(), prefix: "test/" + tb.Name()}
+	c := &crowd{tb: tb, ctx: tb.Context(), prefix: "test/" + tb.Name(), permits: make(chan struct{}, scaleConnections)}
 	for range connections {
 		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithStatsHandler(&c.traffic)}})
 		c.must(err)
@@ -128,8 +139,53 @@ func (c *crowd) run(i int, settings *config.Config, stateDir string, queued *ato
 				}
 			},
 		})
-		a.Run(c.ctx)
+		if c.frozen.IsZero() {
+			a.Run(c.ctx)
+		} else {
+			c.runFrozen(a, c.signals[i])
+		}
 		c.reboots.Add(1)
+	}
+}
+
+// runFrozen is Run without its timers.
+func (c *crowd) runFrozen(a *Agent, signal <-chan struct{}) {
+	defer a.end()
+	defer a.waiter.Unwatch()
+	for a.State() != Gone && c.ctx.Err() == nil {
+		c.permits <- struct{}{}
+		idle, err := a.Step(c.ctx, c.frozen)
+		err = errors.Join(err, a.report(c.ctx, c.frozen))
+		<-c.permits
+		a.notifyStatus(idle)
+		var changed <-chan error
+		if a.State() == Queued {
+			changed = a.waiter.Watch(c.ctx)
+		} else {
+			a.waiter.Unwatch()
+		}
+		if idle == 0 || err != nil {
+			continue
+		}
+		select {
+		case <-changed:
+		case <-signal:
+			a.follower.isStale.Store(true)
+		case <-c.ctx.Done():
+		}
+	}
+}
+
+func (c *crowd) awaitPending(r *rollout.Rollout, n int) {
+	c.await("reported their return", func() bool {
+		r, err := rollout.NewStore(c.clients[0], c.prefix).Find(c.ctx, r.ID)
+		return err == nil && r.Pending == n
+	})
+}
+
+func signalAll(signals []chan struct{}) {
+	for _, signal := range signals {
+		signal <- struct{}{}
 	}
 }
 
@@ -142,6 +198,9 @@ func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
 	settings := &config.Config{Poll: 5 * time.Second, Rollouts: config.Rollouts{Reboot: true, WithoutUsers: true}}
 	var queued atomic.Int64
 	began := time.Now()
+	for range n {
+		c.signals = append(c.signals, make(chan struct{}, 1))
+	}
 	for i := range n {
 		c.must(os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o700))
 		c.running.Go(func() { c.run(i, settings, filepath.Join(dir, fmt.Sprint(i)), &queued) })
@@ -154,6 +213,9 @@ func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
 	c.must(err)
 	v, err := rollout.NewStore(c.clients[0], c.prefix).Start(c.ctx, rollout.Request{Group: "web", Reason: "a new kernel"}, fleet, time.Now())
 	c.must(err)
+	signalAll(c.signals[:scaleCanaries])
+	c.awaitPending(&v.Rollout, n-scaleCanaries)
+	signalAll(c.signals[scaleCanaries:])
 	c.await("queued", func() bool { return queued.Load() == int64(n-scaleCanaries) })
 	c.tb.Logf("%d agents are queued after %v", n, time.Since(began).Round(time.Second))
 	return &v.Rollout
@@ -199,18 +261,15 @@ func TestCrowd(t *testing.T) {
 	c := newCrowd(t, store, 2)
 	r := c.start(n, slots.Policy{Max: new(2)})
 	c.grant(n - scaleCanaries)
-	c.await("reported their return", func() bool {
-		r, err := rollout.NewStore(c.clients[0], c.prefix).Find(c.ctx, r.ID)
-		return err == nil && r.Pending == 0
-	})
+	c.awaitPending(r, 0)
 	if got := c.reboots.Load(); got != n {
 		t.Errorf("%d machines have rebooted %d times", n, got)
 	}
 }
 
 // BenchmarkRollout measures what a whole reboot costs the store while all other agents of a group wait: grant, return and release.
-// Waiting agents renew leases and poll whether or not anybody reboots. That is measured for a minute, reported for each agent, and
-// subtracted in the "net" figures. Build the store first.
+// It leaves out what each agent costs whether or not anybody reboots: its polls, and the renewals of its lease. The CPU time of
+// those is measured first, and subtracted. Build the store before.
 func BenchmarkRollout(b *testing.B) {
 	for _, n := range []int{500, 5000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -220,21 +279,18 @@ func BenchmarkRollout(b *testing.B) {
 			}
 			b.Cleanup(store.Kill)
 			c := newCrowd(b, store.Members[0].ClientURL, scaleConnections)
-			c.pid = store.Members[0].PID()
+			c.pid, c.frozen = store.Members[0].PID(), time.Now()
 			r := c.start(n, slots.Policy{Max: new(scaleZones), PerZone: 1, CountMissing: true})
-			idle := c.measure(func() { time.Sleep(time.Minute) })
+			idle := c.measure(func() { time.Sleep(sessionTTLSeconds * time.Second / 3) })
 			status := c.measure(func() {
 				_, err := report.NewReader(c.clients[0], c.prefix).Read(c.ctx, r)
 				c.must(err)
 			})
 			all := c.measure(func() { c.grant(scaleGrants) })
-			for unit, of := range map[string]func(cost) float64{
-				"requests": func(c cost) float64 { return c.requests }, "kB": func(c cost) float64 { return c.bytes / 1000 }, "cpu-ms": func(c cost) float64 { return c.cpuMillis },
-			} {
-				b.ReportMetric(of(all)/scaleGrants, unit+"/grant")
-				b.ReportMetric((of(all)-of(idle)*all.seconds/idle.seconds)/scaleGrants, "net-"+unit+"/grant")
-				b.ReportMetric(of(idle)/float64(n), unit+"/agent/min")
-			}
+			b.ReportMetric(all.requests/scaleGrants, "requests/grant")
+			b.ReportMetric(all.bytes/1000/scaleGrants, "kB/grant")
+			b.ReportMetric((all.cpuMillis-idle.cpuMillis*all.seconds/idle.seconds)/scaleGrants, "cpu-ms/grant")
+			b.ReportMetric(idle.cpuMillis/idle.seconds, "idle-cpu-ms/s")
 			b.ReportMetric(scaleGrants/all.seconds, "grants/s")
 			b.ReportMetric(status.seconds, "s/status")
 			b.ReportMetric(0, "ns/op")
