@@ -174,7 +174,7 @@ unless another follows: '02:00 Europe/Berlin'.
 	f.StringSliceVar(&o.Zones, "zone", nil, "only machines of these `zones`, separated by commas")
 	f.StringVar(&o.Kernel, "kernel", "", "only machines that do not run this `release`, such as 6.12; they fail unless they run it afterwards")
 	f.StringVar(&o.at, "at", "", "`time` before which no machine begins (default now)")
-	f.StringVar(&o.expires, "expires", "", "`time` after which no machine begins, or how long after --at, such as 4h or 14d (default "+report.Duration(rollout.DefaultLifetime)+")")
+	f.StringVar(&o.expires, "expires", "", "`time` after which no machine goes down and drains are undone, or how long after --at, such as 4h or 14d (default "+report.Duration(rollout.DefaultLifetime)+")")
 	f.DurationVar(&o.StuckAfter, "stuck-after", rollout.DefaultStuckAfter, "a machine is stuck if it drains, is down, checks its health or is blocked for longer")
 	f.BoolVar(&o.wait, "wait", false, "wait for the outcome, as 'rollout wait' does")
 	addWaitTimeout(cmd, &o.waitTimeout)

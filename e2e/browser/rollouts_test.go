@@ -138,7 +138,7 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	p.press("Cancel…")
 	p.fill("reason", "enough")
 	p.confirm("Cancel the rollout")
-	p.sees("app-2, app-4, app-5: not begun")
+	p.sees("app-2, app-4, app-5: the rollout ended before its")
 	p.photograph("rollout-canceled")
 }
 

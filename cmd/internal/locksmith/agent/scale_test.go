@@ -258,12 +258,18 @@ func (c *crowd) grant(n int64) {
 func TestCrowd(t *testing.T) {
 	t.Parallel()
 	const n = 30
-	c := newCrowd(t, store, 2)
-	r := c.start(n, slots.Policy{Max: new(2)})
-	c.grant(n - scaleCanaries)
-	c.awaitPending(r, 0)
-	if got := c.reboots.Load(); got != n {
-		t.Errorf("%d machines have rebooted %d times", n, got)
+	for name, frozen := range map[string]time.Time{"as in locksmithd": {}, "without polls": time.Now()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCrowd(t, store, 2)
+			c.frozen = frozen
+			r := c.start(n, slots.Policy{Max: new(scaleZones), PerZone: 1, CountMissing: true})
+			c.grant(n - scaleCanaries)
+			c.awaitPending(r, 0)
+			if got := c.reboots.Load(); got != n {
+				t.Errorf("%d machines have rebooted %d times", n, got)
+			}
+		})
 	}
 }
 

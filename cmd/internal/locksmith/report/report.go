@@ -292,7 +292,7 @@ func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
 	for _, t := range v.LeftOut {
 		names[t.LeftOut] = append(names[t.LeftOut], t.Name())
 	}
-	tooLate := "not begun when the rollout ended: " + v.Ended(r.Now)
+	tooLate := "the rollout ended before its " + v.Action() + ": " + v.Ended(r.Now)
 	for _, m := range r.Targets {
 		if m.State == Skipped {
 			names[m.Why] = append(names[m.Why], m.Name)
