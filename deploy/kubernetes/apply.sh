@@ -49,14 +49,16 @@ shown=
 while :; do
 	pods=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
 	current=0 unready='' outdated=''
+	# The budget decides, but it may be behind. So a ready pod goes only if this list has no member that is not ready.
+	busy=$(echo "$pods" | sed '/^coordd-backup-/d; /,True,$/d')
 	for line in $pods; do
 		IFS=, read -r pod uid hash ready deleted <<-END
 			$line
 		END
 		if [ -z "$deleted" ] && [ "$hash" != "$members" ] && [ "$hash" != "$backup" ]; then
-			if evict "$pod" "$uid" "$@"; then
+			if { [ -z "$busy" ] || [ "$ready" != True ]; } && evict "$pod" "$uid" "$@"; then
 				echo "replacing $pod"
-				deleted=now
+				deleted=now busy=$pod
 			else
 				outdated="$outdated $pod"
 			fi
