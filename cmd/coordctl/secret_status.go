@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -122,16 +124,13 @@ type machineSecrets struct {
 // awaitSecrets returns the first report that is good enough, or after the timeout the last one.
 func (r request) awaitSecrets(timeout time.Duration, lost []string, enough func(*secretReport) bool) (*secretReport, error) {
 	report := &secretReport{lost: lost}
-	if err := r.timed(report.askCluster); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(r.ctx)
-	defer cancel()
-	limit := time.AfterFunc(r.commandTimeout, cancel)
+	ctx, cancel := context.WithCancelCause(r.ctx)
+	defer cancel(nil)
+	limit := time.AfterFunc(r.commandTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer limit.Stop()
-	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
+	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{}, grpc.WaitForReady(true))
 	if err != nil {
-		return nil, err
+		return nil, noView(ctx, err)
 	}
 	for first := true; first || !enough(report); first = false {
 		view, err := stream.Recv()
@@ -139,13 +138,24 @@ func (r request) awaitSecrets(timeout time.Duration, lost []string, enough func(
 			break
 		}
 		if err != nil {
-			return nil, ifUnimplemented(err, errors.New("only coordd can use a secret"))
+			return nil, noView(ctx, err)
 		}
 		if report.setMachines(secretsOf(view)); first {
 			limit.Reset(timeout)
 		}
 	}
-	return report, nil
+	if !report.agrees() { // then there may be no leader to ask
+		return report, nil
+	}
+	return report, r.timed(report.askCluster)
+}
+
+// noView returns the error of a call for the first report.
+func noView(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return ifUnimplemented(rpctypes.Error(err), errors.New("only coordd can use a secret"))
 }
 
 // askCluster fills in what is the same on all machines.
@@ -276,6 +286,8 @@ func (s *secretReport) next() (string, error) {
 		return "The cluster has no secret. To move it to one: " + restartWithSecret + ".", nil
 	case !s.switched():
 		return "Next: run 'coordctl secret switch'.", nil
+	case open != "" && plain != "" && s.UsersEnabled:
+		return "Next: restart " + open + " without --allow-plain, one after the other. That cuts off the clients that have lately called without TLS: " + plain + ".", nil
 	case open != "" && plain != "":
 		return "Next: give credentials to the clients that have lately called without TLS: " + plain + ".", nil
 	case open != "" && !s.UsersEnabled:

@@ -107,6 +107,9 @@ func TestSecretChangesUnderLoad(t *testing.T) {
 	thief := []string{"--secret-file", f.fileOf(stolen), "--endpoints", withTLS([]string{stolen.ClientURL})[0]}
 	f.await(thief, "get after-the-change --consistency s --count-only -w fields", 0, `"Count" : 0`)
 
+	f.await(thief, "secret status", 1, "it has another secret")
+	f.await(thief, "member plan", 0, "Do not force a new cluster")
+
 	f.copySecret(stolen)
 	f.await(thief, "get after-the-change", 0, "x")
 	for _, m := range kept { // so that the client connects anew

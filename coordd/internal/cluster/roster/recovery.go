@@ -40,6 +40,12 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 	voters := votersOf(view)
 	var missing []string
 	for _, m := range voters {
+		if _, why, ok := strings.Cut(m.GetError(), "tls: "); ok { // gRPC keeps only the text
+			return &coordv1.VoterPlan{Reason: "TLS keeps this machine from the others"}, []string{
+				fmt.Sprintf("%s runs, but TLS fails with it: %s", all.Label(m.GetId()), strings.TrimSuffix(why, `"`)),
+				"What to do: give the machines the same secret, or fitting certificates. Do not force a new cluster: the others may serve. Ask there too.",
+			}
+		}
 		if !m.GetAnswered() {
 			missing = append(missing, all.Label(m.GetId())+lastAddress(member.ByID(members, m.GetId()), found))
 		}
