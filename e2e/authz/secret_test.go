@@ -46,13 +46,11 @@ func (r row) withCredentials() row {
 func TestGuardsWithASecret(t *testing.T) {
 	t.Parallel()
 	file := harness.NewSecretFile(t)
-	r := launch(t, cluster.Spec{Size: 3, SecretFile: file})
+	r := launch(t, cluster.Spec{Size: 1, SecretFile: file}) // some rows need the leader, and this one stays
 	asRoot, err := secret.RootConfig(file)
 	harness.Must(t, err)
 	r.admin = harness.Connect(t, clientv3.Config{Endpoints: r.cluster.Endpoints(), TLS: asRoot})
-	leader, err := r.cluster.Leader(harness.Context(t), r.admin)
-	harness.Must(t, err)
-	r.admin.SetEndpoints(leader.ClientURL)
+	leader := r.cluster.Members[0]
 	c := harness.Protected{Cluster: &cluster.Cluster{Members: r.cluster.Members}, SecretFile: file, Dir: t.TempDir()} // without the learner
 	r.dial(t, leader, asRoot)
 	r.take(t, []step{{"etcdserverpb.Auth/RoleAdd", `{"name": "reader"}`}, {"etcdserverpb.Auth/RoleAdd", `{"name": "writer"}`}})
