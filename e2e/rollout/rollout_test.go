@@ -141,8 +141,9 @@ func (s *site) follow(status, verb, machine string) {
 func TestFiftyMachines(t *testing.T) {
 	s := newSite(t)
 	s.machines[undrainable].Configure(`hooks: {before: [[/bin/sh, -c, "test -e DIR/repaired || { echo connections are left; exit 1; }"]]}`)
-	for _, m := range s.machines {
+	for _, m := range s.machines { // one by one: they share the CPUs with the store
 		m.Boot()
+		m.AwaitLog("state=idle")
 	}
 	harness.AwaitEvery(t, time.Second, "the agents do not report", func() bool {
 		return strings.Contains(s.run(0, "plan", "--group", "web"), fmt.Sprint(machineCount, " idle"))
