@@ -43,7 +43,7 @@ func (s *Snapshot) turns(rules *Rules, group string, now time.Time) *Turns {
 	t := rules.Turns(c.down(), now)
 	g := s.group(group)
 	for _, a := range g.Agents {
-		if a.isAwaited() || a.State == failedState {
+		if a.isAwaited() {
 			r := a.Record()
 			r.Note = strings.Join(a.Blocked, "; ")
 			t.Await(&r)

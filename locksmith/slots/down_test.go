@@ -188,8 +188,9 @@ func testCanaryOutsideQueue(t *testing.T, g *Group) {
 	web := boot(t, g, Status{ID: "web", Stage: 1, Wanted: "a kernel"})
 	waits := func(why string) {
 		t.Helper()
+		asks := sibling(g, g.Name())
 		for range 2 { // with the list, and with the hint
-			if _, err := g.AcquireInTurn(t.Context(), web.queue(), noon); err == nil || !strings.Contains(err.Error(), why) {
+			if _, err := asks.AcquireInTurn(t.Context(), web.queue(), noon); err == nil || !strings.Contains(err.Error(), why) {
 				t.Fatalf("AcquireInTurn returned %v, want %q", err, why)
 			}
 		}

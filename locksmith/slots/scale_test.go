@@ -131,7 +131,7 @@ func disturb(t *testing.T, g *Group, rng *rand.Rand, agents map[string]*fakeAgen
 		a.crash()
 		delete(agents, s.Hostname)
 	default:
-		a.Wanted, a.Undecided = s.Wanted, event == 4
+		a.Wanted, a.Undecided, a.State = s.Wanted, event == 4, map[int]string{5: failedState, 6: verifyingState}[event]
 		a.report()
 	}
 }
