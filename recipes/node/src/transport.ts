@@ -98,7 +98,9 @@ export class Transport {
       const url = this.#member();
       try {
         const sent = now();
-        const at = { url, signal, deadline: Math.min(deadline, sent + takesMs + this.#memberTimeoutMs * 2 ** rounds) };
+        // A login can be slow at every member, and before the first one no hold depends on this call.
+        const patience = 2 ** (this.#token === undefined ? Math.max(rounds, Math.min(tries, 2)) : rounds);
+        const at = { url, signal, deadline: Math.min(deadline, sent + takesMs + this.#memberTimeoutMs * patience) };
         return { answer: (await this.#postAsUser(at, `/coord.v1/${method}`, request)) as T, sent };
       } catch (error) {
         signal?.throwIfAborted();

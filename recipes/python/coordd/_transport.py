@@ -169,6 +169,8 @@ class Transport:
             if tries and now() >= deadline:
                 break
             turn, sent = self._turn, now()
+            if self._token is None:  # a login can be slow at every member, and no hold depends on this call
+                rounds = max(rounds, min(tries, 2))
             try:
                 return self._try(
                     turn, method, request, min(deadline, sent + takes + self._member_timeout * 2**rounds)
