@@ -19,6 +19,7 @@ var screens = map[string]struct{ empty, needs string }{
 	"#/space/":                        {"nothing takes room", "permission to read all keys"},
 	"#/locks/":                        {"Nobody holds anything.", "permission to read the keys that begin with /coordd/"},
 	"#/reboots/":                      {"No machine takes part yet.", "permission to read the keys that begin with locksmith/"},
+	"#/rollouts/":                     {"This group has had no rollout.", "permission to read the keys that begin with locksmith-rollouts/"},
 	"#/live/":                         {"Waiting for changes", "permission to read all keys"},
 	"#/users/":                        {"A user has roles", "It needs the role root."},
 }
