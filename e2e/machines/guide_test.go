@@ -350,8 +350,7 @@ func (r *rollout) enable(command string) {
 // tryGuide runs the last step of the guide on the last machine, and watches the rollout with a file that has the secret.
 func (r *rollout) tryGuide(commands []string, keys string) {
 	r.Helper()
-	plan, a := strings.Fields("locksmithctl plan --all"), r.Machines[0]
-	r.settled(execute(r.T, a, plan...))
+	r.settled()
 	seen := r.watch("--secret-file", keys, "watch")
 	harness.Must(r.T, run(r.T, r.Machines[2], commands...))
 	r.awaitReboots(r.Machines...)
@@ -365,14 +364,19 @@ func (r *rollout) tryGuide(commands []string, keys string) {
 	if !strings.Contains(shown, "holds (") || !strings.Contains(shown, "1 of 1 slots taken") {
 		r.Errorf("the watch showed no slot:\n%s", shown)
 	}
-	r.settled(execute(r.T, a, plan...))
+	r.settled()
 }
 
 const allSettled = "Group default: 0 of 1 slots taken, 0 waiting, 0 blocked, 3 idle"
 
-// settled checks that a plan shows all machines as idle.
-func (r *rollout) settled(plan string) {
+// settled checks that the plan shows all machines as idle, once their triggers have answered.
+func (r *rollout) settled() {
 	r.Helper()
+	var plan string
+	harness.AwaitEvery(r.T, time.Second, "the triggers of a machine do not answer", func() bool {
+		plan = execute(r.T, r.Machines[0], "locksmithctl", "plan", "--all")
+		return !strings.Contains(plan, " unknown")
+	})
 	if !strings.HasPrefix(plan, allSettled) || strings.Count(plan, " idle ") != 3 {
 		r.Errorf("all %d machines are idle, but the plan is:\n%s", len(r.Machines), plan)
 	}
