@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -354,7 +355,7 @@ func (r *rollout) tryGuide(commands []string, keys string) {
 	seen := r.watch("--secret-file", keys, "watch")
 	harness.Must(r.T, run(r.T, r.Machines[2], commands...))
 	r.awaitReboots(r.Machines...)
-	harness.Must(r.T, run(r.T, a, "locksmithctl rollout wait"))
+	harness.Must(r.T, run(r.T, r.Machines[0], "locksmithctl rollout wait"))
 	shown := seen()
 	for _, m := range r.Machines {
 		if !strings.Contains(shown, "\n"+m.Name+" ") {
