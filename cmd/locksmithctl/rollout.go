@@ -128,9 +128,9 @@ func (s *session) rolloutGroup() string {
 // chooseRollout returns the rollout whose ID is the argument or, without one, the one that is meant.
 func (s *session) chooseRollout(ctx context.Context, args ...string) (*rollout.Rollout, error) {
 	if len(args) > 0 && args[0] != "" {
-		return s.reports().Choose(ctx, s.groupFlag, args[0])
+		return s.reports().Store().Choose(ctx, s.groupFlag, args[0])
 	}
-	return s.reports().Choose(ctx, s.rolloutGroup(), "")
+	return s.reports().Store().Choose(ctx, s.rolloutGroup(), "")
 }
 
 // startFlags are the flags of 'rollout start'.

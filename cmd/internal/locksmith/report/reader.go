@@ -3,9 +3,7 @@ package report
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -110,45 +108,3 @@ func (rd *Reader) List(ctx context.Context, group string) ([]Brief, error) {
 	}
 	return briefs, nil
 }
-
-// Choose returns the rollout that a person means: the one with this ID or, without an ID, the one that is not over or else the
-// newest. group "" is any group. It returns [rollout.ErrNotFound], or [rollout.ErrConflict] if several are not over.
-func (rd *Reader) Choose(ctx context.Context, group, id string) (*rollout.Rollout, error) {
-	if id != "" {
-		r, err := rd.store.Find(ctx, id)
-		if err == nil && group != "" && r.Group != group {
-			return nil, &choiceError{rollout.ErrNotFound, fmt.Sprintf("rollout %s is of group %s, not of group %s", id, r.Group, group)}
-		}
-		return r, err
-	}
-	all, err := rd.store.List(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	if len(all) == 0 {
-		if group == "" {
-			return nil, &choiceError{rollout.ErrNotFound, "there is no rollout"}
-		}
-		return nil, &choiceError{rollout.ErrNotFound, "group " + group + " has no rollout"}
-	}
-	chosen, now := all[len(all)-1], time.Now()
-	var active []string
-	for _, r := range all {
-		if r.IsActive(now) {
-			chosen, active = r, append(active, fmt.Sprintf("%s (%s, group %s)", r.ID, r.Action(), r.Group))
-		}
-	}
-	if len(active) > 1 {
-		return nil, &choiceError{rollout.ErrConflict, "several rollouts are not over; give the ID of one: " + strings.Join(active, ", ")}
-	}
-	return chosen, nil
-}
-
-// choiceError is an error of package rollout with a text of its own.
-type choiceError struct {
-	kind error
-	text string
-}
-
-func (e *choiceError) Error() string { return e.text }
-func (e *choiceError) Unwrap() error { return e.kind }

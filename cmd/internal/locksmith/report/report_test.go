@@ -307,20 +307,20 @@ func TestEnds(t *testing.T) {
 			f.want(f.after(rollout.DefaultLifetime), report.Expired)
 		},
 		"which one is meant": func(f *fleet) {
-			if _, err := f.reader.Choose(f.Context(), "", ""); !errors.Is(err, rollout.ErrNotFound) {
+			if _, err := f.reader.Store().Choose(f.Context(), "", ""); !errors.Is(err, rollout.ErrNotFound) {
 				f.Errorf("without rollouts: %v", err)
 			}
 			f.start(rollout.Request{Names: []string{"a"}})
 			older := f.rollout.ID
 			f.start(rollout.Request{Names: []string{"b"}})
-			if _, err := f.reader.Choose(f.Context(), "web", ""); !errors.Is(err, rollout.ErrConflict) || !strings.Contains(err.Error(), older) {
+			if _, err := f.reader.Store().Choose(f.Context(), "web", ""); !errors.Is(err, rollout.ErrConflict) || !strings.Contains(err.Error(), older) {
 				f.Errorf("of two that are not over: %v", err)
 			}
 			f.progress("b", rollout.Done, "")
-			if r, err := f.reader.Choose(f.Context(), "", ""); err != nil || r.ID != older {
+			if r, err := f.reader.Store().Choose(f.Context(), "", ""); err != nil || r.ID != older {
 				f.Errorf("got %v, %v; want the one that is not over", r, err)
 			}
-			if _, err := f.reader.Choose(f.Context(), "db", older); !errors.Is(err, rollout.ErrNotFound) {
+			if _, err := f.reader.Store().Choose(f.Context(), "db", older); !errors.Is(err, rollout.ErrNotFound) {
 				f.Errorf("in another group: %v", err)
 			}
 		},

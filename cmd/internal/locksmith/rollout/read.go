@@ -97,6 +97,39 @@ func (s *Store) Find(ctx context.Context, id string) (*Rollout, error) {
 	return l.rollouts[i], s.countPending(ctx, l.rollouts[i:i+1])
 }
 
+// Choose returns the rollout that a person means: the one with this ID or, without an ID, the one that is not over or else the
+// newest. group "" is any group. It returns [ErrNotFound], or [ErrConflict] if several are not over.
+func (s *Store) Choose(ctx context.Context, group, id string) (*Rollout, error) {
+	if id != "" {
+		r, err := s.Find(ctx, id)
+		if err == nil && group != "" && r.Group != group {
+			return nil, errorf(ErrNotFound, "rollout %s is of group %s, not of group %s", id, r.Group, group)
+		}
+		return r, err
+	}
+	all, err := s.List(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		if group == "" {
+			return nil, errorf(ErrNotFound, "there is no rollout")
+		}
+		return nil, errorf(ErrNotFound, "group %s has no rollout", group)
+	}
+	chosen, now := all[len(all)-1], time.Now()
+	var active []string
+	for _, r := range all {
+		if r.IsActive(now) {
+			chosen, active = r, append(active, fmt.Sprintf("%s (%s, group %s)", r.ID, r.Action(), r.Group))
+		}
+	}
+	if len(active) > 1 {
+		return nil, errorf(ErrConflict, "several rollouts are not over; give the ID of one: %s", strings.Join(active, ", "))
+	}
+	return chosen, nil
+}
+
 // View is all of a rollout at one revision.
 type View struct {
 	Rollout

@@ -58,7 +58,7 @@ func (q *request) rolloutGroup() string {
 }
 
 func (q *request) chosen(ctx context.Context) (*rollout.Rollout, error) {
-	return q.reports().Choose(ctx, q.rolloutGroup(), q.ID)
+	return q.reports().Store().Choose(ctx, q.rolloutGroup(), q.ID)
 }
 
 func (q *request) decision() rollout.Decision {
