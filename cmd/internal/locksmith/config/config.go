@@ -25,6 +25,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
@@ -200,7 +201,7 @@ func (c *Config) Defaults() {
 		Reboot:   Reboot{Method: MethodReboot, Timeout: time.Minute, BackOff: 5 * time.Minute},
 		Health:   Health{BootComplete: true, Timeout: 10 * time.Second, StableFor: 10 * time.Second, Deadline: 15 * time.Minute},
 		Poll:     5 * time.Second,
-		Notify:   Notify{StuckAfter: defaultStuckAfter},
+		Notify:   Notify{StuckAfter: rollout.DefaultStuckAfter},
 	}
 }
 

@@ -149,8 +149,13 @@ func (d *decoder) warnOfSecrets() {
 	if password := filepath.Join(store.Credentials, credentials.PasswordFile); store.Credentials != "" && readableByOthers(password) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.credentials: %s can be read by every user: chmod o-r it", password))
 	}
-	origin := d.Origins["store.password"] // of a file, with the line
-	if path := origin[:max(strings.LastIndex(origin, ":"), 0)]; store.Password != "" && readableByOthers(path) {
+	if path := d.fileOf("store.password"); store.Password != "" && readableByOthers(path) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.password: %s can be read by every user: chmod o-r it, or use store.password_file", path))
 	}
+}
+
+// fileOf returns the file that has a setting: its origin without the line. It is "" for an origin without a line.
+func (d *decoder) fileOf(name string) string {
+	origin := d.Origins[name]
+	return origin[:max(strings.LastIndex(origin, ":"), 0)]
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -23,8 +24,6 @@ type Notify struct {
 
 	StuckAfter time.Duration `yaml:"stuck_after"` // how long one step of a machine may take, outside of rollouts
 }
-
-const defaultStuckAfter = 15 * time.Minute // as for rollouts
 
 // Format is what a webhook understands.
 type Format string
@@ -45,7 +44,7 @@ func (n *Notify) IsSet() bool { return n.URL != "" || n.URLFile != "" }
 func (n *Notify) validate(f *setting.Errors) {
 	f.Between("notify.stuck_after", n.StuckAfter, time.Second, 30*24*time.Hour)
 	if !n.IsSet() {
-		f.If(*n != Notify{StuckAfter: defaultStuckAfter}, "notify.url_file", "it is empty, but other notify settings are set")
+		f.If(*n != Notify{StuckAfter: rollout.DefaultStuckAfter}, "notify.url_file", "it is empty, but other notify settings are set")
 		return
 	}
 	isKnown := slices.Contains([]Format{FormatSlack, FormatMattermost, FormatTeams, FormatNtfy, FormatJSON}, n.Format)
@@ -97,8 +96,7 @@ func (d *decoder) warnOfWebhook() {
 	if n.URLFile != "" && readableByOthers(n.URLFile) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("notify.url_file: %s can be read by every user: chmod o-r it", n.URLFile))
 	}
-	origin := d.Origins["notify.url"] // of a file, with the line
-	if path := origin[:max(strings.LastIndex(origin, ":"), 0)]; n.URL != "" && readableByOthers(path) {
+	if path := d.fileOf("notify.url"); n.URL != "" && readableByOthers(path) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("notify.url: %s can be read by every user: chmod o-r it, or use notify.url_file", path))
 	}
 }
