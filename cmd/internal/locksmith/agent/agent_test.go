@@ -25,6 +25,7 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/recipes"
 )
 
 // simulated is a simulated machine. It calls did, if that is set, after each call that
@@ -293,10 +294,25 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
+	if err := createEpoch(); err != nil {
+		panic(err)
+	}
 	code := m.Run()
 	stop()
 	os.RemoveAll(dir)
 	os.Exit(code)
+}
+
+// createEpoch saves the first session a write that later ones do not have. No test may change the epoch of this store: that
+// ends the rollouts of all others.
+func createEpoch() error {
+	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{store}})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	_, err = recipes.BumpEpoch(context.Background(), client)
+	return err
 }
 
 // startStore sets store.

@@ -14,7 +14,6 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
 )
 
 // crashing lets the agent crash at a chosen point: after a write to the store
@@ -110,10 +109,6 @@ func TestCrashPoints(t *testing.T) {
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
-				// Otherwise the first session would create the epoch, with a write that later runs do not have.
-				if _, err := recipes.BumpEpoch(w.Context(), w.client); err != nil {
-					w.Fatal(err)
-				}
 				points := s.run(w, 0, false)
 				if len(points) < 5 {
 					w.Fatalf("the run without a crash has only %d points: %q", len(points), points)
