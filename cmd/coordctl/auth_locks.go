@@ -103,7 +103,7 @@ func writePermissions(r request) (users [][]permit, err error) {
 }
 
 // forbiddenToHolder returns the keys of a lease that its likely holder may not write: the user who may write most of them.
-// If no user may write any, root holds the lease, and none is forbidden.
+// If no user may write any of them, the holder is root, and the result is empty.
 func forbiddenToHolder(users [][]permit, keys []string) (fewest []string) {
 	count := len(keys)
 	for _, permits := range users {

@@ -77,7 +77,8 @@ func renewCredentialsCommand(f *pflag.FlagSet) command {
 		short: "Give a user a new password, and write its folder again",
 		long: `Give the user NAME a new password, and write its folder with the present CA and endpoints. The roles stay.
 
-The old password stops working at once. Running programs use the new one as soon as their folder has it.`,
+The old password stops working at once. A running program logs in with the new one when its folder has it. Until then it
+cannot renew its locks, and loses them within their TTL. A running 'coordctl watch' may end.`,
 		example: `  coordctl credentials renew web-7`,
 		formats: plainFormats,
 		args:    oneNonEmpty("the name of a user"),

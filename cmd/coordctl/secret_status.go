@@ -273,7 +273,7 @@ func (s *secretReport) disagreement() error {
 	return fmt.Errorf("the secret file on %s differs from that on %s. Your machines need the same lines in the same order. %s", differ, first.Name, ifLost)
 }
 
-// next returns the next step, or why none is safe.
+// next returns the next step. It returns an error if the machines disagree.
 func (s *secretReport) next() (string, error) {
 	if err := s.disagreement(); err != nil {
 		return "", fmt.Errorf("the next step is not safe: %w", err)

@@ -190,7 +190,7 @@ func (a *Agent) readAssignments(ctx context.Context, now time.Time) error {
 			t = &task{}
 			f.Tasks = append(f.Tasks, t)
 		}
-		if a.state == BackingOff && t.Progress.Attempt < assignments[i].Target.Attempt { // an operator asks anew
+		if a.state == BackingOff && t.Progress.Attempt < assignments[i].Target.Attempt { // an operator has retried
 			a.until = now
 		}
 		t.update(&assignments[i], a.bootID, now)

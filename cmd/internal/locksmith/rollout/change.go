@@ -35,7 +35,7 @@ func (r *Rollout) checkActive(now time.Time) error {
 	return r.checkNotEnded(now)
 }
 
-// Cancel ends a rollout for good. A machine that has asked for its reboot or restart goes on. To cancel again changes nothing.
+// Cancel ends a rollout permanently, and is idempotent. A machine that has asked for its reboot or restart goes on.
 func (s *Store) Cancel(ctx context.Context, id string, d Decision) (*Rollout, error) {
 	if err := d.check(); err != nil {
 		return nil, err
