@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -79,9 +80,25 @@ func read(t *testing.T, path ...string) string {
 type podman []string
 
 func newPodman(t *testing.T) podman {
-	p := podman{"podman", "--runtime=runc", "--storage-driver=vfs", "--root=" + t.TempDir()}
-	t.Cleanup(func() { p.run(t, "rm", "--all", "--force", "--volumes") })
+	root := t.TempDir()
+	p := podman{"podman", "--runtime=runc", "--storage-driver=vfs", "--root=" + root}
+	t.Cleanup(func() {
+		p.run(t, "rm", "--all", "--force", "--volumes")
+		// The monitor of each container runs podman once more after the container has ended, and that writes into root.
+		for deadline := time.Now().Add(time.Minute); isArgument(root) && time.Now().Before(deadline); {
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
 	return p
+}
+
+// isArgument reports whether a running process has path in its command line.
+func isArgument(path string) bool {
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
+	return slices.ContainsFunc(files, func(file string) bool {
+		line, err := os.ReadFile(file)
+		return err == nil && strings.Contains(string(line), path)
+	})
 }
 
 func (p podman) with(args ...string) []string { return append(p[:len(p):len(p)], args...) }
