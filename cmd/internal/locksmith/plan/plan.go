@@ -113,7 +113,11 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p.Terms = g.Terms
 	b := newBuilder(g)
 	for _, r := range g.Holders {
-		b.add(holder(r, b.agentOf(r)))
+		m := holder(r, b.agentOf(r))
+		if why := interruption(s.Groups[r.Home], &r); why != "" {
+			m.Why = []string{why}
+		}
+		b.add(m)
 	}
 	for _, r := range s.Down() {
 		if r.Home == group && r.Group != group {
@@ -216,6 +220,8 @@ func (b *builder) addRestart(r slots.Record) {
 	why := r.Reason + ", with a slot of group " + r.Group
 	if r.Failed != "" {
 		why = "the " + r.Reason + " has failed: " + r.Failed + "; " + r.HowToRelease()
+	} else if broken := interruption(b.group, &r); broken != "" {
+		why = broken
 	}
 	if m := b.holding(r); m != nil {
 		m.Why = append(m.Why, why)
@@ -227,6 +233,28 @@ func (b *builder) addRestart(r slots.Record) {
 		m.Stage, m.Priority, m.State, m.Wanted, m.Why = a.Stage, a.Priority, a.State, a.Wanted, append(m.Why, a.Notes...)
 	}
 	b.add(m)
+}
+
+// interruption says why a restart does not seem to run, and what to do. It returns "" if its machine's group shows no such sign.
+func interruption(home *slots.GroupView, r *slots.Record) string {
+	if home == nil || r.Failed != "" {
+		return ""
+	}
+	remedy := ": run the restart there again or, " + r.HowToRelease()
+	for _, a := range home.Agents {
+		if a.ID != r.ID || !mayBeSameHost(a.Hostname, r.Hostname) {
+			continue
+		}
+		// An agent appends its count of soft reboots to the boot id. An older status may be left from the boot before the restart.
+		if a.BootID != "" && !strings.HasPrefix(a.BootID, r.BootID) && a.Since.After(r.PhaseSince) {
+			return "a new boot has interrupted the " + r.Reason + remedy
+		}
+		return ""
+	}
+	if slices.ContainsFunc(home.Machines, func(m slots.Machine) bool { return m.ID == r.ID }) {
+		return "its agent does not respond, so the " + r.Reason + " may never end" + remedy
+	}
+	return ""
 }
 
 func (b *builder) addQueue(turns *slots.Turns, damaged *slots.DamagedError) {

@@ -52,6 +52,33 @@ func TestOf(t *testing.T) {
 	}
 }
 
+// TestInterruptedRestart: the plans of both groups tell a restart that runs from one whose machine has crashed.
+func TestInterruptedRestart(t *testing.T) {
+	restart := slots.Record{
+		ID: "c", Group: "unit-web", Home: "web", TakenBy: slots.TakenByRestart, Reason: "restart of web", BootID: "first", PhaseSince: noon,
+	}
+	for name, test := range map[string]struct {
+		agents []slots.Status
+		want   string // "": no remedy
+	}{
+		"runs":                {[]slots.Status{{ID: "c", BootID: "first+1", Since: noon.Add(time.Minute)}}, ""},
+		"status of last boot": {[]slots.Status{{ID: "c", BootID: "before", Since: noon.Add(-time.Hour)}}, ""},
+		"off":                 {nil, "its agent does not respond"},
+		"back":                {[]slots.Status{{ID: "c", BootID: "second", Since: noon.Add(time.Minute)}}, "a new boot has interrupted"},
+	} {
+		s := &slots.Snapshot{Groups: map[string]*slots.GroupView{
+			"unit-web": {Holders: []slots.Record{restart}},
+			"web":      {Agents: test.agents, Machines: []slots.Machine{{ID: "c", Group: "web"}}},
+		}}
+		for group := range s.Groups {
+			why := strings.Join(Of(s, group, noon).Machines[0].Why, "; ")
+			if !strings.Contains(why, test.want) || strings.Contains(why, "--group 'unit-web' unlock 'c'") != (test.want != "") {
+				t.Errorf("%s: the plan of %s says %q, want %q", name, group, why, test.want)
+			}
+		}
+	}
+}
+
 // TestClones: machines that were cloned with their id are two machines.
 func TestClones(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {
