@@ -190,6 +190,9 @@ func (s *session) dryRestart(ctx context.Context, c *restart.Config) error {
 	if err != nil {
 		return err
 	}
+	if err := c.CheckUnit(ctx, bus.Systemd{}); errors.Is(err, restart.ErrNoUnit) { // a dry run also works without systemd
+		s.warn("the restart would fail: %v", err)
+	}
 	if why := c.WhyBlocked(s.cmd.Context()); why != "" {
 		s.warn("the restart would wait: %s", why)
 	}

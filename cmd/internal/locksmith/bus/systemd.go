@@ -95,6 +95,8 @@ func (m Systemd) Restart(ctx context.Context, unit string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("restart of %s: %w", unit, err)
+	case after.Invocation == before.Invocation && after.Result == "start-limit-hit":
+		return fmt.Errorf("restart of %s: systemd did not start it; the unit is %s: run 'systemctl reset-failed %[1]s' first", unit, after)
 	case after.Invocation == before.Invocation:
 		return fmt.Errorf("restart of %s: systemd did not start it; the unit is %s", unit, after)
 	case after.Active == "failed":

@@ -95,15 +95,8 @@ func (c *Config) kept(because error) error {
 // is [ErrNoSlot] or [ErrKept]; after any other error nothing was restarted
 // and no slot is held. If ctx ends after the restart has begun, the machine keeps its slot.
 func Run(ctx context.Context, c Config, systemd Systemd) error {
-	st, err := systemd.Unit(ctx, c.Unit)
-	if err != nil {
-		return fmt.Errorf("status of %s: %w", c.Unit, err)
-	}
-	if st.Load != "loaded" {
-		return fmt.Errorf("%w %s: systemd reports %s", ErrNoUnit, c.Unit, st.Load)
-	}
-	if st.ID != "" && st.ID != c.Unit { // the limits and the quorum go by the name
-		return fmt.Errorf("%s is an alias of %s: try again", c.Unit, st.ID)
+	if err := c.CheckUnit(ctx, systemd); err != nil {
+		return err
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.Wait)
 	defer cancel()
@@ -123,6 +116,23 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 	}
 	defer t.allowShutdown()
 	return c.begin(ctx, t, systemd)
+}
+
+// CheckUnit returns [ErrNoUnit] if the unit cannot be restarted, and another error if that is unknown.
+func (c *Config) CheckUnit(ctx context.Context, systemd Systemd) error {
+	if TemplateOf(c.Unit) == c.Unit {
+		return fmt.Errorf("%w %s: it is a template; name an instance after the @", ErrNoUnit, c.Unit)
+	}
+	st, err := systemd.Unit(ctx, c.Unit)
+	switch {
+	case err != nil:
+		return fmt.Errorf("status of %s: %w", c.Unit, err)
+	case st.Load != "loaded":
+		return fmt.Errorf("%w %s: systemd reports %s", ErrNoUnit, c.Unit, st.Load)
+	case st.ID != "" && st.ID != c.Unit: // the limits and the quorum go by the name
+		return fmt.Errorf("%s is an alias of %s: try again", c.Unit, st.ID)
+	}
+	return nil
 }
 
 // begin restarts the unit, and releases the slots if the unit is healthy. It writes the
