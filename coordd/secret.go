@@ -47,11 +47,13 @@ func (s *Server) recheck(cfg *Config) {
 func (s *Server) followSwitch(cfg *Config) error {
 	switch {
 	case !cfg.hasSecret() || cfg.protected:
+		return nil
 	case allUseTLS(s.storage.Store.Members()):
 		return s.markProtected(cfg)
-	default:
-		s.running.Go(func() { s.awaitSwitch(cfg) })
+	case cfg.onlySecret() && len(s.storage.Store.Members()) > 0:
+		s.log.Warn("the members have peer URLs without TLS, and this machine talks only to those with the secret; to move a running cluster, give --allow-plain too")
 	}
+	s.running.Go(func() { s.awaitSwitch(cfg) })
 	return nil
 }
 
@@ -110,7 +112,8 @@ func (p *ports) secretState(cfg *Config) *coordv1.SecretState {
 			state.Error = err.Error()
 		}
 	}
-	if call := p.security.peer.LastStranger(); call != nil && time.Since(call.At) < quietFor*cfg.ElectionTimeout {
+	call := p.security.peer.LastStranger()
+	if call != nil && time.Since(call.At) < quietFor*cfg.ElectionTimeout && !slices.Contains(state.Fingerprints, call.Theirs) { // our file may have been the wrong one
 		state.Stranger = call.Host
 	}
 	return state

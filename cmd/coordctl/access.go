@@ -36,6 +36,18 @@ func (r request) discover() error {
 	return nil
 }
 
+// followMove gives up the secret that discover has found, if some members of a moving cluster do not have it yet.
+func (r request) followMove(members []string) {
+	var addresses []string
+	for _, endpoint := range members {
+		addresses = append(addresses, diagnose.Address(endpoint))
+	}
+	if r.secretFile != "" && !r.changed("secret-file") && awaitsSecret(r.ctx, addresses, r.secretFile, packagedMemberDir) {
+		r.secretFile = ""
+		r.readOnce(r.cmd, "Password: ")
+	}
+}
+
 const packagedMemberDir = "/var/lib/coordd/member"
 
 // awaitsSecret reports whether the secret is there for a move, and an endpoint does not have it yet. Only a machine whose
@@ -107,7 +119,8 @@ func (r request) explainRefusal(err error) error {
 		return &advisedError{err, "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"}
 	case r.folder == "" || r.user != "":
 	case errors.Is(err, rpctypes.ErrAuthFailed):
-		return &advisedError{err, fmt.Sprintf("the user was deleted, or has another password than that in %s; run `coordctl credentials new` or `renew` on a member", r.folder)}
+		return &advisedError{err, fmt.Sprintf("the user was deleted, or its password has changed; if %s has the new one, run the command again, "+
+			"and otherwise `coordctl credentials new` or `renew` on a member", r.folder)}
 	case denied && (r.cmd.Name() == "lock" || r.cmd.Name() == "elect"):
 		return &advisedError{err, fmt.Sprintf("this needs credentials with --locks and --prefix %s/", r.arg(0))}
 	case denied:

@@ -132,7 +132,7 @@ func advise(err error) string {
 		{rpctypes.ErrRoleNotFound, "`coordctl role list` shows the roles"},
 		{rpctypes.ErrRoleNotGranted, "`coordctl user get NAME` shows the roles of a user"},
 		{rpctypes.ErrPermissionNotGranted, "`coordctl role get NAME` shows the permissions of a role; revoke one with exactly the key and range that it shows"},
-		{rpctypes.ErrMemberNotFound, "`coordctl member list` shows the members"},
+		{rpctypes.ErrMemberNotFound, "`coordctl member list` shows the members; an observer is none, and `coordctl member retire NAME` keeps it from becoming one"},
 		{rpctypes.ErrPeerURLExist, "another member has that peer URL; `coordctl member list` shows which"},
 		{rpctypes.ErrMemberLearnerNotReady, "check that the learner's server runs, and try again when it has caught up"},
 		{rpctypes.ErrMemberNotLearner, "this member votes already; `coordctl member list` shows the learners"},

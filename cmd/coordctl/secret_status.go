@@ -107,6 +107,8 @@ type secretReport struct {
 
 	withoutTLS map[uint64][]string // the members whose peer URLs lack TLS, and the URLs that they need
 	lost       []string            // --lost
+	mayVote    []string            // those of them that can get a vote
+	hasClients bool                // users are off, and there are some besides root
 }
 
 // machineSecrets has the fields of coordv1.SecretState.
@@ -119,6 +121,11 @@ type machineSecrets struct {
 	Switched     bool     `json:"switched"`
 	PlainClients []string `json:"plain_clients,omitempty"`
 	Stranger     string   `json:"stranger,omitempty"`
+}
+
+// differsInTLS reports whether the machine has answered TLS without it, or the reverse. Only Go's texts of these errors arrive here.
+func (m machineSecrets) differsInTLS() bool {
+	return strings.Contains(m.Error, "does not look like a TLS handshake") || strings.Contains(m.Error, "http2: frame too large")
 }
 
 // awaitSecrets returns the first report that is good enough, or after the timeout the last one.
@@ -178,8 +185,27 @@ func (s *secretReport) askCluster(r request) error {
 	if err != nil {
 		return err
 	}
-	s.UsersEnabled = auth.Enabled
-	return nil
+	if s.UsersEnabled = auth.Enabled; !auth.Enabled {
+		users, err := r.UserList(r.ctx)
+		if err != nil {
+			return err
+		}
+		s.hasClients = slices.ContainsFunc(users.Users, func(name string) bool { return name != "root" })
+	}
+	return s.askCandidates(r)
+}
+
+func (s *secretReport) askCandidates(r request) error {
+	if len(s.Lost) == 0 {
+		return nil
+	}
+	plan, err := askPlan(r)
+	for _, o := range plan.GetCandidates() {
+		if slices.Contains(s.lost, o.GetName()) {
+			s.mayVote = append(s.mayVote, o.GetName())
+		}
+	}
+	return err
 }
 
 func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
@@ -247,7 +273,7 @@ func (s *secretReport) switched() bool {
 
 const (
 	restartWithSecret = "Restart each machine with --secret-file and --allow-plain, one after the other"
-	ifLost            = "A machine that is lost or stolen must get no new secret: 'coordctl member remove' it, and name it in 'secret status --lost'"
+	ifLost            = "A machine that is lost or stolen must get no new secret: 'coordctl member remove' it, or 'member retire' an observer, and name it in 'secret status --lost'"
 )
 
 // disagreement returns nil if all machines answer, and use the same secrets in the same order, or all use none.
@@ -257,6 +283,12 @@ func (s *secretReport) disagreement() error {
 	}
 	if names := s.names(func(m machineSecrets) bool { return slices.Contains(s.lost, m.Name) }); names != "" {
 		return fmt.Errorf("--lost names a member: %s. First run 'coordctl member remove'", names)
+	}
+	if len(s.mayVote) > 0 {
+		return fmt.Errorf("a lost observer can still get a vote. First run 'coordctl member retire %s'", s.mayVote[0])
+	}
+	if names := s.names(machineSecrets.differsInTLS); names != "" {
+		return fmt.Errorf("the asked machine and %s do not both use TLS. During a move, --secret-file needs --allow-plain beside it, on every machine", names)
 	}
 	if names := s.names(func(m machineSecrets) bool { return m.Error != "" }); names != "" {
 		return fmt.Errorf("no answer, or no usable secret file, on %s. Mend that first. %s", names, ifLost)
@@ -300,7 +332,9 @@ func (s *secretReport) next() (string, error) {
 	case slices.ContainsFunc(s.Lost, func(m machineSecrets) bool { return slices.Contains(m.Fingerprints, inUse[0]) }):
 		return "Next: change the secret. A lost machine has it.", nil
 	case strangers != "":
-		return "The listed machines agree, and keep out " + strangers + ", which has another secret. Give it the file only if it is yours, and was not lost.", nil
+		return "The listed machines agree. They have lately kept out " + strangers + ", which had another secret. If it is not listed, give it the file only if it is yours, and was not lost.", nil
+	case s.hasClients:
+		return "Next: run 'coordctl auth enable'. While users are off, clients with credentials are refused.", nil
 	}
 	return "All machines use the same secret, and nothing is left to do.", nil
 }
@@ -314,6 +348,8 @@ func (s *secretReport) print(t *text) {
 		}
 		if note == "" && m.AllowPlain {
 			note = "not protected: --allow-plain"
+		} else if note == "" && len(m.Fingerprints) > 0 && len(s.withoutTLS) > 0 {
+			note = "refuses clients without TLS: no --allow-plain"
 		}
 		t.linef("%s\t%s\t%s\t%s\t%s", t.cell([]byte(m.Name)), m.Role, signs, trusts, t.cell([]byte(note)))
 	}

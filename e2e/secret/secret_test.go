@@ -49,6 +49,8 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			}
 			f.await(f.holder(), "secret status", 0, "nothing is left to do")
 			moved.end("the restarts without --allow-plain")
+			f.await(f.holder(), "auth disable", 0, "Disabled")
+			f.await(f.holder(), "secret status", 0, "Next: run 'coordctl auth enable'")
 
 			for _, m := range before {
 				f.await(f.holder(), "member list", 0, ", started, "+m.Name+", "+withTLS(m.PeerURLs)[0]+", https://")
@@ -60,6 +62,20 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestForgottenAllowPlainIsNamed(t *testing.T) {
+	t.Parallel()
+	f := planFleet(t, false)
+	f.start()
+	first, second := f.machines[0], f.machines[1]
+	first.Stop()
+	f.useSecret(first)
+	harness.Must(t, first.Start())
+	harness.AwaitLog(t, first, "give --allow-plain too")
+	const advice = "--secret-file needs --allow-plain"
+	f.await([]string{"--secret-file", f.file, "--endpoints", withTLS([]string{first.ClientURL})[0]}, "secret status", 1, advice)
+	f.await([]string{"--endpoints", second.ClientURL}, "secret status", 1, advice)
 }
 
 func TestSecretChangesUnderLoad(t *testing.T) {
@@ -85,6 +101,8 @@ func TestSecretChangesUnderLoad(t *testing.T) {
 	f.await(f.holder(), "secret status", 1, "the secret file on "+stolen.Name+" differs")
 	f.await(f.holder(), "secret status --lost "+kept[0].Name, 1, "--lost names a member")
 	status := "secret status --lost " + stolen.Name
+	f.await(f.holder(), status, 1, "coordctl member retire "+stolen.Name)
+	f.await(f.holder(), "member retire "+stolen.Name, 0, "has no vote")
 	f.await(f.holder(), status, 0, "lost, but still connected")
 	f.await(f.holder(), status, 0, "move the new line to the top")
 	giveCAs()
@@ -99,7 +117,7 @@ func TestSecretChangesUnderLoad(t *testing.T) {
 	f.await(f.holder(), status, 1, "line 1 is no secret")
 	f.copySecret(kept...)
 	giveCAs()
-	f.await(f.holder(), "secret status", 0, "which has another secret")
+	f.await(f.holder(), "secret status", 0, "which had another secret")
 	harness.AwaitLog(t, stolen, "another machine has another secret")
 	f.await(f.holder(), "put after-the-change x", 0, "OK")
 	work.check("the old secret is gone")
