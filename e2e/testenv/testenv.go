@@ -1,5 +1,5 @@
-// Package testenv skips tests that the machine cannot run, and says so. No other package of this module calls
-// [testing.T.Skip].
+// Package testenv has what tests of all packages share. It skips those that the machine cannot run, and says so. No other
+// package of this module calls [testing.T.Skip].
 //
 // With CI=true in the environment a test fails instead, because CI must run every test. If TEST_SKIP_LOG names a
 // file, each skipped test appends a line to it: make test prints that file at its end.
@@ -69,4 +69,12 @@ func record(file, test, reason string) error {
 	reason, _, _ = strings.Cut(reason, "\n")
 	_, err = fmt.Fprintf(log, "%s %s: %s\n", dir, test, reason)
 	return errors.Join(err, log.Close())
+}
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

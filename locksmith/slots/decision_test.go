@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // populate writes the statuses and the entries of machines, and queues those that want a reboot in their order.
@@ -33,7 +34,7 @@ func populate(t *testing.T, g *Group, all []Status) (queue []Record) {
 				ops, queue = append(ops, putJSON(g.queueKey(want), want)), append(queue, want)
 			}
 		}
-		must(t, g.write(t.Context(), "fill", ops...))
+		testenv.Must(t, g.write(t.Context(), "fill", ops...))
 	}
 	return queue
 }

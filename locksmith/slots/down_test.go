@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -24,7 +25,7 @@ func wantRefusal(t *testing.T, g *Group, want Record, kind Refusal, why string) 
 func grant(t *testing.T, g *Group, want Record) *Slot {
 	t.Helper()
 	s, err := g.Acquire(t.Context(), want)
-	must(t, err)
+	testenv.Must(t, err)
 	return s
 }
 
@@ -68,7 +69,7 @@ func testLimitsCountMissing(t *testing.T, g *Group) {
 	wantRefusal(t, g, Record{ID: "b", Zone: "east"}, RefusedZone, "1 other zones")
 
 	_, _, err := g.Fleet.ChangePolicy(t.Context(), func(p *Policy) { p.Max = at(2) })
-	must(t, err)
+	testenv.Must(t, err)
 	wantRefusal(t, other, Record{ID: "b"}, RefusedCluster, "a (silent), c (silent)")
 }
 
@@ -87,14 +88,14 @@ func testRestartCounts(t *testing.T, g *Group) {
 	wantRefusal(t, g, Record{ID: "b"}, RefusedFull, "by a (restart of nginx)")
 	release(t, grant(t, sibling(g, "another unit"), restartOn(g, "a")))
 
-	must(t, restart.Paused(t.Context()))
-	must(t, g.Pause(t.Context(), Pause{By: "ann"}))
+	testenv.Must(t, restart.Paused(t.Context()))
+	testenv.Must(t, g.Pause(t.Context(), Pause{By: "ann"}))
 	if err := restart.Paused(t.Context()); !errors.Is(err, ErrRefused) {
 		t.Errorf("Paused returned %v, want the pause of the machine's group", err)
 	}
 	release(t, restart)
 	wantRefusal(t, unit, restartOn(g, "a"), RefusedPaused, "group g/1 is paused")
-	must(t, g.Resume(t.Context(), "ann", noon))
+	testenv.Must(t, g.Resume(t.Context(), "ann", noon))
 
 	ofEarlierRelease := restartOn(g, "a")
 	ofEarlierRelease.Home = ""
@@ -108,17 +109,17 @@ func testRestartExcludes(t *testing.T, g *Group) {
 	restart := grant(t, unit, restartOn(g, "a"))
 	wantRefusal(t, g, a, RefusedBusy, "is not over")
 	release(t, grant(t, g, Record{ID: "a", Hostname: "a clone"}))
-	must(t, restart.Fail(t.Context(), "it crashed", noon))
+	testenv.Must(t, restart.Fail(t.Context(), "it crashed", noon))
 	wantRefusal(t, g, a, RefusedBusy, "it crashed")
 	release(t, restart)
 
 	setPolicy(t, g, Policy{})
 	reboot := grant(t, g, a)
 	for _, phase := range []Phase{Held, Draining, Rebooting} {
-		must(t, reboot.SetPhase(t.Context(), phase, "1", ""))
+		testenv.Must(t, reboot.SetPhase(t.Context(), phase, "1", ""))
 		wantRefusal(t, unit, restartOn(g, "a"), RefusedBusy, "about to reboot")
 	}
-	must(t, reboot.SetPhase(t.Context(), Back, "2", ""))
+	testenv.Must(t, reboot.SetPhase(t.Context(), Back, "2", ""))
 	grant(t, unit, restartOn(g, "a"))
 }
 
@@ -142,13 +143,13 @@ func testStandIn(t *testing.T, g *Group) {
 
 	unlock := func() { // as an earlier release does
 		_, err := g.client.Delete(t.Context(), unit.holderKey("a"))
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	grant(t, unit, restartOn(g, "a"))
 	unlock()
 	due := m.review(snapshot(t, g))
 	grant(t, unit, restartOn(g, "a"))
-	must(t, due[0](t.Context()))
+	testenv.Must(t, due[0](t.Context()))
 	wantKeys(1)
 	unlock()
 	m.run(time.Second)
@@ -160,7 +161,7 @@ func testLimitZeroStops(t *testing.T, g *Group) {
 	slot := acquire(t, g, "a")
 	acquire(t, g, "b")
 	setPolicy(t, g, Policy{Max: at(1)})
-	must(t, slot.Paused(t.Context()))
+	testenv.Must(t, slot.Paused(t.Context()))
 	setPolicy(t, g, Policy{Max: at(0)})
 	if err := slot.Paused(t.Context()); !errors.Is(err, ErrRefused) {
 		t.Errorf("Paused returned %v, want a refusal", err)
@@ -170,7 +171,7 @@ func testLimitZeroStops(t *testing.T, g *Group) {
 func testFailWithoutSlot(t *testing.T, g *Group) {
 	other := acquire(t, g, "other")
 	slot, err := g.FailWithoutSlot(t.Context(), Record{ID: "a"}, "no network", noon)
-	must(t, err)
+	testenv.Must(t, err)
 	if again, err := g.FailWithoutSlot(t.Context(), Record{ID: "a"}, "no network", noon); err != nil || again.Fence() != slot.Fence() {
 		t.Errorf("a second call returned %+v, %v, want the same slot", again, err)
 	}
@@ -252,14 +253,14 @@ func testStagesAfterOutage(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{SoakSeconds: 600})
 	w := &Waiter{Group: g, Options: &recipes.SessionOptions{TTLSeconds: 600}, Foreign: func(Record) string { return "" }}
 	defer w.Detach()
-	must(t, w.Report(t.Context(), Status{ID: "web", Stage: 1}))
+	testenv.Must(t, w.Report(t.Context(), Status{ID: "web", Stage: 1}))
 	w.Session.Detach() // as in an outage, during which the soak time passes
 	want, back := Record{ID: "web", Stage: 1, Since: noon}, noon.Add(time.Hour)
 	if _, err := w.Acquire(t.Context(), want, back); !errors.Is(err, ErrRefused) {
 		t.Fatalf("right after an outage Acquire returned %v, want a refusal", err)
 	}
 	_, err := w.Acquire(t.Context(), want, back.Add(statusTTL))
-	must(t, err)
+	testenv.Must(t, err)
 }
 
 // TestSemaphoreCountsMissing: the locksmith of CoreOS gets no slot while a machine is down, and leaves the policy whole.
@@ -285,7 +286,7 @@ func TestGrantNeedsCurrentCount(t *testing.T) {
 	endpoint := coorddtest.Start(t)
 	for name, change := range map[string]func(*testing.T, *Group){
 		"its machine reboots": func(t *testing.T, g *Group) { grant(t, g, Record{ID: "a"}) },
-		"its group is paused": func(t *testing.T, g *Group) { must(t, g.Pause(t.Context(), Pause{})) },
+		"its group is paused": func(t *testing.T, g *Group) { testenv.Must(t, g.Pause(t.Context(), Pause{})) },
 		"missing machines of another group count": func(t *testing.T, g *Group) {
 			setPolicy(t, sibling(g, "other"), Policy{CountMissing: true})
 		},

@@ -11,15 +11,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // fakeAgent is the agent of one machine.
 type fakeAgent struct {
@@ -45,13 +39,13 @@ func boot(t *testing.T, g *Group, s Status) *fakeAgent {
 
 func (a *fakeAgent) report() {
 	a.t.Helper()
-	must(a.t, a.group.Report(a.t.Context(), a.lease, a.Status))
+	testenv.Must(a.t, a.group.Report(a.t.Context(), a.lease, a.Status))
 }
 
 func (a *fakeAgent) crash() {
 	a.t.Helper()
 	_, err := a.group.client.Revoke(a.t.Context(), a.lease)
-	must(a.t, err)
+	testenv.Must(a.t, err)
 }
 
 // queue puts the machine into the queue, with a request from noon.
@@ -59,14 +53,14 @@ func (a *fakeAgent) queue() Record {
 	a.t.Helper()
 	want := a.Record()
 	want.Since, want.TakenBy = noon, TakenByAgent
-	must(a.t, a.group.Enqueue(a.t.Context(), a.lease, want))
+	testenv.Must(a.t, a.group.Enqueue(a.t.Context(), a.lease, want))
 	return want
 }
 
 func snapshot(t *testing.T, g *Group) *Snapshot {
 	t.Helper()
 	s, err := g.Snapshot(t.Context())
-	must(t, err)
+	testenv.Must(t, err)
 	return s
 }
 
@@ -74,7 +68,7 @@ func snapshot(t *testing.T, g *Group) *Snapshot {
 func lastWrite(t *testing.T, g *Group) int64 {
 	t.Helper()
 	found, err := g.client.Get(t.Context(), g.prefix+"/", clientv3.WithLastRev()...)
-	must(t, err)
+	testenv.Must(t, err)
 	return found.Kvs[0].ModRevision
 }
 
@@ -93,7 +87,7 @@ func wantAbsent(t *testing.T, g *Group, want string) {
 func forget(t *testing.T, g *Group, name string) {
 	t.Helper()
 	absent := snapshot(t, g).Absent(g.Name())
-	must(t, g.Forget(t.Context(), absent[slices.IndexFunc(absent, func(a Absence) bool { return a.Name() == name })].Machine, "ann", "", noon))
+	testenv.Must(t, g.Forget(t.Context(), absent[slices.IndexFunc(absent, func(a Absence) bool { return a.Name() == name })].Machine, "ann", "", noon))
 }
 
 func sibling(g *Group, name string) *Group { return groupOf(g.client, g.prefix, name) }
@@ -159,7 +153,7 @@ func testEntry(t *testing.T, g *Group) {
 func testRestoredEntry(t *testing.T, g *Group) {
 	a := boot(t, g, Status{ID: "a", Wanted: "a kernel"})
 	_, err := g.client.Delete(t.Context(), g.keysOf(entries), clientv3.WithPrefix())
-	must(t, err)
+	testenv.Must(t, err)
 	put(t, g, g.agentKey("a"), `{"id":"a","hostname":"a"}`)
 	a.report()
 	if v := snapshot(t, g).group(g.Name()); len(v.Machines) != 1 || v.Machines[0].Wanted == "" || v.Agents[0].Wanted == "" {
@@ -213,9 +207,9 @@ func testForget(t *testing.T, g *Group) {
 	refuses("has changed")
 
 	changed := g.Watch(t.Context())
-	must(t, <-changed)
+	testenv.Must(t, <-changed)
 	forget(t, g, "a")
-	must(t, <-changed)
+	testenv.Must(t, <-changed)
 	wantAbsent(t, g, "")
 }
 
@@ -275,7 +269,7 @@ func TestStatusWithoutEntry(t *testing.T) {
 	g := newGroup(t, client, DefaultGroup)
 	limit := &coordv1.LimitRequest{Prefix: []byte(DefaultPrefix), MaxKeys: new(int64(1))}
 	_, err := coordv1.NewSpaceClient(client.ActiveConnection()).Limit(t.Context(), limit)
-	must(t, err)
+	testenv.Must(t, err)
 	boot(t, g, Status{ID: "a"}).report()
 	if v := snapshot(t, g).group(g.Name()); len(v.Agents) != 1 || len(v.Machines) != 0 {
 		t.Errorf("the group is %+v, want only the status", v)

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // fakeMonitor is a monitor with a clock of its own.
@@ -35,14 +36,14 @@ func (m *fakeMonitor) run(d time.Duration) {
 		step := min(d, 30*time.Second)
 		m.clock, d = m.clock.Add(step), d-step
 		_, err := m.round(m.t.Context())
-		must(m.t, err)
+		testenv.Must(m.t, err)
 	}
 }
 
 // crash ends the monitor and its key.
 func (m *fakeMonitor) crash() {
 	m.t.Helper()
-	must(m.t, m.session.Close())
+	testenv.Must(m.t, m.session.Close())
 }
 
 func testMonitorConfirms(t *testing.T, g *Group) {
@@ -119,13 +120,13 @@ func testMonitorLists(t *testing.T, g *Group) {
 	report := func() clientv3.LeaseID {
 		lease := newLease(t, g.client)
 		_, err := g.client.Put(t.Context(), g.agentKey("old"), `{"id":"old","hostname":"Old","zone":"z"}`, clientv3.WithLease(lease))
-		must(t, err)
+		testenv.Must(t, err)
 		return lease
 	}
 	lease, m := report(), newFakeMonitor(t, g)
 	m.run(statusTTL)
 	_, err := g.client.Revoke(t.Context(), lease)
-	must(t, err)
+	testenv.Must(t, err)
 	m.run(minSilence)
 	wantAbsent(t, g, "Old missing")
 	report()
@@ -148,7 +149,7 @@ func testMonitorRaces(t *testing.T, g *Group) {
 	boot(t, g, Status{ID: "to forget"})
 	boot(t, g, Status{ID: "to confirm"})
 	for _, write := range due {
-		must(t, write(t.Context()))
+		testenv.Must(t, write(t.Context()))
 	}
 	if v := snapshot(t, g).group(g.Name()); len(due) != 2 || len(v.Machines) != 2 || len(v.marks) != 0 {
 		t.Errorf("after %d writes the group is %+v, want both machines and no mark", len(due), v)
@@ -177,11 +178,11 @@ func testMetrics(t *testing.T, g *Group) {
 	boot(t, g, Status{ID: "only silent"}).crash()
 	want := restartOn(g, "b")
 	want.Since = time.Unix(77, 0)
-	must(t, grant(t, sibling(g, "unit"), want).Fail(t.Context(), "it crashed", noon))
+	testenv.Must(t, grant(t, sibling(g, "unit"), want).Fail(t.Context(), "it crashed", noon))
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(NewCollector(g))
 	families, err := registry.Gather()
-	must(t, err)
+	testenv.Must(t, err)
 	var got []string
 	for _, f := range families {
 		for _, m := range f.GetMetric() {

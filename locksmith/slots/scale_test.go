@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -45,7 +46,7 @@ func TestOnlyTheFrontWakes(t *testing.T) {
 		}
 		wantAwake()
 		release(t, holder)
-		must(t, ask(0))
+		testenv.Must(t, ask(0))
 		const next = zones * nearPlaces
 		select {
 		case <-waiters[next].Watch(t.Context()):
@@ -123,7 +124,7 @@ func disturb(t *testing.T, g *Group, rng *rand.Rand, agents map[string]*fakeAgen
 		newFakeMonitor(t, g).run(statusTTL)
 	case a == nil && event == 1: // an agent of an earlier release
 		a = &fakeAgent{s, t, g, newLease(t, g.client)}
-		must(t, g.write(t.Context(), "report", g.putStatus(&machineKeys{}, a.lease, &Status{ID: "released-" + s.Hostname, Wanted: s.Wanted})...))
+		testenv.Must(t, g.write(t.Context(), "report", g.putStatus(&machineKeys{}, a.lease, &Status{ID: "released-" + s.Hostname, Wanted: s.Wanted})...))
 		agents[s.Hostname] = a
 	case a == nil, event == 1: // the lease of the last agent may remain
 		agents[s.Hostname] = boot(t, g, s)

@@ -127,8 +127,8 @@ type Object struct {
 	Spec struct{ Unschedulable bool }
 }
 
-// must sends a request that must succeed, except that a GET may find nothing.
-func (s *Server) must(t *testing.T, method, path, body string) (o Object) {
+// object sends a request that must succeed, except that a GET may find nothing.
+func (s *Server) object(t *testing.T, method, path, body string) (o Object) {
 	t.Helper()
 	status, answer, err := s.call(t, method, path, body)
 	if err != nil || status >= http.StatusMultipleChoices && (method != http.MethodGet || status != http.StatusNotFound) {

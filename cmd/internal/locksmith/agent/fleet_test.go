@@ -72,7 +72,7 @@ var fleetInputs = []struct {
 	{"resume", 5, (*fleet).resume},
 }
 
-func (f *fleet) must(err error) {
+func (f *fleet) check(err error) {
 	f.Helper()
 	if err != nil {
 		f.Fatalf("%v, after: %s", err, strings.Join(f.events, ", "))
@@ -89,7 +89,7 @@ func (f *fleet) step(n *node) bool {
 	}
 	was := n.agent.State()
 	_, err := n.agent.Step(f.Context(), f.now)
-	f.must(errors.Join(err, n.agent.report(f.Context(), f.now)))
+	f.check(errors.Join(err, n.agent.report(f.Context(), f.now)))
 	switch is := n.agent.State(); {
 	case was == Queued && is == Holding:
 		f.checkLimit(n)
@@ -146,7 +146,7 @@ func (f *fleet) powerOff(n *node) bool {
 		return false
 	}
 	_, err := f.client.Revoke(f.Context(), n.agent.waiter.Session.Lease())
-	f.must(err)
+	f.check(err)
 	n.kill()
 	n.off = true
 	return true
@@ -177,7 +177,7 @@ func (f *fleet) beginRestart(n *node) bool {
 	if errors.Is(err, slots.ErrRefused) {
 		return false
 	}
-	f.must(err)
+	f.check(err)
 	f.checkLimit(n)
 	n.service = slot
 	return true
@@ -202,7 +202,7 @@ func (f *fleet) resume(*node) bool {
 	if !f.paused {
 		return false
 	}
-	f.must(f.group.Resume(f.Context(), "ann", f.now))
+	f.check(f.group.Resume(f.Context(), "ann", f.now))
 	f.paused = false
 	return true
 }
@@ -213,13 +213,13 @@ func newFleet(base *world, seed uint64) *fleet {
 	group, err := slots.NewGroup(base.client, prefix, "web")
 	unit, unitErr := slots.NewGroup(base.client, prefix, "unit-nginx.service")
 	f := &fleet{world: base, unit: unit, max: 1 + int(seed%2), badKernel: seed%3 == 2}
-	f.must(errors.Join(err, unitErr))
+	f.check(errors.Join(err, unitErr))
 	f.group, f.now = group, noon
 	_, _, err = group.ChangePolicy(f.Context(), func(p *slots.Policy) {
 		p.Max, p.Breaker, p.SoakSeconds, p.CountMissing = &f.max, new(0), int64(fleetSoak/time.Second), true
 	})
 	_, unitErr = unit.SetMax(f.Context(), fleetSize)
-	f.must(errors.Join(err, unitErr))
+	f.check(errors.Join(err, unitErr))
 	for i := range fleetSize {
 		name := fmt.Sprint("m", i)
 		n := &node{pending: true, world: &world{
@@ -227,7 +227,7 @@ func newFleet(base *world, seed uint64) *fleet {
 			health: config.Health{Deadline: fleetSoak}, state: filepath.Join(base.state, fmt.Sprint(seed, name)),
 			machine: &simulated{boot: 1000 * i, wanted: []string{"a new kernel"}, running: oldRelease, target: host.Release{Kernel: newKernel.Kernel}},
 		}}
-		f.must(os.Mkdir(n.state, 0o700))
+		f.check(os.Mkdir(n.state, 0o700))
 		n.machine.did = func(call string) {
 			if call == "reboot" {
 				f.checkReboot(n)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
@@ -44,18 +45,11 @@ func (w *world) peer(name string, stage int) *world {
 	return other
 }
 
-func (w *world) must(err error) {
-	w.Helper()
-	if err != nil {
-		w.Fatal(err)
-	}
-}
-
 // step is one round of Run.
 func (w *world) step() (idle time.Duration) {
 	w.Helper()
 	idle, err := w.agent.Step(w.Context(), w.now)
-	w.must(errors.Join(err, w.agent.report(w.Context(), w.now)))
+	testenv.Must(w, errors.Join(err, w.agent.report(w.Context(), w.now)))
 	return idle
 }
 
@@ -81,10 +75,10 @@ func (w *world) stepUntil(want State) {
 func (w *world) startRollout(q rollout.Request) *rollout.Rollout {
 	w.Helper()
 	fleet, err := w.group.Snapshot(w.Context())
-	w.must(err)
+	testenv.Must(w, err)
 	q.Group = w.group.Name()
 	v, err := w.rollouts.Start(w.Context(), q, fleet, w.now)
-	w.must(err)
+	testenv.Must(w, err)
 	return &v.Rollout
 }
 
@@ -92,7 +86,7 @@ func (w *world) startRollout(q rollout.Request) *rollout.Rollout {
 func (w *world) part(r *rollout.Rollout) (*rollout.View, []rollout.Machine) {
 	w.Helper()
 	v, err := w.rollouts.Read(w.Context(), r, nil)
-	w.must(err)
+	testenv.Must(w, err)
 	for i, m := range v.Targets {
 		if m.ID == w.agent.Self.ID {
 			return v, v.Targets[i : i+1]
@@ -116,19 +110,19 @@ func (w *world) reported(r *rollout.Rollout, state rollout.State, why string) ro
 func (w *world) retry(r *rollout.Rollout) {
 	w.Helper()
 	v, own := w.part(r)
-	w.must(w.rollouts.Retry(w.Context(), v, own, w.now))
+	testenv.Must(w, w.rollouts.Retry(w.Context(), v, own, w.now))
 }
 
 func (w *world) skip(r *rollout.Rollout) {
 	w.Helper()
 	v, own := w.part(r)
-	w.must(w.rollouts.Skip(w.Context(), v, own, rollout.Decision{At: w.now}))
+	testenv.Must(w, w.rollouts.Skip(w.Context(), v, own, rollout.Decision{At: w.now}))
 }
 
 func (w *world) cancel(r *rollout.Rollout) {
 	w.Helper()
 	_, err := w.rollouts.Cancel(w.Context(), r.ID, rollout.Decision{At: w.now})
-	w.must(err)
+	testenv.Must(w, err)
 }
 
 // rebooted settles, and checks how often the agent has asked logind.
@@ -204,7 +198,7 @@ func TestRolloutNeedsConsent(t *testing.T) {
 		"set rollouts.reboot":        func(w *world) { w.allowed.Reboot = false },
 		"set rollouts.without_users": func(w *world) { w.allowed.WithoutUsers = false },
 		"STATE_DIRECTORY":            func(w *world) { w.state = "" },
-		"cannot tell what it has":    func(w *world) { w.must(os.WriteFile(filepath.Join(w.state, tasksFile), []byte("{"), 0o600)) },
+		"cannot tell what it has":    func(w *world) { testenv.Must(w, os.WriteFile(filepath.Join(w.state, tasksFile), []byte("{"), 0o600)) },
 	} {
 		t.Run(why, func(t *testing.T) {
 			inRollouts(t, func(w *world) {
@@ -228,11 +222,11 @@ func TestRolloutBrakes(t *testing.T) {
 		"expired":  func(w *world, r *rollout.Rollout) { w.now = r.Expires },
 		"paused": func(w *world, r *rollout.Rollout) {
 			_, err := w.rollouts.Pause(w.Context(), r.ID, rollout.Decision{At: w.now})
-			w.must(err)
+			testenv.Must(w, err)
 		},
 		"restored": func(w *world, _ *rollout.Rollout) {
 			_, err := w.client.Put(w.Context(), recipes.EpochKey, "7")
-			w.must(err)
+			testenv.Must(w, err)
 		},
 	} {
 		t.Run(why, func(t *testing.T) {
@@ -281,7 +275,7 @@ func TestEndedRolloutTakesNoSlot(t *testing.T) {
 func (w *world) useGroup() {
 	var err error
 	w.group, err = slots.NewGroup(w.client, "test/"+w.Name(), "web")
-	w.must(err)
+	testenv.Must(w, err)
 	w.now, w.machine = noon, &simulated{}
 	w.Cleanup(w.kill)
 }
@@ -338,7 +332,7 @@ func TestRolloutNeedsItsDisk(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		r := w.startRollout(rollout.Request{})
 		w.stepUntil(Rebooting)
-		w.must(os.Mkdir(filepath.Join(w.state, tasksFile+".new"), 0o700))
+		testenv.Must(w, os.Mkdir(filepath.Join(w.state, tasksFile+".new"), 0o700))
 		w.rebooted(0)
 		w.reported(r, rollout.Failed, "cannot record the rollout")
 	})
@@ -348,7 +342,7 @@ func TestRolloutOutlastsALostStateDirectory(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		r := w.startRollout(rollout.Request{})
 		w.rebooted(1)
-		w.must(os.Remove(filepath.Join(w.state, tasksFile)))
+		testenv.Must(w, os.Remove(filepath.Join(w.state, tasksFile)))
 		w.boot()
 		w.rebooted(1)
 		w.reported(r, rollout.Done, "")
@@ -399,7 +393,7 @@ func TestRolloutForAKernel(t *testing.T) {
 		w.reported(r, rollout.Failed, "runs kernel "+oldRelease.Kernel+" after its reboot")
 		w.phases(slots.Verifying)
 		slot, err := w.group.Find(t.Context(), "m1")
-		w.must(err)
+		testenv.Must(w, err)
 		w.release(slot)
 		w.agent.Settings.Health.StableFor = time.Minute
 		w.settle()
@@ -455,11 +449,11 @@ func TestRolloutWaitsForCanaries(t *testing.T) {
 // backUp returns a function that brings back the record of a rollout, as a restore with the same epoch does.
 func (w *world) backUp() (restore func()) {
 	resp, err := w.client.Get(w.Context(), rollout.Prefix("test/"+w.Name()), clientv3.WithPrefix())
-	w.must(err)
+	testenv.Must(w, err)
 	return func() {
 		for _, kv := range resp.Kvs {
 			_, err := w.client.Put(w.Context(), string(kv.Key), string(kv.Value))
-			w.must(err)
+			testenv.Must(w, err)
 		}
 	}
 }

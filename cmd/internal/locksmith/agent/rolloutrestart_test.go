@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -153,11 +154,11 @@ func TestRestartIsNotRepeatedAfterACrash(t *testing.T) {
 			return err
 		}
 		w.restarted(1)
-		w.must(disk.Write(tasksFile, string(saved)))
+		testenv.Must(w, disk.Write(tasksFile, string(saved)))
 		want := restart.Config{Record: w.agent.Self, Unit: web}
 		slot, err := w.units.group().Acquire(t.Context(), want.Want())
-		w.must(err)
-		w.must(slot.SetPhase(t.Context(), slots.Rebooting, w.machine.bootID(), ""))
+		testenv.Must(w, err)
+		testenv.Must(w, slot.SetPhase(t.Context(), slots.Rebooting, w.machine.bootID(), ""))
 		w.restart()
 		w.restarted(1)
 		w.reported(r, rollout.Failed, "killed before the unit was healthy")
@@ -187,7 +188,7 @@ func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		late := w.peer("late", 1)
 		_, _, err := w.group.ChangePolicy(t.Context(), func(p *slots.Policy) { p.SoakSeconds = 60 })
-		w.must(err)
+		testenv.Must(w, err)
 		r := w.startRollout(rollout.Request{Unit: web})
 		late.restarted(0)
 		late.reported(r, rollout.Waiting, "stage 0 comes first")

@@ -27,6 +27,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
@@ -82,19 +83,12 @@ func newCrowd(tb testing.TB, endpoint string, connections int) *crowd {
 	c := &crowd{tb: tb, ctx: tb.Context(), prefix: "test/" + tb.Name(), permits: make(chan struct{}, scaleConnections)}
 	for range connections {
 		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithStatsHandler(&c.traffic)}})
-		c.must(err)
+		testenv.Must(c.tb, err)
 		tb.Cleanup(func() { client.Close() })
 		c.clients = append(c.clients, client)
 	}
 	c.group = c.groupOf(0)
 	return c
-}
-
-func (c *crowd) must(err error) {
-	c.tb.Helper()
-	if err != nil {
-		c.tb.Fatal(err)
-	}
 }
 
 func (c *crowd) groupOf(i int) *slots.Group {
@@ -194,7 +188,7 @@ func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
 	dir := memoryDir(c.tb)
 	c.tb.Cleanup(c.running.Wait) // the context ends before that
 	_, _, err := c.group.ChangePolicy(c.ctx, func(p *slots.Policy) { *p = policy; p.SoakSeconds = int64(time.Hour / time.Second) })
-	c.must(err)
+	testenv.Must(c.tb, err)
 	settings := &config.Config{Poll: 5 * time.Second, Rollouts: config.Rollouts{Reboot: true, WithoutUsers: true}}
 	var queued atomic.Int64
 	began := time.Now()
@@ -202,7 +196,7 @@ func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
 		c.signals = append(c.signals, make(chan struct{}, 1))
 	}
 	for i := range n {
-		c.must(os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o700))
+		testenv.Must(c.tb, os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o700))
 		c.running.Go(func() { c.run(i, settings, filepath.Join(dir, fmt.Sprint(i)), &queued) })
 	}
 	c.await("reported", func() bool {
@@ -210,9 +204,9 @@ func (c *crowd) start(n int, policy slots.Policy) *rollout.Rollout {
 		return err == nil && resp.Count == int64(n)
 	})
 	fleet, err := c.group.Snapshot(c.ctx)
-	c.must(err)
+	testenv.Must(c.tb, err)
 	v, err := rollout.NewStore(c.clients[0], c.prefix).Start(c.ctx, rollout.Request{Group: "web", Reason: "a new kernel"}, fleet, time.Now())
-	c.must(err)
+	testenv.Must(c.tb, err)
 	signalAll(c.signals[:scaleCanaries])
 	c.awaitPending(&v.Rollout, n-scaleCanaries)
 	signalAll(c.signals[scaleCanaries:])
@@ -236,11 +230,11 @@ func (c *crowd) cpuMillis() (sum float64) {
 		return 0
 	}
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.pid))
-	c.must(err)
+	testenv.Must(c.tb, err)
 	const userField, millisPerTick = 13, 10
 	for _, field := range strings.Fields(string(stat))[userField : userField+2] {
 		ticks, err := strconv.ParseFloat(field, 64)
-		c.must(err)
+		testenv.Must(c.tb, err)
 		sum += ticks * millisPerTick
 	}
 	return sum
@@ -250,7 +244,7 @@ func (c *crowd) cpuMillis() (sum float64) {
 func (c *crowd) grant(n int64) {
 	end := c.reboots.Load() + n
 	_, _, err := c.group.ChangePolicy(c.ctx, func(p *slots.Policy) { p.SoakSeconds = 0 })
-	c.must(err)
+	testenv.Must(c.tb, err)
 	c.await("rebooted", func() bool { return c.reboots.Load() >= end })
 }
 
@@ -290,7 +284,7 @@ func BenchmarkRollout(b *testing.B) {
 			idle := c.measure(func() { time.Sleep(sessionTTLSeconds * time.Second / 3) })
 			status := c.measure(func() {
 				_, err := report.NewReader(c.clients[0], c.prefix).Read(c.ctx, r)
-				c.must(err)
+				testenv.Must(c.tb, err)
 			})
 			all := c.measure(func() { c.grant(scaleGrants) })
 			b.ReportMetric(all.requests/scaleGrants, "requests/grant")

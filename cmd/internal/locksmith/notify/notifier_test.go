@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -58,7 +59,7 @@ func TestNotifier(t *testing.T) {
 			t.Cleanup(server.Close)
 			w.url = server.URL
 			w.web, err = slots.NewGroup(client, t.Name(), "web")
-			w.must(err)
+			testenv.Must(w, err)
 			test(w)
 		})
 	}
@@ -88,13 +89,6 @@ func (w *world) take() (received []Event) {
 	return received
 }
 
-func (w *world) must(err error) {
-	w.Helper()
-	if err != nil {
-		w.Fatal(err)
-	}
-}
-
 func (w *world) notifier(group string) *Notifier {
 	n := New(Config{
 		Settings: &config.Notify{Format: config.FormatJSON, URL: config.Secret(w.url), StuckAfter: 15 * time.Minute},
@@ -109,7 +103,7 @@ func (w *world) notifier(group string) *Notifier {
 func (w *world) expect(n *Notifier, want ...string) []Event {
 	w.Helper()
 	_, err := n.round(w.Context())
-	w.must(err)
+	testenv.Must(w, err)
 	got := w.take()
 	if !slices.EqualFunc(got, want, func(e Event, text string) bool {
 		kind, part, _ := strings.Cut(text, " ")
@@ -129,14 +123,14 @@ func (w *world) put(path string, value any) {
 		op = clientv3.OpPut(w.Name()+path, string(text))
 	}
 	_, err := w.client.Do(w.Context(), op)
-	w.must(err)
+	testenv.Must(w, err)
 }
 
 // alive reports the status of a machine of the group web.
 func (w *world) alive(id string, s slots.Status) {
 	w.Helper()
 	s.ID, s.Hostname, s.BootID, s.Since, s.Rollouts = id, id, "boot-1", w.now, &slots.Consent{Reboot: true, WithoutUsers: true}
-	w.must(w.web.Report(w.Context(), clientv3.NoLease, s))
+	testenv.Must(w, w.web.Report(w.Context(), clientv3.NoLease, s))
 }
 
 func (w *world) missing(group, id string) {
@@ -151,8 +145,8 @@ func (w *world) missing(group, id string) {
 func (w *world) goDown(id string) *slots.Slot {
 	w.Helper()
 	slot, err := w.web.Acquire(w.Context(), slots.Record{ID: id, Hostname: id, TakenBy: slots.TakenByAgent})
-	w.must(err)
-	w.must(slot.SetPhase(w.Context(), slots.Rebooting, "boot-1", ""))
+	testenv.Must(w, err)
+	testenv.Must(w, slot.SetPhase(w.Context(), slots.Rebooting, "boot-1", ""))
 	w.put("/agents/web/"+id, nil)
 	return slot
 }
@@ -184,23 +178,23 @@ func testProblems(w *world) {
 	w.expect(second, "machine_failed web-2")
 
 	_, _, err := w.web.ChangePolicy(w.Context(), func(p *slots.Policy) { p.Breaker = new(1) })
-	w.must(err)
+	testenv.Must(w, err)
 	slot := w.goDown("web-3")
 	w.expect(second)
 	w.now = w.now.Add(time.Hour)
 	w.expect(second, "machine_stuck web-3: it has not come back within 15m")
-	w.must(slot.Fail(w.Context(), "no network", w.now))
+	testenv.Must(w, slot.Fail(w.Context(), "no network", w.now))
 	w.expect(second, "machine_failed no network", "breaker_open locksmithctl resume --group web")
 	w.expect(second)
-	w.must(w.web.Pause(w.Context(), slots.Pause{By: "ann", Reason: "I am on it", Since: w.now.Add(time.Second)}))
+	testenv.Must(w, w.web.Pause(w.Context(), slots.Pause{By: "ann", Reason: "I am on it", Since: w.now.Add(time.Second)}))
 	w.expect(second)
 }
 
 func testShortFailure(w *world) {
 	failAndRecover := func(id string) {
 		slot := w.goDown(id)
-		w.must(slot.Fail(w.Context(), "no network", w.now))
-		w.must(slot.ReleaseReturned(w.Context(), w.now))
+		testenv.Must(w, slot.Fail(w.Context(), "no network", w.now))
+		testenv.Must(w, slot.ReleaseReturned(w.Context(), w.now))
 	}
 	failAndRecover("before")
 	n := w.notifier("web")
@@ -215,10 +209,10 @@ func testShortFailure(w *world) {
 func (w *world) start(q rollout.Request) *rollout.View {
 	w.Helper()
 	fleet, err := w.web.Snapshot(w.Context())
-	w.must(err)
+	testenv.Must(w, err)
 	q.Group, q.Reason, q.By = "web", "kernel 6.12", "ann"
 	v, err := rollout.NewStore(w.client, w.Name()).Start(w.Context(), q, fleet, w.now)
-	w.must(err)
+	testenv.Must(w, err)
 	return v
 }
 
@@ -257,15 +251,15 @@ func testRollout(w *world) {
 	named := func(names ...string) []rollout.Machine {
 		var err error
 		v, err = store.Read(w.Context(), &v.Rollout, nil)
-		w.must(err)
+		testenv.Must(w, err)
 		machines, err := v.Named(names...)
-		w.must(err)
+		testenv.Must(w, err)
 		return machines
 	}
-	w.must(store.Retry(w.Context(), v, named("drain"), w.now))
+	testenv.Must(w, store.Retry(w.Context(), v, named("drain"), w.now))
 	w.progress(v, "drain", 2, rollout.Failed, "again")
 	w.expect(n, "machine_failed drain: again")
-	w.must(store.Skip(w.Context(), v, named("drain", "lost", "off"), rollout.Decision{By: "ann", At: w.now}))
+	testenv.Must(w, store.Skip(w.Context(), v, named("drain", "lost", "off"), rollout.Decision{By: "ann", At: w.now}))
 	w.expect(n, "rollout_done 1 of 4 done, 3 skipped") // and not their problems once more
 	w.expect(n)
 }
@@ -279,7 +273,7 @@ func testOtherRollouts(w *world) {
 	v := w.start(rollout.Request{NotBefore: w.now.Add(time.Hour)})
 	w.expect(n)
 	_, err := rollout.NewStore(w.client, w.Name()).Cancel(w.Context(), v.ID, rollout.Decision{By: "bob", Reason: "a typo", At: w.now})
-	w.must(err)
+	testenv.Must(w, err)
 	w.now = w.now.Add(2 * time.Hour)
 	w.expect(n, "rollout_canceled canceled by bob: a typo")
 	w.progress(w.start(rollout.Request{}), "web-1", 1, rollout.Done, "")
@@ -297,7 +291,7 @@ func testSlowToLeave(w *world) {
 	w.now = w.now.Add(time.Hour)
 	w.expect(n, "rollout_started")
 	_, err := rollout.NewStore(w.client, w.Name()).Cancel(w.Context(), v.ID, rollout.Decision{At: w.now})
-	w.must(err)
+	testenv.Must(w, err)
 	w.expect(n, "rollout_canceled")
 	w.expect(n)
 	w.now = w.now.Add(leaveTime) // it wants a reboot for another reason
@@ -331,7 +325,7 @@ func testUnrecorded(w *world) {
 	w.expect(n)
 	w.missing("web", "web-1")
 	ledgers, err := n.review(w.Context(), false)
-	w.must(err)
+	testenv.Must(w, err)
 	w.put("/notifications/web", ledgers["web"])
 	if err := n.deliver(w.Context(), "web", ledgers["web"]); !errors.Is(err, errOvertaken) || len(w.take()) != 1 {
 		w.Fatalf("the delivery: %v", err)
@@ -364,11 +358,11 @@ func testManyMachines(w *world) {
 	for i := range trickle {
 		w.missing("web", fmt.Sprint("web-", i))
 		_, err := n.round(w.Context())
-		w.must(err)
+		testenv.Must(w, err)
 	}
 	w.now = w.now.Add(time.Hour)
 	_, err := n.round(w.Context())
-	w.must(err)
+	testenv.Must(w, err)
 	events, machines := w.take(), 0
 	for _, e := range events {
 		machines += len(e.Problems) + e.More

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -45,7 +46,7 @@ func newFleet(t testing.TB, client *clientv3.Client, names ...string) *fleet {
 	f := &fleet{TB: t, client: client, prefix: rand.Text(), now: time.Now().UTC().Truncate(time.Second)}
 	f.store, f.reader, f.group = rollout.NewStore(client, f.prefix), report.NewReader(client, f.prefix), f.groupOf("web")
 	lease, err := client.Grant(t.Context(), 3600)
-	f.must(err)
+	testenv.Must(f, err)
 	f.lease = lease.ID
 	for _, name := range names {
 		f.agent(name, func(*slots.Status) {})
@@ -53,29 +54,22 @@ func newFleet(t testing.TB, client *clientv3.Client, names ...string) *fleet {
 	return f
 }
 
-func (f *fleet) must(err error) {
-	f.Helper()
-	if err != nil {
-		f.Fatal(err)
-	}
-}
-
 func (f *fleet) groupOf(name string) *slots.Group {
 	g, err := slots.NewGroup(f.client, f.prefix, name)
-	f.must(err)
+	testenv.Must(f, err)
 	return g
 }
 
 func (f *fleet) put(key string, value any) {
 	text, err := json.Marshal(value)
-	f.must(err)
+	testenv.Must(f, err)
 	_, err = f.client.Put(f.Context(), f.prefix+key, string(text))
-	f.must(err)
+	testenv.Must(f, err)
 }
 
 func (f *fleet) delete(key string) {
 	_, err := f.client.Delete(f.Context(), f.prefix+key)
-	f.must(err)
+	testenv.Must(f, err)
 }
 
 func stageOf(name string) int {
@@ -92,7 +86,7 @@ func (f *fleet) agent(name string, edit func(*slots.Status)) {
 		Rollouts: &slots.Consent{Reboot: true, Restart: []string{"nginx.service"}, WithoutUsers: true},
 	}
 	edit(&s)
-	f.must(f.group.Report(f.Context(), f.lease, s))
+	testenv.Must(f, f.group.Report(f.Context(), f.lease, s))
 }
 
 // kept makes a machine want a reboot, in a state outside the queue.
@@ -138,7 +132,7 @@ func (f *fleet) start(q rollout.Request) {
 func (f *fleet) startUnseen(q rollout.Request) *rollout.View {
 	q.Group = "web"
 	v, err := f.store.Start(f.Context(), q, f.snapshot(), f.now)
-	f.must(err)
+	testenv.Must(f, err)
 	f.rollout = &v.Rollout
 	return v
 }
@@ -164,19 +158,19 @@ func (f *fleet) goDown(name string) {
 func (f *fleet) leaveOut(name string) {
 	v := f.view()
 	machines, err := v.Named(name)
-	f.must(err)
-	f.must(f.store.Skip(f.Context(), v, machines, rollout.Decision{By: "root", Reason: "broken", At: f.now}))
+	testenv.Must(f, err)
+	testenv.Must(f, f.store.Skip(f.Context(), v, machines, rollout.Decision{By: "root", Reason: "broken", At: f.now}))
 }
 
 func (f *fleet) snapshot() *slots.Snapshot {
 	s, err := f.reader.Fleet(f.Context())
-	f.must(err)
+	testenv.Must(f, err)
 	return s
 }
 
 func (f *fleet) view() *rollout.View {
 	v, err := f.store.Read(f.Context(), f.rollout, f.snapshot())
-	f.must(err)
+	testenv.Must(f, err)
 	return v
 }
 

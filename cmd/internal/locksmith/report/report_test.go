@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -81,7 +82,7 @@ func TestExpectedEnd(t *testing.T) {
 		},
 		"a short hold": func(f *fleet) {
 			f.start(rollout.Request{})
-			f.must(f.group.PutOnHold(f.Context(), slots.MachineHold{ID: "id-a", Reason: "a backup", Since: f.now, Until: f.now.Add(5 * time.Hour)}))
+			testenv.Must(f, f.group.PutOnHold(f.Context(), slots.MachineHold{ID: "id-a", Reason: "a backup", Since: f.now, Until: f.now.Add(5 * time.Hour)}))
 			r := f.after(time.Hour)
 			f.want(r, report.Running)
 			f.wantEnd(r, 5*time.Hour+usual)
@@ -198,7 +199,7 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.want(f.after(late), report.Stuck, "canary stuck|unlock canary|forget canary|skip")
 			f.delete("/slots/holders/web/id-canary")
 			change, err := f.reader.Skip(f.Context(), f.rollout, []string{"canary"}, rollout.Decision{At: f.now})
-			if f.must(err); !strings.Contains(strings.Join(change.Warnings, ""), "--group web forget canary") {
+			if testenv.Must(f, err); !strings.Contains(strings.Join(change.Warnings, ""), "--group web forget canary") {
 				f.Errorf("the skip warns %q", change.Warnings)
 			}
 			f.lose("canary")
@@ -231,7 +232,7 @@ func TestProblemsOfMachines(t *testing.T) {
 		},
 		"a long hold": func(f *fleet) {
 			f.start(rollout.Request{Names: []string{"a"}})
-			f.must(f.group.PutOnHold(f.Context(), slots.MachineHold{ID: "id-a", Reason: "a migration", Since: f.now, Until: f.now.AddDate(0, 0, 7)}))
+			testenv.Must(f, f.group.PutOnHold(f.Context(), slots.MachineHold{ID: "id-a", Reason: "a migration", Since: f.now, Until: f.now.AddDate(0, 0, 7)}))
 			f.want(f.after(0), report.Stuck, "a stuck|a migration|--group web unhold a")
 		},
 		"an agent that does not see the rollout": func(f *fleet) {
@@ -246,7 +247,7 @@ func TestProblemsOfTheGroup(t *testing.T) {
 	run(t, map[string]func(*fleet){
 		"paused": func(f *fleet) {
 			f.start(rollout.Request{})
-			f.must(f.group.Pause(f.Context(), slots.Pause{By: "root", Reason: "a holiday", Since: f.now}))
+			testenv.Must(f, f.group.Pause(f.Context(), slots.Pause{By: "root", Reason: "a holiday", Since: f.now}))
 			f.want(f.after(0), report.Stuck, "paused by root: a holiday|locksmithctl resume --group web")
 		},
 		"no slots": func(f *fleet) {
@@ -292,10 +293,10 @@ func TestEnds(t *testing.T) {
 			f.start(rollout.Request{})
 			f.progress("a", rollout.Failed, "no drain")
 			_, err := f.store.Pause(f.Context(), f.rollout.ID, rollout.Decision{At: f.now})
-			f.must(err)
+			testenv.Must(f, err)
 			f.want(f.after(0), report.Paused, "a failed")
 			_, err = f.store.Cancel(f.Context(), f.rollout.ID, rollout.Decision{At: f.now})
-			f.must(err)
+			testenv.Must(f, err)
 			r := f.after(0)
 			f.want(r, report.Canceled, "a failed: no drain")
 			if len(r.LeftOut) != 1 || len(r.LeftOut[0].Machines) != 2 || r.Summary != "0 of 3 done, 1 failed, 2 not begun" {

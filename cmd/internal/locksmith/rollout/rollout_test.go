@@ -47,13 +47,6 @@ func inMemory(t *testing.T, machines int) *site {
 	return newSite(t, coordtest.Start(t).NewClient(t).Client, machines)
 }
 
-func (s *site) must(err error) {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
-}
-
 func (s *site) fails(err, kind error, text string) {
 	s.Helper()
 	if !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
@@ -69,21 +62,21 @@ func (s *site) try(q Request) (*View, error) {
 func (s *site) start(q Request) *View {
 	s.Helper()
 	v, err := s.try(q)
-	s.must(err)
+	testenv.Must(s.T, err)
 	return s.view(v)
 }
 
 func (s *site) view(v *View) *View {
 	s.Helper()
 	v, err := s.Read(s.Context(), &v.Rollout, s.fleet)
-	s.must(err)
+	testenv.Must(s.T, err)
 	return v
 }
 
 func (s *site) keys() int64 {
 	s.Helper()
 	resp, err := s.client.Get(s.Context(), "ls", clientv3.WithPrefix(), clientv3.WithCountOnly())
-	s.must(err)
+	testenv.Must(s.T, err)
 	return resp.Count
 }
 
@@ -91,7 +84,7 @@ func (s *site) keys() int64 {
 func (s *site) assignment(t Target) *Assignment {
 	s.Helper()
 	all, _, err := s.Inbox("web").Read(s.Context(), func(string) *Target { return &t })
-	s.must(err)
+	testenv.Must(s.T, err)
 	return &all[len(all)-1]
 }
 
@@ -130,7 +123,7 @@ func TestSelection(t *testing.T) {
 		"id2 off not id0 not id1": {Kernel: "6.1", Names: []string{"id0", "id1", "id2", "off"}},
 	} {
 		v, err := s.try(q)
-		s.must(err)
+		testenv.Must(s.T, err)
 		if ids(v) != want || v.Machines != len(v.Targets) || slices.ContainsFunc(v.Targets, func(m Machine) bool { return m.BootID == "stale" }) {
 			t.Errorf("%+v selects %+v, want %s", q, v, want)
 		}
@@ -163,7 +156,7 @@ func TestRefusalsAreNamedAtOnce(t *testing.T) {
 	agents := s.fleet.Groups["web"].Agents
 	agents[0].Rollouts, agents[1].Rollouts, agents[2].Rollouts = nil, &slots.Consent{}, &slots.Consent{Reboot: true}
 	v, err := s.try(Request{})
-	s.must(err)
+	testenv.Must(s.T, err)
 	for _, v := range []*View{v, s.view(v)} {
 		for i, why := range []string{"upgrade it", "rollouts.reboot", "rollouts.without_users", ""} {
 			if p := v.Targets[i].Progress; !strings.Contains(p.Why, why) || (p.State == Refused) != (why != "") {
@@ -197,14 +190,14 @@ func TestCleanUp(t *testing.T) {
 	active := s.start(Request{Unit: "nginx"})
 	for id, begun := range map[string]time.Time{"0a": noon.Add(-draftTimeout), "0b": noon} {
 		_, err := s.commit(t.Context(), nil, clientv3.OpPut(s.drafts()+id, encode(begun)), clientv3.OpPut(s.targets(id)+"a/b", "{}"))
-		s.must(err)
+		testenv.Must(s.T, err)
 	}
 	for range keptInactive + 5 {
 		_, err := s.Cancel(t.Context(), s.start(Request{}).ID, Decision{At: noon})
-		s.must(err)
+		testenv.Must(s.T, err)
 	}
 	all, err := s.List(t.Context(), "")
-	s.must(err)
+	testenv.Must(s.T, err)
 	if len(all) != keptInactive+2 || all[0].ID != active.ID || s.keys() != int64(len(all)*5+2) {
 		t.Errorf("%d rollouts and %d keys are left; the first is %+v", len(all), s.keys(), all[0])
 	}
@@ -224,7 +217,7 @@ func (s *site) lifeCycle() {
 	stale := s.view(v)
 	s.fails(s.Retry(ctx, stale, stale.Targets[:2], noon), ErrConflict, "neither failed nor been skipped")
 	before := s.assignment(canary)
-	s.must(s.Retry(ctx, stale, stale.Targets[:1], noon))
+	testenv.Must(s.T, s.Retry(ctx, stale, stale.Targets[:1], noon))
 	if a := s.assignment(canary); a.Target.Attempt != 2 || a.Target.BootID != "later" || a.Rollout.modified <= stale.modified || a.Stage != 0 {
 		s.Errorf("after a retry the canary has %+v", a)
 	}
@@ -237,25 +230,25 @@ func (s *site) lifeCycle() {
 	s.fails(s.Retry(ctx, stale, stale.Targets[:1], noon), ErrConflict, "changed meanwhile")
 	v = s.view(v)
 	s.fails(s.Skip(ctx, v, v.Targets, now), ErrConflict, "is done")
-	s.must(s.Skip(ctx, v, v.Targets[1:], now))
+	testenv.Must(s.T, s.Skip(ctx, v, v.Targets[1:], now))
 	_, err := s.Cancel(ctx, v.ID, now)
 	s.fails(err, ErrConflict, "it is done")
 	v = s.view(v)
-	s.must(s.Retry(ctx, v, v.Targets[1:], noon))
+	testenv.Must(s.T, s.Retry(ctx, v, v.Targets[1:], noon))
 	if a := s.assignment(late); a.Target.Attempt != 1 || a.Target.Skipped != nil || a.Stage != 1 || s.view(v).Pending != v.Machines-1 {
 		s.Errorf("after a skip and a retry the machine has %+v", a)
 	}
 	_, err = s.Pause(ctx, v.ID, now)
-	if s.must(err); s.view(v).Paused == nil {
+	if testenv.Must(s.T, err); s.view(v).Paused == nil {
 		s.Error("the rollout is not paused")
 	}
 	_, err = s.Resume(ctx, v.ID, noon)
-	if s.must(err); s.view(v).Paused != nil {
+	if testenv.Must(s.T, err); s.view(v).Paused != nil {
 		s.Error("the rollout is still paused")
 	}
 	for range 2 {
 		_, err = s.Cancel(ctx, v.ID, now)
-		s.must(err)
+		testenv.Must(s.T, err)
 	}
 	_, err = s.Resume(ctx, v.ID, noon)
 	s.fails(err, ErrConflict, "it was canceled")
@@ -264,7 +257,7 @@ func (s *site) lifeCycle() {
 
 	v = s.start(Request{})
 	_, err = recipes.BumpEpoch(ctx, s.client)
-	s.must(err)
+	testenv.Must(s.T, err)
 	if a := s.assignment(late); !strings.Contains(a.Rollout.Ended(noon), "restored") || s.view(v).IsActive(noon) {
 		s.Errorf("in another epoch the machine has %+v", a)
 	}
@@ -277,7 +270,7 @@ func (s *site) users(endpoint string) {
 		s.Fatalf("HasUsers = %t, %v without users", has, err)
 	}
 	v := s.start(Request{})
-	do := func(_ any, err error) { s.Helper(); s.must(err) }
+	do := func(_ any, err error) { s.Helper(); testenv.Must(s.T, err) }
 	grant := func(prefix string, kind clientv3.PermissionType) {
 		do(root.RoleGrantPermission(ctx, "agent", prefix, clientv3.GetPrefixRangeEnd(prefix), kind))
 	}
@@ -347,7 +340,7 @@ func TestOtherClusterEndsARollout(t *testing.T) {
 	v := s.start(Request{})
 	v.Store.Cluster++
 	_, err := s.client.Put(t.Context(), s.recordKey(&v.Rollout), encode(v.Rollout))
-	s.must(err)
+	testenv.Must(s.T, err)
 	if why := s.assignment(v.Targets[0].Target).Rollout.Ended(noon); !strings.Contains(why, "replaced") {
 		t.Errorf("the rollout of another cluster has ended because of %q", why)
 	}
@@ -359,7 +352,7 @@ func TestDamage(t *testing.T) {
 	v := s.start(Request{})
 	_, err := s.commit(t.Context(), nil, clientv3.OpPut(s.records("web")+"0a", "{"), clientv3.OpPut(s.records("web")+"0b", encode(v.Rollout)),
 		clientv3.OpDelete(s.targets(v.ID)+v.Targets[0].path()))
-	s.must(err)
+	testenv.Must(s.T, err)
 	if all, err := s.List(t.Context(), "web"); len(all) != 1 {
 		t.Errorf("List = %v, %v, want one rollout", all, err)
 	}
