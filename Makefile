@@ -193,8 +193,8 @@ soak: build disks ## faults drawn by one seed after the other, for HOURS (needs 
 bench: build peers ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about half an hour. ETCD=path for another etcd
 	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html
 
-pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; two minutes
-	$(GO) run ./e2e/bench -run '^(put, 1,000 clients$$|range|keys|transaction|event|lease)' -pgo cmd/coordd/default.pgo
+pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes
+	$(GO) run ./e2e/bench -run '^(production|capacity: (put|get), 300|put, 1,000 clients$$|keys|transaction)' -pgo cmd/coordd/default.pgo
 
 bench-growth: build peers ## what operations cost as keys, waiters, history and users become more: bin/growth.html
 	$(GO) run ./e2e/bench -growth -pairs 3 -json bin/growth.json -html bin/growth.html

@@ -44,7 +44,7 @@ const limit = 5 * time.Minute
 func (m measure) apart(t *experiment.T, s *system) (r result) {
 	ctx, cancel := context.WithTimeoutCause(t, limit, fmt.Errorf("not finished after %s", limit))
 	defer cancel()
-	if err := experiment.Run(ctx, func(t *experiment.T) { r = m(t, s) }); err != nil {
+	if err := experiment.Run(ctx, func(t *experiment.T) { r = m.withPeak(t, s) }); err != nil {
 		t.Fatalf("%s: %w", s.name, err)
 	}
 	return r
@@ -71,11 +71,21 @@ func (r setup) start(t *experiment.T, s *system, flags ...string) *system {
 	return s
 }
 
+// fresh returns a measurement on a new cluster of this setup.
+func (r setup) fresh(m measure, flags ...string) measure {
+	return func(t *experiment.T, s *system) result { return m.withPeak(t, r.start(t, s, flags...)) }
+}
+
 // compare measures the workloads of a setup. If one fails, it records the error and continues with the next one.
 func (b *bench) compare(t *experiment.T, r setup) {
 	workloads, etcd := b.selected(r), &b.etcd
 	if len(workloads) == 0 {
 		return
+	}
+	if b.alone {
+		for _, w := range workloads {
+			w.etcd, w.zookeeper = never, nil
+		}
 	}
 	t.Check(experiment.Run(t, func(t *experiment.T) { // the clusters end before ZooKeeper starts
 		if slices.ContainsFunc(workloads, func(w *workload) bool { return w.etcd != never }) {
@@ -105,20 +115,4 @@ func (b *bench) alternate(t *experiment.T, w *workload, etcd, coordd *system) {
 			}
 		}
 	}
-}
-
-// profile writes a CPU profile of coordd under the workloads of a setup to file, for profile-guided optimization (PGO).
-// It takes a minute.
-func (b *bench) profile(t *experiment.T, r setup, file string) {
-	s, workloads := r.start(t, &b.coordd, "--enable-pprof"), b.selected(r)
-	url, profiled := s.Members[0].ClientURL+"/debug/pprof/profile?seconds=60", make(chan error, 1)
-	go func() {
-		profiled <- experiment.Run(t, func(t *experiment.T) { t.Command(nil, "go", "tool", "pprof", "-proto", "-output", file, url) })
-	}()
-	for i := 0; len(profiled) == 0 && len(workloads) > 0; i++ {
-		w := workloads[i%len(workloads)]
-		progress("%s", w.Name)
-		w.measure.apart(t, s)
-	}
-	t.Check(<-profiled)
 }

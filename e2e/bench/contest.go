@@ -74,13 +74,11 @@ func (c contest) measure(t *experiment.T, s *system) result {
 
 // enter creates the contenders, who leave at the end of the experiment. Few get a connection each, and many share them.
 func (c contest) enter(t *experiment.T, s *system) []contender {
-	clients, field := make([]*clientv3.Client, c.contenders), make([]contender, c.contenders)
+	connections := c.contenders
 	if c.contenders > 10 {
-		clients = clients[:max(4, c.contenders/aConnection)]
+		connections = max(4, c.contenders/aConnection)
 	}
-	for i := range clients { // one member each: a login on etcd is valid at other members only later
-		clients[i] = s.only(s.server(i)).client(t)
-	}
+	clients, field := s.clients(t, connections), make([]contender, c.contenders)
 	t.Each(len(field), func(i int) { field[i] = c.library.enter(t, clients[i%len(clients)]) })
 	t.Cleanup(func() { t.Each(len(field), func(i int) { _ = field[i].leave() }) }) // the cluster may have ended
 	return field

@@ -60,17 +60,18 @@ func receive[V any](t *experiment.T, from <-chan V) (v V) {
 	return v
 }
 
-// restart kills the only member and measures how long a new process takes to answer a linearizable
-// read.
+// restart kills the only member. It measures how long a new process takes to answer a linearizable read, and its memory
+// until it is idle.
 func restart(t *experiment.T, s *system) result {
-	m := s.Members[0]
-	m.Kill()
-	begin := time.Now()
-	launch(t, m)
-	if must.Get(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
-		t.Fatalf("a key is missing after a restart")
-	}
-	lasted := time.Since(begin)
-	s.rest(t) // for the next measurement
-	return result{took: lasted.Seconds()}
+	s.Members[0].Kill()
+	return measure(func(t *experiment.T, s *system) result {
+		begin := time.Now()
+		launch(t, s.Members[0])
+		if must.Get(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
+			t.Fatalf("a key is missing after a restart")
+		}
+		lasted := time.Since(begin)
+		s.rest(t)
+		return result{took: lasted.Seconds()}
+	}).withPeak(t, s)
 }

@@ -42,12 +42,14 @@ func behind(keys int, observer bool) measure {
 		each(keys/100, func(k int) *pb.RequestOp { return putOp(keyAt(k*100), value, 0) }).exhaust(t, s.only(leader))
 		t.Sleep(2 * time.Second) // a flush of the store truncates the log
 		before := carried(links)
-		launch(t, late)
-		size := all.agree(t)
-		if !strings.Contains(must.Get(late.Output()), "received a snapshot") {
-			t.Fatalf("the server caught up from the log, without a store")
-		}
-		return result{received: 100 * float64(carried(links)-before) / float64(size)}
+		return measure(func(t *experiment.T, all *system) result {
+			launch(t, late)
+			size := all.agree(t)
+			if !strings.Contains(must.Get(late.Output()), "received a snapshot") {
+				t.Fatalf("the server caught up from the log, without a store")
+			}
+			return result{received: 100 * float64(carried(links)-before) / float64(size)}
+		}).withPeak(t, all)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/e2e/must"
 )
 
-// beside measures puts while other runs, and how much slower they are than before.
+// beside measures puts alone, and then while other runs.
 func beside(puts load, other func(t *experiment.T, s *system)) measure {
 	return func(t *experiment.T, s *system) result {
 		quiet, lasted := puts.drive(t, s), time.Duration(0)
@@ -19,9 +19,15 @@ func beside(puts load, other func(t *experiment.T, s *system)) measure {
 			other(t, s)
 			lasted = time.Since(begin)
 		})
-		r[took], r[slower] = lasted.Seconds(), r[p99]/quiet[p99]
-		return r
+		r[took] = lasted.Seconds()
+		return r.comparedWith(quiet)
 	}
+}
+
+// comparedWith adds how much worse r is than the same load alone, and returns r.
+func (r result) comparedWith(quiet result) result {
+	r[slower], r[lost] = r[p99]/quiet[p99], 100*max(0, 1-r[perSecond]/quiet[perSecond])
+	return r
 }
 
 func defragment(t *experiment.T, s *system) {

@@ -61,11 +61,12 @@ func attach(t *experiment.T, s *system, n int, base int64) {
 	}).exhaust(t, s)
 }
 
-// massExpiry lets many leases, each with one key, expire in the same second, beside puts. It measures how long after that
-// second the last key is deleted.
+// massExpiry lets many leases, each with one key, expire in the same second, beside puts. It measures the puts, and how
+// long after that second the last key is deleted.
 func massExpiry(leases int, puts load) measure {
 	return func(t *experiment.T, s *system) result {
 		const lead = 25 * time.Second // to create the leases
+		quiet := puts.drive(t, s)
 		due, client := time.Now().Add(lead), s.client(t)
 		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
 		t.Sleep(time.Until(due.Add(-1500 * time.Millisecond))) // the first lease expires 1 s before due
@@ -76,16 +77,18 @@ func massExpiry(leases int, puts load) measure {
 			for countKeys(t, client, leasedPrefix) > 0 {
 				t.Sleep(20 * time.Millisecond)
 			}
-		})
+		}).comparedWith(quiet)
 	}
 }
 
-// lateness runs the load until await returns, and measures how long after due that is.
-func (l load) lateness(t *experiment.T, s *system, due time.Time, await func()) (r result) {
-	l.driveWhile(t, s, func() {
+// lateness measures the load until await returns, and how long after due that is.
+func (l load) lateness(t *experiment.T, s *system, due time.Time, await func()) result {
+	var after time.Duration
+	r := l.driveWhile(t, s, func() {
 		await()
-		r = result{took: max(0, time.Since(due)).Seconds()}
+		after = max(0, time.Since(due))
 	})
+	r[took] = after.Seconds()
 	return r
 }
 

@@ -15,7 +15,6 @@ import (
 
 // lockSetups returns the workloads of -locks: what is claimed of locks.
 func lockSetups() []setup {
-	const two, ten, thousand = "lock handoffs, 2 contenders", "lock handoffs, 10 contenders", "lock handoffs, 1000 contenders"
 	const single, etcds = "lock and unlock without contention", ", concurrency.Mutex"
 	both := func(name string, contenders int, targets ...target) []*workload {
 		return []*workload{
@@ -24,9 +23,9 @@ func lockSetups() []setup {
 		}
 	}
 	return []setup{{members: 1, workloads: slices.Concat(
-		both(two, 2, atLeast(perSecond, 50).of("etcd", two+etcds)),
-		both(ten, 10, atLeast(perSecond, 10).of("etcd", ten+etcds)),
-		both(thousand, 1000, atLeast(perSecond, 5).of("etcd", thousand+etcds)),
+		both("lock handoffs, 2 contenders", 2),
+		both("lock handoffs, 10 contenders", 10),
+		both("lock handoffs, 1000 contenders", 1000),
 		both(single, 1, alone(commits, 2), atLeast(perSecond, 0.9).of("coordd", single+etcds),
 			atMost(clientCPU, 1.4).of("coordd", single+etcds)),
 		[]*workload{

@@ -28,6 +28,7 @@ func main() { experiment.Main(run) }
 type bench struct {
 	etcd, coordd system
 	pairs        int
+	alone        bool          // etcd is not measured
 	only         regexp.Regexp // names of workloads
 	shrink       int           // divisor for the numbers of keys
 
@@ -36,11 +37,13 @@ type bench struct {
 
 func run(t *experiment.T) {
 	b := &bench{etcd: system{name: "etcd"}, coordd: system{name: "coordd"}, only: *regexp.MustCompile("")}
-	b.etcd.program, b.coordd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "bin/coordd"
-	flag.IntVar(&b.pairs, "pairs", 5, "how often each side is measured")
-	flag.DurationVar(&b.coordd.duration, "duration", 2*time.Second, "length of one measurement")
+	b.etcd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd")
+	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure")
+	flag.BoolVar(&b.alone, "alone", false, "measure only coordd")
+	flag.IntVar(&b.pairs, "pairs", 3, "how often each side is measured")
+	flag.DurationVar(&b.coordd.duration, "duration", 10*time.Second, "length of one measurement; short ones miss flushes and garbage collections")
 	flag.TextVar(&b.only, "run", &b.only, "measure only workloads whose names match this regular expression")
-	flag.IntVar(&b.shrink, "shrink", 1, "divide the numbers of keys and leases by this, to try things out")
+	flag.IntVar(&b.shrink, "shrink", 1, "divide the numbers of keys, leases, calls and observers by this, to try things out")
 	locks := flag.Bool("locks", false, "measure what is claimed of locks instead")
 	growth := flag.Bool("growth", false, "measure how costs grow instead")
 	fanOut := flag.Bool("fanout", false, "measure many connections and watches, with observers and etcd's gRPC proxies, instead")
@@ -53,7 +56,7 @@ func run(t *experiment.T) {
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
 	flag.Parse()
 	b.etcd.duration = b.coordd.duration
-	setups := append([]setup{production(b.shrink)}, plainSetups(b.shrink)...)
+	setups := append([]setup{production(b.shrink), memorySetup(b.shrink), observerSetup(b.shrink)}, plainSetups(b.shrink)...)
 	switch {
 	case *list:
 		for _, r := range slices.Concat(setups, lockSetups(), fanOutSetups(b.shrink), growthSetups(b.shrink)) {
@@ -61,7 +64,7 @@ func run(t *experiment.T) {
 		}
 		setups = nil
 	case *pgo != "":
-		b.profile(t, plainSetups(b.shrink)[0], *pgo)
+		b.profile(t, []setup{production(b.shrink), plainSetups(b.shrink)[0]}, *pgo)
 		return
 	case *locks:
 		setups = lockSetups()

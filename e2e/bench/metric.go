@@ -13,18 +13,23 @@ import (
 type metric string
 
 const (
-	perSecond metric = "per second"
-	cpuPerOp  metric = "server CPU/op, µs" // of all members, like the next one
-	resident  metric = "resident, MB"      // anonymous memory
-	p50       metric = "p50, ms"
-	p99       metric = "p99, ms"
-	failed    metric = "failed, %"
-	took      metric = "took, s"
-	slower    metric = "p99 ÷ before"
-	received  metric = "received ÷ store, %"
-	clientCPU metric = "client CPU/op, µs" // of this program
-	commits   metric = "commits/op"
-	late      metric = "after the reply, ms" // 99th percentile
+	perSecond  metric = "per second"
+	cpuPerOp   metric = "server CPU/op, µs" // of all members, like the next one
+	resident   metric = "resident, MB"      // anonymous memory at the end
+	peakMemory metric = "peak memory, MB"   // anonymous memory of one member
+	p50        metric = "p50, ms"
+	p99        metric = "p99, ms"
+	longest    metric = "longest, ms"
+	failed     metric = "failed, %"
+	took       metric = "took, s"
+	slower     metric = "p99 ÷ before"
+	lost       metric = "rate lost, %"
+	received   metric = "received ÷ store, %"
+	clientCPU  metric = "client CPU/op, µs" // of this program
+	commits    metric = "commits/op"
+	late       metric = "after the reply, ms" // 99th percentile
+	segments   metric = "TCP segments/s"      // of one observer
+	membersCPU metric = "members' CPU, cores" // that observers add
 
 	ofPeak     metric = "of the peak, %" // the metrics of -overload
 	recovered  metric = "back after, s"
@@ -39,16 +44,17 @@ const (
 )
 
 // metrics defines the order of output.
-var metrics = []metric{perSecond, cpuPerOp, p50, p99, took, late, commits, slower, received, resident, failed, clientCPU,
-	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
+var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, slower, lost, received, peakMemory, resident, failed, clientCPU,
+	segments, membersCPU, ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
 
 // result is one measurement.
 type result map[metric]float64
 
-// latencies adds the percentiles, and returns r.
+// latencies adds the percentiles and the longest, and returns r.
 func (r result) latencies(all []time.Duration) result {
 	slices.Sort(all)
 	r[p50], r[p99] = all[len(all)/2].Seconds()*1000, all[len(all)*99/100].Seconds()*1000
+	r[longest] = all[len(all)-1].Seconds() * 1000
 	return r
 }
 

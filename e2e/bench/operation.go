@@ -43,12 +43,15 @@ func keyAt(i int) []byte { return binary.BigEndian.AppendUint64([]byte("bench/k/
 
 const valueBytes = 256
 
-// value is what all puts write: random bytes.
-var value = func() []byte {
-	b := make([]byte, valueBytes)
+// value is what most puts write.
+var value = randomBytes(valueBytes)
+
+// randomBytes returns the same random bytes in each run.
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(b) // never fails
 	return b
-}()
+}
 
 func putOf(keys int) operation {
 	return operation{keys: keys, request: always(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: keyAt(0), Value: value}), check: rises}

@@ -146,10 +146,7 @@ func (s *system) term(t *experiment.T) (term uint64) {
 // flood sends requests at a rate per second, whether or not answers come. Half of them have a deadline of one second, and
 // half of five. It returns how many were answered in time, by the second in which the answer came.
 func flood(t *experiment.T, s *system, rate float64, length time.Duration) []int64 {
-	clients := make([]*clientv3.Client, 100)
-	for i := range clients {
-		clients[i] = s.only(s.server(i)).client(t)
-	}
+	clients := s.clients(t, 100)
 	var requests sync.WaitGroup
 	good, begin := make([]int64, length/time.Second), time.Now()
 	for i := range int(rate * length.Seconds()) {

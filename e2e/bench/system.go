@@ -39,11 +39,7 @@ func (s system) start(t *experiment.T, spec cluster.Spec) *system {
 }
 
 // fresh returns a measurement on a new cluster without TLS and users.
-func fresh(members int, m measure) measure {
-	return func(t *experiment.T, s *system) result {
-		return m(t, s.start(t, cluster.Spec{Size: members, Plain: true}))
-	}
-}
+func fresh(members int, m measure) measure { return setup{members: members}.fresh(m) }
 
 // addUser creates the user of the clients, who may use the keys of the workloads.
 func (s *system) addUser(t *experiment.T) {
@@ -111,6 +107,16 @@ func (s *system) client(t *experiment.T) *clientv3.Client {
 	client := must.Get(clientv3.New(config))
 	t.Cleanup(func() { client.Close() })
 	return client
+}
+
+// clients returns n clients that call the members in turn. Each has one member: a login on etcd is valid at other members
+// only later.
+func (s *system) clients(t *experiment.T, n int) []*clientv3.Client {
+	clients := make([]*clientv3.Client, n)
+	for i := range clients {
+		clients[i] = s.only(s.server(i)).client(t)
+	}
+	return clients
 }
 
 // dial returns the i-th of many connections, which ends with the experiment.

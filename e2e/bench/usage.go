@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"syscall"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // usage is what a system's members together, and this program, have used so far.
@@ -45,10 +47,36 @@ func (s *system) resident(t *experiment.T) (total float64) {
 	return total
 }
 
-// memory measures the resident memory of idle members.
-func memory(t *experiment.T, s *system) result {
-	s.rest(t)
-	return result{resident: s.resident(t)}
+// withPeak measures, and adds the highest anonymous memory of any member meanwhile, unless the measurement has its own. The
+// kernel's high-water mark would include the mapped store, which is only a cache.
+func (m measure) withPeak(t *experiment.T, s *system) result {
+	if s.Cluster == nil {
+		return m(t, s)
+	}
+	ctx, stop := context.WithCancel(t)
+	defer stop()
+	highest := make(chan uint64, 1)
+	go func() {
+		most := s.largest()
+		for retry.Sleep(ctx, 20*time.Millisecond) {
+			most = max(most, s.largest())
+		}
+		highest <- max(most, s.largest())
+	}()
+	r := m(t, s)
+	stop()
+	if _, ok := r[peakMemory]; !ok {
+		r[peakMemory] = float64(<-highest) / 1e6
+	}
+	return r
+}
+
+// largest returns the anonymous memory of the largest member that runs, in bytes.
+func (s *system) largest() (most uint64) {
+	for _, m := range s.Members {
+		_ = must.Catch(func() { most = max(most, statusOf(m.PID()).RssAnon) }) // some measurements kill members
+	}
+	return most
 }
 
 func statusOf(pid int) procfs.ProcStatus {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/wire"
@@ -24,10 +25,28 @@ type watchers struct {
 	latencies []time.Duration
 }
 
+// newWatchers returns watchers that wait for missing confirmations or events. So many goroutines may report an error.
+func newWatchers(receivers, missing int) *watchers {
+	return &watchers{done: make(chan error, receivers+1), missing: missing, sent: time.Now()}
+}
+
+// follow adds a watch of etcd's client, and returns when it is confirmed. The watch ends with the experiment.
+func (w *watchers) follow(t *experiment.T, client *clientv3.Client, key string, options ...clientv3.OpOption) {
+	responses := client.Watch(t, key, append(options, clientv3.WithCreatedNotify())...)
+	t.Check(expect(receive(t, responses).Created, "the confirmation of a watch"))
+	go func() {
+		var last clientv3.WatchResponse
+		for last = range responses {
+			w.take(false, len(last.Events))
+		}
+		w.done <- fmt.Errorf("a watch ended: %v", last.Err())
+	}()
+}
+
 // watch opens the streams, watches the keys that keyOf returns, and waits until all are confirmed. The watches end with
 // the experiment.
 func watch(t *experiment.T, s *system, streams, perStream, perConn int, keyOf func(i int) []byte) *watchers {
-	w := &watchers{done: make(chan error, streams+1), missing: streams * perStream}
+	w := newWatchers(streams, streams*perStream)
 	for first := 0; first < streams; first += perConn {
 		conn := s.dial(t, first/perConn)
 		for i := first; i < min(first+perConn, streams); i++ {
@@ -93,11 +112,29 @@ type events struct {
 	puts               *system // nil: the servers of the watches
 }
 
-// measure puts the key again each time all watches have received the event.
+// measure watches with the lean client.
 func (e events) measure(t *experiment.T, s *system) result {
 	const perConn = 10
-	key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
-	w := watch(t, s, e.streams, e.perStream, perConn, func(int) []byte { return []byte(key) })
+	key := newWatchedKey()
+	return e.deliver(t, s, key, watch(t, s, e.streams, e.perStream, perConn, func(int) []byte { return []byte(key) }))
+}
+
+// withEtcdClient watches with etcd's client, which has one stream on a connection.
+func (e events) withEtcdClient(t *experiment.T, s *system) result {
+	key, w := newWatchedKey(), newWatchers(e.streams*e.perStream, 0)
+	for _, client := range s.clients(t, e.streams) {
+		for range e.perStream {
+			w.follow(t, client, key)
+		}
+	}
+	return e.deliver(t, s, key, w)
+}
+
+// newWatchedKey returns a key for one measurement: a server that lags may still send events of the one before.
+func newWatchedKey() string { return fmt.Sprintf("bench/w/%08x", rand.Uint32()) }
+
+// deliver puts the key again each time all watches have received the event.
+func (e events) deliver(t *experiment.T, s *system, key string, w *watchers) result {
 	client := cmp.Or(e.puts, s).client(t)
 	rounds := func(d time.Duration) {
 		for begin := time.Now(); time.Since(begin) < d; {
@@ -113,6 +150,15 @@ func (e events) measure(t *experiment.T, s *system) result {
 	begin := s.usage(t)
 	rounds(s.duration)
 	return s.usage(t).since(begin, len(w.latencies)).latencies(w.latencies)
+}
+
+// besideWatches measures puts while other keys are watched.
+func besideWatches(puts load, watches int) measure {
+	return func(t *experiment.T, s *system) result {
+		const perStream, perConn = 100, 10
+		watch(t, s, watches/perStream, perStream, perConn, func(i int) []byte { return fmt.Appendf(nil, "bench/w/%06d", i) })
+		return puts.drive(t, s)
+	}
 }
 
 // idleWatches measures what a new member needs for connections with watches, all of different keys, that receive nothing.

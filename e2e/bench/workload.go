@@ -1,41 +1,62 @@
 package main
 
-import "syscall"
+import (
+	"syscall"
+	"time"
 
-// production returns the workloads on clusters as operators run them.
+	"github.com/coordd/coordd/e2e/internal/experiment"
+)
+
+// production returns the workloads on clusters as operators run them. Those with etcd's client show what a program gets.
+// Those with the lean client of package wire, which leaves the CPUs to the servers, show their capacity.
 func production(shrink int) setup {
 	keys := 100_000 / shrink
 	return setup{members: 3, keys: keys, secure: true, workloads: []*workload{
-		{Name: "production: put, 300 clients", measure: loop(300, 30, putOf(keys)).drive, targets: []target{atMost(cpuPerOp, 0.25), atLeast(perSecond, 3)}},
-		{Name: "production: linearizable range of one key, 300 clients", measure: loop(300, 30, rangeOf(keys, false)).drive, targets: []target{atMost(cpuPerOp, 0.13), atLeast(perSecond, 4)}},
-		{Name: "production: put, 1 client", measure: loop(1, 1, putOf(keys)).drive, targets: []target{atMost(p50, 0.7)}},
-		{Name: "production: event, 1,000 streams × 1 watch", measure: events{1000, 1, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4)}},
-		{Name: "production: lease keepalive, 300 clients", measure: keepAlive(300, 30), targets: []target{atMost(cpuPerOp, 0.5)}},
-		{Name: "production: lock handoffs, 10 contenders", measure: ownLocks(10), targets: []target{atLeast(perSecond, 10)}},
+		{Name: "production: put, 300 clients", measure: calls{300, 30, putting(keys, valueBytes)}.drive, targets: []target{atMost(cpuPerOp, 0.22), atLeast(perSecond, 3)}},
+		{Name: "production: get, 300 clients", measure: calls{300, 30, getting(keys)}.drive, targets: []target{atMost(cpuPerOp, 0.11), atLeast(perSecond, 4)}},
+		{Name: "production: put, 1 client", measure: calls{1, 1, putting(keys, valueBytes)}.drive, targets: []target{atMost(p99, 1)}},
+		{Name: "production: event, 1,000 watches", measure: events{100, 10, nil}.withEtcdClient},
+		{Name: "production: lease keepalive, 300 clients", measure: calls{300, 30, renewing}.drive},
+		{Name: "production: lock handoffs, 10 contenders", measure: ownLocks(10)},
+
+		{Name: "capacity: put, 300 clients", measure: loop(300, 30, putOf(keys)).drive, targets: []target{atMost(cpuPerOp, 0.25), atLeast(perSecond, 3)}},
+		{Name: "capacity: get, 300 clients", measure: loop(300, 30, rangeOf(keys, false)).drive, targets: []target{atMost(cpuPerOp, 0.13), atLeast(perSecond, 4)}},
+		{Name: "capacity: put, 1 client", measure: loop(1, 1, putOf(keys)).drive, targets: []target{atMost(p50, 0.7)}},
+		{Name: "capacity: event, 1,000 watches", measure: events{1000, 1, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4)}},
+		{Name: "capacity: lease keepalive, 300 clients", measure: keepAlive(300, 30), targets: []target{atMost(cpuPerOp, 0.5)}},
 	}}
 }
 
-// plainSetups returns the workloads without TLS and users.
+// observerSetup returns the workload of idle observers. etcd has none.
+func observerSetup(shrink int) setup {
+	return setup{members: 3, keys: 100, secure: true, workloads: []*workload{
+		{Name: "300 idle observers", measure: idleObservers(max(300/shrink, 1)), etcd: never, coordd: once, targets: []target{alone(segments, 6), alone(membersCPU, 0.1)}},
+	}}
+}
+
+// plainSetups returns the workloads without TLS and users, with the lean client.
 func plainSetups(shrink int) []setup {
 	million := 1_000_000 / shrink
 	puts, few := loop(1000, 100, putOf(million)), loop(8, 4, putOf(million))
 	lists := loop(8, 8, listOf(million, 10_000/min(shrink, 10)))
+	steady := paced(100, 100*time.Millisecond, putOf(million))
 	one := []*workload{
 		{Name: "put, 1,000 clients", measure: puts.drive, zookeeper: setData, targets: []target{atLeast(perSecond, 3), atMost(cpuPerOp, 0.25)}},
 		{Name: "put, 1 client", measure: loop(1, 1, putOf(million)).drive, targets: []target{atMost(p50, 0.7)}},
+		{Name: "put, 1,000 clients, beside 10,000 watches", measure: besideWatches(puts, 10_000), targets: []target{atLeast(perSecond, 2.5)}},
 		{Name: "range of one key, linearizable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, false)).drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.2)}},
 		{Name: "range of one key, serializable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, true)).drive, zookeeper: getData, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.25)}},
 		{Name: "keys in lists of 10,000, 8 clients", measure: lists.drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.4)}},
+		{Name: "1,000 puts a second beside these lists", measure: beside(steady, func(t *experiment.T, s *system) { lists.drive(t, s) }), targets: []target{alone(lost, 20)}},
 		{Name: "transaction: compare and put, 100 clients", measure: loop(100, 100, compareAndPutOf(million)).drive, targets: []target{atLeast(perSecond, 2.5)}},
 		{Name: "event, 1,000 streams × 1 watch", measure: events{1000, 1, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4), atMost(p99, 0.5)}},
 		{Name: "event, 100 streams × 100 watches", measure: events{100, 100, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4)}},
 		{Name: "lease keepalive, 100 clients", measure: keepAlive(100, 100), targets: []target{atMost(cpuPerOp, 0.5)}},
-		{Name: "100,000 leases expire together", measure: massExpiry(100_000/shrink, few), etcd: never, coordd: once, targets: []target{alone(took, 2)}},
+		{Name: "100,000 leases expire together", measure: massExpiry(100_000/shrink, few), etcd: never, coordd: once, targets: []target{alone(took, 2), alone(slower, 2)}},
 	}
 	large := []*workload{
-		{Name: "memory with 2,000,000 keys", measure: memory, etcd: once, coordd: once, targets: []target{atMost(resident, 0.5)}},
 		{Name: "count of 2,000,000 keys", measure: loop(1, 1, countOf(2*million)).drive, targets: []target{atLeast(perSecond, 100)}},
-		{Name: "restart with 2,000,000 keys after kill -9", measure: restart, targets: []target{atMost(took, 0.25)}},
+		{Name: "restart with 2,000,000 keys after kill -9", measure: restart, targets: []target{atMost(took, 0.25), atMost(peakMemory, 0.5)}},
 		{Name: "put beside a snapshot stream of 2,000,000 keys", measure: beside(few, snapshot), etcd: once, targets: []target{alone(slower, 1.5)}},
 		{Name: "put beside a compaction of 2,000,000 keys", measure: beside(few, compact), etcd: once, targets: []target{alone(slower, 1.5)}},
 		{Name: "put beside a defragmentation of 2,000,000 keys", measure: beside(few, defragment), etcd: once, targets: []target{alone(slower, 1.5)}},

@@ -44,7 +44,9 @@ func (b *bench) addZooKeeper(t *experiment.T, workloads []*workload, znodes int)
 		for _, w := range rows {
 			progress("%s: ZooKeeper", w.Name)
 			end := time.Now().Add(b.coordd.duration)
-			found := z.run(t, w.zookeeper, func() (int, bool) { return rand.IntN(znodes), time.Now().Before(end) })
+			found := measure(func(t *experiment.T, _ *system) result {
+				return z.run(t, w.zookeeper, func() (int, bool) { return rand.IntN(znodes), time.Now().Before(end) })
+			}).withPeak(t, z.system)
 			w.Results["ZooKeeper"] = append(w.Results["ZooKeeper"], found)
 		}
 	}
@@ -110,9 +112,7 @@ func (z *zookeeper) run(t *experiment.T, op zkOperation, next func() (znode int,
 		}
 	})
 	end, all := z.usage(t), slices.Concat(took...)
-	r := end.since(begin, len(all)).latencies(all)
-	r[resident] = z.resident(t)
-	return r
+	return end.since(begin, len(all)).latencies(all)
 }
 
 // The part of ZooKeeper's protocol that the load needs, from zookeeper.jute. Numbers are
