@@ -46,6 +46,7 @@ linters:
             - github.com/coordd/coordd/proto/coordv1
             - github.com/coordd/coordd/recipes/credentials
             - github.com/coordd/coordd/recipes/fence$
+            - github.com/coordd/coordd/recipes/input
             - github.com/coordd/coordd/recipes/internal/
             - github.com/coordd/coordd/recipes/retry
         fence: # A resource checks tokens without the lock library.
@@ -76,6 +77,7 @@ linters:
             - pkg: github.com/coordd/coordd/locksmith
             - pkg: github.com/coordd/coordd/recipes
           allow:
+            - github.com/coordd/coordd/recipes/input
             - github.com/coordd/coordd/recipes/retry
         api: # Requests reach the disk and other members through the cluster.
           list-mode: lax

@@ -62,9 +62,9 @@ func TestReleasedGoAPI(t *testing.T) {
 // shorten makes a line of apidiff begin with the directory of its package.
 var shorten = strings.NewReplacer("- package github.com/coordd/coordd/", "", "- ./", "")
 
-// isOfProgramOrSuite reports whether a change is in a part of the tree that has no importable package.
+// isOfProgramOrSuite reports whether a change is in a part of the tree that has no promised package.
 func isOfProgramOrSuite(change string) bool {
 	dir := change[:strings.IndexAny(change+":", ".:")]
 	top, _, _ := strings.Cut(dir, "/")
-	return top == "cmd" || top == "e2e" && dir != "e2e/cluster" && dir != "e2e/testenv"
+	return top == "cmd" || dir == "recipes/input" || top == "e2e" && dir != "e2e/cluster" && dir != "e2e/testenv"
 }

@@ -1,0 +1,158 @@
+package input
+
+import (
+	"fmt"
+	"math/big"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Units of a duration beyond those of package time. A change of the clocks does not change them.
+const (
+	day   = 24 * time.Hour
+	week  = 7 * day
+	month = 30 * day
+	year  = 365 * day
+)
+
+var durationUnits = map[time.Duration][]string{
+	time.Nanosecond:  {"ns", "nsec", "nanosecond", "nanoseconds"},
+	time.Microsecond: {"us", "µs", "μs", "usec", "microsecond", "microseconds"},
+	time.Millisecond: {"ms", "msec", "millisecond", "milliseconds"},
+	time.Second:      {"s", "sec", "secs", "second", "seconds"},
+	time.Minute:      {"m", "min", "mins", "minute", "minutes"},
+	time.Hour:        {"h", "hr", "hrs", "hour", "hours"},
+	day:              {"d", "day", "days"},
+	week:             {"w", "wk", "wks", "week", "weeks"},
+	month:            {"mo", "month", "months"},
+	year:             {"y", "yr", "yrs", "year", "years"},
+}
+
+// durationUnit returns the length of a unit, or 0.
+func durationUnit(name string) time.Duration {
+	for length, names := range durationUnits {
+		if slices.Contains(names, strings.ToLower(name)) {
+			return length
+		}
+	}
+	return 0
+}
+
+var (
+	// termPattern matches the first number and unit of a duration, and what joins it to the next.
+	termPattern = regexp.MustCompile(`^(?:([\d.,]+) ?|(?i:an?|one) )(\pL+),? ?(?:and )?`)
+	// stopwatchPattern matches 1:30 and 1:30:00.
+	stopwatchPattern = regexp.MustCompile(`^(\d+):([0-5]\d)(?::([0-5]\d))?$`)
+	// minutesPattern matches a number of minutes that could be months.
+	minutesPattern = regexp.MustCompile(`^(\d+) ?m$`)
+)
+
+const wantDuration = "a duration such as 30s, 90m, 12h or 7d"
+
+// Duration reads a length of time that is not negative, such as 90s, 10 min, 1d12h, 1.5 hours or 1w, and what
+// [time.ParseDuration] reads. A day has 24 hours, a month 30 days and a year 365. Only 0 needs no unit.
+func Duration(text string) (time.Duration, error) {
+	cleaned, err := value(text, wantDuration)
+	if err != nil {
+		return 0, err
+	}
+	if d, err := time.ParseDuration(cleaned); err == nil && !strings.HasPrefix(cleaned, "-") {
+		return d, nil
+	}
+	if n := decimal(cleaned); n != nil {
+		if n.Sign() == 0 {
+			return 0, nil
+		}
+		return 0, fmt.Errorf("%.60q needs a unit, such as %[2]ss, %[2]sm, %[2]sh or %[2]sd", text, cleaned)
+	}
+	if p := stopwatchPattern.FindStringSubmatch(cleaned); p != nil {
+		if p[3] == "" {
+			return 0, ambiguous(text, p[1]+"h"+p[2]+"m", p[1]+"m"+p[2]+"s")
+		}
+		cleaned = p[1] + "h" + p[2] + "m" + p[3] + "s"
+	}
+	return sumOfTerms(text, cleaned)
+}
+
+// sumOfTerms adds the numbers and units in rest, which is text after cleaning.
+func sumOfTerms(text, rest string) (time.Duration, error) {
+	sum := new(big.Rat)
+	for rest != "" {
+		term := termPattern.FindStringSubmatch(rest)
+		if term == nil {
+			return 0, invalid(text, wantDuration)
+		}
+		number, name := term[1], term[2]
+		if number == "" {
+			number = "1"
+		}
+		n, unit := decimal(number), durationUnit(name)
+		switch {
+		case n == nil || unit == 0:
+			return 0, invalid(text, wantDuration)
+		case name == "M": // months for systemd
+			return 0, ambiguous(text, number+" minutes", number+" months")
+		}
+		if err := checkSeparator(text, number, name); err != nil {
+			return 0, err
+		}
+		sum.Add(sum, n.Mul(n, big.NewRat(int64(unit), 1)))
+		rest = rest[len(term[0]):]
+	}
+	d, err := whole(text, sum)
+	return time.Duration(d), err
+}
+
+// DurationIn is [Duration] for a setting whose plain numbers have a unit, such as the seconds of a TTL.
+func DurationIn(text string, unit time.Duration) (time.Duration, error) {
+	cleaned, err := value(text, wantDuration)
+	if err != nil {
+		return 0, err
+	}
+	n := decimal(cleaned)
+	if n == nil {
+		return Duration(text)
+	}
+	if err := checkSeparator(text, cleaned, ""); err != nil {
+		return 0, err
+	}
+	d, err := whole(text, n.Mul(n, big.NewRat(int64(unit), 1)))
+	return time.Duration(d), err
+}
+
+// Retention is [Duration] for how long data are kept, where months are as likely as minutes. It refuses 6m and 36m.
+// Half an hour or more in steps of five, such as 90m, is minutes.
+func Retention(text string) (time.Duration, error) {
+	d, err := Duration(text)
+	if err != nil {
+		return 0, err
+	}
+	cleaned, _ := value(text, wantDuration) // Duration has checked it
+	if p := minutesPattern.FindStringSubmatch(cleaned); p != nil && d > 0 && (d < 30*time.Minute || d%(5*time.Minute) != 0) {
+		return 0, ambiguous(text, p[1]+" minutes", p[1]+" months")
+	}
+	return d, nil
+}
+
+// FormatDuration returns a duration in words, such as "1 day 12 hours". [Duration] reads it back.
+func FormatDuration(d time.Duration) string {
+	var terms []string
+	for _, unit := range []time.Duration{day, time.Hour, time.Minute, time.Second, time.Millisecond, time.Nanosecond} {
+		names := durationUnits[unit]
+		switch n := int64(d / unit); n {
+		case 0:
+		case 1:
+			terms = append(terms, "1 "+names[len(names)-2])
+		default:
+			terms = append(terms, strconv.FormatInt(n, 10)+" "+names[len(names)-1])
+		}
+		d %= unit
+	}
+	if terms == nil {
+		return "0 seconds"
+	}
+	return strings.Join(terms, " ")
+}

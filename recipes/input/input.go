@@ -1,0 +1,67 @@
+// Package input reads what people type: sizes, counts, durations, times, names and lists. All programs and both consoles
+// use it, so a spelling means the same everywhere.
+//
+// A parser accepts what people ordinarily write. A text with two readings is an [*AmbiguousError]. Errors quote the text
+// and say what to write; the caller adds the name of the flag or field.
+//
+// The package is outside an internal directory only because several top-level directories share it. Its API is not
+// promised, and may change in any release.
+package input
+
+import (
+	"fmt"
+	"strings"
+)
+
+// AmbiguousError is the error for a text that has two readings.
+type AmbiguousError struct {
+	Text     string
+	Readings [2]string // each in a spelling that has only this reading
+}
+
+func (e *AmbiguousError) Error() string {
+	return fmt.Sprintf("%.60q can mean %s or %s: write one of these", e.Text, e.Readings[0], e.Readings[1])
+}
+
+func ambiguous(text, first, second string) error {
+	return &AmbiguousError{text, [2]string{first, second}}
+}
+
+// maxValueBytes limits a size, count, duration or time.
+const maxValueBytes = 200
+
+// value returns a size, count, duration or time without what copying adds: quotes, hidden characters and runs of spaces.
+// want describes a correct value.
+func value(text, want string) (string, error) {
+	if len(text) > maxValueBytes {
+		return "", invalid(text, want)
+	}
+	cleaned, err := Clean(text)
+	if err != nil {
+		return "", fmt.Errorf("%.60q: %w", text, err)
+	}
+	cleaned = strings.Join(strings.Fields(unquote(cleaned)), " ")
+	switch {
+	case cleaned == "":
+		return "", fmt.Errorf("it is empty: give %s", want)
+	case strings.Contains(cleaned, " #"):
+		return "", fmt.Errorf("%.60q %s", text, hasComment)
+	}
+	return cleaned, nil
+}
+
+func invalid(text, want string) error { return fmt.Errorf("%.60q is not %s", text, want) }
+
+func tooLarge(text string) error { return fmt.Errorf("%.60q is too large", text) }
+
+// quotes has the straight quotes, and those that word processors make of them.
+const quotes = "\"'`“”„‘’‚«»"
+
+// unquote removes one pair of quotes around a text.
+func unquote(text string) string {
+	all := []rune(text)
+	if len(all) < 2 || !strings.ContainsRune(quotes, all[0]) || !strings.ContainsRune(quotes, all[len(all)-1]) {
+		return text
+	}
+	return string(all[1 : len(all)-1])
+}

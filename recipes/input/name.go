@@ -1,0 +1,59 @@
+package input
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+const hasComment = "has a comment, which counts as part of the value here: put it on a line of its own"
+
+var (
+	// placeholderPattern finds what a shell, a template or its reader should have replaced.
+	placeholderPattern = regexp.MustCompile(`\$[{(\pL_]|\{\{|\}\}|\{%|%\{|<%|^<.*>$|^\{.*\}$|^%\w+%$|^%\pL$|^@\w+@$`)
+	commentPattern     = regexp.MustCompile(`(?:^|\s)#|\s(?://|;)`)
+)
+
+// CheckName reports the signs that a name is not the one that was meant: a comment, quotes, a variable that nothing has
+// replaced, a list, or hidden characters. Such a name is still valid, and one that is in use must keep working: the caller
+// warns then, and refuses only a new one.
+func CheckName(name string) error {
+	if err := Hidden(name); err != nil {
+		return fmt.Errorf("%.60q: %w", name, err)
+	}
+	var problem string
+	switch {
+	case commentPattern.MatchString(name):
+		problem = hasComment
+	case placeholderPattern.MatchString(name):
+		problem = "has a variable that nothing has replaced: write its value"
+	case strings.Trim(name, quotes) != name:
+		problem = "has quotes, which count as part of the name here: leave them out"
+	case strings.TrimSpace(name) != name:
+		problem = "begins or ends with a space: leave it out"
+	case strings.ContainsAny(name, ",;") || unbracket(name) != name:
+		problem = "looks like a list: give one name"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%.60q %s", name, problem)
+}
+
+// Similar returns a name of the list that is not name, but that people take for the same: it differs only in case, or in
+// its dashes, underscores and spaces. It returns "" if there is none.
+func Similar(name string, names []string) string {
+	fold := func(r rune) rune {
+		if r == '_' || unicode.IsSpace(r) || unicode.Is(unicode.Pd, r) {
+			return '-'
+		}
+		return unicode.ToLower(r)
+	}
+	folded := strings.Map(fold, name)
+	for _, other := range names {
+		if other != name && strings.Map(fold, other) == folded {
+			return other
+		}
+	}
+	return ""
+}
