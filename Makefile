@@ -190,20 +190,20 @@ HOURS ?= 1
 soak: build disks ## faults drawn by one seed after the other, for HOURS (needs root)
 	$(GO) run ./e2e/faults -hours $(HOURS)
 
-bench: build peers ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about half an hour. ETCD=path for another etcd
-	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html
+bench: build peers ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd
+	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html -markdown bin/bench.md -chart bin/bench.svg
 
 pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes
 	$(GO) run ./e2e/bench -run '^(production|capacity: (put|get), 300|put, 1,000 clients$$|keys|transaction)' -pgo cmd/coordd/default.pgo
 
 bench-growth: build peers ## what operations cost as keys, waiters, history and users become more: bin/growth.html
-	$(GO) run ./e2e/bench -growth -pairs 3 -json bin/growth.json -html bin/growth.html
+	$(GO) run ./e2e/bench -growth -json bin/growth.json -html bin/growth.html
 
-bench-locks: build peers ## locks on coordd and on etcd, side by side, against what is claimed of them; about 4 minutes
-	$(GO) run ./e2e/bench -locks -pairs 3 -duration 2s
+bench-locks: build peers ## locks on coordd and on etcd, side by side, against what is claimed of them; about 7 minutes
+	$(GO) run ./e2e/bench -locks -duration 5s
 
 bench-fanout: build peers ## many connections and watches, with observers and with etcd's gRPC proxies: bin/fanout.html; SHRINK=10 for a quick run
-	$(GO) run ./e2e/bench -fanout -pairs 1 -shrink $(or $(SHRINK),1) -json bin/fanout.json -html bin/fanout.html
+	$(GO) run ./e2e/bench -fanout -pairs 1 -duration 5s -shrink $(or $(SHRINK),1) -json bin/fanout.json -html bin/fanout.html
 
 overload: ## ten times what a member can do, and appliers that stall for 30 s: what comes back, and when; four minutes
 	$(GO) run ./e2e/bench -overload -check

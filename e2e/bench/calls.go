@@ -36,16 +36,18 @@ func (c calls) drive(t *experiment.T, s *system) result {
 
 // atRate makes n calls, so many in a second. A server that falls behind still gets all: the result shows the lower rate.
 func (c calls) atRate(n int, rate float64) measure {
-	return func(t *experiment.T, s *system) result {
-		clients, begin := c.connect(t, s), time.Now()
-		return runCalls(t, s, clients, func(i int) bool {
-			if i >= n {
-				return false
-			}
-			t.Sleep(time.Duration(float64(i)/rate*float64(time.Second)) - time.Since(begin))
-			return true
-		})
-	}
+	return func(t *experiment.T, s *system) result { return runAtRate(t, s, c.connect(t, s), n, rate) }
+}
+
+func runAtRate(t *experiment.T, s *system, clients []func(i int), n int, rate float64) result {
+	begin := time.Now()
+	return runCalls(t, s, clients, func(i int) bool {
+		if i >= n {
+			return false
+		}
+		t.Sleep(time.Duration(float64(i)/rate*float64(time.Second)) - time.Since(begin))
+		return true
+	})
 }
 
 // connect connects to the members in turn, and returns the call of each client.

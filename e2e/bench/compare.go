@@ -30,6 +30,7 @@ type workload struct {
 
 	Results map[string][]result // by the name of the system
 	Error   string              `json:",omitempty"` // why measurements are missing
+	figures []figure            // set by the report
 }
 
 const once, never = 1, -1

@@ -72,6 +72,6 @@ func restart(t *experiment.T, s *system) result {
 		}
 		lasted := time.Since(begin)
 		s.rest(t)
-		return result{took: lasted.Seconds()}
+		return result{took: lasted.Seconds(), resident: s.resident(t)}
 	}).withPeak(t, s)
 }

@@ -22,6 +22,9 @@ func lockSetups() []setup {
 			{Name: name + ", recipes.Mutex", measure: contest{recipesLocks, contenders}.measure, targets: targets},
 		}
 	}
+	// On etcd a waiter reads once after each wake-up, and that read passes the keys of all earlier attempts until a compaction.
+	// Without contention, recipes cost the program more CPU time: their transaction also compares the epoch, and keeps a
+	// canceled call from leaving its key.
 	return []setup{{members: 1, workloads: slices.Concat(
 		both("lock handoffs, 2 contenders", 2),
 		both("lock handoffs, 10 contenders", 10),

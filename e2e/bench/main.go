@@ -1,16 +1,20 @@
 // Command bench runs coordd and etcd side by side and compares them with coordd's targets: first as
-// operators run them, with three members, TLS and users, then mostly one member without both. With
-// -locks it checks the claims about locks; with -growth it measures how costs grow with keys,
+// operators run them, with three members, TLS and users; then their memory under equal loads; then
+// mostly one member without TLS and users. The rows "production", "memory" and "limit" and the locks
+// use etcd's Go client, the others the lean client of package wire.
+//
+// With -locks it checks the claims about locks; with -growth it measures how costs grow with keys,
 // waiters, history and users; with -fanout it measures observers and etcd's gRPC proxies with many
-// clients; with -overload it sends up to ten times what a member can answer. Both sides sync every
-// acknowledged write to the disk. Measurements alternate between the systems, so that other load on the
-// machine affects both. The output shows medians and their ratios. Some rows also show ZooKeeper, if
-// it is installed.
+// clients; with -overload it sends up to ten times what a member can answer.
+//
+// Both sides sync every acknowledged write to the disk. Measurements alternate between the systems, so
+// that other load on the machine affects both. The output shows medians and their ratios. Only the rows
+// "memory" show memory at equal work: elsewhere the faster system has stored more, also in earlier rows.
+// Some rows also show ZooKeeper, if it is installed.
 package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -53,6 +57,8 @@ func run(t *experiment.T) {
 	check := flag.Bool("check", false, "exit 1 if a target is missed")
 	jsonFile := flag.String("json", "", "write all that was measured to this file")
 	htmlFile := flag.String("html", "", "write a page with all that was measured to this file")
+	markdownFile := flag.String("markdown", "", "write the medians to this file as Markdown tables")
+	chartFile := flag.String("chart", "", "draw the production puts and their memory into this SVG file")
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
 	flag.Parse()
 	b.etcd.duration = b.coordd.duration
@@ -81,14 +87,19 @@ func run(t *experiment.T) {
 	progress("")
 	r := b.report()
 	t.Check(r.print(os.Stdout))
-	if *jsonFile != "" {
-		t.Check(os.WriteFile(*jsonFile, must.Get(json.Marshal(r)), 0o644))
-	}
-	if *htmlFile != "" {
-		t.Check(os.WriteFile(*htmlFile, must.Get(r.page()), 0o644))
-	}
+	save(t, *jsonFile, r.json)
+	save(t, *htmlFile, r.page)
+	save(t, *markdownFile, r.markdown)
+	save(t, *chartFile, r.chart)
 	if *check && r.Met < r.Targets {
 		t.Fatalf("a target is missed")
+	}
+}
+
+// save writes a form of the report to a file, if one is named.
+func save(t *experiment.T, file string, form func() ([]byte, error)) {
+	if file != "" {
+		t.Check(os.WriteFile(file, must.Get(form()), 0o644))
 	}
 }
 

@@ -23,7 +23,7 @@ const (
 // calls at the same rate, which etcd must be able to follow.
 func memorySetup(shrink int) setup {
 	one, keys := setup{members: 1}, 100_000/shrink
-	large := calls{2, 2, putting(10, 1_000_000)}.atRate(300/shrink, 30)
+	large := calls{2, 2, putting(10, 1_000_000)}.atRate(max(230/shrink, 1), 30)
 	loads := []struct {
 		name    string
 		on      setup
@@ -31,9 +31,9 @@ func memorySetup(shrink int) setup {
 		most    float64 // times etcd's peak
 	}{
 		{"idle", one, idle, 1},
-		{"leases, locks, watches", one, locksAndWatches(20_000/shrink, 1500), 0.8},
+		{"leases, locks, watches", one, locksAndWatches(20_000/shrink, 1000), 0.8},
 		{"production puts", setup{members: 3, keys: keys, secure: true}, calls{300, 30, putting(keys, valueBytes)}.atRate(60_000/shrink, 3000), 0.6},
-		{"like Kubernetes", one, likeKubernetes(3000/shrink, 12_000/shrink, 800), 0.25},
+		{"like Kubernetes", one, likeKubernetes(2000/shrink, 10_000/shrink, 600), 0.25},
 		{"ten values of 1 MB", one, large, 0.15},
 	}
 	var compared, limited []*workload
@@ -47,12 +47,12 @@ func memorySetup(shrink int) setup {
 		})
 	}
 	const perTxn = 100
-	manyKeys := calls{20, 4, creating(perTxn)}.atRate(2_000_000/perTxn/shrink, 800)
-	fewKeys := calls{50, 5, putting(100, 1000)}.atRate(60_000/shrink, 6000)
+	manyKeys := calls{20, 4, creating(perTxn)}.atRate(2_000_000/perTxn/shrink, 500)
+	fewKeys := calls{50, 5, putting(100, 1000)}.atRate(60_000/shrink, 5000)
 	compared = append(compared,
 		&workload{Name: "memory: 2,000,000 keys", measure: one.fresh(manyKeys), etcd: once, coordd: once, targets: []target{atMost(peakMemory, 0.2)}},
 		&workload{Name: "memory: restart with 100 keys of 1 KB", measure: one.fresh(thenRestart(fewKeys)), etcd: once, coordd: once, targets: []target{atMost(peakMemory, 0.6)}},
-		&workload{Name: "memory: after ten values of 1 MB", measure: one.fresh(thenSettle(large)), etcd: once, coordd: once, targets: []target{alone(resident, 64)}},
+		&workload{Name: "memory: after ten values of 1 MB", measure: one.fresh(thenSettle(large)), etcd: never, coordd: once, targets: []target{alone(resident, 64)}},
 	)
 	return setup{workloads: append(compared, limited...)}
 }
@@ -116,11 +116,11 @@ func locksAndWatches(n int, rate float64) measure {
 	}}.atRate(n, rate)
 }
 
-// likeKubernetes writes objects of 10 KB in turn, each in a transaction that compares its revision. One watch gets all changes
+// likeKubernetes writes objects of 15 KB in turn, each in a transaction that compares its revision. One watch gets all changes
 // with the previous values. After each round, a client lists all objects in pages and compacts the round before.
 func likeKubernetes(objects, writes int, rate float64) measure {
 	const prefix, perPage = "bench/k/", 500
-	object := string(randomBytes(10_000))
+	object := string(randomBytes(15_000))
 	return func(t *experiment.T, s *system) result {
 		revisions := make([]atomic.Int64, objects)
 		var lastRound atomic.Int64 // the revision at its end

@@ -97,7 +97,7 @@ func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID)
 }
 
 // overload sends a multiple of the peak. With stalls, the members meanwhile apply nothing for stallLength. It returns how many
-// requests are answered in time, and how soon they are again.
+// requests are answered in time, and how soon they are again. Larger batches can raise that above the peak.
 func overload(t *experiment.T, s *system, peak, times float64, stalls bool) result {
 	length, from := phaseLength, 0 // second from which on members should answer
 	var stalling errgroup.Group

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	_ "embed"
+	"encoding/json"
 	"fmt"
 	"html/template"
 	"io"
@@ -24,6 +25,16 @@ type report struct {
 	Workloads    []*workload
 }
 
+// figure is all measurements of one metric in a workload.
+type figure struct {
+	metric                  metric
+	etcd, coordd, zookeeper []float64
+
+	target    string    // "": none
+	evaluated []float64 // what is compared with the target
+	met       bool
+}
+
 // report compares the measurements with the targets. Its table has the medians with the lowest and highest values, and the
 // ratios of the pairs. It must run in the source tree.
 func (b *bench) report() report {
@@ -31,33 +42,47 @@ func (b *bench) report() report {
 	r.Table = [][]string{{"workload", "figure", "etcd", "coordd", "coordd ÷ etcd", "ZooKeeper", "target", "met"}}
 	results := map[string]map[string][]result{}
 	for _, w := range b.done {
+		results[w.Name] = w.Results
+		w.figures = w.evaluate(results)
 		name := w.Name // only in its first line
-		results[name] = w.Results
 		if w.Error != "" {
 			r.Table, name = append(r.Table, []string{name, w.Error}), ""
 		}
-		for _, f := range metrics {
-			etcd, coordd := valuesOf(w.Results["etcd"], f), valuesOf(w.Results["coordd"], f)
-			zookeeper := valuesOf(w.Results["ZooKeeper"], f)
-			line := []string{name, string(f), spread(etcd), spread(coordd), spread(ratios(coordd, etcd)), spread(zookeeper), "", ""}
-			if i := slices.IndexFunc(w.targets, func(t target) bool { return t.metric == f }); i >= 0 {
-				t := w.targets[i]
-				values, met := t.evaluate(results[cmp.Or(t.against, w.Name)][t.system], w.Results["coordd"])
-				line[6] = t.String()
-				if met && w.Error == "" {
-					line[7] = "yes: " + spread(values)
-					r.Met++
-				} else if w.Results != nil {
-					line[7] = "NO: " + spread(values)
-				}
+		if len(w.figures) == 0 && w.Results == nil { // for -list
+			r.Table = append(r.Table, []string{name, "", "", "", "", "", "", ""})
+		}
+		for _, f := range w.figures {
+			verdict := ""
+			if f.target != "" {
 				r.Targets++
-			} else if !slices.ContainsFunc(slices.Concat(etcd, coordd), func(v float64) bool { return v != 0 }) {
-				continue
 			}
+			if f.met {
+				verdict = "yes: " + spread(f.evaluated)
+				r.Met++
+			} else if f.target != "" && w.Results != nil {
+				verdict = "NO: " + spread(f.evaluated)
+			}
+			line := []string{name, string(f.metric), spread(f.etcd), spread(f.coordd), spread(ratios(f.coordd, f.etcd)), spread(f.zookeeper), f.target, verdict}
 			r.Table, name = append(r.Table, line), ""
 		}
 	}
 	return r
+}
+
+// evaluate returns the figures that have a target or a value besides 0. results has those of all workloads by name.
+func (w *workload) evaluate(results map[string]map[string][]result) (figures []figure) {
+	for _, m := range metrics {
+		f := figure{metric: m, etcd: valuesOf(w.Results["etcd"], m), coordd: valuesOf(w.Results["coordd"], m), zookeeper: valuesOf(w.Results["ZooKeeper"], m)}
+		if i := slices.IndexFunc(w.targets, func(t target) bool { return t.metric == m }); i >= 0 {
+			t := w.targets[i]
+			f.evaluated, f.met = t.evaluate(results[cmp.Or(t.against, w.Name)][t.system], w.Results["coordd"])
+			f.target, f.met = t.String(), f.met && w.Error == ""
+		} else if !slices.ContainsFunc(slices.Concat(f.etcd, f.coordd), func(v float64) bool { return v != 0 }) {
+			continue
+		}
+		figures = append(figures, f)
+	}
+	return figures
 }
 
 func (b *bench) facts() string {
@@ -78,6 +103,8 @@ func (r report) print(w io.Writer) error {
 	}
 	return tw.Flush()
 }
+
+func (r report) json() ([]byte, error) { return json.Marshal(r) }
 
 //go:embed page.html
 var page string

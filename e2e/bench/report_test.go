@@ -35,6 +35,57 @@ func TestPageIsWellFormed(t *testing.T) {
 	}
 }
 
+func TestMarkdownHasMediansAndMissedTargets(t *testing.T) {
+	b := &bench{done: []*workload{{
+		Name: "puts", targets: []target{atLeast(perSecond, 3), alone(p99, 5)},
+		Results: map[string][]result{"etcd": of(perSecond, 1000, 500, 2000), "coordd": slices.Concat(of(perSecond, 2000, 4000, 3000), of(p99, 4))},
+	}}}
+	const want = `
+## puts
+
+| figure | etcd | coordd | ratio | target |
+|---|---|---|---|---|
+| per second | 1,000 | 3,000 | 2.00 | ≥ 3 × etcd, missed |
+| p99, ms |  | 4.00 |  | ≤ 5 |
+`
+	if text, err := b.report().markdown(); err != nil || !strings.HasSuffix(string(text), want) {
+		t.Errorf("got %v and\n%s\nwant at its end\n%s", err, text, want)
+	}
+}
+
+// TestChartIsToScale draws the workloads of make bench, with made-up results.
+func TestChartIsToScale(t *testing.T) {
+	r := report{Workloads: slices.Concat(production(1).workloads, memorySetup(1).workloads)}
+	if _, err := r.chart(); err == nil {
+		t.Error("a chart was drawn without results")
+	}
+	for _, w := range r.Workloads {
+		w.Results = map[string][]result{
+			"etcd":   {{perSecond: 1000, cpuPerOp: 100, peakMemory: 40, p99: 5}},
+			"coordd": {{perSecond: 2000, cpuPerOp: 10, peakMemory: 40, p99: 25}},
+		}
+	}
+	text, err := r.chart()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var svg struct {
+		Bars []struct {
+			Width float64 `xml:"width,attr"`
+		} `xml:"g>rect"`
+	}
+	if err := xml.Unmarshal(text, &svg); err != nil {
+		t.Fatal(err)
+	}
+	var widths []float64
+	for _, bar := range svg.Bars {
+		widths = append(widths, bar.Width)
+	}
+	if want := []float64{95, 190, 190, 19, 190, 190, 38, 190}; !slices.Equal(widths, want) {
+		t.Errorf("the bars have the lengths %v, want %v", widths, want)
+	}
+}
+
 // TestReportEvaluates covers a target against another workload, and a workload with an error.
 func TestReportEvaluates(t *testing.T) {
 	b := &bench{done: []*workload{

@@ -12,7 +12,7 @@ import (
 func production(shrink int) setup {
 	keys := 100_000 / shrink
 	return setup{members: 3, keys: keys, secure: true, workloads: []*workload{
-		{Name: "production: put, 300 clients", measure: calls{300, 30, putting(keys, valueBytes)}.drive, targets: []target{atMost(cpuPerOp, 0.22), atLeast(perSecond, 3)}},
+		{Name: headlinePuts, measure: calls{300, 30, putting(keys, valueBytes)}.drive, targets: []target{atMost(cpuPerOp, 0.22), atLeast(perSecond, 3)}},
 		{Name: "production: get, 300 clients", measure: calls{300, 30, getting(keys)}.drive, targets: []target{atMost(cpuPerOp, 0.11), atLeast(perSecond, 4)}},
 		{Name: "production: put, 1 client", measure: calls{1, 1, putting(keys, valueBytes)}.drive, targets: []target{atMost(p99, 1)}},
 		{Name: "production: event, 1,000 watches", measure: events{100, 10, nil}.withEtcdClient},
@@ -46,6 +46,7 @@ func plainSetups(shrink int) []setup {
 		{Name: "put, 1,000 clients, beside 10,000 watches", measure: besideWatches(puts, 10_000), targets: []target{atLeast(perSecond, 2.5)}},
 		{Name: "range of one key, linearizable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, false)).drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.2)}},
 		{Name: "range of one key, serializable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, true)).drive, zookeeper: getData, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.25)}},
+		// Lists slow down with each key that the rows above overwrite: its value then lies apart from its neighbors in the file.
 		{Name: "keys in lists of 10,000, 8 clients", measure: lists.drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.4)}},
 		{Name: "1,000 puts a second beside these lists", measure: beside(steady, func(t *experiment.T, s *system) { lists.drive(t, s) }), targets: []target{alone(lost, 20)}},
 		{Name: "transaction: compare and put, 100 clients", measure: loop(100, 100, compareAndPutOf(million)).drive, targets: []target{atLeast(perSecond, 2.5)}},
