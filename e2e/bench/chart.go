@@ -36,7 +36,7 @@ func (r report) chart() ([]byte, error) {
 	}{
 		{"Puts per second: more is better", headlinePuts, perSecond},
 		{"CPU time of a put, µs", headlinePuts, cpuPerOp},
-		{"Memory of a member at equal load, MB", headlineMemory, peakMemory},
+		{"Peak memory at equal load, MB", headlineMemory, peakMemory},
 		{"99th percentile of latency, ms", headlinePuts, p99},
 	} {
 		etcd, coordd := r.values(p.workload, "etcd", p.metric), r.values(p.workload, "coordd", p.metric)

@@ -65,7 +65,7 @@ func attach(t *experiment.T, s *system, n int, base int64) {
 // long after that second the last key is deleted.
 func massExpiry(leases int, puts load) measure {
 	return func(t *experiment.T, s *system) result {
-		const lead = 25 * time.Second // to create the leases
+		lead := s.duration + 15*time.Second // to measure the puts alone, and to create the leases
 		quiet := puts.drive(t, s)
 		due, client := time.Now().Add(lead), s.client(t)
 		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
