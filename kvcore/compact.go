@@ -48,6 +48,7 @@ func (s *Store) applyCompaction(r *pb.CompactionRequest) (*pb.CompactionResponse
 	case r.Revision > s.current.revision:
 		return nil, ErrFutureRevision
 	}
+	s.recall(r.Revision)
 	s.current.compact = r.Revision
 	c := &s.compaction
 	c.searching, c.from = true, nil

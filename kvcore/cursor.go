@@ -31,6 +31,7 @@ type WatchOptions struct {
 type Cursor struct {
 	store *Store
 	id    uint64 // distinguishes ranges with one start; for a single key, the position in its list. Guarded by registry.mu
+	needs int64  // no earlier revision is still to be read; 0: not in registry.lagging. Guarded by registry.mu
 	key   string
 	end   string // as in a range request: empty for a single key
 	start int64  // WatchOptions.StartRevision; 0: the revision after the current one
@@ -63,6 +64,8 @@ func (s *Store) Watch(o WatchOptions, ready func()) *Cursor {
 	}
 	// Register the cursor before loading the view, so that it learns of every later one.
 	s.watchers.add(c)
+	c.mu.Lock() // the registry may read the position already
+	defer c.mu.Unlock()
 	v := s.view.Load()
 	switch {
 	case c.start == 0:
@@ -71,7 +74,7 @@ func (s *Store) Watch(o WatchOptions, ready func()) *Cursor {
 		if c.start < v.compact {
 			c.compacted = v.compact
 		}
-		c.wake.Store(c.start) // the writer may have set a later revision
+		s.watchers.startInPast(c)
 	}
 	return c
 }
@@ -138,7 +141,7 @@ func (c *Cursor) CompactRevision() int64 {
 // events and more == false mean that the cursor is caught up, and ready will be called.
 //
 // A cursor opened below the compact revision gets ErrCompacted. So does a cursor that a
-// compaction has overtaken, if its next events have left the tail. The events are shared
+// compaction has overtaken, if it lags by more than the Options allow. The events are shared
 // with other cursors: do not modify them.
 func (c *Cursor) Next(maxBytes int) (events []*mvccpb.Event, more bool, err error) {
 	c.mu.Lock()

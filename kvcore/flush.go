@@ -36,6 +36,11 @@ func (s *Store) Flush() (index uint64, err error) {
 	}
 	durable, _ := v.backend.Applied()
 	if first == v.tail.next && len(changes) == 0 && v.applied.index == durable {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.trim() { // a cursor has caught up
+			s.publish()
+		}
 		return durable, nil
 	}
 	b := v.backend.Begin(v.applied.index, v.applied.term)
@@ -70,21 +75,4 @@ func (s *Store) Flush() (index uint64, err error) {
 	s.trim()
 	s.publish()
 	return v.applied.index, nil
-}
-
-// trim drops flushed chunks while the tail exceeds its limits.
-func (s *Store) trim() {
-	t := &s.current.tail
-	n := 0
-	for from := t.first; ; n++ {
-		events := s.flushed - from
-		if events < chunkEntries || int(events) <= s.options.RecentEvents && s.recent <= s.options.RecentBytes {
-			break
-		}
-		for range chunkEntries {
-			s.recent -= entryBytes(t.at(from))
-			from++
-		}
-	}
-	t.drop(n)
 }

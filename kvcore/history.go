@@ -79,7 +79,7 @@ func (r *readTxn) written(revision int64) writeInfo {
 // writeInfoOf is written without the bounds of the timeline.
 func (r *readTxn) writeInfoOf(revision int64) writeInfo {
 	none := writeInfo{author: author{kind: unknown}}
-	if i := r.tail.search(index.Revision{Main: revision + 1}); revision >= r.tail.floor && i > r.tail.first {
+	if i := r.tail.search(index.Revision{Main: revision + 1}); revision >= r.tail.floor && i > r.tail.first && r.tail.at(i-1).writeInfo != nil {
 		return *r.tail.at(i - 1).writeInfo
 	}
 	if !r.open() || !r.ok(r.stale) {

@@ -11,10 +11,11 @@ import (
 type registry struct {
 	count atomic.Int64 // number of cursors, read without mu
 
-	mu     sync.Mutex
-	keys   map[string][]*Cursor // the cursors of single keys
-	ranges *interval[*Cursor]
-	lastID uint64
+	mu      sync.Mutex
+	keys    map[string][]*Cursor // the cursors of single keys
+	ranges  *interval[*Cursor]
+	lastID  uint64
+	lagging []*Cursor // all that are not caught up, and some that were not a moment ago
 }
 
 func (g *registry) add(c *Cursor) {
@@ -29,6 +30,14 @@ func (g *registry) add(c *Cursor) {
 	}
 	c.id = uint64(len(g.keys[c.key]))
 	g.keys[c.key] = append(g.keys[c.key], c)
+}
+
+// startInPast notes that a new cursor has events from its start on.
+func (g *registry) startInPast(c *Cursor) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	c.wake.Store(c.start) // the writer may have set a later revision
+	g.lag(c, c.start)
 }
 
 func (g *registry) remove(c *Cursor) {
@@ -55,6 +64,7 @@ func (g *registry) wake(t *tail, first uint64) (woken []*Cursor) {
 		e := t.at(i)
 		mark := func(c *Cursor) {
 			if c.wants(e.tombstone) && c.mark(e.rev.Main) {
+				g.lag(c, e.rev.Main)
 				woken = append(woken, c)
 			}
 		}
@@ -72,6 +82,9 @@ func (g *registry) wakeAll(rev int64) (woken []*Cursor) {
 	defer g.mu.Unlock()
 	all := slices.Concat(slices.Collect(maps.Values(g.keys))...)
 	g.ranges.each(func(c *Cursor) { all = append(all, c) })
+	for _, c := range all {
+		g.lag(c, max(rev, c.start))
+	}
 	return slices.DeleteFunc(all, func(c *Cursor) bool { return !c.mark(max(rev, c.start)) })
 }
 

@@ -39,9 +39,12 @@ const (
 // Options bound the memory of a store.
 type Options struct {
 	// RecentEvents and RecentBytes limit the flushed history that stays in memory for
-	// watchers. The limit that is reached first counts, rounded to chunks of entries.
+	// watchers. The limit that is reached first counts.
 	RecentEvents int
 	RecentBytes  int
+	// SpareBytes limits the memory of the part of that history which no cursor has still to
+	// read. 0: no other limit than those above.
+	SpareBytes int
 
 	// IgnoreAlarms applies requests that an alarm would refuse. It is for entries of a log
 	// whose writer had other rules.
@@ -54,7 +57,7 @@ type Options struct {
 
 // Defaults returns the options for production.
 func Defaults() Options {
-	return Options{RecentEvents: 64 << 10, RecentBytes: 64 << 20}
+	return Options{RecentEvents: 64 << 10, RecentBytes: 64 << 20, SpareBytes: 1 << 20}
 }
 
 // Store is the state machine.
@@ -154,10 +157,10 @@ func Open(b backend.Backend, o Options) (*Store, error) {
 // adopt replaces the writer's state with the loaded one, and publishes it.
 func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.tree, s.current, s.journal, s.lastWrite = st.tree, st.view, st.journal, new(writeInfo)
-	s.current.tail, s.current.backend = tail{floor: st.revision + 1}, b
+	s.current.tail, s.current.backend = newTail(st.revision), b
 	s.useLimits(st.limits)
 	s.saved = st.loans
-	s.pending, s.flushed, s.recent, s.recentChain = nil, 0, 0, links{}
+	s.pending, s.flushed, s.recent, s.recentChain = nil, s.current.tail.next, 0, links{}
 	if st.applied.chain != 0 {
 		s.recentChain.add(st.applied.index, st.applied.chain)
 	}

@@ -14,53 +14,92 @@ import (
 // entry is a record in memory.
 type entry struct {
 	rev       index.Revision
-	key       []byte // within data
+	key       []byte // within data, unless the record was read from the backend
 	data      []byte
 	tombstone bool
-	writeInfo *writeInfo                   // shared by consecutive records
+	writeInfo *writeInfo                   // shared by consecutive records; nil if the record was read from the backend
 	event     atomic.Pointer[mvccpb.Event] // created by the first cursor that needs it, shared by all
 }
 
-// chunkEntries is a compromise: each chunk is an allocation, and the tail drops only whole chunks.
+// chunkEntries is a compromise: each chunk is an allocation, and the tail copies one when it drops a part of it.
 const chunkEntries = 256
 
 type chunk [chunkEntries]entry
 
 // tail is the newest part of the revision log: all records that are not in the backend
-// yet, and before them some that are. Entries are numbered from the opening of the store.
+// yet, and before them some that are. Entries have consecutive sequence numbers.
 //
 // The writer appends in place, after the entries that readers know. So a copy of a tail
-// is an immutable view of its entries. Chunks are dropped from the front, in a new list.
+// is an immutable view of its entries. Changes at the front make a new list of chunks.
 type tail struct {
 	chunks []*chunk
-	first  uint64 // sequence number of the first entry of the first chunk
+	first  uint64 // sequence number of the first entry; the slots before it in its chunk are empty
 	next   uint64 // of the next entry to be appended
 	floor  int64  // lowest main revision that the tail holds completely
 }
 
+// newTail returns an empty tail after a revision.
+func newTail(revision int64) tail {
+	const first = 1 << 40 // leaves numbers for prepend
+	return tail{first: first, next: first, floor: revision + 1}
+}
+
 func (t *tail) at(sequence uint64) *entry {
-	i := sequence - t.first
-	return &t.chunks[i/chunkEntries][i%chunkEntries]
+	return &t.chunks[sequence/chunkEntries-t.first/chunkEntries][sequence%chunkEntries]
 }
 
 // append returns the next entry for the writer to fill.
 func (t *tail) append() *entry {
-	if t.next-t.first == uint64(len(t.chunks))*chunkEntries {
+	if t.next/chunkEntries-t.first/chunkEntries == uint64(len(t.chunks)) {
 		t.chunks = append(t.chunks, new(chunk))
 	}
 	t.next++
 	return t.at(t.next - 1)
 }
 
-// drop removes the oldest n chunks.
-func (t *tail) drop(n int) {
-	if n == 0 {
+// dropBefore removes the entries before a sequence number.
+func (t *tail) dropBefore(sequence uint64) {
+	if sequence == t.first {
 		return
 	}
-	last := t.at(t.first + uint64(n)*chunkEntries - 1).rev.Main
-	t.floor = last + 1
-	t.first += uint64(n) * chunkEntries
-	t.chunks = slices.Clone(t.chunks[n:])
+	old := *t
+	t.floor = t.at(sequence-1).rev.Main + 1
+	t.chunks = slices.Clone(t.chunks[sequence/chunkEntries-t.first/chunkEntries:])
+	t.first = sequence
+	t.ownFirstChunk(&old)
+}
+
+// prepend adds the records before the first entry. The tail is then complete from the main revision floor on.
+func (t *tail) prepend(records []entry, floor int64) {
+	old := *t
+	t.chunks = slices.Clone(t.chunks)
+	t.ownFirstChunk(&old)
+	for i := len(records) - 1; i >= 0; i-- {
+		if t.first%chunkEntries == 0 {
+			t.chunks = slices.Insert(t.chunks, 0, new(chunk))
+		}
+		t.first--
+		t.at(t.first).set(&records[i])
+	}
+	t.floor = floor
+}
+
+// ownFirstChunk replaces a first chunk that has slots before the first entry. The copy has nothing in these slots, and
+// readers of the old tail do not share it.
+func (t *tail) ownFirstChunk(old *tail) {
+	if t.first%chunkEntries == 0 {
+		return
+	}
+	t.chunks[0] = new(chunk)
+	for i := t.first; i < t.next && i%chunkEntries != 0; i++ {
+		t.at(i).set(old.at(i))
+	}
+}
+
+// set makes e a copy of another entry.
+func (e *entry) set(from *entry) {
+	e.rev, e.key, e.data, e.tombstone, e.writeInfo = from.rev, from.key, from.data, from.tombstone, from.writeInfo
+	e.event.Store(from.event.Load())
 }
 
 // search returns the sequence number of the first entry at or after rev. It starts at the
