@@ -83,7 +83,7 @@ func appendToLog(t *testing.T, cfg *Config, kind raftpb.EntryType, req proto.Mes
 			t.Fatal(err)
 		}
 	}
-	index := recovered.Snapshot.Index + uint64(len(recovered.Entries)) + 1
+	index := recovered.LastIndex() + 1
 	entry := &raftpb.Entry{Type: kind.Enum(), Index: new(index), Term: new(uint64(2)), Data: data}
 	hard := &raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(0)), Commit: new(uint64(1))}
 	if err := log.Save(hard, []*raftpb.Entry{entry}, true); err != nil {

@@ -19,10 +19,9 @@ var rafts = []mutant{
 `, `	l.pending.hard = stateOf(hs)
 `}),
 	mutate("wal/replaced-entries-return", "entries that a new leader has replaced return after a restart", walCrash,
-		edit{"coordd/internal/storage/wal/replay.go", `		r.entries = append(r.entries[:keep], e)`, `		rest := append([]*raftpb.Entry(nil), r.entries[min(keep+1, uint64(len(r.entries))):]...)
-		r.entries = append(append(r.entries[:keep], e), rest...)`},
-		edit{"coordd/internal/storage/wal/replay.go", `		clear(r.entries[keep:])
-`, ``}),
+		edit{"coordd/internal/storage/wal/read.go", `	d.locations = append(d.locations[:index-1-d.before], at)`, `	if index-1-d.before == uint64(len(d.locations)) {
+		d.locations = append(d.locations, at)
+	}`}),
 	mutate("wal/chain-unchecked", "the checksum of a frame is not checked",
 		test{crashTest, "./coordd/internal/storage/wal", "TestEveryByteDamaged"},
 		edit{"coordd/internal/storage/wal/format.go", `want := le.Uint32(b[frameChainOffset:]); next.chain != want {`, `want := le.Uint32(b[frameChainOffset:]); false {`}),
@@ -97,8 +96,8 @@ var rafts = []mutant{
 		ReadOnlyOption:            raft.ReadOnlyLeaseBased,
 `}),
 	mutate("sim/read-before-applied", "a read is answered before its read index is applied", simulation,
-		edit{"coordd/internal/cluster/raftnode/applier.go", `		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`, `		n.reads.release(entries[a.next].GetIndex())
-		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`}),
+		edit{"coordd/internal/cluster/raftnode/applier.go", `		if n.cfg.StateMachine.Unflushed() > n.cfg.Memory.Unflushed {`, `		n.reads.release(entries[a.next].GetIndex())
+		if n.cfg.StateMachine.Unflushed() > n.cfg.Memory.Unflushed {`}),
 	mutate("sim/disruptive-leader", "a leader without a quorum does not step down", simulation,
 		edit{"coordd/internal/cluster/raftnode/node.go", `		CheckQuorum:               true,
 `, ``}),

@@ -68,6 +68,9 @@ func newConfig(r *rand.Rand) config {
 		pretendUnflushed:  r.IntN(4) == 0,
 		preferWholeStores: r.IntN(3) == 0,
 	}
+	c.node.Memory = raftnode.DefaultMemory()
+	c.node.Memory.Cache = c.node.CatchUpBytes / 64 // followers that lag get entries from the disk
+	c.store.SpareBytes = c.node.Memory.Cache
 	c.Operations = some(r, allOperations)
 	c.Kinds = some(r, allKinds)
 	c.observers = r.IntN(maxObservers + 1)

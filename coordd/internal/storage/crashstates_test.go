@@ -390,10 +390,14 @@ func (j *checker) replay(s *Storage) error {
 	if applied < s.Recovered.Snapshot.Index {
 		return fmt.Errorf("the store ends at entry %d, but the log begins after %v", applied, s.Recovered.Snapshot)
 	}
-	if last := s.Recovered.Snapshot.Index + uint64(len(s.Recovered.Entries)); last < applied {
+	if last := s.Recovered.LastIndex(); last < applied {
 		return fmt.Errorf("the log ends at entry %d, but the store has applied entry %d", last, applied)
 	}
-	for _, e := range s.Recovered.Entries {
+	entries, err := s.Log.Entries(s.Recovered.Snapshot.Index+1, s.Recovered.LastIndex()+1)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
 		index := e.GetIndex()
 		if index >= uint64(len(j.log.data)) || !bytes.Equal(e.GetData(), j.log.data[index]) || e.GetTerm() != termAt(index) {
 			return fmt.Errorf("the log has an entry %d that the member never saved", index)

@@ -34,7 +34,7 @@ func (s *Storage) force() error {
 		return err
 	}
 	self.Name, self.PeerUrls = s.Name, urls
-	if err := s.Store.Force(self, s.lastIndex()); err != nil {
+	if err := s.Store.Force(self, s.Recovered.LastIndex()); err != nil {
 		return fmt.Errorf("coordd: force a new cluster: %w", err)
 	}
 	if s.Joins() {

@@ -94,7 +94,7 @@ func (s *Storage) soleVoterCause() identity.SoleVoterCause {
 
 // dropIfNeverUsed makes a machine that was started once, but never got a write, one without data.
 func (s *Storage) dropIfNeverUsed() (dropped bool, err error) {
-	if applied, _ := s.Store.Applied(); applied != s.lastIndex() || s.Store.Revision() > 1 || len(s.Store.Members()) > 1 {
+	if applied, _ := s.Store.Applied(); applied != s.Recovered.LastIndex() || s.Store.Revision() > 1 || len(s.Store.Members()) > 1 {
 		return false, nil
 	}
 	if err := s.release(); err != nil {
@@ -124,7 +124,7 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 	}
 	self, members := s.Describe(false), s.Store.Members()
 	d := identity.Decide(identity.Member{
-		Self: self, Members: members, LastIndex: s.lastIndex(), SoleVoterCause: s.soleVoterCause(),
+		Self: self, Members: members, LastIndex: s.Recovered.LastIndex(), SoleVoterCause: s.soleVoterCause(),
 		Proven: s.address.Proven, Displaced: s.address.Displaced,
 		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
 		Confirmed: member.ShareAddress(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,

@@ -171,10 +171,8 @@ func (r *rebuild) restartLog(p wal.Position) error {
 		return err
 	}
 	held := recovered.Snapshot.Term
-	if at := int(p.Index - recovered.Snapshot.Index); at > len(recovered.Entries) {
-		held = 0 // no entry has term 0
-	} else if at > 0 {
-		held = recovered.Entries[at-1].GetTerm()
+	if p.Index > recovered.Snapshot.Index {
+		held, _, _ = log.Stat(p.Index) // 0 if the log lacks the entry: no entry has that term
 	}
 	if held != p.Term {
 		err = log.SaveSnapshot(p)

@@ -32,8 +32,8 @@ func (s *Storage) recover() (err error) {
 		return err
 	}
 	// A damaged last frame looks like a torn write that nobody acknowledged, but applied entries were acknowledged.
-	if applied, _ := s.Store.Applied(); applied > s.lastIndex() {
-		return fmt.Errorf("coordd: the log ends at entry %d, but the store has applied entry %d", s.lastIndex(), applied)
+	if applied, _ := s.Store.Applied(); applied > s.Recovered.LastIndex() {
+		return fmt.Errorf("coordd: the log ends at entry %d, but the store has applied entry %d", s.Recovered.LastIndex(), applied)
 	}
 	if torn := s.Recovered.TornBytes; torn > 0 {
 		s.Logger.Warn("removed an unfinished write from the end of the log; it was never acknowledged", "bytes", torn)
@@ -64,11 +64,6 @@ func (s *Storage) examine() error {
 		return fmt.Errorf("coordd: %w", err)
 	}
 	return nil
-}
-
-// lastIndex returns the index at which the log ended when it was opened.
-func (s *Storage) lastIndex() uint64 {
-	return s.Recovered.Snapshot.Index + uint64(len(s.Recovered.Entries))
 }
 
 // VoidLog records durably that the log must not be used again, because of cause. It returns the error for the operator.

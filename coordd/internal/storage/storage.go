@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,9 +34,10 @@ var (
 
 // Config says where the data of a machine are, and who the machine is.
 type Config struct {
-	Dir      datadir.Layout
-	FS       disk.FS
-	InMemory bool // for an observer: keep the copy in memory
+	Dir          datadir.Layout
+	FS           disk.FS
+	InMemory     bool           // for an observer: keep the copy in memory
+	StoreOptions kvcore.Options // zero: [kvcore.Defaults]
 	// A simulation sets these. The zero values stand for bbolt and for [wal.Defaults].
 	OpenStore  func(path string) (backend.Backend, error)
 	LogOptions wal.Options
@@ -201,7 +203,7 @@ func (s *Storage) installer() snap.Installer {
 	case s.InMemory:
 		open = func(string) (backend.Backend, error) { return backend.NewMemory(), nil }
 	}
-	return snap.Installer{Snaps: s.Snaps, Options: kvcore.Defaults(), Open: open, Records: s.Log == nil}
+	return snap.Installer{Snaps: s.Snaps, Options: cmp.Or(s.StoreOptions, kvcore.Defaults()), Open: open, Records: s.Log == nil}
 }
 
 func (s *Storage) logOptions() wal.Options {

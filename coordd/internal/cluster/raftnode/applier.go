@@ -12,9 +12,7 @@ import (
 
 const (
 	// flushBytes is how much applied state starts a flush before FlushInterval has passed.
-	flushBytes = 16 << 20
-	// maxUnflushedBytes is how much applied state makes the applier wait for a flush.
-	maxUnflushedBytes = 128 << 20
+	flushBytes = 4 << 20
 	// maxUnreportedBytes bounds the applied entries that raft was not told about. Raft hands out at most
 	// maxApplyBytes beyond the applied index that it knows.
 	maxUnreportedBytes = maxApplyBytes / 8
@@ -63,7 +61,7 @@ func (n *Node) applyMessage(m *raftpb.Message) (done bool, err error) {
 		if e.GetIndex() <= n.installing.Load() { // the snapshot being installed has this entry
 			continue
 		}
-		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {
+		if n.cfg.StateMachine.Unflushed() > n.cfg.Memory.Unflushed {
 			notify(n.flushNow) // the flush wakes the applier
 			return false, nil
 		}

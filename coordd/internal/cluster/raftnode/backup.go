@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"fmt"
-	"math"
 
 	"github.com/coordd/coordd/proto/coordpb"
 	"go.etcd.io/raft/v3/raftpb"
@@ -30,12 +29,13 @@ func TimeOf(e *raftpb.Entry) int64 {
 	return header.TimeMillis
 }
 
-// Entries returns the entries after one index up to another, which this node must have applied. ok is false if the log no
-// longer has them all. Do not modify them.
+// Entries returns the entries after one index up to another, which this node must have applied. Of many, it returns only
+// the first ones. ok is false if the log no longer has them. Do not modify them.
 func (n *Node) Entries(after, upTo uint64) (entries []*raftpb.Entry, ok bool) {
+	n.backupRead.Store(new(n.cfg.Now()))
 	if n.replacingLog() {
 		return nil, false
 	}
-	entries, err := n.entries.Entries(after+1, upTo+1, math.MaxUint64)
+	entries, err := n.entries.Entries(after+1, upTo+1, maxMessageBytes)
 	return entries, err == nil
 }

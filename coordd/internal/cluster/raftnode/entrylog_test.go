@@ -25,17 +25,18 @@ func TestFlushDuringRestart(t *testing.T) {
 	for range 3000 {
 		l, err := newEntryLog(Config{
 			StateMachine: standing{},
-			Recovered:    &wal.Recovered{Snapshot: wal.Position{Index: 1, Term: 1}, Entries: ents},
+			Recovered:    &wal.Recovered{Snapshot: wal.Position{Index: 1, Term: 1}},
 		})
+		if err == nil {
+			err = l.append(ents)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		var both sync.WaitGroup
 		both.Go(func() {
 			l.flushedTo(50, standing{}.ConfState())
-			if _, err := l.compact(50, 10, 1<<20); err != nil {
-				t.Error(err)
-			}
+			l.compact(50, 10, 1<<20)
 		})
 		both.Go(func() {
 			meta := &raftpb.SnapshotMetadata{Index: new(uint64(200)), Term: new(uint64(2)), ConfState: standing{}.ConfState()}

@@ -142,6 +142,8 @@ type NoLog struct{}
 func (NoLog) Save(*raftpb.HardState, []*raftpb.Entry, bool) error { return nil }
 func (NoLog) SaveSnapshot(wal.Position) error                     { return nil }
 func (NoLog) Release(uint64) error                                { return nil }
+func (NoLog) Stat(uint64) (uint64, int, error)                    { return 0, 0, wal.ErrNoEntry }
+func (NoLog) Entries(_, _ uint64) ([]*raftpb.Entry, error)        { return nil, wal.ErrNoEntry }
 func (NoLog) Collectors() []prometheus.Collector                  { return nil }
 
 // raftState returns the configuration that raft uses for the store's cs. An observer is a learner there, because raft

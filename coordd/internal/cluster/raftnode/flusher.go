@@ -47,17 +47,42 @@ func (n *Node) flush() error {
 	close(flushed)
 	if !idle {
 		n.metrics.flush.Observe(n.cfg.Now().Sub(begin).Seconds())
-		notify(n.applies.wake) // the applier may wait for this flush
 	}
+	notify(n.applies.wake) // the applier may wait for this flush, even if the one before has written its changes
 	n.entries.flushedTo(index, n.cfg.StateMachine.ConfState())
 	// When raft campaigns, it searches the entries beyond its known applied index for configuration changes.
 	// It panics if they are gone.
-	released, err := n.entries.compact(min(index, n.reported.Load()), n.cfg.CatchUpEntries, n.cfg.CatchUpBytes)
-	if err != nil {
-		return err
-	}
-	n.release.Store(released)
+	n.release.Store(n.entries.compact(min(index, n.reported.Load()), n.cfg.CatchUpEntries, n.catchUpBytes()))
+	n.evict()
 	return nil
+}
+
+// catchUpBytes returns how much of the log to keep. An observer keeps it in memory, so only for somebody who reads it.
+func (n *Node) catchUpBytes() int {
+	switch {
+	case !n.cfg.Observer:
+		return n.cfg.CatchUpBytes
+	case n.hasReaders():
+		return min(n.cfg.CatchUpBytes, n.cfg.Memory.ObserverLog)
+	}
+	return min(n.cfg.CatchUpBytes, n.cfg.Memory.Cache)
+}
+
+// evict frees the memory of applied entries, which the write-ahead log has too. An observer has no such log.
+func (n *Node) evict() {
+	if !n.cfg.Observer {
+		n.entries.evict(n.reported.Load(), n.cfg.Memory.Cache)
+	}
+}
+
+// hasReaders reports whether an observer or a backup follows the log of this node.
+func (n *Node) hasReaders() bool {
+	for range n.feeds.Range {
+		return true
+	}
+	const backupPause = time.Minute // a backup that is silent for longer has ended
+	last := n.backupRead.Load()
+	return last != nil && n.cfg.Now().Sub(*last) < backupPause
 }
 
 // AwaitFlush returns after the backend has everything that the state machine did before the call: applied

@@ -11,7 +11,7 @@ import (
 
 // If the caller of a waiting request gives up, the request must not get into any log.
 func TestAbandonedRequestsAreNotProposed(t *testing.T) {
-	p := newProposals()
+	p := newProposals(DefaultMemory().Waiting)
 	staying, gone := t.Context(), func() context.Context {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

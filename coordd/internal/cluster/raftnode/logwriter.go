@@ -84,6 +84,7 @@ func (n *Node) save(hs *raftpb.HardState, ents []*raftpb.Entry, sync bool) error
 	if took := n.cfg.Now().Sub(begin); took >= slowWrite {
 		n.cfg.Logger.Warn("slow write to the log; the disk is overloaded", "took", took, "entries", len(ents))
 	}
+	n.evict()
 	return n.entries.append(ents)
 }
 

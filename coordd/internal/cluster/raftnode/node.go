@@ -63,18 +63,21 @@ type Log interface {
 	Save(hs *raftpb.HardState, entries []*raftpb.Entry, sync bool) error
 	SaveSnapshot(wal.Position) error
 	Release(upTo uint64) error
+	Stat(index uint64) (term uint64, dataBytes int, err error)
+	Entries(lo, hi uint64) ([]*raftpb.Entry, error)
 	Collectors() []prometheus.Collector
 }
 
-// Config configures a Node. Every field is required.
+// Config configures a Node. Every field but Memory is required.
 type Config struct {
 	ID             uint64
 	Tick           time.Duration // also the interval of a leader's heartbeats
 	ElectionTicks  int           // election timeout, in ticks; greater than 1
 	PreVote        bool          // before an election, ask whether it can be won
 	RequestTimeout time.Duration // a request that waits longer fails with ErrTimeout
-	CatchUpBytes   int           // bytes of log kept in memory and on disk for lagging followers
+	CatchUpBytes   int           // bytes of log kept for lagging followers
 	CatchUpEntries uint64        // the same limit in entries; the lower limit applies
+	Memory         Memory        // zero: DefaultMemory
 	// CompactLimit bounds one compaction step: the keys that it examines between two entries, or the records
 	// that it removes between two flushes.
 	CompactLimit int
@@ -145,6 +148,8 @@ type Node struct {
 
 	voters atomic.Pointer[raftpb.ConfState] // as raft has them; written by loop
 
+	backupRead atomic.Pointer[time.Time] // of the last call of Entries
+
 	leadership atomic.Pointer[leadership] // loop ends and replaces it when the leader or the term changes
 
 	fatal sync.Once
@@ -159,10 +164,9 @@ const (
 	maxMessageBytes = 1 << 20
 	// maxApplyBytes bounds committed entries handed to the applier at a time.
 	maxApplyBytes = 8 << 20
-	// maxUncommittedBytes bounds a leader's log beyond the commit index.
-	maxUncommittedBytes = 256 << 20
+	// maxCommandBytes bounds one request.
+	maxCommandBytes     = 64 << 20
 	maxInflightMessages = 512
-	maxInflightBytes    = 64 << 20
 )
 
 // Start starts the member and its goroutines.
@@ -199,6 +203,9 @@ func newNode(cfg Config) (*Node, error) {
 	if cfg.Observer {
 		cfg.Log, cfg.Recovered = NoLog{}, &wal.Recovered{Snapshot: wal.Position{Index: applied, Term: appliedTerm}}
 	}
+	if cfg.Memory == (Memory{}) {
+		cfg.Memory = DefaultMemory()
+	}
 	entries, err := newEntryLog(cfg)
 	if err != nil {
 		return nil, err
@@ -212,9 +219,9 @@ func newNode(cfg Config) (*Node, error) {
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxMessageBytes,
 		MaxCommittedSizePerReady:  maxApplyBytes,
-		MaxUncommittedEntriesSize: maxUncommittedBytes,
+		MaxUncommittedEntriesSize: uint64(cfg.Memory.Uncommitted),
 		MaxInflightMsgs:           maxInflightMessages,
-		MaxInflightBytes:          maxInflightBytes,
+		MaxInflightBytes:          uint64(max(cfg.Memory.Inflight, maxMessageBytes)),
 		CheckQuorum:               true,
 		PreVote:                   cfg.PreVote,
 		StepDownOnRemoval:         true,
@@ -228,7 +235,7 @@ func newNode(cfg Config) (*Node, error) {
 		cfg:       cfg,
 		raw:       raw,
 		entries:   entries,
-		proposals: newProposals(),
+		proposals: newProposals(cfg.Memory.Waiting),
 		reads:     newReads(),
 		metrics:   newMetrics(),
 		appends:   newQueue(),

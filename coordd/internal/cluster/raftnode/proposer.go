@@ -17,17 +17,15 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-const (
-	// maxWaiting and maxWaitingBytes bound the requests that wait to be proposed.
-	maxWaiting      = 64 << 10
-	maxWaitingBytes = 64 << 20
-)
+// maxWaiting bounds the requests that wait to be proposed.
+const maxWaiting = 64 << 10
 
 // batch is a group of requests that share one raft entry.
 type batch struct {
 	sequence uint64
 	term     uint64 // term of the proposal, unless it is a change
 	requests []*request
+	bytes    int // of their commands
 
 	change                      *raftpb.ConfChange // proposed again until it is applied; nil for normal requests
 	proposed, applying, applied time.Time          // the last one of each step; zero until then
@@ -36,19 +34,21 @@ type batch struct {
 // proposals are this member's waiting and proposed requests. Many waiting requests share one entry:
 // see gather.
 type proposals struct {
-	origin  uint64 // random number that identifies this process in its entries
-	answers *responder
+	origin   uint64 // random number that identifies this process in its entries
+	answers  *responder
+	maxBytes int // of the waiting requests
 
-	mu           sync.Mutex
-	waiting      []*request // bound: maxWaiting
-	waitingBytes int        // bound: maxWaitingBytes
-	sequence     uint64     // number of the last batch
-	proposed     map[uint64]*batch
-	closed       error
+	mu            sync.Mutex
+	waiting       []*request // bound: maxWaiting
+	waitingBytes  int        // bound: maxBytes
+	sequence      uint64     // number of the last batch
+	proposed      map[uint64]*batch
+	proposedBytes int // see proposeWaiting
+	closed        error
 }
 
-func newProposals() proposals {
-	return proposals{origin: randomNumber(), proposed: make(map[uint64]*batch)}
+func newProposals(maxBytes int) proposals {
+	return proposals{origin: randomNumber(), maxBytes: maxBytes, proposed: make(map[uint64]*batch)}
 }
 
 // randomNumber returns a random number that in practice no other process has.
@@ -106,9 +106,9 @@ func (p *proposals) add(c *request) error {
 	switch {
 	case p.closed != nil:
 		return p.closed
-	case len(c.command) > maxUncommittedBytes/4:
+	case len(c.command) > maxCommandBytes:
 		return fmt.Errorf("%w: %d bytes", ErrTooLarge, len(c.command))
-	case len(p.waiting) >= maxWaiting || p.waitingBytes+len(c.command) > max(maxWaitingBytes, len(c.command)):
+	case len(p.waiting) >= maxWaiting || p.waitingBytes+len(c.command) > max(p.maxBytes, len(c.command)):
 		return ErrTooManyRequests
 	}
 	p.waiting = append(p.waiting, c)
@@ -122,12 +122,23 @@ func (p *proposals) count() int {
 	return len(p.waiting)
 }
 
+// unapplied returns the bytes of the proposed requests.
+func (p *proposals) unapplied() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.proposedBytes
+}
+
+// proposers is how many members share what a leader accepts beyond its commit index. A leader drops further proposals of
+// others without an answer, so requests rather wait where they arrived. That also bounds the entries that wait for a slow applier.
+const proposers = 4
+
 // proposeWaiting turns waiting requests into entries while a leader can receive them. After a
 // start, a member may receive the leader's messages before it has a connection to the leader.
 func (n *Node) proposeWaiting() {
 	for {
 		status := n.raw.BasicStatus()
-		if !n.reaches(status.Lead) {
+		if !n.reaches(status.Lead) || n.proposals.unapplied() > n.cfg.Memory.Uncommitted/proposers {
 			return
 		}
 		b, data := n.proposals.next(status.HardState.GetTerm(), n.cfg.Now(), n.Time())
@@ -159,9 +170,10 @@ func (p *proposals) next(term uint64, now, cluster time.Time) (*batch, []byte) {
 		count++
 	}
 	p.sequence++
-	b := &batch{sequence: p.sequence, term: term, requests: p.waiting[:count:count], proposed: now}
-	p.waiting = p.waiting[count:]
+	b := &batch{sequence: p.sequence, term: term, requests: slices.Clone(p.waiting[:count]), bytes: size, proposed: now}
+	p.waiting = slices.Delete(p.waiting, 0, count)
 	p.waitingBytes -= size
+	p.proposedBytes += size
 	p.proposed[b.sequence] = b
 
 	const headerBytes = 29
@@ -193,10 +205,8 @@ func (p *proposals) drop(deadline time.Time, reason error) {
 func (p *proposals) requeue(b *batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.proposed, b.sequence)
-	for _, c := range b.requests {
-		p.waitingBytes += len(c.command)
-	}
+	p.forget(b)
+	p.waitingBytes += b.bytes
 	p.waiting = append(b.requests, p.waiting...)
 }
 
@@ -207,8 +217,17 @@ func (p *proposals) remove(h coordpb.Header) *batch {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	defer delete(p.proposed, h.Sequence)
-	return p.proposed[h.Sequence]
+	b := p.proposed[h.Sequence]
+	if b != nil {
+		p.forget(b)
+	}
+	return b
+}
+
+// forget removes a proposed batch. The caller holds mu.
+func (p *proposals) forget(b *batch) {
+	delete(p.proposed, b.sequence)
+	p.proposedBytes -= b.bytes
 }
 
 // expireRequests fails requests that have waited longer than the request timeout. It replaces one
@@ -242,9 +261,9 @@ func (p *proposals) expire(deadline time.Time, reason error) {
 
 // end ends the proposed batches for which reason returns an error.
 func (p *proposals) end(reason func(*batch) error) {
-	for sequence, b := range p.proposed {
+	for _, b := range p.proposed {
 		if err := reason(b); err != nil {
-			delete(p.proposed, sequence)
+			p.forget(b)
 			p.answers.respondAll(b.requests, err)
 		}
 	}

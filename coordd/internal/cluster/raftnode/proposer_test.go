@@ -14,7 +14,7 @@ import (
 // The first applied entry of a term ends no proposals of that term; the first one of a later
 // term does.
 func TestOnlyEarlierTermsAreGivenUp(t *testing.T) {
-	p := newProposals()
+	p := newProposals(DefaultMemory().Waiting)
 	c := &request{ctx: t.Context(), command: []byte("x"), result: make(chan kvcore.Result, 1)}
 	if err := p.add(c); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestOnlyEarlierTermsAreGivenUp(t *testing.T) {
 
 // Each process counts its batches from 1. The entry of another process with the same number must not answer a request.
 func TestEntryOfAnotherProcessIsNoAnswer(t *testing.T) {
-	p := newProposals()
+	p := newProposals(DefaultMemory().Waiting)
 	if err := p.add(&request{ctx: t.Context(), command: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}

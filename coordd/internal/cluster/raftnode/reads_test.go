@@ -153,7 +153,7 @@ func newVoter(t *testing.T) (*Node, *sent) {
 	}
 	n := &Node{
 		cfg: cfg, raw: raw, entries: entries, appends: newQueue(), applies: newQueue(),
-		proposals: newProposals(), reads: newReads(), metrics: newMetrics(),
+		proposals: newProposals(DefaultMemory().Waiting), reads: newReads(), metrics: newMetrics(),
 	}
 	n.status.Store(new(Status))
 	n.leadership.Store(newLeadership())

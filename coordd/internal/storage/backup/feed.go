@@ -29,7 +29,7 @@ var ErrCannotContinue = errors.New("backup: this member cannot continue where th
 type Feed struct {
 	Cluster uint64
 	Store   *kvcore.Store
-	// Entries returns applied entries, or false if the log no longer has them all.
+	// Entries returns applied entries, or the first ones of them, or false if the log no longer has them.
 	Entries func(after, upTo uint64) ([]*raftpb.Entry, bool)
 	// Snapshot returns a snapshot with everything that was applied before the call.
 	Snapshot func() (kvcore.Snapshot, error)
@@ -157,18 +157,23 @@ func (f *Feed) sendUpTo(index uint64) error {
 	if index == f.sent {
 		return nil
 	}
-	entries, ok := f.Entries(f.sent, index)
-	if !ok {
-		return f.sendStore(kindDelta)
-	}
-	f.sent = index
 	w := f.writer(kindLog)
-	for _, e := range entries {
-		if _, err := protodelim.MarshalTo(w, e); err != nil {
+	for f.sent < index {
+		entries, ok := f.Entries(f.sent, index)
+		if !ok {
+			return f.sendStore(kindDelta)
+		}
+		f.sent += uint64(len(entries))
+		for _, e := range entries {
+			if _, err := protodelim.MarshalTo(w, e); err != nil {
+				return err
+			}
+		}
+		if err := w.Flush(); err != nil {
 			return err
 		}
 	}
-	return w.Flush()
+	return nil
 }
 
 // sendStore sends a base or a delta.

@@ -252,8 +252,8 @@ func TestClusterIsNew(t *testing.T) {
 	if err != nil || id.Cluster != cluster.ID || id.Member != cluster.Self {
 		t.Errorf("the log has the identity %x (%v)", id, err)
 	}
-	if recovered.Snapshot != datadir.Beginning || len(recovered.Entries) != 0 {
-		t.Errorf("the log begins at %v with %d entries", recovered.Snapshot, len(recovered.Entries))
+	if recovered.Snapshot != datadir.Beginning || recovered.Count != 0 {
+		t.Errorf("the log begins at %v with %d entries", recovered.Snapshot, recovered.Count)
 	}
 }
 

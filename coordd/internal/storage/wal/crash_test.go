@@ -56,7 +56,7 @@ func (m logModel) snapshot(p Position) logModel {
 }
 
 // explains returns how r differs from m. Entries up to released may be missing in r.
-func (m logModel) explains(r *Recovered, released uint64) error {
+func (m logModel) explains(r *content, released uint64) error {
 	if got := stateOf(r.HardState); got != m.hard {
 		return fmt.Errorf("hard state %v, want %v", got, m.hard)
 	}
@@ -152,7 +152,7 @@ func (c *crasher) step(l *Log) error {
 
 // open opens the log and checks that its content is one of c.states.
 func (c *crasher) open() (*Log, error) {
-	l, r, err := small.Open(c.disk, dir)
+	l, r, err := open(small, c.disk, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +225,7 @@ func (c *crasher) run() error {
 		return err
 	}
 	// A clean Close leaves no torn bytes.
-	l, r, err := small.Open(c.disk, dir)
+	l, r, err := open(small, c.disk, dir)
 	if err != nil {
 		return err
 	}
@@ -264,7 +264,7 @@ func TestCrashCheckComplains(t *testing.T) {
 	if err := full.explains(whole, 0); err != nil {
 		t.Errorf("the check refuses an undamaged log: %v", err)
 	}
-	for what, r := range map[string]*Recovered{
+	for what, r := range map[string]*content{
 		"entry lost":          recovered(hardOf(1, 1, 1), Position{}, entries(1, 2, 1)),
 		"extra entry":         recovered(hardOf(1, 1, 1), Position{}, entries(1, 4, 1)),
 		"wrong term":          recovered(hardOf(1, 1, 1), Position{}, entries(1, 2, 1), entries(3, 3, 2)),
@@ -294,7 +294,7 @@ func TestWhatOpenReturnsIsDurable(t *testing.T) {
 			t.Fatalf("save on a failed disk: %v", err)
 		}
 		l.Close() // fails like everything after the first error
-		l, got, err := o.Open(m, dir)
+		l, got, err := open(o, m, dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -309,7 +309,7 @@ func TestWhatOpenReturnsIsDurable(t *testing.T) {
 			want++
 		}
 		m.Crash(seed)
-		_, got, err = o.Open(m, dir)
+		_, got, err = open(o, m, dir)
 		if err != nil || len(got.Entries) != want {
 			t.Fatalf("after power cut %d: %v, %v; want all %d entries that Open returned", seed, got, err, want)
 		}

@@ -16,7 +16,7 @@ import (
 type sample struct {
 	disk              *disk.Memory
 	names             []string // paths
-	whole, lastGone   *Recovered
+	whole, lastGone   *content
 	lastFrame, endsAt int64 // of the last segment
 }
 
@@ -99,7 +99,7 @@ func TestEveryByteDamaged(t *testing.T) {
 			bad := bytes.Clone(good)
 			bad[off] ^= 1 << (off % 8)
 			writeFile(t, s.disk, name, bad)
-			l, got, err := small.Open(s.disk, dir)
+			l, got, err := open(small, s.disk, dir)
 			inLastFrame := name == active && off >= s.lastFrame && off < s.endsAt
 			switch {
 			case errors.Is(err, ErrCorrupt):
@@ -193,7 +193,7 @@ func TestDamageIsRefused(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			s := newSample(t)
 			c.damage(t, s)
-			_, _, err := small.Open(s.disk, dir)
+			_, _, err := open(small, s.disk, dir)
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), dir) {
 				t.Errorf("open: %v, want ErrCorrupt with %q", err, c.want)
 			}
@@ -219,7 +219,7 @@ func TestStaleFramesAreNotTaken(t *testing.T) {
 	copy(fromOther[s.lastFrame:], foreign[s.lastFrame:s.endsAt])
 	for what, c := range map[string]struct {
 		content []byte
-		want    *Recovered
+		want    *content
 	}{
 		"frames of this log":   {longer, s.whole},
 		"frame of another log": {fromOther, s.lastGone},
@@ -228,10 +228,10 @@ func TestStaleFramesAreNotTaken(t *testing.T) {
 			writeFile(t, s.disk, name, c.content)
 			refused, careful := errors.New("refused"), small
 			careful.Repairing = func() error { return refused }
-			if _, _, err := careful.Open(s.disk, dir); !errors.Is(err, refused) {
+			if _, _, err := open(careful, s.disk, dir); !errors.Is(err, refused) {
 				t.Errorf("Open after a refused repair: %v, want the refusal", err)
 			}
-			l, got, err := small.Open(s.disk, dir)
+			l, got, err := open(small, s.disk, dir)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -281,7 +281,7 @@ func FuzzOpen(f *testing.F) {
 			t.Fatal(err)
 		}
 		writeFile(t, m, name, data)
-		l, r, err := small.Open(m, dir)
+		l, r, err := open(small, m, dir)
 		if err != nil {
 			if !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("open: %v", err)

@@ -93,6 +93,9 @@
 // frame of the active segment that are not zero, and counts them as torn. It ignores such bytes in
 // a sealed segment, because the next segment's header records where the frames end.
 //
+// Entries reads an entry again without its frame. It compares a checksum of the record, which Save or Open has kept
+// in memory.
+//
 // Damage to the last frame looks like a torn write, even if the frame was acknowledged, and Open
 // drops that frame. A last frame of zeros only, and missing last segments, look like that too. The
 // log alone cannot detect this. The owner of a store can: it should check that the store has not

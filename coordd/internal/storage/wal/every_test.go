@@ -31,7 +31,7 @@ type ruined struct {
 
 func newRuined(t *testing.T) *ruined {
 	r := &ruined{sample: newSample(t), t: t}
-	l, got, err := small.Open(r.disk, dir)
+	l, got, err := open(small, r.disk, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func (r *ruined) try(name string, good []byte, at int, damaged []byte) {
 }
 
 func (r *ruined) judge(name string, from, to int64) error {
-	l, got, err := small.Open(r.disk, dir)
+	l, got, err := open(small, r.disk, dir)
 	if err != nil {
 		if r.refused++; !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), name) {
 			return fmt.Errorf("Open refuses the log with the wrong error: %w", err)
@@ -98,7 +98,7 @@ func (r *ruined) judge(name string, from, to int64) error {
 	return nil
 }
 
-func same(a, b *Recovered) bool { return cmp.Equal(a, b, byContent) }
+func same(a, b *content) bool { return cmp.Equal(a, b, byContent) }
 
 // flips tries wrong bytes at each offset, and flips each single bit of the headers.
 func (r *ruined) flips(name string, good []byte, rng *rand.Rand) {

@@ -157,8 +157,8 @@ func (f framing) isHeader(b []byte, offset int64) bool {
 
 // parse returns the payload of the next frame in a segment, and the position behind it. The error says why the frame is
 // not whole.
-func (f framing) parse(segment []byte) (payload []byte, next framing, err error) {
-	le, b := binary.LittleEndian, segment[f.end:]
+func (f framing) parse(segment *window) (payload []byte, next framing, err error) {
+	le, b := binary.LittleEndian, segment.at(f.end, frameHeader)
 	switch {
 	case len(b) < frameHeader:
 		return nil, f, errors.New("frame header: beyond the end of the segment")
@@ -171,10 +171,10 @@ func (f framing) parse(segment []byte) (payload []byte, next framing, err error)
 	}
 	length := int64(le.Uint32(b[frameLengthOffset:]))
 	size := frameHeader + pad(length)
-	if size > int64(len(b)) {
+	if b = segment.at(f.end, size); size > int64(len(b)) {
 		return nil, f, fmt.Errorf("frame: %d bytes, %d left in the segment", size, len(b))
 	}
-	next = f.after(b[:size])
+	next = f.after(b)
 	if want := le.Uint32(b[frameChainOffset:]); next.chain != want {
 		return nil, f, fmt.Errorf("frame: checksum %08x, want %08x", next.chain, want)
 	}

@@ -1,7 +1,9 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -22,16 +24,16 @@ type Record struct {
 // Inspection is what Inspect has found. After an error it covers the part before the
 // damage.
 type Inspection struct {
-	Recovered // without entries
-	Segments  []Segment
-	Last      Position // of the last entry
+	Recovered
+	Segments []Segment
+	Last     Position // of the last entry
 }
 
 // Inspect reads the log in dir and changes nothing, not even a torn write. It visits the
 // records in the order in which they were written, including those that later records
 // replaced. It returns [ErrCorrupt] for damage, after it has visited the records before.
-// The Inspection is never nil. No process may write to the log meanwhile. Inspect holds one
-// segment in memory at a time.
+// The Inspection is never nil. No process may write to the log meanwhile. The files of dir
+// must implement [io.ReaderAt].
 func Inspect(dir fs.FS, visit func(Record)) (*Inspection, error) {
 	entries, err := fs.ReadDir(dir, ".")
 	if err != nil {
@@ -44,7 +46,25 @@ func Inspect(dir fs.FS, visit func(Record)) (*Inspection, error) {
 	r := &reader{log: &Log{}, visit: visit}
 	names, err := listSegments(all, "")
 	if err == nil {
-		err = r.replay(names, func(name string) ([]byte, error) { return fs.ReadFile(dir, name) })
+		err = r.replay(names, func(name string, read func(*io.SectionReader) error) error { return readSegment(dir, name, read) })
 	}
 	return &Inspection{r.recovered(), r.log.segments, r.last}, err
+}
+
+// readSegment calls read with the content of a file.
+func readSegment(dir fs.FS, name string, read func(*io.SectionReader) error) error {
+	file, err := dir.Open(name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	content, ok := file.(io.ReaderAt)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return read(io.NewSectionReader(content, 0, info.Size()))
 }

@@ -24,7 +24,7 @@ func (s *sample) files(t testing.TB) fstest.MapFS {
 // TestInspectSeesWhatOpenRecovers checks that Inspect reports the same content as Open.
 func TestInspectSeesWhatOpenRecovers(t *testing.T) {
 	s := newSample(t)
-	var got Recovered
+	var got content
 	report, err := Inspect(s.files(t), func(r Record) {
 		switch {
 		case r.Entry != nil:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -21,15 +20,18 @@ type Recovered struct {
 	// Snapshot is where the log starts: the last saved snapshot or, if segments after it were released, the
 	// entry before the first remaining one.
 	Snapshot Position
-	// Entries follow Snapshot without a gap.
-	Entries []*raftpb.Entry
+	// Count is the number of entries, which follow Snapshot without a gap. [Log.Entries] reads them.
+	Count uint64
 	// TornBytes is the length of a torn write after the last whole frame. Open zeroes it.
 	TornBytes int64
 }
 
+// LastIndex returns the index at which the log ended.
+func (r *Recovered) LastIndex() uint64 { return r.Snapshot.Index + r.Count }
+
 // Open reads the log in dir and opens it for appending. It repairs what a crash can cause, and refuses any other damage
 // with [ErrCorrupt]. Everything that it returns is durable. If dir has no log, the error matches [fs.ErrNotExist].
-// Besides the entries, Open holds one whole segment in memory at a time. The caller must ensure that only one process
+// Open holds the locations of the entries in memory, and one frame at a time. The caller must ensure that only one process
 // at a time uses dir.
 func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 	all, err := fsys.List(dir)
@@ -48,22 +50,14 @@ func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 	}
 	l := &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics()}
 	r := &reader{log: l}
-	var data []byte
-	err = r.replay(names, func(name string) ([]byte, error) {
-		err := disk.ReadFile(fsys, name, func(file *io.SectionReader) error {
-			data = slices.Grow(data[:0], int(file.Size()))[:file.Size()]
-			_, err := io.ReadFull(file, data)
-			return err
-		})
-		return data, err
-	})
+	err = r.replay(names, func(name string, read func(*io.SectionReader) error) error { return disk.ReadFile(fsys, name, read) })
 	if err != nil {
 		return nil, nil, err
 	}
 	if l.file, err = fsys.Open(l.name); err != nil {
 		return nil, nil, fmt.Errorf("wal: open segment: %w", err)
 	}
-	if err := r.syncEnd(data); err != nil {
+	if err := r.syncEnd(); err != nil {
 		return nil, nil, errors.Join(err, l.file.Close())
 	}
 	l.written, l.pending = r.state, r.state
@@ -78,7 +72,7 @@ func (r *reader) recovered() Recovered {
 		Metadata:  bytes.Clone(h.metadata),
 		HardState: r.hard.message(),
 		Snapshot:  r.base,
-		Entries:   r.entries,
+		Count:     r.last.Index - r.base.Index,
 		TornBytes: r.torn,
 	}
 }
@@ -87,14 +81,14 @@ func (r *reader) recovered() Recovered {
 // cache: the process before may have ended between a write and its sync, or because the
 // sync failed. A later sync does not repair a failed one. So syncEnd writes the last whole
 // frame again, and zeroes a torn one.
-func (r *reader) syncEnd(data []byte) error {
+func (r *reader) syncEnd() error {
 	l := r.log
 	if r.torn > 0 && l.options.Repairing != nil {
 		if err := l.options.Repairing(); err != nil {
 			return err
 		}
 	}
-	_, err := l.file.WriteAt(data[r.newest:l.end], r.newest)
+	_, err := l.file.WriteAt(r.newest, l.end-int64(len(r.newest)))
 	if err == nil {
 		err = l.fillZeros(l.file, l.end, l.end+r.torn)
 	}

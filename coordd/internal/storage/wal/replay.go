@@ -3,6 +3,7 @@ package wal
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 
@@ -60,33 +61,44 @@ type reader struct {
 	// is the last entry before the oldest segment, and entries of a new leader in that segment may
 	// replace it.
 	rebased bool
-	entries []*raftpb.Entry // only without visit
-	visit   func(Record)    // set only by Inspect
-	torn    int64           // bytes
-	newest  int64           // where the last whole frame of the last segment begins; log.end if it has none
-	stopped error           // why there is no whole frame at log.end
+	segment window       // the one that is being read
+	visit   func(Record) // set only by Inspect
+	torn    int64        // bytes
+	newest  []byte       // the last whole frame of the segment, as it was checked; empty if it has none
+	stopped error        // why there is no whole frame at log.end
 }
 
-// replay replays all segments. read may return the same buffer each time.
-func (r *reader) replay(names []string, read func(name string) ([]byte, error)) (err error) {
-	var data []byte
-	for _, name := range names {
-		if data, err = read(name); err != nil {
+// replay replays all segments. open calls read with the content of one.
+func (r *reader) replay(names []string, open func(name string, read func(*io.SectionReader) error) error) error {
+	for i, name := range names {
+		var damage error
+		err := open(name, func(file *io.SectionReader) error {
+			r.segment.use(file)
+			if damage = r.replaySegment(name); damage == nil && i == len(names)-1 {
+				damage = r.tail()
+			}
+			return r.segment.err
+		})
+		if err != nil { // first: what could not be read looks like damage, or like the end of the log
 			return fmt.Errorf("wal: read segment %s: %w", name, err)
 		}
-		h, err := decodeHeader(data)
-		if err != nil {
-			return corrupt(name, 0, "%v", err)
-		}
-		if err := r.begin(h, name, int64(len(data))); err != nil {
-			return err
-		}
-		r.log.use(name, h)
-		if err := r.frames(data); err != nil {
-			return err
+		if damage != nil {
+			return damage
 		}
 	}
-	return r.tail(data)
+	return nil
+}
+
+func (r *reader) replaySegment(name string) error {
+	h, err := decodeHeader(r.segment.at(0, headerSize))
+	if err != nil {
+		return corrupt(name, 0, "%v", err)
+	}
+	if err := r.begin(h, name, r.segment.file.Size()); err != nil {
+		return err
+	}
+	r.log.use(name, h)
+	return r.frames()
 }
 
 // begin checks that the segment continues the segments read so far.
@@ -100,6 +112,7 @@ func (r *reader) begin(h *header, name string, size int64) error {
 		return corrupt(name, 0, "%d bytes long, %d in the header", size, h.Size)
 	case l.header == nil:
 		r.state, r.rebased = state{h.State, h.Before, h.Before}, h.PreviousEnd == 0
+		l.directory.restart(h.Before.Index)
 	case h.Salt != l.header.Salt:
 		return corrupt(name, 0, "of another log than the segment before")
 	case h.PreviousEnd != l.end || h.Number != l.number || h.Chain != l.chain:
@@ -113,32 +126,49 @@ func (r *reader) begin(h *header, name string, size int64) error {
 
 // frames replays the whole frames of the active segment, and sets the log's end behind them.
 // It fails only if a whole frame has invalid content.
-func (r *reader) frames(data []byte) error {
+func (r *reader) frames() error {
 	l := r.log
-	r.newest = l.end
+	r.newest = r.newest[:0]
 	for {
 		l.active().End = l.end
-		payload, next, err := l.parse(data)
+		payload, next, err := l.parse(&r.segment)
 		if err != nil {
 			r.stopped = err
 			return nil
 		}
-		// Entries refer to this copy, because data is reused for the next segment.
-		for payload = bytes.Clone(payload); len(payload) > 0; {
-			var rec Record
-			if rec, payload, err = nextRecord(payload); err == nil {
-				err = r.apply(rec)
-			}
-			if err != nil {
-				return corrupt(l.name, l.end, "frame %d: %v", l.number, err)
-			}
-			if r.visit != nil {
-				rec.Segment, rec.Offset, rec.Frame = l.name, l.end, l.number
-				r.visit(rec)
-			}
+		if err := r.records(payload); err != nil {
+			return corrupt(l.name, l.end, "frame %d: %v", l.number, err)
 		}
-		r.newest, l.framing = l.end, next
+		r.newest, l.framing = append(r.newest[:0], r.segment.at(l.end, next.end-l.end)...), next
 	}
+}
+
+// records replays the payload of the frame at the log's end.
+func (r *reader) records(payload []byte) error {
+	l := r.log
+	if r.visit != nil { // it may keep the entries
+		payload = bytes.Clone(payload)
+	}
+	for offset := l.end + frameHeader; len(payload) > 0; {
+		rec, rest, err := nextRecord(payload)
+		if err != nil {
+			return err
+		}
+		if err := r.apply(rec); err != nil {
+			return err
+		}
+		record := payload[:len(payload)-len(rest)]
+		if r.visit != nil {
+			rec.Segment, rec.Offset, rec.Frame = l.name, l.end, l.number
+			r.visit(rec)
+		} else if e := rec.Entry; e.GetIndex() > r.base.Index {
+			at := locate(record, offset, e.GetTerm())
+			at.segment = l.handle
+			l.directory.put(e.GetIndex(), at)
+		}
+		payload, offset = rest, offset+int64(len(record))
+	}
+	return nil
 }
 
 func (r *reader) apply(rec Record) error {
@@ -148,7 +178,7 @@ func (r *reader) apply(rec Record) error {
 	case rec.HardState != nil:
 		r.hard = stateOf(rec.HardState)
 	default:
-		r.base, r.last, r.rebased, r.entries = *rec.Snapshot, *rec.Snapshot, true, nil
+		r.base, r.last, r.rebased = *rec.Snapshot, *rec.Snapshot, true
 		r.log.voidAfter(r.base.Index)
 	}
 	return nil
@@ -163,11 +193,8 @@ func (r *reader) entry(e *raftpb.Entry) error {
 	case p.Index <= r.base.Index && r.rebased:
 		return fmt.Errorf("record: entry %d on a log that starts after %d", p.Index, r.base.Index)
 	case p.Index <= r.base.Index:
-		r.base, r.entries = p, nil
-	case r.visit == nil:
-		keep := p.Index - r.base.Index - 1
-		clear(r.entries[keep:])
-		r.entries = append(r.entries[:keep], e)
+		r.base = p
+		r.log.directory.restart(p.Index)
 	}
 	r.last, r.log.active().last = p, max(r.log.active().last, p.Index)
 	return nil
@@ -176,15 +203,20 @@ func (r *reader) entry(e *raftpb.Entry) error {
 // tail measures the data after the whole frames of the last segment. That data is a
 // torn write, unless it has a later frame header: this proves that the missing frame was durable
 // once, and tail returns ErrCorrupt.
-func (r *reader) tail(data []byte) error {
-	l := r.log
-	rest := data[l.end:]
-	dirty := int64(len(bytes.TrimRight(rest, "\x00")))
-	for at := int64(alignment); at < dirty; at += alignment {
-		if l.framing.isHeader(rest[at:], l.end+at) {
-			return corrupt(l.name, l.end, "frame %d: %v; a frame at offset %d was written after it", l.number, r.stopped, l.end+at)
+func (r *reader) tail() error {
+	l, torn := r.log, int64(0)
+	for from := l.end; from < l.header.Size; from += windowBytes {
+		piece := r.segment.at(from, windowBytes+frameHeader) // a header may begin in its last bytes
+		dirty := int64(len(bytes.TrimRight(piece, "\x00")))
+		for at := int64(0); at < dirty; at += alignment {
+			if from+at > l.end && l.framing.isHeader(piece[at:], from+at) {
+				return corrupt(l.name, l.end, "frame %d: %v; a frame at offset %d was written after it", l.number, r.stopped, from+at)
+			}
+		}
+		if dirty > 0 {
+			torn = from + dirty - l.end
 		}
 	}
-	r.torn = dirty
+	r.torn = torn
 	return nil
 }

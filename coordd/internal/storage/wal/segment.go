@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"unique"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
@@ -133,6 +134,6 @@ func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
 
 // use makes an empty segment the active one.
 func (l *Log) use(name string, h *header) {
-	l.name, l.header, l.framing = name, h, h.framing()
+	l.name, l.handle, l.header, l.framing = name, unique.Make(name), h, h.framing()
 	l.segments = append(l.segments, Segment{Name: name, last: h.Before.Index})
 }

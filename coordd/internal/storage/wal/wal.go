@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unique"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -47,20 +48,24 @@ type Log struct {
 	metrics metrics
 	closed  atomic.Bool // Close has written the last frame
 
+	directory directory
+
 	releasing sync.Mutex // held by Release and Close, taken before mu
 
 	mu     sync.Mutex
 	err    error // final
 	file   disk.File
-	name   string  // path of file
-	header *header // of the active segment
+	name   string                // path of file
+	handle unique.Handle[string] // of name
+	header *header               // of the active segment
 	framing
 	segments []Segment              // oldest first, the active one last
 	next     chan *disk.PendingFile // see prepareNext
 	// written is the state recorded in the frames on disk. pending is the state after the
 	// next frame.
 	written, pending state
-	buf              []byte // the next frame: space for its header, then the records so far
+	buf              []byte      // the next frame: space for its header, then the records so far
+	unwritten        []unwritten // the entries in buf
 }
 
 // state is the state of the log after some frame.
@@ -118,6 +123,7 @@ func (o Options) Create(fsys disk.FS, dir string, metadata []byte, snap Position
 	l.written = state{hard: stateOf(hs), base: snap, last: snap}
 	l.written.hard.Commit = max(l.written.hard.Commit, snap.Index)
 	l.pending, l.number = l.written, 1
+	l.directory.restart(snap.Index)
 	if err := l.roll(0); err != nil {
 		return nil, err
 	}
@@ -175,6 +181,8 @@ func (l *Log) Save(hs *raftpb.HardState, entries []*raftpb.Entry, sync bool) err
 		l.checkContiguous(entries)
 		for _, e := range entries {
 			l.buf = appendEntry(l.buf, e)
+			at := len(l.buf) - recordHeader - len(e.GetData())
+			l.unwritten = append(l.unwritten, unwritten{e.GetIndex(), locate(l.buf[at:], int64(at), e.GetTerm())})
 		}
 		last := entries[len(entries)-1]
 		l.pending.last = Position{Index: last.GetIndex(), Term: last.GetTerm()}
@@ -224,6 +232,7 @@ func (l *Log) SaveSnapshot(p Position) error {
 
 // voidAfter notes that a snapshot has replaced all entries, so that no segment is needed beyond its index.
 func (l *Log) voidAfter(index uint64) {
+	l.directory.restart(index)
 	for i := range l.segments {
 		l.segments[i].last = min(l.segments[i].last, index)
 	}
@@ -245,9 +254,13 @@ func (l *Log) flush() error {
 	}
 	l.active().last = max(l.active().last, l.pending.last.Index)
 	l.written = l.pending
-	l.buf = l.buf[:0]
+	for _, e := range l.unwritten {
+		e.segment, e.offset = l.handle, l.end-int64(len(l.buf))+e.offset
+		l.directory.put(e.index, e.location)
+	}
+	l.buf, l.unwritten = l.buf[:0], l.unwritten[:0]
 	if cap(l.buf) > maxIdleBuffer {
-		l.buf = nil
+		l.buf, l.unwritten = nil, nil
 	}
 	if l.end > l.header.Size/2 {
 		l.prepareNext()
@@ -285,11 +298,12 @@ func (l *Log) writeFrame() error {
 }
 
 // Release deletes the oldest segments as long as all their entries are at or below index. These
-// entries must be applied and durable elsewhere. The active segment stays. An error of Release is
+// entries must be applied and durable elsewhere, and cannot be read afterwards. The active segment stays. An error of Release is
 // not final: the next Release tries again to delete the segment.
 func (l *Log) Release(index uint64) error {
 	l.releasing.Lock()
 	defer l.releasing.Unlock()
+	l.directory.release(index)
 	for {
 		l.mu.Lock()
 		oldest, isActive, err := l.segments[0], len(l.segments) == 1, l.err

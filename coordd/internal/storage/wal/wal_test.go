@@ -47,21 +47,44 @@ func newLog(t testing.TB, fsys disk.FS, o Options) *Log {
 	return l
 }
 
-func reopen(t testing.TB, l *Log) (*Log, *Recovered) {
+// content is Recovered with the entries themselves.
+type content struct {
+	ID        uint64
+	Metadata  []byte
+	HardState *raftpb.HardState
+	Snapshot  Position
+	Entries   []*raftpb.Entry
+	TornBytes int64
+}
+
+// open opens a log and reads all its entries.
+func open(o Options, fsys disk.FS, dir string) (*Log, *content, error) {
+	l, r, err := o.Open(fsys, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	list, err := l.Entries(r.Snapshot.Index+1, r.LastIndex()+1)
+	if err != nil {
+		return nil, nil, errors.Join(err, l.Close())
+	}
+	return l, &content{r.ID, r.Metadata, r.HardState, r.Snapshot, append([]*raftpb.Entry(nil), list...), r.TornBytes}, nil
+}
+
+func reopen(t testing.TB, l *Log) (*Log, *content) {
 	t.Helper()
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	next, r, err := l.options.Open(l.fs, l.dir)
+	next, r, err := open(l.options, l.fs, l.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return next, r
 }
 
-// recovered returns the expected Recovered of an undamaged log.
-func recovered(hs *raftpb.HardState, snap Position, list ...[]*raftpb.Entry) *Recovered {
-	r := &Recovered{Metadata: []byte("meta"), HardState: hs, Snapshot: snap}
+// recovered returns the expected content of an undamaged log.
+func recovered(hs *raftpb.HardState, snap Position, list ...[]*raftpb.Entry) *content {
+	r := &content{Metadata: []byte("meta"), HardState: hs, Snapshot: snap}
 	for _, l := range list {
 		r.Entries = append(r.Entries, l...)
 	}
@@ -69,11 +92,11 @@ func recovered(hs *raftpb.HardState, snap Position, list ...[]*raftpb.Entry) *Re
 }
 
 // byContent compares all but the random ID.
-var byContent = cmp.Options{protocmp.Transform(), cmpopts.IgnoreFields(Recovered{}, "ID")}
+var byContent = cmp.Options{protocmp.Transform(), cmpopts.IgnoreFields(content{}, "ID")}
 
-func diff(want, got *Recovered) string { return cmp.Diff(want, got, byContent) }
+func diff(want, got *content) string { return cmp.Diff(want, got, byContent) }
 
-func wantRecovered(t testing.TB, got, want *Recovered) {
+func wantRecovered(t testing.TB, got, want *content) {
 	t.Helper()
 	if d := diff(want, got); d != "" {
 		t.Errorf("recovered (-want +got):\n%s", d)
@@ -88,7 +111,7 @@ func TestReopenAfterEveryStep(t *testing.T) {
 	steps := []struct {
 		what string
 		do   func(l *Log) error
-		want *Recovered
+		want *content
 	}{
 		{"nothing", func(*Log) error { return nil }, recovered(hardOf(2, 1, 10), start)},
 		{"entries", func(l *Log) error { return l.Save(nil, entries(11, 13, 2), true) },
@@ -119,7 +142,7 @@ func TestReopenAfterEveryStep(t *testing.T) {
 				if err := step.do(l); err != nil {
 					t.Fatal(err)
 				}
-				var got *Recovered
+				var got *content
 				l, got = reopen(t, l)
 				if d := diff(step.want, got); d != "" {
 					t.Fatalf("%s (-want +got):\n%s", step.what, d)
@@ -212,7 +235,7 @@ func TestCreateAndExists(t *testing.T) {
 	if ok, err := Exists(m, dir); ok || err != nil {
 		t.Errorf("exists: %v, %v before Create", ok, err)
 	}
-	if _, _, err := small.Open(m, dir); !errors.Is(err, fs.ErrNotExist) {
+	if _, _, err := open(small, m, dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("open: %v, want ErrNotExist", err)
 	}
 	if err := newLog(t, m, small).Close(); err != nil {
@@ -305,7 +328,7 @@ func TestRelease(t *testing.T) {
 		if err := l.Release(upTo); err != nil {
 			t.Fatal(err)
 		}
-		var got *Recovered
+		var got *content
 		l, got = reopen(t, l)
 		first := got.Snapshot.Index + 1
 		if got.Snapshot.Index > min(upTo, 99) {
