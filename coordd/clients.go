@@ -135,7 +135,7 @@ func (c *clients) newRPC() (*api.Server, error) {
 			s.Backup, s.Secret = c.backup.get(), c.replica.Secret()
 		},
 		Connections: grpcserver.Config{
-			MaxStreams: c.cfg.MaxConcurrentStreams, MaxPartialRequests: unfinishedBytes, MaxUnsent: unsentBytes,
+			MaxStreams: c.cfg.MaxConcurrentStreams, MaxPartialRequests: c.cfg.budget().unfinished, MaxUnsent: c.cfg.budget().unsent,
 			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, grpcPingInterval),
 			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, grpcPingTimeout),
 			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, grpcMinPingInterval),

@@ -67,6 +67,10 @@ type Config struct {
 	CompactHashCheckTime    time.Duration // between comparisons of the hashes taken at compactions; 0: never
 	ChainCheckTime          time.Duration // between comparisons of the hash chains over applied entries; 0: never
 
+	// MemoryLimit is the memory of this member in bytes, at least MinMemoryLimit; 0: no limit. The bounds of its buffers derive
+	// from it. The settings of the Go runtime are left to the program.
+	MemoryLimit int64
+
 	MaxTxnOps                   int           // operations in one branch of a transaction; at least 1
 	MaxRequestBytes             int           // encoded size of one request; 1 KiB to 64 MiB
 	MaxConcurrentStreams        uint32        // per connection
@@ -159,7 +163,7 @@ func Defaults() Config {
 // Validate returns the first invalid setting as ErrConfig.
 func (c *Config) Validate() error {
 	for _, validate := range []func() error{
-		c.validateWords, c.validateSecret, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateFleetLock, c.validateObserver,
+		c.validateWords, c.validateSecret, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateMemory, c.validateFleetLock, c.validateObserver,
 	} {
 		if err := validate(); err != nil {
 			return err

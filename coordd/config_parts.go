@@ -24,7 +24,7 @@ const catchUpBytes = 64 << 20
 func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Config {
 	movedTo, _ := c.movedTo() // Validate has parsed it
 	return storage.Config{
-		Dir: c.layout(), FS: disk.OS(), InMemory: c.inMemory(),
+		Dir: c.layout(), FS: disk.OS(), InMemory: c.inMemory(), StoreOptions: c.budget().store,
 		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
 		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
 		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
@@ -40,7 +40,7 @@ func (c *Config) forReplica(data *storage.Storage, p *ports, fail func(error)) r
 		Raft: raftnode.Config{
 			Tick: c.HeartbeatInterval, ElectionTicks: int(c.ElectionTimeout / c.HeartbeatInterval), PreVote: c.PreVote,
 			RequestTimeout: c.requestTimeout(), CatchUpBytes: catchUpBytes, CatchUpEntries: c.SnapshotCatchupEntries,
-			CompactLimit: c.CompactionBatchLimit, StateMachine: stateMachine(data),
+			Memory: c.budget().raft, CompactLimit: c.CompactionBatchLimit, StateMachine: stateMachine(data),
 		},
 		ElectionTimeout: c.ElectionTimeout,
 		Quota:           &maintenance.Quota{Bytes: c.quotaBytes()},

@@ -36,6 +36,7 @@ func (c *clients) handler(ctx context.Context) (http.Handler, error) {
 		KeysV2:        c.keysV2(ctx),
 		FleetLock:     fleetLock,
 		Reboots:       c.reboots(),
+		JSONBytes:     c.cfg.budget().json,
 		EnableConsole: c.cfg.EnableConsole,
 		EnablePprof:   c.cfg.EnablePprof,
 	}), nil

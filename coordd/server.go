@@ -1,6 +1,7 @@
 // Package coordd runs a cluster member as a library. Start starts these parts in their order, and Stop ends them:
 //
 //	config*.go       the settings; config_parts.go hands each part its share of them
+//	budget.go        the bounds of the buffers
 //	address.go       finds and follows the address of a machine with Config.Join
 //	ports.go         the listening sockets; tls.go their TLS, secret.go with a secret
 //	package storage  the log and the store, or the copy of an observer
@@ -17,7 +18,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"runtime/debug"
 	"slices"
 	"sync"
 
@@ -111,7 +111,6 @@ func (s *Server) start(cfg *Config) (err error) {
 	if s.storage.Waits {
 		return s.awaitProof(cfg)
 	}
-	go debug.FreeOSMemory() // reading the log and the store needed memory that is free now
 	if s.replica, err = replica.Start(s.ctx, cfg.forReplica(s.storage, s.ports, s.fail)); err != nil {
 		return err
 	}

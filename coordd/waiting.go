@@ -69,7 +69,7 @@ func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn
 		},
 		HTTP: web.Handler, Logger: p.log,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxHeaderBytes: waitingHeaderBytes, MaxStreams: cfg.MaxConcurrentStreams,
-		MaxPartialRequests: unfinishedBytes, MaxUnsent: unsentBytes,
+		MaxPartialRequests: cfg.budget().unfinished, MaxUnsent: cfg.budget().unsent,
 	})
 	defer calls.Stop(ctx)
 	for _, l := range p.clients {

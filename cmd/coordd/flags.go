@@ -2,12 +2,14 @@ package main
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // section is a group of flags, as --help shows them.
@@ -119,6 +121,7 @@ func bindUsers(f *pflag.FlagSet, cfg *settings) {
 }
 
 func bindLimits(f *pflag.FlagSet, cfg *settings) {
+	f.Var((*memoryLimit)(&cfg.MemoryLimit), "memory-limit", "memory that this member may use, such as 128MiB; its buffers shrink to fit (default: the limit of its container or unit, if any)")
 	f.IntVar(&cfg.MaxTxnOps, "max-txn-ops", cfg.MaxTxnOps, "maximum number of operations in one branch of a transaction")
 	f.IntVar(&cfg.MaxRequestBytes, "max-request-bytes", cfg.MaxRequestBytes, "maximum size of a request")
 	f.Uint32Var(&cfg.MaxConcurrentStreams, "max-concurrent-streams", cfg.MaxConcurrentStreams, "maximum number of streams per client connection")
@@ -216,5 +219,26 @@ func (c unitDuration) Set(s string) error {
 		return fmt.Errorf("give a number of %s, without the unit", c.Type())
 	}
 	*c.duration = d
+	return nil
+}
+
+// memoryLimit is a flag with a size. 0 is the default.
+type memoryLimit int64
+
+func (m *memoryLimit) Type() string { return "size" }
+
+func (m *memoryLimit) String() string {
+	if *m == 0 {
+		return ""
+	}
+	return strconv.FormatInt(int64(*m), 10)
+}
+
+func (m *memoryLimit) Set(text string) error {
+	bytes, err := input.Size(text)
+	if err != nil {
+		return err
+	}
+	*m = memoryLimit(bytes)
 	return nil
 }

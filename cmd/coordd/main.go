@@ -28,6 +28,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func main() {
@@ -256,6 +257,13 @@ func serve(ctx context.Context, cfg coordd.Config, flags *pflag.FlagSet, logs *l
 	var given []string
 	flags.Visit(func(f *pflag.Flag) { given = append(given, f.Name+"="+f.Value.String()) })
 	logs.Info("starting", "version", build.Version(), "api", coordd.EtcdVersion, "settings", given)
+	if limit := cgroupLimit(os.DirFS("/")); cfg.MemoryLimit == 0 && limit > 0 {
+		cfg.MemoryLimit = max(limit, coordd.MinMemoryLimit)
+		logs.Info("using the memory limit of the cgroup", "memory-limit", input.FormatSize(limit))
+	}
+	collecting, stop := context.WithCancel(ctx)
+	defer stop()
+	go (&collector{limit: cfg.MemoryLimit, log: logs.Logger}).run(collecting)
 	for {
 		if cfg.Sockets, err = serveOnce(ctx, cfg, logs); !errors.Is(err, coordd.ErrRestart) {
 			return err

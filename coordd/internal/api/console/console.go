@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -44,9 +45,9 @@ type file struct {
 
 // New returns the handler of all paths below Path.
 func New() http.Handler {
-	files := load()
+	files := sync.OnceValue(load) // most members never serve the page
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if f := files[cmp.Or(strings.TrimPrefix(r.URL.Path, Path), "index.html")]; f != nil {
+		if f := files()[cmp.Or(strings.TrimPrefix(r.URL.Path, Path), "index.html")]; f != nil {
 			f.serve(w, r)
 		} else {
 			http.NotFound(w, r)
@@ -87,7 +88,8 @@ func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 // load reads the embedded files. It panics if one of them has an unknown type.
 func load() map[string]*file {
 	files := map[string]*file{}
-	entries, _ := embedded.ReadDir("page") // reading embedded files never fails
+	entries, _ := embedded.ReadDir("page")                 // reading embedded files never fails
+	w, _ := gzip.NewWriterLevel(nil, gzip.BestCompression) // the level is valid
 	for _, entry := range entries {
 		name := entry.Name()
 		contentType := contentTypes[path.Ext(name)]
@@ -96,9 +98,9 @@ func load() map[string]*file {
 		}
 		plain, _ := embedded.ReadFile("page/" + name)
 		var zipped bytes.Buffer
-		w, _ := gzip.NewWriterLevel(&zipped, gzip.BestCompression) // the level is valid, and a buffer never fails
-		_, _ = w.Write(plain)                                      // a buffer never fails
-		_ = w.Close()                                              // a buffer never fails
+		w.Reset(&zipped)
+		_, _ = w.Write(plain) // a buffer never fails
+		_ = w.Close()         // a buffer never fails
 		files[name] = &file{contentType, fmt.Sprintf("%.8x", sha256.Sum256(plain)), plain, zipped.Bytes()}
 	}
 	return files

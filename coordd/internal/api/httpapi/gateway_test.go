@@ -34,7 +34,7 @@ const (
 )
 
 func newEcho() http.Handler {
-	return boundJSON(newGateway(echo{}, testRequestBytes, testParts), func(context.Context) string { return "" })
+	return boundJSON(JSONBytes, newGateway(echo{}, testRequestBytes, testParts), func(context.Context) string { return "" })
 }
 
 func ask(h http.Handler, path string, body io.Reader, header ...string) *httptest.ResponseRecorder {

@@ -2,6 +2,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -45,6 +46,7 @@ type Config struct {
 	KeysV2        http.Handler // for /v2/; nil: not served
 	FleetLock     http.Handler // for /fleetlock/; nil: not served
 	Reboots       http.Handler // for /locksmith/; nil: not served
+	JSONBytes     int          // lowers the constant of that name; 0: does not
 	EnableConsole bool
 	EnablePprof   bool // serve profiles to anyone who can reach the port
 }
@@ -68,19 +70,20 @@ func NewHandler(cfg Config) http.Handler {
 		writeJSON(w, http.StatusOK, "application/json", append([]string{}, cfg.PeerURLs()...)) // not null
 	}))
 	serveHealth(mux, cfg)
-	gateway := boundJSON(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)), cfg.ClientID)
+	jsonBytes := cmp.Or(cfg.JSONBytes, JSONBytes)
+	gateway := boundJSON(jsonBytes, newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)), cfg.ClientID)
 	mux.Handle("/v3/", gateway)
 	mux.Handle("/v3beta/", gateway)
 	mux.Handle("/coord.v1/", boundUnacked(gateway))
 	if cfg.KeysV2 != nil {
-		mux.Handle("/v2/", boundJSON(cfg.KeysV2, cfg.ClientID))
+		mux.Handle("/v2/", boundJSON(jsonBytes, cfg.KeysV2, cfg.ClientID))
 	}
 	if cfg.EnableConsole {
 		mux.Handle("GET "+console.Path, console.New())
 		mux.HandleFunc("/{$}", console.RedirectBrowsers)
 	}
 	if cfg.Reboots != nil {
-		mux.Handle("/locksmith/", boundJSON(boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ClientID))
+		mux.Handle("/locksmith/", boundJSON(jsonBytes, boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ClientID))
 	}
 	if cfg.EnablePprof {
 		mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves the named profiles

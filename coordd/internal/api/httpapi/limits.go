@@ -92,8 +92,8 @@ func boundScrapes(next http.Handler, clientIDOf func(context.Context) string) ht
 }
 
 // boundJSON limits the calls of an API, the time for their bodies, and the memory of their answers: see Reserve.
-func boundJSON(next http.Handler, clientIDOf func(context.Context) string) http.Handler {
-	budget := &clientconn.ClientLimiter[string]{Total: JSONBytes}
+func boundJSON(maxBytes int, next http.Handler, clientIDOf func(context.Context) string) http.Handler {
+	budget := &clientconn.ClientLimiter[string]{Total: maxBytes}
 	return boundCalls(JSONCallsOfUser, JSONCalls, clientIDOf, func(w http.ResponseWriter, r *http.Request, clientID string) {
 		if r.ContentLength != 0 {
 			// Change a copy. net/http needs its own body to let a client that still sends read a refusal.
@@ -130,9 +130,8 @@ func Reserve(w http.ResponseWriter, size int) error {
 	if size < countedJSON {
 		return nil
 	}
-	// A message larger than JSONBytes is allowed if it is the only one.
-	take := min(size, JSONBytes)
 	response := w.(*jsonResponse)
+	take := min(size, response.budget.Total) // a larger message is allowed if it is the only one
 	if !response.budget.Acquire(response.clientID, take) {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}

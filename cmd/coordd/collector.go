@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// By default, Go collects when the heap has doubled. A small heap is then collected all the time under load, and a large
+// one wastes as much as it holds. So the garbage that is allowed between two collections, the slack, follows the load.
+const (
+	// slackTime is the wanted time between collections, as far as minSlack and maxSlack allow.
+	slackTime = 250 * time.Millisecond
+	minSlack  = 2 << 20
+	maxSlack  = 24 << 20
+	// minPercent is the least slack in percent of the live heap, because each collection must mark all of that.
+	minPercent = 60
+
+	// loadInterval is the time over which a load is measured.
+	loadInterval = 3 * time.Second
+	// minLoad is how many bytes must be allocated in that time to count as a load.
+	minLoad = 1 << 20
+	// loadDrop is the factor by which allocation has fallen when a load has ended.
+	loadDrop = 8
+)
+
+// heapState is what the runtime reports, in bytes.
+type heapState struct {
+	at        time.Time
+	allocated int64 // since the start
+	live      int64 // at the last collection, with stacks and global variables
+}
+
+func readHeap() heapState {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"},
+	}
+	metrics.Read(samples)
+	h := heapState{at: time.Now(), allocated: int64(samples[0].Value.Uint64())}
+	for _, s := range samples[1:] {
+		h.live += int64(s.Value.Uint64())
+	}
+	return h
+}
+
+// gcPercent returns the value of GOGC for the load between two collections.
+func gcPercent(before, now heapState) int {
+	rate := float64(now.allocated-before.allocated) / max(now.at.Sub(before.at), time.Millisecond).Seconds()
+	slack := min(max(rate*slackTime.Seconds(), minSlack), maxSlack)
+	const step = 20 // each change stops the world
+	return max(int(100*slack/float64(max(now.live, minSlack)))/step*step, minPercent)
+}
+
+// runtimeLimit returns the value of GOMEMLIMIT for a member's limit, and whether the live heap fits. The rest of the limit is
+// for the kernel, the program's code and the cache of the store. If the live heap does not fit, collecting without pause
+// would not help.
+func runtimeLimit(limit, live int64) (bytes int64, fits bool) {
+	wanted, needed := limit/4*3, live+live/4+4*minSlack
+	return max(wanted, needed), needed <= limit
+}
+
+// loadMeter notices when a load has ended.
+type loadMeter struct {
+	allocated int64 // at the last call
+	peak      int64 // the most in one interval since the last load ended
+}
+
+// ended is called once per loadInterval.
+func (m *loadMeter) ended(allocated int64) bool {
+	recent := allocated - m.allocated
+	m.allocated, m.peak = allocated, max(m.peak, recent)
+	if m.peak < minLoad || recent > m.peak/loadDrop {
+		return false
+	}
+	m.peak = 0
+	return true
+}
+
+// collector sets the garbage collector of the process. GOGC and GOMEMLIMIT in the environment take precedence.
+type collector struct {
+	limit int64 // 0: none
+	log   *slog.Logger
+
+	last    heapState // after the last collection
+	percent int       // the values that were set last
+	bytes   int64
+	warned  bool
+}
+
+// run adjusts the collector after each collection, and returns free memory to the system after a load, such as the start.
+// The runtime alone would take minutes for that.
+func (c *collector) run(ctx context.Context) {
+	ticker := time.NewTicker(loadInterval)
+	defer ticker.Stop()
+	var load loadMeter
+	c.last = readHeap()
+	c.adjust()
+	for collected := nextCollection(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-collected:
+			collected = nextCollection()
+			c.adjust()
+		case <-ticker.C:
+			if load.ended(readHeap().allocated) {
+				runtime.GC() // pools keep their buffers for one collection
+				debug.FreeOSMemory()
+			}
+		}
+	}
+}
+
+// nextCollection returns a channel that is closed after the next collection.
+func nextCollection() <-chan struct{} {
+	done := make(chan struct{})
+	runtime.AddCleanup(new(*byte), func(done chan struct{}) { close(done) }, done)
+	return done
+}
+
+func (c *collector) adjust() {
+	now := readHeap()
+	if percent := gcPercent(c.last, now); percent != c.percent && os.Getenv("GOGC") == "" {
+		c.percent = percent
+		debug.SetGCPercent(percent)
+	}
+	c.last = now
+	if c.limit == 0 {
+		return
+	}
+	bytes, fits := runtimeLimit(c.limit, now.live)
+	if bytes != c.bytes && os.Getenv("GOMEMLIMIT") == "" {
+		c.bytes = bytes
+		debug.SetMemoryLimit(bytes)
+	}
+	if !fits && !c.warned {
+		c.warned = true
+		c.log.Warn("keys, history and clients need more memory than the limit allows; raise it, or compact",
+			"in-use", input.FormatSize(now.live), "memory-limit", input.FormatSize(c.limit))
+	}
+}
