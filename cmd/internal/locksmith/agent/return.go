@@ -41,8 +41,13 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	if slot == nil && do == noAction {
+		if err := a.noteBootThatSoaks(ctx); err != nil {
+			return err
+		}
+	}
 	if slot == nil && do != undrain && a.persisted.Upgrade.isDone(a.bootID) {
-		do, why = undrain, "the machine wanted a reboot, and has booted without the agent"
+		do, why = undrain, "the machine has booted without the agent"
 	}
 	lostState := slot != nil && a.hasLostState(&slot.Record)
 	if lostState {
@@ -64,6 +69,22 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 		a.transition(Idle, now)
 	}
 	return nil
+}
+
+// noteBootThatSoaks has a boot that nobody wanted verified like any other, if the group has a soak time. Each boot of a canary
+// begins that again, and must not let later stages follow a broken machine.
+func (a *Agent) noteBootThatSoaks(ctx context.Context) error {
+	before := a.persisted.bootBefore(a.bootID)
+	if !a.isFirst || before == "" || a.persisted.Upgrade.isDone(a.bootID) {
+		return nil
+	}
+	return a.inStore(ctx, func(ctx context.Context) error {
+		terms, err := a.Group.Terms(ctx)
+		if err == nil && terms.Policy.SoakSeconds > 0 {
+			a.setUpgrade(upgrade{BootID: before})
+		}
+		return err
+	})
 }
 
 // resume continues where the last agent was under this boot id. If the state is lost, that may have been before a boot.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -136,6 +137,33 @@ func TestRebootByHand(t *testing.T) {
 			w.steps(Verifying, Idle)
 			w.phases()
 		})
+	})
+}
+
+// TestBootThatNobodyWanted: with a soak time, a machine that crashes and boots broken stops the others.
+func TestBootThatNobodyWanted(t *testing.T) {
+	withState(t, func(w *world) {
+		w.machine.wanted = nil
+		w.steps(Idle)
+		w.machine.sick, w.machine.uptime, w.health.Deadline = "no network", time.Hour, time.Minute
+		w.boot()
+		w.steps(Idle)
+
+		_, _, err := w.group.ChangePolicy(w.Context(), func(p *slots.Policy) { p.SoakSeconds = 3600 })
+		testenv.Must(w, err)
+		w.boot()
+		w.steps(Verifying)
+		w.restart()
+		w.steps(Verifying, Failed)
+		if r := w.phases(slots.Verifying).Holders[0]; r.Failed == "" {
+			t.Errorf("the record is %+v, want a failed machine", r)
+		}
+		w.machine.sick = ""
+		w.steps(Idle)
+		w.phases()
+		if len(w.machine.calls) > 0 {
+			t.Errorf("the agent called %q on a machine that was not drained", w.machine.calls)
+		}
 	})
 }
 
