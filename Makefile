@@ -231,9 +231,7 @@ describe = umask 022 && \
 	$(NATIVE)/$(1) completion bash > $(to)/share/bash-completion/completions/$(1) && \
 	$(NATIVE)/$(1) completion zsh > $(to)/share/zsh/site-functions/_$(1) && \
 	$(NATIVE)/$(1) completion fish > $(to)/share/fish/vendor_completions.d/$(1).fish
-# Links from the README to docs/ work.
-manual = install -D -m 644 -t $(to)/share/doc/$(1) LICENSE $(wildcard *.md) && \
-	install -D -m 644 -t $(to)/share/doc/$(1)/docs $(wildcard docs/*.*)
+manual = deploy/manual.sh $(to)/share/doc/$(1)
 
 install: install-coordd install-locksmith ## the programs of make build with units, users, completions, man pages and manual, below DESTDIR and PREFIX (/usr/local)
 

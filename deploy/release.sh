@@ -53,7 +53,8 @@ compile() {
 archive() {
 	name=coordd-$version-$1
 	mkdir "$work/$name"
-	cp -R bin/"$1"/* LICENSE ./*.md docs deploy "$work/$name"
+	cp -R bin/"$1"/* deploy "$work/$name"
+	deploy/manual.sh "$work/$name"
 	deploy/licenses.sh texts bin/"$1"/* > "$work/$name/THIRD-PARTY"
 	case $1 in
 	windows-*)

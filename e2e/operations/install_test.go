@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -40,8 +41,23 @@ func TestInstall(t *testing.T) {
 			t.Errorf("%s does not contain %q:\n%.300s", file, want, got)
 		}
 	}
+	checkLinks(t, filepath.Join(root, "usr/local/share/doc/coordd"))
 	version := func(path string) string { return harness.RunInRoot(t, path, "--version") }
 	if got, want := version(filepath.Join(root, "usr/local/bin/locksmithctl")), version(harness.Locksmithctl); got != want {
 		t.Errorf("the installed version is %q, want %q", got, want)
+	}
+}
+
+// checkLinks checks that the installed manual links to no file that is only in the repository.
+func checkLinks(t *testing.T, dir string) {
+	pages, err := filepath.Glob(dir + "/docs/*.md")
+	harness.Must(t, err)
+	relativeLink := regexp.MustCompile(`\]\(([^):#]+)[)#]`)
+	for _, page := range append(pages, dir+"/README.md", dir+"/SECURITY.md", dir+"/CONTRIBUTING.md") {
+		for _, m := range relativeLink.FindAllSubmatch(harness.ReadFile(t, page), -1) {
+			if _, err := os.Stat(filepath.Join(filepath.Dir(page), string(m[1]))); err != nil {
+				t.Errorf("a link in %s is broken: %v", filepath.Base(page), err)
+			}
+		}
 	}
 }
