@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 )
 
-// TestManualHasTheLimits checks the numbers in the table of shared limits in docs/ACCESS.md.
+// TestManualHasTheLimits checks the numbers in the table of shared limits in docs/LIMITS.md.
 func TestManualHasTheLimits(t *testing.T) {
-	manual, err := os.ReadFile("../docs/ACCESS.md")
+	manual, err := os.ReadFile("../docs/LIMITS.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,9 @@ import (
 //	         the history of a prefix is at its limit  has removed the last of these puts
 //
 // After a write, its user and its prefix together must have no more of the reserve than is left. So a user or a prefix gets
-// less than half, one user in one prefix gets a third, and something is always left for the others.
+// less than half, one user in one prefix gets a third, and something is always left for the others. Prefixes are
+// those with a limit, and without users all callers count as one. Loans of history may take a sixteenth of the quota, and at
+// least 4 MiB. A queue's consumers ask with "coordd-reserve: consumer".
 //
 // A lease needs no loan: each member limits the leases that it grants.
 //

@@ -36,6 +36,8 @@ the same flags afterwards. For several members, run this command once for each, 
 
 From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the last state
 with the revision --rev. If the directory has several histories with that moment, it lists them: give the subdirectory of one.
+A cluster that was restored from the end of another one continues its history, unless that was with --mark-compacted.
+A revision includes the changes of users, leases and limits until the next one.
 Several members need the same moment: give them a date with a time zone, or a revision before the last one.
 
 Clients of the old cluster may have seen later revisions than the backup has. To prevent revisions from going back, give
