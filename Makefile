@@ -74,7 +74,7 @@ demo: ## a rollout with a canary and a machine that does not return, while the s
 
 # The packages of make test-long, the slowest first. Those with faults or attacks keep the CPUs busy; the others mostly wait.
 LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)
-LONG_WAITING := $(addprefix e2e/,machines rollout languages browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo secret) \
+LONG_WAITING := $(addprefix e2e/,machines rollout languages browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo secret manual) \
 	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
 # Further packages that use the CPUs while those wait.
 BESIDE       :=

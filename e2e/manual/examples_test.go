@@ -1,0 +1,115 @@
+package manual
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+)
+
+// example is a block of code in the manual.
+type example struct {
+	page, heading string
+	language      string // "" for an indented block
+	code          string
+	isSketch      bool // its section says so or, for Go, its page
+}
+
+// forContributors has the pages that show drawings, and commands which run tests and benchmarks or publish a release.
+var forContributors = []string{"ARCHITECTURE", "CRASH-SAFETY", "PERFORMANCE", "RELEASING", "TESTING"}
+
+// elsewhere names the tests of the examples that need booted machines, a release or other servers. A key is the page, and the
+// heading or the language.
+var elsewhere = map[string]string{
+	"ACCESS Credentials":            "e2e/authz TestCredentials",
+	"CLIENTS go":                    "e2e/languages TestLibraries",
+	"CLIENTS js":                    "e2e/languages TestLibraries",
+	"CLIENTS python":                "e2e/languages TestLibraries",
+	"FENCING lua":                   "e2e/databases TestRedisScriptOfTheManual",
+	"FENCING sql":                   "e2e/databases TestSQLOfTheManual",
+	"FLEETLOCK Test it with curl":   "e2e/locks TestFleetLockPage",
+	"INSTALL Compile":               "e2e/operations TestInstall",
+	"INSTALL Install":               "e2e/release TestRelease",
+	"KUBERNETES Backups":            "e2e/kubernetes TestKubernetes",
+	"KUBERNETES Compose":            "e2e/kubernetes TestCompose",
+	"KUBERNETES Kubernetes":         "e2e/kubernetes TestKubernetes",
+	"LOCKSMITH yaml":                "e2e/machines TestExamplesInTheSandbox",
+	"MIGRATION yaml":                "e2e/migration TestKured",
+	"REBOOTS Set up three machines": "e2e/machines TestGuide",
+	"REBOOTS yaml":                  "cmd/internal/locksmith/config TestDocsExamples",
+
+	"LOCKSMITH Restart a service on one machine after another": "e2e/machines TestRestartLocks",
+}
+
+func TestEachExampleRunsOrIsASketch(t *testing.T) {
+	examples := readExamples(t)
+	var run []example
+	for _, file := range scripts(t) {
+		_, used := expand(t, file, examples)
+		run = append(run, used...)
+	}
+	for _, e := range examples {
+		isTested := slices.Contains(run, e) || elsewhere[e.page+" "+e.heading] != "" || elsewhere[e.page+" "+e.language] != ""
+		if !isTested && !e.isSketch && !slices.Contains(forContributors, e.page) {
+			t.Errorf("%s, %q: run this example in a script of testdata, or call it a sketch:\n%s", e.page, e.heading, e.code)
+		}
+	}
+}
+
+func TestNamedTestsExist(t *testing.T) {
+	var names []string
+	for _, m := range regexp.MustCompile("`(\\S+ Test\\w+)`").FindAllSubmatch(harness.ReadFile(t, "../../docs/GUARANTEES.md"), -1) {
+		names = append(names, string(m[1]))
+	}
+	if len(names) == 0 {
+		t.Error("GUARANTEES.md names no test")
+	}
+	for _, name := range elsewhere {
+		names = append(names, name)
+	}
+	for _, name := range names {
+		dir, test, _ := strings.Cut(name, " ")
+		files, err := filepath.Glob("../../" + dir + "/*_test.go")
+		testenv.Must(t, err)
+		hasIt := func(file string) bool { return strings.Contains(string(harness.ReadFile(t, file)), "\nfunc "+test+"(") }
+		if !slices.ContainsFunc(files, hasIt) {
+			t.Errorf("%s does not exist", name)
+		}
+	}
+}
+
+var (
+	heading = regexp.MustCompile(`\n##+ `)
+	// block matches fenced code, with its indentation and language, or else indented code.
+	block = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```|^\n((?:    [^\n]*\n)+)")
+)
+
+func readExamples(t *testing.T) (all []example) {
+	files, err := filepath.Glob("../../docs/*.md")
+	testenv.Must(t, err)
+	for _, file := range append(files, "../../README.md") {
+		page, text := strings.TrimSuffix(filepath.Base(file), ".md"), string(harness.ReadFile(t, file))
+		for _, section := range heading.Split(text, -1) {
+			title, _, _ := strings.Cut(section, "\n")
+			for _, m := range block.FindAllStringSubmatch(section+"\n", -1) {
+				isSketch := strings.Contains(section, "sketch") || m[2] == "go" && strings.Contains(text, "examples in Go are sketches")
+				all = append(all, example{page, title, m[2], unindent(m[3] + m[4]), isSketch})
+			}
+		}
+	}
+	return all
+}
+
+// unindent removes the indentation of the first line from all lines.
+func unindent(code string) string {
+	indent := code[:len(code)-len(strings.TrimLeft(code, " "))]
+	return strings.ReplaceAll("\n"+code, "\n"+indent, "\n")[1:]
+}
+
+func find(examples []example, page, beginning string) []example {
+	return slices.DeleteFunc(slices.Clone(examples), func(e example) bool { return e.page != page || !strings.HasPrefix(e.code, beginning) })
+}

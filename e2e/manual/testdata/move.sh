@@ -1,0 +1,15 @@
+# An open member moves to a secret.
+set -a
+example INSTALL 'COORDD_LISTEN'
+set +a
+addresses 10.0.0.1
+coordd
+await 'coordctl --endpoints 10.0.0.1:2379 put greeting hello'
+stop
+coordctl secret new /etc/coordd/secret
+coordd --secret-file /etc/coordd/secret --allow-plain
+await 'coordctl secret status'
+example SECRET 'coordctl secret switch' | has 'with TLS'
+coordctl credentials new app --role operator
+example SECRET 'coordctl auth enable'
+coordctl get greeting | has hello

@@ -1,0 +1,29 @@
+# A member is rebuilt, and then loses the others. systemctl starts it with the variables of its file, as the unit does.
+addresses 10.0.0.{1,2,3}
+export COORDCTL_ENDPOINTS=10.0.0.1:2379
+C=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+mkdir /etc/coordd others
+touch /etc/coordd/coordd.env
+systemctl() {
+	[ "$1" = restart ] || return 0
+	if [ -e pids ]; then stop; fi
+	(set -a && . /etc/coordd/coordd.env && member a 1 --data-dir /var/lib/coordd)
+	await 'coordctl endpoint health'
+}
+(cd others && member b 2 && member c 3)
+systemctl restart
+coordctl put greeting hello
+stop
+example MAINTENANCE 'coordctl check data'
+rm /var/lib/coordd/member/snap/db
+example MAINTENANCE 'echo COORDD_REBUILD'
+coordctl get greeting | has hello
+
+(cd others && stop)
+example CLUSTER 'echo COORDD_FORCE'
+example CLUSTER 'sed -i /FORCE'
+coordctl put greeting again
+stop
+example BACKUP 'coordctl snapshot restore /var/lib/coordd/member'
+coordd --data-dir /var/lib/coordd-new
+await 'coordctl --endpoints 127.0.0.1:2379 get greeting | has again'

@@ -1,0 +1,48 @@
+# Three machines with --join and a secret. The other two have networks of their own.
+ip link add bridge up type bridge
+ip address add 10.0.0.1/24 dev bridge
+for n in 2 3; do
+	ip netns add m$n
+	ip link add m$n up master bridge type veth peer name eth0 netns m$n
+	ip -n m$n address add 10.0.0.$n/24 dev eth0
+	ip -n m$n link set eth0 up
+	ip -n m$n link set lo up
+done
+others() {
+	for n in 2 3; do
+		ip netns exec m$n coordd --name m$n --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /etc/coordd/secret >>m$n.log 2>&1 &
+		echo $! >>pids
+	done
+}
+
+# The examples of these pages differ only in the data directory.
+example SECRET 'coordctl secret new /etc'
+stop
+rm -rf /etc/coordd ./*.coordd
+example CLUSTER 'coordctl secret new'
+stop
+rm -rf /etc/coordd /var/lib/coordd
+(await 'test -s /etc/coordd/secret' && others) &
+coordctl() {
+	if [ "$1" = credentials ]; then await 'coordctl endpoint health --cluster'; fi
+	command coordctl "$@"
+}
+example README 'coordctl secret new'
+locksmithctl --credentials web-7 status
+
+addresses 10.0.0.7
+example CLUSTER 'coordd --name o1'
+await 'coordctl --endpoints 10.0.0.7:2379 put through observer'
+example CLUSTER 'coordctl member keep' m4=o1 | has 'o1 has no vote'
+example SECRET 'coordctl secret new -'
+await 'coordctl secret status | has "move the new line"'
+grep -c BEGIN ca.pem | has 2
+
+coordctl member keep --voters 3 --resume
+coordctl snapshot save backup.db
+stop
+rm -r ./*.coordd
+example BACKUP 'coordctl snapshot restore backup.db'
+coordd --data-dir /var/lib/coordd --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /etc/coordd/secret
+others
+await 'coordctl get through | has observer'
