@@ -27,7 +27,7 @@ var rafts = []mutant{
 		edit{"coordd/internal/storage/wal/format.go", `want := le.Uint32(b[frameChainOffset:]); next.chain != want {`, `want := le.Uint32(b[frameChainOffset:]); false {`}),
 	mutate("wal/torn-before-proof", "damage counts as a torn write although a later frame proves otherwise",
 		test{crashTest, "./coordd/internal/storage/wal", "TestEveryByteDamaged"},
-		edit{"coordd/internal/storage/wal/replay.go", `		if l.framing.isHeader(rest[at:], l.end+at) {`, `		if false {`}),
+		edit{"coordd/internal/storage/wal/replay.go", `if from+at > l.end && l.framing.isHeader(piece[at:], from+at) {`, `if false {`}),
 	mutate("wal/failure-forgotten", "the log continues after a failed sync",
 		test{unitTest, "./coordd/internal/storage/wal", "TestFailureIsFinal"},
 		edit{"coordd/internal/storage/wal/wal.go", `		l.err = err
