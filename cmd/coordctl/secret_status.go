@@ -321,7 +321,7 @@ func (s *secretReport) next() (string, error) {
 	case open != "" && plain != "" && s.UsersEnabled:
 		return "Next: restart " + open + " without --allow-plain, one after the other. That cuts off the clients that have lately called without TLS: " + plain + ".", nil
 	case open != "" && plain != "":
-		return "Next: give credentials to the clients that have lately called without TLS: " + plain + ".", nil
+		return "Next: give credentials and https endpoints to the clients that have lately called without TLS: " + plain + ".", nil
 	case open != "" && !s.UsersEnabled:
 		return "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others.", nil
 	case open != "":
@@ -331,12 +331,14 @@ func (s *secretReport) next() (string, error) {
 			"If it is the new one, delete the other lines.", inUse[0]), nil
 	case slices.ContainsFunc(s.Lost, func(m machineSecrets) bool { return slices.Contains(m.Fingerprints, inUse[0]) }):
 		return "Next: change the secret. A lost machine has it.", nil
+	case len(s.Lost) < len(s.lost):
+		return fmt.Sprintf("Next: change the secret, unless you have made %s after the loss. Not every machine of --lost is connected, so its secret is unknown.", inUse[0]), nil
 	case strangers != "":
 		return "The listed machines agree. They have lately kept out " + strangers + ", which had another secret. If it is not listed, give it the file only if it is yours, and was not lost.", nil
 	case s.hasClients:
 		return "Next: run 'coordctl auth enable'. While users are off, clients with credentials are refused.", nil
 	}
-	return "All machines use the same secret, and nothing is left to do.", nil
+	return "All machines use the same secret, and nothing is left to do on them. After a change, give the clients ca.pem again.", nil
 }
 
 func (s *secretReport) print(t *text) {

@@ -117,6 +117,7 @@ func TestSecretChangesUnderLoad(t *testing.T) {
 	f.await(f.holder(), status, 1, "line 1 is no secret")
 	f.copySecret(kept...)
 	giveCAs()
+	f.await(f.holder(), "secret status --lost absent", 0, "Next: change the secret, unless")
 	f.await(f.holder(), "secret status", 0, "which had another secret")
 	harness.AwaitLog(t, stolen, "another machine has another secret")
 	f.await(f.holder(), "put after-the-change x", 0, "OK")
