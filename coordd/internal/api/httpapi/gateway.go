@@ -27,18 +27,20 @@ const bodyFactor = 2
 
 // newGateway returns the handler of /v3/: etcd's API as JSON over HTTP, with the same names and answers as etcd's
 // own gateway. It serves /coord.v1/ in the same way. It sends the calls over conn to a member's gRPC server. It
-// rejects bodies larger than twice maxRequestBytes or with more than maxParts objects.
+// rejects bodies, and messages of a stream, larger than twice maxRequestBytes or with more than maxParts objects.
 //
 // Requests may use field names from the proto files or in camelCase, and 64-bit numbers as strings or numbers.
 // Answers use the proto names and strings, and omit zero values. Bytes are base64. Streams are answered with one
 // JSON object per line.
 func newGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int) http.Handler {
-	mux := runtime.NewServeMux(runtime.WithForwardResponseOption(prepare), runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
+	marshaler := &runtime.HTTPBodyMarshaler{
 		Marshaler: &runtime.JSONPb{
 			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 		},
-	}))
+	}
+	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler),
+		runtime.WithForwardResponseOption(prepare), runtime.WithStreamErrorHandler(streamError))
 	ctx := context.Background() // registrations last as long as the mux
 	err := errors.Join(
 		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(conn)),

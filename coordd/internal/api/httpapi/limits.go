@@ -28,7 +28,7 @@ const (
 	// jsonRate bytes.
 	slowJSON = 30 * time.Second
 	jsonRate = 256 << 10
-	// bodyTimeout is the maximum time for a client to send a request's body.
+	// bodyTimeout is the maximum time for a client to send a request's body, or one message of a stream.
 	bodyTimeout = 30 * time.Second
 	// JSONCalls and JSONCallsOfUser bound the concurrent calls.
 	JSONCalls = 16_384
@@ -95,7 +95,7 @@ func boundScrapes(next http.Handler, clientIDOf func(context.Context) string) ht
 func boundJSON(maxBytes int, next http.Handler, clientIDOf func(context.Context) string) http.Handler {
 	budget := &clientconn.ClientLimiter[string]{Total: maxBytes}
 	return boundCalls(JSONCallsOfUser, JSONCalls, clientIDOf, func(w http.ResponseWriter, r *http.Request, clientID string) {
-		if r.ContentLength != 0 {
+		if r.ContentLength != 0 && !isStream(r) {
 			// Change a copy. net/http needs its own body to let a client that still sends read a refusal.
 			r = r.WithContext(r.Context())
 			control := http.NewResponseController(w)
@@ -154,6 +154,10 @@ func boundBody(next http.Handler, limit int64, maxParts int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
 			r.URL.Path = "/v3/" + rest
+		}
+		if isStream(r) {
+			serveStream(next, w, r, limit, maxParts)
+			return
 		}
 		if r.ContentLength > limit {
 			w.Header().Set("Connection", "close") // do not read the body to reach the next request
