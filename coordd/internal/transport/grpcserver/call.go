@@ -47,6 +47,7 @@ type Call struct {
 	building        int          // memory of body
 	waiting         int          // bytes of complete messages that the handler has not received
 	request         *reservation // counts their memory; nil: not counted
+	expiry          *time.Timer  // ends the call at its deadline if its request is incomplete; nil: none
 
 	canceled atomic.Bool // by the client or the end of the connection; set with conn.mu held
 	stream   *stream     // nil if the client sends exactly one message
@@ -82,13 +83,7 @@ func (call *Call) Run(handler func(ctx context.Context) (response any, err error
 // run serves the call in a goroutine, with a child of parent that ends with the call. The call counts toward the client's
 // limit of streams until handler returns.
 func (call *Call) run(parent context.Context, handler func(context.Context)) {
-	var ctx context.Context
-	var cancel context.CancelFunc
-	if call.deadline.IsZero() {
-		ctx, cancel = context.WithCancel(parent)
-	} else {
-		ctx, cancel = context.WithDeadline(parent, call.deadline)
-	}
+	ctx, cancel := call.withDeadline(parent)
 	c := call.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,6 +103,14 @@ func (call *Call) run(parent context.Context, handler func(context.Context)) {
 	}()
 }
 
+// withDeadline returns a child of parent that ends at the client's deadline, if there is one.
+func (call *Call) withDeadline(parent context.Context) (context.Context, context.CancelFunc) {
+	if call.deadline.IsZero() {
+		return context.WithCancel(parent)
+	}
+	return context.WithDeadline(parent, call.deadline)
+}
+
 // abandon cancels a call without waiting for its handler. The caller holds conn.mu.
 func (call *Call) abandon() {
 	call.canceled.Store(true)
@@ -123,6 +126,9 @@ func (call *Call) remove() {
 	call.ended = true
 	delete(call.conn.calls, call.id)
 	call.noteRequest()
+	if call.expiry != nil {
+		call.expiry.Stop()
+	}
 	if call.sending {
 		call.conn.wakeAll()
 	}
@@ -140,7 +146,7 @@ func (call *Call) giveBack(bytes int) (queued bool) {
 	c := call.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if call.owed += bytes; call.owed < windowBytes/4 || call.received || call.ended {
+	if call.owed += bytes; call.owed < c.server.window/4 || call.received || call.ended {
 		return false
 	}
 	_ = c.framer.WriteWindowUpdate(call.id, uint32(call.owed)) // the queue accepts every frame

@@ -24,8 +24,10 @@ import (
 const (
 	// frameBytes is the largest frame that every HTTP/2 peer must accept. The server accepts no larger ones.
 	frameBytes = 16384
-	// windowBytes is the flow-control window for a client, per connection and per stream.
-	windowBytes = 128 << 10
+	// minWindowBytes and maxWindowBytes bound the flow-control window of a stream: see streamWindow.
+	minWindowBytes, maxWindowBytes = 128 << 10, 1 << 20
+	// connWindowBytes is the flow-control window of a connection. It costs no memory: the reader handles all data at once.
+	connWindowBytes = 2 * maxWindowBytes
 	// firstWindowBytes is the window before the client has received the settings.
 	firstWindowBytes = 65535
 	// beginTimeout is the time limit for the client's first frame.
@@ -34,6 +36,10 @@ const (
 	// once, the client's kernel could drop that frame, which contains the reason.
 	lingerTimeout = time.Second
 )
+
+// streamWindow returns how much a client may send ahead of a handler. A request that fits needs no further round trip.
+// The smallest messages take 14 times their size in memory, and those of one stream must fit into the budget.
+func streamWindow(budget int) int { return min(max(budget/16, minWindowBytes), maxWindowBytes) }
 
 // conn is a client's connection. One goroutine reads it. Any goroutine may queue frames and flush them.
 type conn struct {
@@ -90,11 +96,11 @@ func newConn(s *Server, nc net.Conn) *conn {
 
 // writeSettings writes the server's settings. They must be the first frame.
 func (c *conn) writeSettings(f *http2.Framer) error {
-	settings := []http2.Setting{{ID: http2.SettingInitialWindowSize, Val: windowBytes}, {ID: http2.SettingMaxHeaderListSize, Val: c.server.MaxHeaderBytes}}
+	settings := []http2.Setting{{ID: http2.SettingInitialWindowSize, Val: uint32(c.server.window)}, {ID: http2.SettingMaxHeaderListSize, Val: c.server.MaxHeaderBytes}}
 	if n := c.server.MaxStreams; n > 0 {
 		settings = append(settings, http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: n})
 	}
-	return errors.Join(f.WriteSettings(settings...), f.WriteWindowUpdate(0, windowBytes-firstWindowBytes))
+	return errors.Join(f.WriteSettings(settings...), f.WriteWindowUpdate(0, connWindowBytes-firstWindowBytes))
 }
 
 // run serves the connection until it ends. It returns the reason.
@@ -339,7 +345,7 @@ func (c *conn) receiving(id uint32, bytes int, ended bool) (*Call, error) {
 // begin starts a call. It answers a refused call without waiting for the request.
 func (c *conn) begin(id uint32, h *requestHeaders, ended bool) error {
 	call := &Call{
-		Context: h.ctx, conn: c, id: id, compressor: h.compressor, length: h.length, large: h.large, receivable: windowBytes, received: ended,
+		Context: h.ctx, conn: c, id: id, compressor: h.compressor, length: h.length, large: h.large, receivable: c.server.window, received: ended,
 	}
 	call.Reply = Reply{server: c.server, method: h.method, call: call, caller: h.ctx}
 	if h.timeout > 0 {
@@ -375,7 +381,7 @@ func (c *conn) begin(id uint32, h *requestHeaders, ended bool) error {
 // data handles a part of a request. It restores the connection's window without waiting for handlers, so that calls
 // do not block each other.
 func (c *conn) data(f *http2.DataFrame) error {
-	if c.received += int(f.Length); c.received >= windowBytes/4 {
+	if c.received += int(f.Length); c.received >= connWindowBytes/4 {
 		c.control(func(w *http2.Framer) error { return w.WriteWindowUpdate(0, uint32(c.received)) })
 		c.received = 0
 	}
@@ -392,10 +398,17 @@ func (c *conn) data(f *http2.DataFrame) error {
 	return nil
 }
 
-// reset ends a call after a protocol error.
+// reset ends a call after a protocol error. Frames that were on their way when the server reset their stream get no answer
+// (RFC 9113, section 5.1). That is allowed for any closed stream, so the server remembers only the highest one.
 func (c *conn) reset(id uint32, code http2.ErrCode) {
-	c.forget(id)
-	c.control(func(f *http2.Framer) error { return f.WriteRSTStream(id, code) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if call := c.calls[id]; call != nil {
+		call.abandon()
+	} else if id <= c.lastReset {
+		return
+	}
+	c.queueReset(id, code)
 }
 
 // forget ends a call without an answer.
@@ -412,7 +425,7 @@ func (c *conn) leave(code http2.ErrCode, reason string) error {
 	c.control(func(f *http2.Framer) error { return f.WriteGoAway(c.last, code, []byte(reason)) })
 	c.flush()
 	if err := c.nc.SetReadDeadline(time.Now().Add(lingerTimeout)); err == nil {
-		_, _ = io.Copy(io.Discard, io.LimitReader(c.nc, windowBytes)) // until the client closes the connection too
+		_, _ = io.Copy(io.Discard, io.LimitReader(c.nc, connWindowBytes)) // until the client closes the connection too
 	}
 	return fmt.Errorf("grpcserver: %v %s", code, reason)
 }

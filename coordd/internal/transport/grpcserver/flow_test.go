@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -107,7 +108,7 @@ func TestOtherCallsGoOn(t *testing.T) {
 	w.WriteWindowUpdate(0, 1<<20)
 	w.await("the server's settings", func() bool { return w.initial > firstWindowBytes })
 	unread := w.open(1, false, fieldsOfCall("FullDuplexCall")...)
-	for range windowBytes / frameBytes {
+	for range maxWindowBytes / frameBytes {
 		w.WriteData(1, false, prefixed(0, make([]byte, frameBytes-prefixBytes)))
 	}
 	large := w.unary(3, &grpc_testing.SimpleRequest{ResponseSize: 1_000_000}) // the client does not enlarge its window
@@ -264,5 +265,94 @@ func TestRapidResets(t *testing.T) {
 	}
 	if n := running.Load(); n > int64(cfg.MaxStreams) {
 		t.Errorf("%d handlers run at a time, but only %d are allowed", n, cfg.MaxStreams)
+	}
+}
+
+// TestLargeRequestNeedsNoRoundTrip checks that the windows always have room for 1 MB, and that a small budget shrinks them.
+func TestLargeRequestNeedsNoRoundTrip(t *testing.T) {
+	_, address := listen(t, testConfig(), echo{})
+	w := dial(t, address)
+	w.await("the server's windows", func() bool { return w.window > firstWindowBytes })
+	for i := range 10 {
+		id, request := uint32(2*i+1), message(&grpc_testing.SimpleRequest{Payload: payload(1_000_000 - 70_000*i)})
+		a := w.open(id, false, fieldsOfCall("EmptyCall")...)
+		if room := min(w.window, a.window); room < 1_001_000 {
+			t.Fatalf("request %d may send only %d bytes before it must wait for the server", i, room)
+		}
+		for part := range slices.Chunk(request, frameBytes) {
+			w.WriteData(id, false, part)
+		}
+		w.WriteData(id, true, nil)
+		if w.window -= int64(len(request)); w.finish(a).status() != "0" {
+			t.Fatalf("request %d ended with %v", i, a)
+		}
+	}
+
+	cfg := testConfig()
+	cfg.MaxPartialRequests = 4 << 20
+	_, address = listen(t, cfg, echo{})
+	w = dial(t, address)
+	w.await("the server's windows", func() bool { return w.window > firstWindowBytes })
+	if most := int(w.initial) / prefixBytes * (inbound{}).bytes(); most > cfg.MaxPartialRequests {
+		t.Errorf("the empty messages in a window of %d bytes take %d, more than the budget", w.initial, most)
+	}
+}
+
+// TestLateFramesGetNoAnswer checks that the server resets a stream once, whatever was on its way.
+func TestLateFramesGetNoAnswer(t *testing.T) {
+	_, address := listen(t, testConfig(), echo{})
+	for name, begin := range map[string]func(w *wire, id uint32){
+		"too large": func(w *wire, id uint32) {
+			w.open(id, false, fieldsOfCall("UnaryCall")...)
+			w.WriteData(id, false, []byte{0, 1, 0, 0, 0})
+		},
+		"unknown method": func(w *wire, id uint32) { w.open(id, false, fieldsOfCall("Unknown")...) },
+		"malformed":      func(w *wire, id uint32) { w.open(id, false, without(":scheme")...) },
+	} {
+		w := dial(t, address)
+		for _, id := range []uint32{1, 3} {
+			begin(w, id)
+			w.await("the reset", func() bool { return w.responseFrames[id].reset != nil })
+		}
+		late := map[uint32]*answer{}
+		for _, id := range []uint32{1, 3} {
+			w.WriteData(id, false, []byte("late"))
+			late[id] = w.open(id, true, field("x", "trailer"))
+		}
+		if got := w.finish(w.unary(5, &grpc_testing.SimpleRequest{})).status(); got != "0" {
+			t.Errorf("%s: the next call ended with status %s, want 0", name, got)
+		}
+		for id, a := range late {
+			if a.reset != nil {
+				t.Errorf("%s: late frames of stream %d got another reset: %v", name, id, *a.reset)
+			}
+		}
+	}
+}
+
+// TestStalledCallEndsAtItsDeadline checks calls that wait for the client, not for a handler.
+func TestStalledCallEndsAtItsDeadline(t *testing.T) {
+	s, address := listen(t, testConfig(), echo{})
+	large := message(&grpc_testing.SimpleRequest{ResponseSize: 1_000_000})
+	for name, c := range map[string]struct {
+		method string
+		data   []byte
+		ended  bool
+	}{
+		"no request":            {"UnaryCall", nil, false},
+		"a part of the request": {"UnaryCall", large[:prefixBytes+1], false},
+		"no end of the request": {"StreamingOutputCall", prefixed(0, nil), false},
+		"an unread response":    {"UnaryCall", large, true},
+	} {
+		w := dial(t, address)
+		w.lazy = true
+		a := w.open(1, false, fieldsOfCall(c.method, field("grpc-timeout", "30m"))...)
+		w.WriteData(1, c.ended, c.data)
+		if got := w.finish(a).status(); got != "4" {
+			t.Errorf("%s: the call ended with status %s, want 4", name, got)
+		}
+		if n := s.PartialRequestBytes(); n != 0 {
+			t.Errorf("%s: the call still takes %d bytes", name, n)
+		}
 	}
 }

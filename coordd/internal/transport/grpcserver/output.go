@@ -31,6 +31,7 @@ type output struct {
 	writing        bool            // a goroutine writes, and will also write frames that are queued meanwhile
 	soon           bool            // a goroutine will flush soon
 	responseFrames int64           // response frames so far
+	lastReset      uint32          // highest stream id that the server has reset
 
 	sendable int64 // send window of the connection
 	initial  int64 // initial send window of a stream
@@ -69,6 +70,12 @@ func (c *conn) control(write func(*http2.Framer) error) {
 	if err := write(c.framer); err != nil {
 		panic("grpcserver: frame: " + err.Error()) // the queue accepts every frame, so the frame itself is wrong
 	}
+}
+
+// queueReset appends RST_STREAM.
+func (o *output) queueReset(id uint32, code http2.ErrCode) {
+	o.lastReset = max(o.lastReset, id)
+	_ = o.framer.WriteRSTStream(id, code) // the queue accepts every frame
 }
 
 // headerBlock appends the frames of a header block.

@@ -1,5 +1,11 @@
 package grpcserver
 
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
 // callBytes is the approximate memory of a call before its request arrives.
 const callBytes = 1 << 10
 
@@ -14,7 +20,7 @@ func (h *reservation) resize(bytes int) {
 	}
 }
 
-// markPartial makes beforeWait count the memory of the call's request.
+// markPartial makes beforeWait count the memory of the call's request, and watch its deadline.
 func (call *Call) markPartial() {
 	if !call.begun {
 		call.begun = true
@@ -33,10 +39,28 @@ func (c *conn) beforeWait() (space bool) {
 			call.request = c.server.requests.prepare(c, "")
 		}
 		call.noteRequest()
+		call.watchDeadline()
 	}
 	clear(c.begun)
 	c.begun = c.begun[:0]
 	return len(c.queue) < queueBytes
+}
+
+// watchDeadline ends a call at its deadline if it has no handler by then, because its request is incomplete. The caller
+// holds conn.mu.
+func (call *Call) watchDeadline() {
+	if call.deadline.IsZero() || call.expiry != nil || call.stream != nil || call.received || call.ended {
+		return
+	}
+	c := call.conn
+	call.expiry = time.AfterFunc(time.Until(call.deadline), func() {
+		c.mu.Lock()
+		if !call.received {
+			call.end(http.StatusOK, context.DeadlineExceeded)
+		}
+		c.mu.Unlock()
+		c.flush()
+	})
 }
 
 // awaitSpace waits while the client does not read its responses.

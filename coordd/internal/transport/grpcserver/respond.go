@@ -86,10 +86,12 @@ func encodingError(err error) error {
 	return status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 }
 
-// respondSlowly sends the response as fast as the client reads.
+// respondSlowly sends the response as fast as the client reads, until the deadline.
 func (call *Call) respondSlowly(response proto.Message) {
 	defer call.release()
-	call.endAndFlush(call.send(call, response))
+	ctx, cancel := call.withDeadline(call)
+	defer cancel()
+	call.endAndFlush(call.send(ctx, response))
 }
 
 // endAndFlush ends the call with an error, or with success if err is nil, unless it has ended.
@@ -215,7 +217,7 @@ func (call *Call) end(code int, err error) {
 // finish removes a call whose last frame is queued. The caller holds conn.mu.
 func (call *Call) finish() {
 	if !call.received { // the client need not send the rest of its request
-		_ = call.conn.framer.WriteRSTStream(call.id, http2.ErrCodeNo) // the queue accepts every frame
+		call.conn.queueReset(call.id, http2.ErrCodeNo)
 	}
 	call.remove()
 }

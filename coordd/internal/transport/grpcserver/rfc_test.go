@@ -155,7 +155,7 @@ func TestRules(t *testing.T) {
 		{"6.9 short WINDOW_UPDATE", []func(*wire){frame(http2.FrameWindowUpdate, 0, 0, "\x00\x00\x01")}, goAway(size)},
 		{"6.9 more than the stream's window", []func(*wire){func(w *wire) {
 			w.open(1, false, fieldsOfCall("StreamingInputCall", field("do", "wait"))...)
-			for range windowBytes/frameBytes + 1 {
+			for range maxWindowBytes/frameBytes + 1 {
 				w.WriteData(1, false, prefixed(0, make([]byte, frameBytes-prefixBytes)))
 			}
 		}}, reset(flow)},

@@ -56,6 +56,7 @@ type Server struct {
 	services            []string
 	methods             map[string]*method // by full name
 	responses, requests *memoryBudget
+	window              int // of a stream, in bytes
 
 	mu        sync.Mutex // guards all below
 	stopped   bool
@@ -71,6 +72,7 @@ func New(cfg Config) *Server {
 		methods:   map[string]*method{},
 		responses: &memoryBudget{bound: cfg.MaxUnsent, clients: map[string]*clientUsage{}},
 		requests:  &memoryBudget{bound: cfg.MaxPartialRequests},
+		window:    streamWindow(cfg.MaxPartialRequests),
 		conns:     map[*conn]struct{}{},
 	}
 }
