@@ -1937,7 +1937,9 @@ type ObserveRequest struct {
 	// messages has encoded raftpb.Message values.
 	Messages [][]byte `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
 	// observers has the observer itself and those that it feeds, about once a second.
-	Observers     []*coordv1.Observer `protobuf:"bytes,4,rep,name=observers,proto3" json:"observers,omitempty"`
+	Observers []*coordv1.Observer `protobuf:"bytes,4,rep,name=observers,proto3" json:"observers,omitempty"`
+	// allows_pauses says that the observer knows pause_millis. Only the first message has it.
+	AllowsPauses  bool `protobuf:"varint,5,opt,name=allows_pauses,json=allowsPauses,proto3" json:"allows_pauses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2000,6 +2002,13 @@ func (x *ObserveRequest) GetObservers() []*coordv1.Observer {
 	return nil
 }
 
+func (x *ObserveRequest) GetAllowsPauses() bool {
+	if x != nil {
+		return x.AllowsPauses
+	}
+	return false
+}
+
 type ObserveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// messages has encoded raftpb.Message values.
@@ -2015,7 +2024,9 @@ type ObserveResponse struct {
 	Leads bool `protobuf:"varint,5,opt,name=leads,proto3" json:"leads,omitempty"`
 	// distance is the number of observers between a member and the source, including the source. It
 	// grows without limit if observers follow each other in a circle.
-	Distance      uint32 `protobuf:"varint,6,opt,name=distance,proto3" json:"distance,omitempty"`
+	Distance uint32 `protobuf:"varint,6,opt,name=distance,proto3" json:"distance,omitempty"`
+	// pause_millis is how long the source may be silent after this message, unless the observer sends a request.
+	PauseMillis   uint32 `protobuf:"varint,7,opt,name=pause_millis,json=pauseMillis,proto3" json:"pause_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2088,6 +2099,13 @@ func (x *ObserveResponse) GetLeads() bool {
 func (x *ObserveResponse) GetDistance() uint32 {
 	if x != nil {
 		return x.Distance
+	}
+	return 0
+}
+
+func (x *ObserveResponse) GetPauseMillis() uint32 {
+	if x != nil {
+		return x.PauseMillis
 	}
 	return 0
 }
@@ -2210,19 +2228,21 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\x12MoveLeaderResponse\"<\n" +
 	"\x11DefragmentRequest\x12'\n" +
 	"\x06caller\x18\x01 \x01(\v2\x0f.coordpb.CallerR\x06caller\"\x14\n" +
-	"\x12DefragmentResponse\"\x8e\x01\n" +
+	"\x12DefragmentResponse\"\xb3\x01\n" +
 	"\x0eObserveRequest\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\x06R\x05chain\x12\x1a\n" +
 	"\bmessages\x18\x03 \x03(\fR\bmessages\x120\n" +
-	"\tobservers\x18\x04 \x03(\v2\x12.coord.v1.ObserverR\tobservers\"\xb2\x01\n" +
+	"\tobservers\x18\x04 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12#\n" +
+	"\rallows_pauses\x18\x05 \x01(\bR\fallowsPauses\"\xd5\x01\n" +
 	"\x0fObserveResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x03(\fR\bmessages\x12!\n" +
 	"\fstore_needed\x18\x02 \x01(\bR\vstoreNeeded\x12\x18\n" +
 	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12\x14\n" +
 	"\x05chain\x18\x04 \x01(\x06R\x05chain\x12\x14\n" +
 	"\x05leads\x18\x05 \x01(\bR\x05leads\x12\x1a\n" +
-	"\bdistance\x18\x06 \x01(\rR\bdistance2\xc3\t\n" +
+	"\bdistance\x18\x06 \x01(\rR\bdistance\x12!\n" +
+	"\fpause_millis\x18\a \x01(\rR\vpauseMillis2\xc3\t\n" +
 	"\x04Peer\x129\n" +
 	"\bMessages\x12\x15.coordpb.MessageBatch\x1a\x14.coordpb.MessagesEnd(\x01\x12G\n" +
 	"\x0fInstallSnapshot\x12\x16.coordpb.SnapshotChunk\x1a\x1a.coordpb.SnapshotInstalled(\x01\x12N\n" +

@@ -238,7 +238,7 @@ func (n *Node) succeed() {
 	if term := n.raw.BasicStatus().HardState.GetTerm(); term != s.term {
 		*s = leaderTracker{term: term}
 	}
-	if s.leader == raft.None {
+	if s.leader == raft.None || n.feedPause.Add(-1) >= 0 {
 		return
 	}
 	s.ticksSinceContact++

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/prometheus/client_golang/prometheus"
@@ -169,6 +170,10 @@ func (n *Node) renewTerm(m *raftpb.Message) {
 		m.From = &now.Lead
 	}
 }
+
+// FeedPauses reports that an observer's source may be silent for some time from now. That time does not count toward the
+// election timeout, after which the observer forgets its leader.
+func (n *Node) FeedPauses(d time.Duration) { n.feedPause.Store(int64(d / n.cfg.Tick)) }
 
 // FeedLost reports that an observer's source is gone. Requests that were sent to it end with ErrLeaderChanged, because
 // it may have lost them. New ones wait for the next source, and changes of members are proposed there again.

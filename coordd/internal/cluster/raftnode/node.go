@@ -137,6 +137,7 @@ type Node struct {
 	nextFlush atomic.Pointer[chan struct{}] // closed when the next flush to begin is durable; replaced by flusher
 	release   atomic.Uint64                 // the log up to this index may be deleted; set by flusher, read by logWriter
 
+	feedPause     atomic.Int64  // ticks for which an observer still expects no message; loop counts it down
 	leaderTracker leaderTracker // owned by loop
 	responses     responses     // owned by loop
 

@@ -43,6 +43,9 @@ const (
 	pingTimeout  = 3 * time.Second
 	// maxStreams bounds the concurrent calls on one connection.
 	maxStreams = 256
+	// windowBytes is the flow-control window of a connection and of each call. To adapt it, gRPC would answer each message
+	// on a quiet connection with a ping.
+	windowBytes = 4 << 20
 )
 
 // ClientTLS returns the TLS configuration for a new connection to the server with this name or address, or nil for none.
@@ -73,6 +76,8 @@ func ConnectionOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.StaticStreamWindowSize(windowBytes),
+		grpc.StaticConnWindowSize(windowBytes),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingInterval / 2, PermitWithoutStream: true}),
 	}
@@ -100,6 +105,8 @@ func (s Self) dial(to uint64, urls []string) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer does the handshakes
 		grpc.WithPerRPCCredentials(identity{s.ClusterID, s.MemberID, to, s.Logs}),
 		grpc.WithNoProxy(),
+		grpc.WithStaticStreamWindowSize(windowBytes),
+		grpc.WithStaticConnWindowSize(windowBytes),
 		grpc.WithIdleTimeout(0),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: redialDelay, Multiplier: 2, Jitter: 0.2, MaxDelay: maxRedialDelay},

@@ -47,24 +47,26 @@ func (s *Server) Observe(stream observeStream) error {
 	if err != nil {
 		return err
 	}
-	feed, err := s.openFeed(stream, observer)
+	first, err := stream.Recv()
+	if err != nil {
+		return asStatus(err)
+	}
+	feed, err := s.openFeed(ctx, first, observer)
 	if err != nil {
 		return asStatus(err)
 	}
 	defer feed.Close()
 	latest, remove := s.Observers.add(observer)
 	defer remove()
-	received := make(chan *raftpb.Message)
-	go func() { cancel(s.listen(ctx, stream, observer, latest, received)) }()
-	beat := time.NewTicker(s.Heartbeat)
-	defer beat.Stop()
+	received, beat := make(chan *raftpb.Message), newPace(s.Heartbeat, first.GetAllowsPauses())
+	go func() { cancel(s.listen(ctx, stream, observer, latest, beat, received)) }()
 	for err == nil {
 		m := feed.Next()
 		if m == nil {
 			select {
 			case <-feed.Wake():
-			case <-beat.C:
-				m = feed.Heartbeat()
+			case <-beat.timer.C:
+				m = beat.next(feed.Heartbeat)
 			case request := <-received:
 				m = feed.Step(request)
 			case <-ctx.Done():
@@ -72,22 +74,18 @@ func (s *Server) Observe(stream observeStream) error {
 			}
 		}
 		if m != nil {
-			err = stream.Send(s.responseWith(m))
+			err = stream.Send(s.responseWith(m, beat.pause))
 		}
 	}
 	return err
 }
 
-// openFeed reads the first request of an observer, and compares the histories at its last entry.
-func (s *Server) openFeed(stream observeStream, observer uint64) (*raftnode.Feed, error) {
-	first, err := stream.Recv()
-	if err != nil {
-		return nil, err
-	}
+// openFeed compares the histories at the last entry of an observer, which its first request has.
+func (s *Server) openFeed(ctx context.Context, first *coordpb.ObserveRequest, observer uint64) (*raftnode.Feed, error) {
 	if s.Self.Store.Corrupt(s.MemberID) {
 		return nil, ErrSuspect
 	}
-	if err := s.Node.Reach(stream.Context(), first.GetApplied()); err != nil {
+	if err := s.Node.Reach(ctx, first.GetApplied()); err != nil {
 		return nil, err
 	}
 	index, err := FeedAfter(s.Self.Store, kvcore.Link{Index: first.GetApplied(), Chain: first.GetChain()})
@@ -99,7 +97,7 @@ func (s *Server) openFeed(stream observeStream, observer uint64) (*raftnode.Feed
 
 // listen passes on the messages of an observer until its stream ends. It holds back a MsgReadIndex until this server can
 // answer it. After an error there is no answer: the observer asks again.
-func (s *Server) listen(ctx context.Context, stream observeStream, observer uint64, latest *report, received chan<- *raftpb.Message) error {
+func (s *Server) listen(ctx context.Context, stream observeStream, observer uint64, latest *report, beat *pace, received chan<- *raftpb.Message) error {
 	pass := func(m *raftpb.Message) {
 		if m.GetType() == raftpb.MsgReadIndex && s.Node.ReadIndex(ctx) != nil {
 			return
@@ -118,12 +116,16 @@ func (s *Server) listen(ctx context.Context, stream observeStream, observer uint
 			latest.Store(&known)
 		}
 		for _, data := range request.GetMessages() {
-			switch m, err := decodeMessage(data, observer, raft.None); {
-			case err != nil:
+			m, err := decodeMessage(data, observer, raft.None)
+			if err != nil {
 				return status.Errorf(codes.InvalidArgument, "peer: message from observer %x: %v", observer, err)
-			case m.GetType() == raftpb.MsgReadIndex:
+			}
+			if endsPause(m) {
+				beat.resume()
+			}
+			if m.GetType() == raftpb.MsgReadIndex {
 				go pass(m) // an observer sends the next request after the answer, or after some ticks
-			default:
+			} else {
 				pass(m)
 			}
 		}
@@ -131,8 +133,8 @@ func (s *Server) listen(ctx context.Context, stream observeStream, observer uint
 }
 
 // responseWith returns a message of a feed as the observer gets it.
-func (s *Server) responseWith(m *raftpb.Message) *coordpb.ObserveResponse {
-	r := &coordpb.ObserveResponse{Leads: m.GetFrom() == s.MemberID, Distance: s.Source.distance()}
+func (s *Server) responseWith(m *raftpb.Message, pause time.Duration) *coordpb.ObserveResponse {
+	r := &coordpb.ObserveResponse{Leads: m.GetFrom() == s.MemberID, Distance: s.Source.distance(), PauseMillis: uint32(pause.Milliseconds())}
 	if m.GetType() == raftpb.MsgSnap {
 		r.StoreNeeded = true
 		return r

@@ -45,7 +45,7 @@ type Server struct {
 	Removed func(id uint64) bool
 
 	Node      *raftnode.Node // feeds observers
-	Heartbeat time.Duration  // time between two heartbeats of a feed
+	Heartbeat time.Duration  // time between two heartbeats of a feed that does not pause
 	Observers *Observers     // gets what the fed observers tell
 	Source    *Source        // of this server if it is an observer, else nil
 

@@ -39,7 +39,8 @@ type SourceConfig struct {
 	// URLs returns the peer URLs of the preferred sources: members or other observers. Others returns those to try when none
 	// of them answers.
 	URLs, Others func() []string
-	// LeaderTimeout is how long a source may have no leader before the observer tries another one.
+	// LeaderTimeout is how long a source may have no leader before the observer tries another one. It begins after the
+	// source's pause.
 	LeaderTimeout time.Duration
 	// Observers describes this observer, which gets its entries from a URL, and those that it feeds.
 	Observers func(source string) []*coordv1.Observer
@@ -53,6 +54,9 @@ type Source struct {
 	lost   string        // URL of the source that was connected last, until another pass begins; owned by Run
 	newest atomic.Uint64 // the last entry that a source had applied
 	beyond atomic.Uint32 // distance of the source from a member
+
+	current    atomic.Pointer[upstream] // that was connected last
+	owesAnswer atomic.Bool              // the source has sent a heartbeat or a snapshot that has no answer yet
 }
 
 // distance returns how many observers are on the way from a member to this server. A member has no Source.
@@ -66,8 +70,19 @@ func (s *Source) distance() uint32 {
 // NewSource returns a Source that connects when Run is called.
 func NewSource(c SourceConfig) *Source { return &Source{config: c, queue: newQueue()} }
 
-// Send queues messages for the source and returns at once.
-func (s *Source) Send(msgs []*raftpb.Message) { s.queue.put(msgs, raft.None) }
+// Send queues messages for the source and returns at once. It drops the acknowledgments of entries: a source only needs to
+// hear of gaps, and the answers to its heartbeats.
+func (s *Source) Send(msgs []*raftpb.Message) {
+	for i, m := range msgs {
+		if f := s.current.Load(); f != nil && endsPause(m) {
+			f.silent.resume()
+			f.node.FeedPauses(0)
+		}
+		if m.GetType() != raftpb.MsgAppResp || m.GetReject() || s.owesAnswer.Swap(false) {
+			s.queue.put(msgs[i:i+1], raft.None)
+		}
+	}
+}
 
 // ActiveSince returns the time since which a source is connected, whatever the member.
 func (s *Source) ActiveSince(uint64) time.Time { return s.queue.activeSince() }
@@ -122,13 +137,13 @@ type upstream struct {
 	sparing bool // do not follow a leader
 	client  coordpb.PeerClient
 	stream  grpc.BidiStreamingClient[coordpb.ObserveRequest, coordpb.ObserveResponse]
-	silent  *time.Timer // ends the connection
+	silent  *watchdog   // ends the connection
 	told    time.Time   // when Send last described the observers
 	theirs  kvcore.Link // the source's chain at an entry that is not compared yet; zero: none
 }
 
-// tellEvery is the time between two descriptions of the observers.
-const tellEvery = time.Second
+// tellEvery is the shortest time between two descriptions of the observers. The answer after each pause has one.
+const tellEvery = feedPause * 9 / 10
 
 // Send implements messageStream. One goroutine calls it, at least for each heartbeat of the source.
 func (f *upstream) Send(b *coordpb.MessageBatch) error {
@@ -149,8 +164,8 @@ func (s *Source) follow(ctx context.Context, node *raftnode.Node, url string, sp
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	f := &upstream{Source: s, node: node, url: url, sparing: sparing, client: coordpb.NewPeerClient(conn)}
-	f.silent = time.AfterFunc(s.config.LeaderTimeout, func() { cancel(errSilent) })
-	defer f.silent.Stop()
+	f.silent = newWatchdog(s.config.LeaderTimeout, func() { cancel(errSilent) })
+	defer f.silent.stop()
 	err = f.run(ctx)
 	switch {
 	case status.Code(err) == codes.Unimplemented:
@@ -168,7 +183,7 @@ func (f *upstream) run(ctx context.Context) (err error) {
 		return err
 	}
 	at := f.config.Store.LastLink()
-	if err := f.stream.Send(&coordpb.ObserveRequest{Applied: at.Index, Chain: at.Chain}); err != nil {
+	if err := f.stream.Send(&coordpb.ObserveRequest{Applied: at.Index, Chain: at.Chain, AllowsPauses: true}); err != nil {
 		_, err = f.stream.Recv() // returns the reason
 		return err
 	}
@@ -177,7 +192,7 @@ func (f *upstream) run(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		f.silent.Reset(f.config.LeaderTimeout)
+		f.silent.heard(pauseAfter(response))
 		if err := f.compare(response); err != nil {
 			return err
 		}
@@ -186,26 +201,41 @@ func (f *upstream) run(ctx context.Context) (err error) {
 				return errLeads
 			}
 			connected, f.lost = true, f.url
+			f.current.Store(f)
 			f.queue.attach(f, time.Now())
 			f.config.Logger.Info("following a source", "source", f.url)
 			defer f.node.FeedLost()
 			defer f.queue.detach(f)
 		}
-		if response.GetStoreNeeded() {
-			if err := f.getSnapshot(ctx); err != nil {
-				return err
-			}
-		}
-		for _, data := range response.GetMessages() {
-			m, err := decodeMessage(data, raft.None, f.config.MemberID)
-			if err != nil {
-				return fmt.Errorf("invalid message: %w", err)
-			}
-			if err := f.node.Step(ctx, m); err != nil {
-				return err
-			}
+		if err := f.step(ctx, response); err != nil {
+			return err
 		}
 	}
+}
+
+// step gives the node what the source has sent.
+func (f *upstream) step(ctx context.Context, response *coordpb.ObserveResponse) error {
+	if response.GetStoreNeeded() {
+		f.silent.stop()
+		if err := f.getSnapshot(ctx); err != nil {
+			return err
+		}
+		f.silent.heard(pauseAfter(response))
+	}
+	f.node.FeedPauses(pauseAfter(response))
+	for _, data := range response.GetMessages() {
+		m, err := decodeMessage(data, raft.None, f.config.MemberID)
+		if err != nil {
+			return fmt.Errorf("invalid message: %w", err)
+		}
+		if len(m.GetEntries()) == 0 { // a heartbeat
+			f.owesAnswer.Store(true)
+		}
+		if err := f.node.Step(ctx, m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // compare fails with ErrOtherHistory if the observer came to another state than its source, and with errCircle if the
@@ -233,8 +263,6 @@ func (f *upstream) compare(r *coordpb.ObserveResponse) error {
 
 // getSnapshot gets the source's store, or what the observer lacks of it, and lets raft install it.
 func (f *upstream) getSnapshot(ctx context.Context) error {
-	f.silent.Stop()
-	defer f.silent.Reset(f.config.LeaderTimeout)
 	held, err := f.config.held()
 	if err != nil {
 		return err
@@ -247,6 +275,7 @@ func (f *upstream) getSnapshot(ctx context.Context) error {
 	if len(voters) == 0 {
 		return errors.New("its store has no members")
 	}
+	f.owesAnswer.Store(true)
 	wanted, err := f.node.StepSnapshot(&raftpb.Message{
 		Type: raftpb.MsgSnap.Enum(), From: &voters[0], To: &f.config.MemberID, Term: got.Term,
 		Snapshot: &raftpb.Snapshot{Metadata: got},
