@@ -102,7 +102,7 @@ func (p *Presence) Announce(ctx context.Context) {
 		p.fail(p.BecomeNewMachine())
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
-		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.listedNonMembers(), nil).OtherClusters(self))
+		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil).OtherClusters(self))
 	}
 	if p.left {
 		return
@@ -119,6 +119,16 @@ func (p *Presence) hasTwin(ctx context.Context) bool {
 		return m.GetId() == self.GetId() || member.MachineOf(m.GetId()) != member.MachineOf(self.GetId())
 	})
 	return len(identity.Ask(ctx, p.Network, self, members, nil, member.PeerURLs(twins)).Running(self, twins)) > 0
+}
+
+// dueURLs returns the listed URLs that a machine with a leader calls in this round. An observer calls all of them at its start
+// and while it knows another cluster. Otherwise it takes them in turn, so that a long list costs no more than a short one.
+func (p *Presence) dueURLs() []string {
+	listed := p.listedNonMembers()
+	if !p.Observes() || p.round == 1 || len(p.OtherClusters()) > 0 || len(listed) == 0 {
+		return listed
+	}
+	return []string{listed[p.round/observerRounds%len(listed)]}
 }
 
 // listedNonMembers returns the listed URLs at which no member is connected.
