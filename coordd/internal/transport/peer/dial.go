@@ -41,6 +41,8 @@ const (
 	// acknowledged within pingTimeout: gRPC sees to that only without TLS, so dialPlain does.
 	pingInterval = 10 * time.Second
 	pingTimeout  = 3 * time.Second
+	// serverPingInterval is longer, so that only the caller pings an idle connection.
+	serverPingInterval = pingInterval + time.Second
 	// maxStreams bounds the concurrent calls on one connection.
 	maxStreams = 256
 	// windowBytes is the flow-control window of a connection and of each call. To adapt it, gRPC would answer each message
@@ -78,7 +80,7 @@ func ConnectionOptions() []grpc.ServerOption {
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.StaticStreamWindowSize(windowBytes),
 		grpc.StaticConnWindowSize(windowBytes),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: serverPingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingInterval / 2, PermitWithoutStream: true}),
 	}
 }

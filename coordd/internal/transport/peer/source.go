@@ -161,12 +161,17 @@ func (s *Source) follow(ctx context.Context, node *raftnode.Node, url string, sp
 		return err
 	}
 	defer conn.Close()
+	f := &upstream{Source: s, node: node, url: url, sparing: sparing, client: coordpb.NewPeerClient(conn)}
+	return f.runUntilSilent(ctx)
+}
+
+// runUntilSilent returns why the source cannot be followed anymore.
+func (f *upstream) runUntilSilent(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	f := &upstream{Source: s, node: node, url: url, sparing: sparing, client: coordpb.NewPeerClient(conn)}
-	f.silent = newWatchdog(s.config.LeaderTimeout, func() { cancel(errSilent) })
+	f.silent = newWatchdog(f.config.LeaderTimeout, func() { cancel(errSilent) })
 	defer f.silent.stop()
-	err = f.run(ctx)
+	err := f.run(ctx)
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return errors.New("its release cannot feed observers: upgrade it")
