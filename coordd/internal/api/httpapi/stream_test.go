@@ -62,7 +62,7 @@ func openDuplex(t *testing.T, path string) *duplex {
 	s := grpcserver.New(grpcserver.Config{Logger: slog.New(slog.DiscardHandler), MaxUnsent: 1 << 20})
 	pb.RegisterLeaseServer(s, answering{})
 	pb.RegisterWatchServer(s, answering{})
-	h := boundJSON(newGateway(s.InProcess(nil, nil), testRequestBytes, testParts), func(context.Context) string { return "" })
+	h := boundJSON(JSONBytes, newGateway(s.InProcess(nil, nil), testRequestBytes, testParts), func(context.Context) string { return "" })
 	from, to := io.Pipe()
 	d := &duplex{ResponseRecorder: httptest.NewRecorder(), body: to}
 	d.deadline = time.AfterFunc(1000*time.Hour, func() { to.CloseWithError(os.ErrDeadlineExceeded) })
