@@ -32,7 +32,7 @@ func TimeOf(e *raftpb.Entry) int64 {
 // Entries returns the entries after one index up to another, which this node must have applied. Of many, it returns only
 // the first ones. ok is false if the log no longer has them. Do not modify them.
 func (n *Node) Entries(after, upTo uint64) (entries []*raftpb.Entry, ok bool) {
-	n.backupRead.Store(new(n.cfg.Now()))
+	n.lastRead.Store(new(n.cfg.Now()))
 	if n.replacingLog() {
 		return nil, false
 	}

@@ -169,6 +169,13 @@ func newNetwork(t *testing.T, size int) *network {
 	return n
 }
 
+// noCache returns bounds with which a node reads all applied entries from its disk.
+func noCache() raftnode.Memory {
+	memory := raftnode.DefaultMemory()
+	memory.Cache = 0
+	return memory
+}
+
 // smallLog keeps a disk in memory small.
 var smallLog = wal.Options{SegmentSize: 1 << 20}
 
@@ -210,7 +217,7 @@ func (n *network) start(m *member) {
 	node, err := raftnode.Start(raftnode.Config{
 		ID: m.id, Tick: 10 * time.Millisecond, ElectionTicks: 10, PreVote: true,
 		RequestTimeout: time.Second, CatchUpBytes: 1 << 20, CatchUpEntries: 10,
-		CompactLimit: 1000, Now: time.Now,
+		CompactLimit: 1000, Now: time.Now, Memory: noCache(),
 		Log: log, Recovered: recovered, StateMachine: m.machine, Transport: link{n, m.id},
 		InstallSnapshot: func(meta *raftpb.SnapshotMetadata) error { return n.install(m, meta) },
 		Fatal:           func(err error) { m.fatal <- err },

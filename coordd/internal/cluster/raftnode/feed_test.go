@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
 )
 
@@ -18,6 +19,7 @@ import (
 type fedNode struct {
 	*raftnode.Stepped
 	machine *machine
+	fs      *disk.Memory      // of a member
 	sent    []*raftpb.Message // to its source or to other members
 	alone   bool              // it has no source
 }
@@ -32,7 +34,7 @@ func (n *fedNode) ActiveSince(uint64) time.Time {
 }
 
 // startFed starts a node whose log keeps few entries. source is nil for a member; an observer gets its stores from it.
-func startFed(t *testing.T, id uint64, m *machine, source *fedNode) *fedNode {
+func startFed(t *testing.T, id uint64, m *machine, source *fedNode, changes ...func(*raftnode.Config)) *fedNode {
 	t.Helper()
 	n := &fedNode{machine: m}
 	cfg := raftnode.Config{
@@ -52,7 +54,10 @@ func startFed(t *testing.T, id uint64, m *machine, source *fedNode) *fedNode {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { log.Close() })
-		cfg.Log, cfg.Recovered = log, recovered
+		n.fs, cfg.Log, cfg.Recovered = disk.fs, log, recovered
+	}
+	for _, change := range changes {
+		change(&cfg)
 	}
 	var err error
 	if n.Stepped, err = raftnode.StartStepped(cfg); err != nil {

@@ -75,14 +75,15 @@ func (n *Node) evict() {
 	}
 }
 
-// hasReaders reports whether an observer or a backup follows the log of this node.
+// hasReaders reports whether an observer or a backup follows the log of this node, or may return to it.
 func (n *Node) hasReaders() bool {
 	for range n.feeds.Range {
+		n.lastRead.Store(new(n.cfg.Now()))
 		return true
 	}
-	const backupPause = time.Minute // a backup that is silent for longer has ended
-	last := n.backupRead.Load()
-	return last != nil && n.cfg.Now().Sub(*last) < backupPause
+	const longestPause = 10 * time.Minute
+	last := n.lastRead.Load()
+	return last != nil && n.cfg.Now().Sub(*last) < longestPause
 }
 
 // AwaitFlush returns after the backend has everything that the state machine did before the call: applied

@@ -68,6 +68,19 @@ func TestCompactionGoesOn(t *testing.T) {
 	}
 }
 
+// A flush that has begun can still write the removals of a step. The step waits for the next flush, which has nothing to write.
+func TestCompactionGoesOnAfterAnIdleFlush(t *testing.T) {
+	m := newMachine(1)
+	n := startFed(t, 1, m, nil)
+	m.obsolete, m.compacted, m.flushing = 3, make(chan struct{}), n.Apply
+	n.Flush()
+	m.flushing = nil
+	n.work()
+	if m.obsolete > 0 {
+		t.Errorf("the compaction stopped with %d records left", m.obsolete)
+	}
+}
+
 func TestAwaitFlushEndsWithTheNode(t *testing.T) {
 	n := newNetwork(t, 1)
 	m := n.leader()

@@ -149,7 +149,7 @@ type Node struct {
 
 	voters atomic.Pointer[raftpb.ConfState] // as raft has them; written by loop
 
-	backupRead atomic.Pointer[time.Time] // of the last call of Entries
+	lastRead atomic.Pointer[time.Time] // when a backup or a feed last followed the log
 
 	leadership atomic.Pointer[leadership] // loop ends and replaces it when the leader or the term changes
 
