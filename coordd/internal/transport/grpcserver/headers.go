@@ -47,6 +47,8 @@ type headerDecoder struct {
 	// table, so its meaning stays the same until another kind of block arrives.
 	known map[string]*requestHeaders
 	kept  int // total size of the fields in known
+
+	timed timedHeaders
 }
 
 // keptHeaderBytes bounds headerDecoder.kept.
@@ -69,6 +71,9 @@ func (h *headerDecoder) decode(id uint32, block []byte) (*requestHeaders, error)
 	if h.size > int(h.server.MaxHeaderBytes) {
 		return nil, http2.StreamError{StreamID: id, Code: http2.ErrCodeFrameSize}
 	}
+	if similar := h.timed.find(h.fields); similar != nil {
+		return similar, nil
+	}
 	length, ok := contentLength(h.fields)
 	if !ok || !wellFormed(h.fields) {
 		return nil, malformed(id)
@@ -86,6 +91,9 @@ func (h *headerDecoder) decode(id uint32, block []byte) (*requestHeaders, error)
 	if refersOnly(block) && h.kept+h.size <= keptHeaderBytes {
 		h.kept += h.size
 		h.known[string(block)] = result
+	}
+	if result.timeout > 0 && result.refusal == nil && h.size <= timedHeaderBytes {
+		h.timed.add(h.fields, result)
 	}
 	return result, nil
 }
@@ -210,7 +218,7 @@ func (h *headerDecoder) interpret() *requestHeaders {
 			}
 		case "grpc-encoding":
 			compression = f.Value
-		case "grpc-timeout":
+		case timeoutField:
 			var err error
 			timed = true
 			if r.timeout, err = parseTimeout(f.Value); err != nil {
@@ -264,7 +272,7 @@ func (h *headerDecoder) interpret() *requestHeaders {
 // isReserved reports whether a field belongs to the protocol and is not metadata.
 func isReserved(name string) bool {
 	switch name {
-	case "content-type", "user-agent", "grpc-message-type", "grpc-encoding", "grpc-message", "grpc-status", "grpc-timeout", "te":
+	case "content-type", "user-agent", "grpc-message-type", "grpc-encoding", "grpc-message", "grpc-status", timeoutField, "te":
 		return true
 	}
 	return strings.HasPrefix(name, ":")
@@ -287,6 +295,8 @@ func decodeValue(f hpack.HeaderField) (string, error) {
 	value, err := base.DecodeString(f.Value)
 	return string(value), err
 }
+
+const timeoutField = "grpc-timeout"
 
 var timeoutUnits = map[byte]time.Duration{
 	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,
