@@ -305,3 +305,26 @@ func (n *Node) countUnanswered() {
 func (n *Node) withholds(m *raftpb.Message) bool {
 	return n.responses.silent >= n.cfg.ElectionTicks && (m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp)
 }
+
+// # A follower does not answer a message that only raises its commit index
+//
+// The leader sends such a message after each commit, and the answer would repeat the last one. That saves two of the eight
+// messages of a write.
+//
+// Safe: any message may be lost. If the last answer was lost too, the leader asks again after a heartbeat. That message
+// raises the commit index no further, so it gets an answer.
+//
+// Test: TestCommitIndexAloneGetsNoAnswer.
+
+// appendAnswer is a follower's acceptance of a MsgApp, with its commit index at that time.
+type appendAnswer struct{ term, index, commit uint64 }
+
+// repeatsAnswer reports whether a response repeats the last one, after a message that has raised the commit index.
+func (n *Node) repeatsAnswer(m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgAppResp || m.GetReject() || m.GetTo() == n.cfg.ID || n.cfg.Observer {
+		return false
+	}
+	last, now := n.lastAnswer, appendAnswer{m.GetTerm(), m.GetIndex(), n.status.Load().Committed}
+	n.lastAnswer = now
+	return now.term == last.term && now.index == last.index && now.commit > last.commit
+}

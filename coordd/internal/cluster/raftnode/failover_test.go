@@ -29,6 +29,7 @@ type clockwork struct {
 	deaf  uint64              // this member receives nothing
 	lost  sent                // messages to members that have no node
 	beats int                 // heartbeats that were sent
+	acks  int                 // the same for MsgAppResp
 }
 
 func newClockwork(t *testing.T, size uint64, preVote bool) *clockwork {
@@ -67,6 +68,9 @@ func (w wire) Send(msgs []*raftpb.Message) {
 	for _, m := range msgs {
 		if m.GetType() == raftpb.MsgHeartbeat {
 			w.beats++
+		}
+		if m.GetType() == raftpb.MsgAppResp {
+			w.acks++
 		}
 		if int(m.GetTo()) > len(w.nodes) {
 			w.lost = append(w.lost, m)

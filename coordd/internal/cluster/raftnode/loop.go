@@ -3,6 +3,7 @@ package raftnode
 import (
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -132,6 +133,7 @@ func (n *Node) handleReady(rd raft.Ready) {
 				n.noteVoters(snapshot.GetConfState())
 				n.proposals.abandon(math.MaxUint64) // this store may contain them, so no entry would bring their outcome
 			}
+			m.Responses = slices.DeleteFunc(m.Responses, n.repeatsAnswer)
 			if len(m.Responses) == 0 { // only a new commit index: it goes with the next write
 				n.appends.add(m)
 				continue

@@ -140,6 +140,7 @@ type Node struct {
 	feedPause     atomic.Int64  // ticks for which an observer still expects no message; loop counts it down
 	leaderTracker leaderTracker // owned by loop
 	responses     responses     // owned by loop
+	lastAnswer    appendAnswer  // owned by loop
 
 	probes []chan struct{} // waiting Alive calls, in order; owned by loop
 
