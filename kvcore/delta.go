@@ -140,21 +140,16 @@ type merger struct {
 }
 
 func (m *merger) run(delta io.Reader) error {
-	r := m.Reader()
-	if r == nil {
-		return backend.ErrClosed
-	}
-	defer r.Release()
 	for bucket := range backend.Buckets {
 		if bucket != backend.Key && bucket != backend.Meta {
-			m.clear(r, bucket)
+			m.clear(bucket)
 		}
 	}
 	err := backend.ReadDelta(delta, func(bucket backend.Bucket, key, value []byte) error {
 		if bucket == backend.Meta && !m.last { // it comes last, and one batch replaces it
 			m.commit()
 			m.last = true
-			m.clear(r, bucket)
+			m.clear(bucket)
 		}
 		m.add(backend.Change{Bucket: bucket, Key: key, Value: value})
 		return m.err
@@ -169,9 +164,19 @@ func (m *merger) run(delta io.Reader) error {
 	return m.err
 }
 
-// clear deletes all keys of a bucket that the store does not keep.
-func (m *merger) clear(r *backend.Reader, bucket backend.Bucket) {
+// clear deletes all keys of a bucket that the store does not keep. It holds no reader during a commit, which could wait for it.
+func (m *merger) clear(bucket backend.Bucket) {
+	r := m.Reader()
+	if r == nil {
+		m.err = backend.ErrClosed
+		return
+	}
+	var keys [][]byte
 	for k := range r.Ascend(bucket, nil, nil) {
+		keys = append(keys, bytes.Clone(k))
+	}
+	r.Release()
+	for _, k := range keys {
 		m.add(backend.Change{Bucket: bucket, Key: k})
 	}
 }

@@ -74,7 +74,8 @@ type Backend interface {
 	Begin(index, term uint64) *Batch
 
 	// Commit writes the batch atomically; it is durable when Commit returns nil. After an
-	// error the batch is not visible, but the next open may find it on the disk.
+	// error the batch is not visible, but the next open may find it on the disk. If the store has
+	// grown by gigabytes while a reader of an earlier commit was open, Commit may wait for its release.
 	Commit(b *Batch) error
 
 	// Reader returns the store as of the last commit. It is shared and reference-counted:

@@ -6,22 +6,17 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"sync"
-	"sync/atomic"
+	"syscall"
 	"time"
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 )
-
-// growthBytes is how much a file may grow while it is open. That much address space is
-// mapped beyond its end: bbolt can extend the mapping only while no reader is open, and one
-// always is. Commits beyond it fail until a defragmentation or the next open makes room.
-const growthBytes = 1 << (30 + 8*(strconv.IntSize/64)) // 256 GiB, 1 GiB on 32 bits
 
 // fillPercent is how full bbolt leaves a page that it splits. Few inserts follow there.
 const fillPercent = 0.95
@@ -33,23 +28,15 @@ const listedPages = 4096
 // bolt is a store in a bbolt file.
 type bolt struct {
 	readers
-	path    string
-	growth  int    // see growthBytes
-	reserve uint64 // see reserveBytes
+	path     string
+	headroom int64  // see headroom
+	reserve  uint64 // see reserveBytes
 
 	// readers.commit guards what follows. Each step of a defragmentation holds it too.
 	digest  digest           // of all records
 	file    *boltFile        // the current one
 	copying *defragmentation // nil unless one runs
 	failed  error            // why further commits are refused
-}
-
-// boltFile is an open bbolt file. It is closed when its last state ends. The backend's newest reader keeps the current
-// file open.
-type boltFile struct {
-	db     *bbolt.DB
-	states atomic.Int64
-	err    error // of closing the file
 }
 
 // OpenBolt opens the store in the file at path. It creates a missing file, with its
@@ -59,19 +46,19 @@ type boltFile struct {
 //
 // Two processes must not create the same store at the same time; a member prevents this
 // with the lock on its data directory.
-func OpenBolt(path string) (Backend, error) { return openOrCreate(path, growthBytes) }
+func OpenBolt(path string) (Backend, error) { return openOrCreate(path, headroom()) }
 
-func openOrCreate(path string, growth int) (*bolt, error) {
+func openOrCreate(path string, headroom int64) (*bolt, error) {
 	if err := createBolt(path); err != nil {
 		return nil, fmt.Errorf("backend: create %s: %w", path, err)
 	}
-	return openVerified(path, growth, verifyResult.compareStrictly)
+	return openVerified(path, headroom, verifyResult.compareStrictly)
 }
 
 // AdoptBolt is OpenBolt for a file that etcd or its tools may have created, or changed
 // last: it accepts their records without a digest, and writes one for the next OpenBolt.
 func AdoptBolt(path string) (Backend, error) {
-	return openVerified(path, growthBytes, verifyResult.compare)
+	return openVerified(path, headroom(), verifyResult.compare)
 }
 
 // OpenBoltReadOnly opens the store in the file at path and never changes the file. Buckets
@@ -82,30 +69,30 @@ func OpenBoltReadOnly(path string) (Backend, error) {
 	return openVerified(path, 0, verifyResult.compare)
 }
 
-// openVerified opens a file that check accepts, for reading only if growth is 0.
-func openVerified(path string, growth int, check func(verifyResult) error) (b *bolt, err error) {
+// openVerified opens a file that check accepts, for reading only if headroom is 0.
+func openVerified(path string, headroom int64, check func(verifyResult) error) (b *bolt, err error) {
 	defer describe(&err, "open", path)
 	found, err := verifyFile(path, check)
 	if err != nil {
 		return nil, err
 	}
+	b = &bolt{path: path, headroom: headroom, reserve: reserveBytes, digest: found.digest}
 	options := bbolt.Options{ReadOnly: true, PreLoadFreelist: true} // Size needs the number of free pages
-	if growth > 0 {
-		options = writable(int(found.fileBytes) + growth)
+	if headroom > 0 {
+		options = writable(b.mapFor(found.fileBytes))
 	}
-	db, err := openFile(path, options)
-	if err != nil {
+	if b.file, err = openFile(path, options); err != nil {
 		return nil, err
 	}
-	b = &bolt{path: path, growth: growth, reserve: reserveBytes, file: &boltFile{db: db}, digest: found.digest}
-	if growth > 0 {
+	if headroom > 0 {
 		err = b.prepare(found)
+		b.file.limit()
 	}
 	if err == nil {
 		err = b.publish() // last: db.Close would wait for the reader
 	}
 	if err != nil {
-		return nil, errors.Join(err, db.Close())
+		return nil, errors.Join(err, b.file.db.Close())
 	}
 	return b, nil
 }
@@ -125,39 +112,46 @@ func (b *bolt) prepare(found verifyResult) error {
 }
 
 // writable returns the options to create a file, or to write one with a verified structure.
-func writable(mapBytes int) bbolt.Options {
+func writable(mapBytes int64) bbolt.Options {
 	return bbolt.Options{
 		NoFreelistSync:  true, // see listedPages
 		FreelistType:    bbolt.FreelistMapType,
-		InitialMmapSize: mapBytes,
-		MaxSize:         mapBytes,
+		InitialMmapSize: int(min(mapBytes, math.MaxInt)),
 	}
 }
 
 // openFile opens a file with bbolt. It returns ErrDamaged where bbolt panics.
-func openFile(path string, options bbolt.Options) (db *bbolt.DB, err error) {
+func openFile(path string, options bbolt.Options) (_ *boltFile, err error) {
 	if runtime.GOOS == "windows" && !options.ReadOnly { // bbolt would make the file as large as its map
 		return nil, errors.New("on Windows, a store can only be read: run this command on Linux or macOS")
 	}
-	var file *os.File
+	f := &boltFile{mapBytes: int64(options.InitialMmapSize), states: map[int]int{}, ended: make(chan struct{}, 1)}
 	defer func() {
 		if p := recover(); p != nil {
 			// bbolt has mapped the file, so closing it does not release the lock.
-			unlock(file)
-			_ = file.Close() // nothing was written
-			db, err = nil, fmt.Errorf("%w: %v", ErrDamaged, p)
+			unlock(f.file)
+			_ = f.file.Close() // nothing was written
+			err = fmt.Errorf("%w: %v", ErrDamaged, p)
 		}
 	}()
 	options.Timeout = time.Nanosecond // one attempt at the lock
+	open := options.OpenFile
+	if open == nil {
+		open = os.OpenFile
+	}
 	options.OpenFile = func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
-		file, err = os.OpenFile(name, flag, mode)
-		return file, err
+		f.file, err = open(name, flag, mode)
+		return f.file, err
 	}
-	db, err = bbolt.Open(path, 0o600, &options)
-	if errors.Is(err, berrors.ErrTimeout) {
+	switch f.db, err = bbolt.Open(path, 0o600, &options); {
+	case errors.Is(err, berrors.ErrTimeout):
 		return nil, ErrInUse
+	case errors.Is(err, syscall.ENOMEM):
+		return nil, fmt.Errorf("%w: the store needs more address space: raise LimitAS= or ulimit -v", err)
+	case err != nil:
+		return nil, err
 	}
-	return db, err
+	return f, nil
 }
 
 // createBolt creates an empty store if there is no file at path. It is atomic: after a
@@ -168,11 +162,11 @@ func createBolt(path string) error {
 	}
 	partial := path + ".partial"
 	const mapBytes = 1 << 20 // enough for the empty buckets
-	db, err := openEmpty(partial, mapBytes)
+	f, err := openEmpty(partial, mapBytes)
 	if err != nil {
 		return err
 	}
-	if err := db.Close(); err != nil {
+	if err := f.db.Close(); err != nil {
 		return err
 	}
 	if err := os.Rename(partial, path); err != nil {
@@ -182,18 +176,18 @@ func createBolt(path string) error {
 }
 
 // openEmpty creates a store. It replaces a file that an earlier process may have left.
-func openEmpty(path string, mapBytes int) (*bbolt.DB, error) {
+func openEmpty(path string, mapBytes int64) (*boltFile, error) {
 	if err := removeStale(path); err != nil {
 		return nil, err
 	}
-	db, err := openFile(path, writable(mapBytes))
+	f, err := openFile(path, writable(mapBytes))
 	if err != nil {
 		return nil, err
 	}
-	if err := db.Update(digest{}.begin); err != nil {
-		return nil, errors.Join(err, db.Close())
+	if err := f.db.Update(digest{}.begin); err != nil {
+		return nil, errors.Join(err, f.db.Close())
 	}
-	return db, nil
+	return f, nil
 }
 
 // syncLastCommit makes the last commit in a file durable. If an earlier process was killed,
@@ -253,10 +247,12 @@ func (b *bolt) Commit(batch *Batch) (err error) {
 	if err := b.usable(); err != nil {
 		return err
 	}
-	db, next := b.file.db, b.digest
-	free := db.Stats()
-	db.NoFreelistSync = free.FreePageN+free.PendingPageN > listedPages
-	if err := db.Update(func(tx *bbolt.Tx) error { return errors.Join(write(tx, changes, &next), next.save(tx)) }); err != nil {
+	var next digest
+	err = b.update(func(tx *bbolt.Tx) error {
+		next = b.digest
+		return errors.Join(write(tx, changes, &next), next.save(tx))
+	})
+	if err != nil {
 		return err
 	}
 	b.digest = next
@@ -316,14 +312,12 @@ func (b *bolt) Close() (err error) {
 
 // publish shows the last committed state to new readers.
 func (b *bolt) publish() error {
-	tx, err := b.file.db.Begin(false)
+	s, err := b.file.begin()
 	if err != nil {
 		return err
 	}
-	b.file.states.Add(1)
-	s := &boltState{file: b.file, tx: tx}
 	for bucket, name := range Names {
-		if open := tx.Bucket([]byte(name)); open != nil {
+		if open := s.tx.Bucket([]byte(name)); open != nil {
 			s.cursors[bucket].New = func() any { return open.Cursor() }
 		}
 	}
@@ -383,10 +377,9 @@ func (s *boltState) WriteTo(w io.Writer) (_ int64, err error) {
 }
 
 func (s *boltState) end() {
+	transaction := s.tx.ID()
 	if err := s.tx.Rollback(); err != nil {
 		panic(fmt.Sprintf("backend: read transaction of %s ended before its last release: %v", s.file.db.Path(), err))
 	}
-	if s.file.states.Add(-1) == 0 {
-		s.file.err = s.file.db.Close()
-	}
+	s.file.release(transaction)
 }

@@ -87,42 +87,6 @@ func TestMissingBuckets(t *testing.T) {
 	mustCommit(t, b, batch)
 }
 
-// TestGrowthBesideReader: while a reader is open, the file grows far beyond its first size,
-// up to the end of the mapping. Then commits fail instead of waiting for the reader. The
-// next start makes room again.
-func TestGrowthBesideReader(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "db")
-	b, err := openOrCreate(path, 64<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := b.Reader()
-	committed := 0
-	for err == nil && committed < 100 {
-		batch := b.Begin(uint64(committed+1), 1)
-		batch.Put(Key, fmt.Appendf(nil, "%03d", committed), make([]byte, 1<<20))
-		if err = b.Commit(batch); err == nil {
-			committed++
-		}
-	}
-	if total, _ := b.Size(); err == nil || total < 32<<20 {
-		t.Errorf("the file grew to %d bytes of 64 MiB, then Commit returned %v", total, err)
-	}
-	if index, _ := b.Applied(); index != uint64(committed) {
-		t.Errorf("applied %d after %d commits", index, committed)
-	}
-	if got := content(r); got != "" {
-		t.Errorf("the reader sees later commits, %d bytes", len(got))
-	}
-	r.Release()
-	mustClose(t, b)
-	again := mustOpen(t, path)
-	defer mustClose(t, again)
-	batch := again.Begin(uint64(committed+1), 1)
-	batch.Put(Key, []byte("more"), make([]byte, 20<<20))
-	mustCommit(t, again, batch)
-}
-
 // sample returns a bbolt file with branches, overflow pages and, if asked, a
 // freelist in the file, as tools that use bbolt's defaults leave it.
 func sample(t *testing.T, path string, freelist bool) []byte {

@@ -33,11 +33,11 @@ const (
 // defragmentation is the state of a running Defragment. bolt.commit guards it.
 type defragmentation struct {
 	*bolt
-	copy   *bbolt.DB
-	bucket Bucket // the copy has all buckets before this one
-	next   []byte // and the keys of this one that are below next
-	done   int64  // bytes
-	err    error  // why the copy lacks a commit
+	copy   *boltFile // it has no readers, so bbolt may extend its map
+	bucket Bucket    // the copy has all buckets before this one
+	next   []byte    // and the keys of this one that are below next
+	done   int64     // bytes
+	err    error     // why the copy lacks a commit
 }
 
 func (b *bolt) Defragment(ctx context.Context, progress func(done, total int64)) (err error) {
@@ -74,12 +74,12 @@ func (b *bolt) beginCopy() (*defragmentation, error) {
 	if b.copying != nil {
 		return nil, ErrBusy
 	}
-	total, _ := b.Size()
-	db, err := openEmpty(b.path+defragSuffix, int(total)+b.growth)
+	_, inUse := b.Size()
+	f, err := openEmpty(b.path+defragSuffix, b.mapFor(inUse))
 	if err != nil {
 		return nil, errors.Join(err, removeStale(b.path+defragSuffix))
 	}
-	b.copying = &defragmentation{bolt: b, copy: db}
+	b.copying = &defragmentation{bolt: b, copy: f}
 	return b.copying, nil
 }
 
@@ -87,7 +87,7 @@ func (d *defragmentation) abandon() error {
 	d.commit.Lock()
 	defer d.commit.Unlock()
 	d.copying = nil
-	return errors.Join(d.copy.Close(), removeStale(d.path+defragSuffix))
+	return errors.Join(d.copy.db.Close(), removeStale(d.path+defragSuffix))
 }
 
 // step copies the next records, stepBytes or a little more. complete reports whether the copy
@@ -140,7 +140,7 @@ func (d *defragmentation) write(changes []Change, bytes int) error {
 		return fmt.Errorf("%w: %d bytes are free, and %d must stay free", ErrNoRoom, free, d.reserve)
 	}
 	d.done += int64(bytes)
-	return d.copy.Update(func(tx *bbolt.Tx) error {
+	return d.copy.db.Update(func(tx *bbolt.Tx) error {
 		// The digest covers the committed records, so the next open finds copied damage.
 		return errors.Join(write(tx, changes, nil), d.digest.save(tx))
 	})
@@ -151,7 +151,8 @@ func (d *defragmentation) replace() (complete bool, err error) {
 	if err := os.Rename(d.path+defragSuffix, d.path); err != nil {
 		return false, err
 	}
-	d.file, d.copying = &boltFile{db: d.copy}, nil
+	d.copy.limit()
+	d.file, d.copying = d.copy, nil
 	// If the rename is not durable, a crash brings back the old file, without any later
 	// commit. So later commits must fail.
 	d.failed = errors.Join(syncDir(filepath.Dir(d.path)), d.publish())

@@ -52,34 +52,6 @@ func TestDefragmentationFreesSpace(t *testing.T) {
 	}
 }
 
-// TestDefragmentationMakesRoom: after a defragmentation, the file may grow as much as after
-// an open.
-func TestDefragmentationMakesRoom(t *testing.T) {
-	b, err := openOrCreate(filepath.Join(t.TempDir(), "db"), 64<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer mustClose(t, b)
-	grow := func() (err error) {
-		for i := 0; err == nil; i++ {
-			batch := b.Begin(0, 0)
-			batch.Put(Key, []byte{byte(i)}, make([]byte, 4<<20))
-			err = b.Commit(batch)
-		}
-		return err
-	}
-	full := grow()
-	before, _ := b.Size()
-	if err := b.Defragment(t.Context(), quiet); err != nil {
-		t.Fatal(err)
-	}
-	batch := b.Begin(0, 0)
-	batch.Put(Key, []byte("more"), make([]byte, 20<<20))
-	if err := b.Commit(batch); err != nil {
-		t.Errorf("the store was full (%v, %d bytes); commit after Defragment: %v", full, before, err)
-	}
-}
-
 // TestCrashWhileDefragmenting: the process may end at any moment of a defragmentation. The
 // next start finds all commits, and removes the partial copy.
 func TestCrashWhileDefragmenting(t *testing.T) {

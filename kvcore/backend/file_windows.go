@@ -2,6 +2,7 @@ package backend
 
 import (
 	"errors"
+	"math"
 	"os"
 )
 
@@ -9,6 +10,12 @@ import (
 
 func lockShared(*os.File) error { return nil }
 
+func lockExclusive(*os.File) error { return nil }
+
+func duplicate(*os.File) (*os.File, error) { return nil, errors.ErrUnsupported }
+
 func unlock(*os.File) {}
+
+func addressSpace() uint64 { return math.MaxUint }
 
 func freeBytes(string) (uint64, error) { return 0, errors.ErrUnsupported }
