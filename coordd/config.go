@@ -62,6 +62,7 @@ type Config struct {
 	QuotaBackendBytes       int64         // 0: 2 GiB; negative: no quota
 	AutoCompactionMode      string        // "periodic" or "revision"
 	AutoCompactionRetention string        // a duration or hours, or revisions; "0": no auto-compaction
+	DefaultRetention        bool          // if this member starts a cluster alone, that gets a retention of 24 hours
 	CompactionBatchLimit    int           // records per compaction step; more if there are many to remove
 	CorruptCheckTime        time.Duration // between comparisons of the members' stores; 0: never
 	CompactHashCheckTime    time.Duration // between comparisons of the hashes taken at compactions; 0: never

@@ -23,12 +23,16 @@ const catchUpBytes = 64 << 20
 
 func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Config {
 	movedTo, _ := c.movedTo() // Validate has parsed it
+	var retentionSeconds uint32
+	if c.DefaultRetention {
+		retentionSeconds = maintenance.DefaultRetentionSeconds
+	}
 	return storage.Config{
 		Dir: c.layout(), FS: disk.OS(), InMemory: c.inMemory(), StoreOptions: c.budget().store,
 		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
 		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
 		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
-		MovedTo: movedTo, TLS: peerTLS, HasSecret: c.hasSecret(), Logger: log,
+		MovedTo: movedTo, RetentionSeconds: retentionSeconds, TLS: peerTLS, HasSecret: c.hasSecret(), Logger: log,
 		Network: peer.Network{TLS: peerTLS, MembersTimeout: storage.AskTimeout, ReplaceTimeout: 2 * c.requestTimeout()},
 	}
 }

@@ -120,3 +120,21 @@ func TestStartNeedsTheKeysOfTokens(t *testing.T) {
 		t.Errorf("Start: %v, want an error with the name of the missing file", err)
 	}
 }
+
+// TestRetentionIsSetOnlyAtTheFounding starts a member with and without the setting of the unit, and then the other way.
+func TestRetentionIsSetOnlyAtTheFounding(t *testing.T) {
+	t.Parallel()
+	for atFounding, want := range map[bool]time.Duration{true: 24 * time.Hour, false: 0} {
+		cfg := machine(t, "a")
+		for _, cfg.DefaultRetention = range []bool{atFounding, !atFounding} {
+			s, err := Start(cfg, quiet)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := s.storage.Store.Retention(); got != want {
+				t.Errorf("founded with the setting: %t; started with it: %t; the retention is %v, want %v", atFounding, cfg.DefaultRetention, got, want)
+			}
+			s.Stop()
+		}
+	}
+}

@@ -91,6 +91,16 @@ groups:
         annotations:
           summary: Log entries take over 100 ms to apply on {{ $labels.instance }}
           action: Make transactions smaller, and the ranges in them.
+      - alert: CoorddHistoryGrows
+        expr: >-
+          (etcd_mvcc_db_total_size_in_use_in_bytes > (etcd_server_quota_backend_bytes > 0) / 2
+          or predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[1h], 86400) > (etcd_server_quota_backend_bytes > 0))
+          and changes(etcd_debugging_mvcc_current_revision[2h]) > 0 and changes(etcd_debugging_mvcc_compact_revision[2h]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Nothing compacts the history, and the store of {{ $labels.instance }} is half full, or will be full within a day
+          action: coordctl retention shows how long history is kept, and sets it. If you turn it on, the first compaction comes after that time.
       - alert: CoorddStoreNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.9
         labels: {severity: page}
@@ -102,7 +112,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
-          action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then run coordctl alarm disarm.
+          action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then, unless the cluster has a retention, run coordctl alarm disarm.
       - alert: CoorddLimitNearlyReached
         expr: coordd_limit_use_ratio > 0.9 and etcd_server_is_leader == 1
         for: 5m

@@ -114,6 +114,8 @@ func (s *Store) applyRequest(req proto.Message) (proto.Message, error) {
 		return s.raiseEpoch(r), nil
 	case *coordv1.KeepRequest:
 		return s.keep(r)
+	case *coordv1.SetRetentionRequest:
+		return s.setRetention(r.GetSeconds()), nil
 	case *coordpb.LimitRequest:
 		return s.setLimit(r)
 	case *coordpb.MemberPublishRequest:

@@ -46,7 +46,7 @@ func (s *Store) admit(req proto.Message) (proto.Message, error) {
 func isInternal(req proto.Message) bool {
 	switch req.(type) {
 	case *coordpb.LeaseExpireRequest, *coordpb.LeaseCheckpointRequest, *coordpb.TokenAssignRequest, *coordpb.EpochRaiseRequest,
-		*coordpb.MemberPublishRequest, *coordpb.MemberAddRequest, *coordv1.KeepRequest,
+		*coordpb.MemberPublishRequest, *coordpb.MemberAddRequest, *coordv1.KeepRequest, *coordv1.SetRetentionRequest,
 		*pb.MemberRemoveRequest, *pb.MemberUpdateRequest, *pb.MemberPromoteRequest,
 		*pb.CompactionRequest, *pb.AlarmRequest:
 		return true

@@ -27,6 +27,7 @@ type loaded struct {
 	view      // without index, tail and backend
 	tree      *index.Tree
 	journal   block
+	ages      ages
 	journaled int64            // the journal is complete up to this revision
 	format    byte             // see Format
 	outdated  []backend.Change // versions that Open writes
@@ -42,7 +43,7 @@ func load(b backend.Backend) (*loaded, error) {
 	}
 	defer r.Release()
 	return loadSome(r, loadFormat, loadLimits, loadLoans, loadCompaction, loadKeys, loadLeases, loadMembers, loadPolicy, loadMarks, loadConfState,
-		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadVersions)
+		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadRetention, loadVersions)
 }
 
 // loadSome reads the applied position, and then some parts of the state, in order.

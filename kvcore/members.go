@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
@@ -27,6 +28,7 @@ type cluster struct {
 	forced    uint64 // see Force
 	epochDue  uint64 // see epochDueKey; 0: not due
 	policy    *coordv1.VoterPolicy
+	retention time.Duration // 0: off
 }
 
 // nextCluster replaces the writer's cluster with a copy to modify, and returns it. Replace

@@ -30,7 +30,7 @@ type Origin struct {
 }
 
 // Rebase turns the store of any cluster, coordd or etcd, into the first state of a new
-// one. It keeps keys with their history, leases, limits, users, roles and alarms. Log position,
+// one. It keeps keys with their history, leases, limits, retention, users, roles and alarms. Log position,
 // configuration and members come from o, and the epoch becomes due. Rebase first reads
 // every record, and fails if one cannot be read. It then writes all changes in one batch.
 func Rebase(b backend.Backend, o Origin) error {
@@ -60,6 +60,7 @@ func Rebase(b backend.Backend, o Origin) error {
 	batch.Add(localRelease.versions()...)
 	batch.Delete(backend.Cluster, downgradeKey)
 	batch.Delete(backend.Meta, forcedKey) // it refers to the old log
+	batch.Delete(backend.Meta, agesKey)   // whoever restores a backup may want to read its history
 	batch.Put(backend.Meta, epochDueKey, words(o.Index))
 	batch.Put(backend.Meta, chainKey, encodeChain(position{o.Index, o.Term, chainBegin}, st.format))
 	complete := o.Index

@@ -79,7 +79,11 @@ func ReleaseOf(b backend.Backend) Release {
 	return release
 }
 
-// MarkRelease makes a store one that members of an etcd release start on.
+// MarkRelease makes a store one that members of an etcd release start on. It removes the retention, which etcd would keep
+// unseen until the store returns to coordd.
 func MarkRelease(b backend.Backend, r Release) error {
-	return b.Commit(b.Begin(0, 0).Add(r.versions()...))
+	batch := b.Begin(0, 0).Add(r.versions()...)
+	batch.Delete(backend.Cluster, retentionKey)
+	batch.Delete(backend.Meta, agesKey)
+	return b.Commit(batch)
 }

@@ -26,7 +26,7 @@ import (
 // member reports that it knows the number.
 //
 //   - 2: limits of prefixes, and the wanted voters.
-//   - 3: the reserve.
+//   - 3: the reserve, and changes of the retention.
 const Format = 3
 
 // The formats, by what each one added to the store.
@@ -101,6 +101,7 @@ type Store struct {
 	recent      int              // bytes of the tail that are flushed
 	recentChain links
 	compaction  compaction
+	ages        ages
 	closed      bool
 }
 
@@ -159,7 +160,7 @@ func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.tree, s.current, s.journal, s.lastWrite = st.tree, st.view, st.journal, new(writeInfo)
 	s.current.tail, s.current.backend = newTail(st.revision), b
 	s.useLimits(st.limits)
-	s.saved = st.loans
+	s.saved, s.ages = st.loans, st.ages
 	s.pending, s.flushed, s.recent, s.recentChain = nil, s.current.tail.next, 0, links{}
 	if st.applied.chain != 0 {
 		s.recentChain.add(st.applied.index, st.applied.chain)

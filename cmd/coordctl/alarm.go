@@ -13,7 +13,7 @@ var alarmCommand = command{
   NOSPACE  the store of a member has reached its quota; the cluster refuses writes
   CORRUPT  the data of a member differ from those of the other members
 
-An alarm stays active until you clear it with disarm.`,
+An alarm stays active until you clear it with disarm. With a retention, NOSPACE also ends by itself: see 'coordctl retention --help'.`,
 	example: `  coordctl alarm list
   coordctl alarm disarm                     # after freeing space with del, compaction and defrag`,
 	sub: []command{{

@@ -216,6 +216,6 @@ func limitUnlessLimited(r request, prefix string) error {
 	if _, err := space.Limit(r.ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))}); err != nil {
 		return err
 	}
-	r.notef("Limited %s to %s. Its history has a limit too, which --auto-compaction-retention of the members keeps free.", prefix, humanBytes(maxBytesOfMachines))
+	r.notef("Limited %s to %s. Its history has a limit too, which 'coordctl retention' keeps free.", prefix, humanBytes(maxBytesOfMachines))
 	return nil
 }

@@ -57,7 +57,7 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 	}
 	group("kv", "Keys and leases:",
 		withFlags(getCommand), withFlags(putCommand), withFlags(delCommand), withFlags(txnCommand), withFlags(watchCommand),
-		withFlags(historyCommand), withFlags(undoCommand), leaseCommand(), withFlags(compactionCommand),
+		withFlags(historyCommand), withFlags(undoCommand), leaseCommand(), withFlags(compactionCommand), retentionCommand,
 		withFlags(duCommand), withFlags(limitCommand))
 	group("cluster", "Cluster:",
 		withFlags(endpointCommand), withFlags(consoleCommand), memberCommand, moveLeaderCommand, alarmCommand, withFlags(defragCommand),

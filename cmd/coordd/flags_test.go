@@ -148,3 +148,28 @@ func TestRepeatedJoinAddsUp(t *testing.T) {
 		t.Errorf("--join is %v, %v", cfg.Join, err)
 	}
 }
+
+// TestWhichNewClustersGetARetention: those of --join and of the unit, unless etcd's flags describe them.
+func TestWhichNewClustersGetARetention(t *testing.T) {
+	const unit = "--default-retention "
+	for args, want := range map[string]bool{
+		"":                                       false,
+		"--join=a":                               true,
+		"--join=a --default-retention=false":     false,
+		"--join=a --auto-compaction-retention=0": false,
+		unit + "--name=a":                        true,
+		unit + "--auto-compaction-retention=72":  false,
+		unit + "--initial-cluster=a=http://a:1":  false,
+		unit + "--initial-cluster-state=new":     false,
+		unit + "--initial-cluster-token=x":       false,
+	} {
+		cfg, f := settings{Config: coordd.Defaults()}, pflag.NewFlagSet("coordd", pflag.ContinueOnError)
+		bindFlags(f, &cfg)
+		if err := f.Parse(strings.Fields(args)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := cfg.read(f); err != nil || cfg.DefaultRetention != want {
+			t.Errorf("%q: a retention: %t, %v; want %t", args, cfg.DefaultRetention, err, want)
+		}
+	}
+}

@@ -133,6 +133,8 @@ var table = []row{
 	{"coord.v1.Space/Limit", `{"prefix": </b/>, "max_keys": 1000000}`, roleRoot},
 	{"coord.v1.Voters/Keep", `{"voters": 2}`, roleRoot.failing("must be 1, 3, 5 or 7")},
 	{"coord.v1.Voters/Plan", `{}`, anyUser},
+	{"coord.v1.Retention/Get", `{}`, anyUser},
+	{"coord.v1.Retention/Set", `{}`, roleRoot.failing("give the seconds")},
 	{"coord.v1.Turns/Enter", `{"txn": {"success": [{"request_put": {"key": </b/q/1>}}]}, "queue": </b/q/>, "key": </b/q/1>}`, keysOfB},
 
 	// Members. $learner has never run.

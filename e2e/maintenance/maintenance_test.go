@@ -1,4 +1,5 @@
-// Package maintenance tests that an operator who follows the health checks keeps the majority, and gets advice without one.
+// Package maintenance tests that an operator who follows the health checks keeps the majority, and gets advice without one. It also
+// tests the retention, which needs no operator.
 //
 //	make build
 //	go test ./e2e/maintenance

@@ -40,6 +40,7 @@ const (
 	Kind_KIND_LIMIT            Kind = 12 // LimitRequest; format 2
 	Kind_KIND_KEEP             Kind = 13 // coord.v1.KeepRequest
 	Kind_KIND_RESERVE          Kind = 14 // ReserveRequest; format 3
+	Kind_KIND_RETENTION        Kind = 15 // coord.v1.SetRetentionRequest; format 3
 	Kind_KIND_MEMBER_PUBLISH   Kind = 16 // MemberPublishRequest
 	Kind_KIND_MEMBER_UPDATE    Kind = 17 // etcdserverpb.MemberUpdateRequest
 	// An entry that changes the Raft configuration has only one of these three commands. Its context
@@ -80,6 +81,7 @@ var (
 		12: "KIND_LIMIT",
 		13: "KIND_KEEP",
 		14: "KIND_RESERVE",
+		15: "KIND_RETENTION",
 		16: "KIND_MEMBER_PUBLISH",
 		17: "KIND_MEMBER_UPDATE",
 		18: "KIND_MEMBER_ADD",
@@ -114,6 +116,7 @@ var (
 		"KIND_LIMIT":                       12,
 		"KIND_KEEP":                        13,
 		"KIND_RESERVE":                     14,
+		"KIND_RETENTION":                   15,
 		"KIND_MEMBER_PUBLISH":              16,
 		"KIND_MEMBER_UPDATE":               17,
 		"KIND_MEMBER_ADD":                  18,
@@ -1589,7 +1592,7 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12#\n" +
 	"\rauth_revision\x18\x03 \x01(\x04R\fauthRevision\"\x15\n" +
-	"\x13TokenAssignResponse*\x85\x06\n" +
+	"\x13TokenAssignResponse*\x99\x06\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bKIND_PUT\x10\x01\x12\x15\n" +
@@ -1608,7 +1611,8 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\n" +
 	"KIND_LIMIT\x10\f\x12\r\n" +
 	"\tKIND_KEEP\x10\r\x12\x10\n" +
-	"\fKIND_RESERVE\x10\x0e\x12\x17\n" +
+	"\fKIND_RESERVE\x10\x0e\x12\x12\n" +
+	"\x0eKIND_RETENTION\x10\x0f\x12\x17\n" +
 	"\x13KIND_MEMBER_PUBLISH\x10\x10\x12\x16\n" +
 	"\x12KIND_MEMBER_UPDATE\x10\x11\x12\x13\n" +
 	"\x0fKIND_MEMBER_ADD\x10\x12\x12\x16\n" +

@@ -25,6 +25,7 @@ var requests = map[Kind]func() proto.Message{
 	Kind_KIND_KEEP:                        empty[coordv1.KeepRequest],
 	Kind_KIND_LIMIT:                       empty[LimitRequest],
 	Kind_KIND_RESERVE:                     empty[ReserveRequest],
+	Kind_KIND_RETENTION:                   empty[coordv1.SetRetentionRequest],
 	Kind_KIND_MEMBER_PUBLISH:              empty[MemberPublishRequest],
 	Kind_KIND_MEMBER_UPDATE:               empty[pb.MemberUpdateRequest],
 	Kind_KIND_MEMBER_ADD:                  empty[MemberAddRequest],

@@ -477,9 +477,13 @@ type MemberState struct {
 	// backup is absent if no continuous backup has ever reported to the member.
 	Backup *BackupState `protobuf:"bytes,14,opt,name=backup,proto3" json:"backup,omitempty"`
 	// secret is absent if the member has none.
-	Secret        *SecretState `protobuf:"bytes,16,opt,name=secret,proto3" json:"secret,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Secret *SecretState `protobuf:"bytes,16,opt,name=secret,proto3" json:"secret,omitempty"`
+	// has_room says that a tenth of the member's quota is free.
+	HasRoom bool `protobuf:"varint,18,opt,name=has_room,json=hasRoom,proto3" json:"has_room,omitempty"`
+	// auto_compaction is absent if the member has no --auto-compaction-retention.
+	AutoCompaction *AutoCompaction `protobuf:"bytes,19,opt,name=auto_compaction,json=autoCompaction,proto3" json:"auto_compaction,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MemberState) Reset() {
@@ -620,6 +624,20 @@ func (x *MemberState) GetBackup() *BackupState {
 func (x *MemberState) GetSecret() *SecretState {
 	if x != nil {
 		return x.Secret
+	}
+	return nil
+}
+
+func (x *MemberState) GetHasRoom() bool {
+	if x != nil {
+		return x.HasRoom
+	}
+	return false
+}
+
+func (x *MemberState) GetAutoCompaction() *AutoCompaction {
+	if x != nil {
+		return x.AutoCompaction
 	}
 	return nil
 }
@@ -2236,6 +2254,203 @@ func (*LimitResponse) Descriptor() ([]byte, []int) {
 	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
 }
 
+type GetRetentionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRetentionRequest) Reset() {
+	*x = GetRetentionRequest{}
+	mi := &file_coordv1_view_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRetentionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRetentionRequest) ProtoMessage() {}
+
+func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
+func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+}
+
+type SetRetentionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// seconds is required. 0 turns the retention off: it does not mean that nothing is kept.
+	Seconds       *uint32 `protobuf:"varint,1,opt,name=seconds,proto3,oneof" json:"seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetentionRequest) Reset() {
+	*x = SetRetentionRequest{}
+	mi := &file_coordv1_view_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetentionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetentionRequest) ProtoMessage() {}
+
+func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
+func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *SetRetentionRequest) GetSeconds() uint32 {
+	if x != nil && x.Seconds != nil {
+		return *x.Seconds
+	}
+	return 0
+}
+
+type RetentionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// seconds is 0 if the retention is off.
+	Seconds uint32 `protobuf:"varint,1,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	// paused says why the retention compacts nothing now; empty if it does.
+	Paused string `protobuf:"bytes,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	// members has the members that answer and run with --auto-compaction-retention, by name. The longest of all settings counts.
+	Members       map[string]*AutoCompaction `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetentionResponse) Reset() {
+	*x = RetentionResponse{}
+	mi := &file_coordv1_view_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetentionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetentionResponse) ProtoMessage() {}
+
+func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetentionResponse.ProtoReflect.Descriptor instead.
+func (*RetentionResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *RetentionResponse) GetSeconds() uint32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *RetentionResponse) GetPaused() string {
+	if x != nil {
+		return x.Paused
+	}
+	return ""
+}
+
+func (x *RetentionResponse) GetMembers() map[string]*AutoCompaction {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// AutoCompaction has the flags --auto-compaction-mode and --auto-compaction-retention of a member.
+type AutoCompaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mode          string                 `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	Retention     string                 `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutoCompaction) Reset() {
+	*x = AutoCompaction{}
+	mi := &file_coordv1_view_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutoCompaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutoCompaction) ProtoMessage() {}
+
+func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
+func (*AutoCompaction) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *AutoCompaction) GetMode() string {
+	if x != nil {
+		return x.Mode
+	}
+	return ""
+}
+
+func (x *AutoCompaction) GetRetention() string {
+	if x != nil {
+		return x.Retention
+	}
+	return ""
+}
+
 var File_coordv1_view_proto protoreflect.FileDescriptor
 
 const file_coordv1_view_proto_rawDesc = "" +
@@ -2272,7 +2487,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xe5\x05\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xc3\x06\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2290,7 +2505,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\rheard_formats\x18\r \x03(\v2'.coord.v1.MemberState.HeardFormatsEntryR\fheardFormats\x12\x14\n" +
 	"\x05joins\x18\x0f \x01(\bR\x05joins\x12-\n" +
 	"\x06backup\x18\x0e \x01(\v2\x15.coord.v1.BackupStateR\x06backup\x12-\n" +
-	"\x06secret\x18\x10 \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x1a?\n" +
+	"\x06secret\x18\x10 \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x12\x19\n" +
+	"\bhas_room\x18\x12 \x01(\bR\ahasRoom\x12A\n" +
+	"\x0fauto_compaction\x18\x13 \x01(\v2\x18.coord.v1.AutoCompactionR\x0eautoCompaction\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
@@ -2410,7 +2627,22 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\t_max_keysB\f\n" +
 	"\n" +
 	"_max_bytes\"\x0f\n" +
-	"\rLimitResponse*t\n" +
+	"\rLimitResponse\"\x15\n" +
+	"\x13GetRetentionRequest\"@\n" +
+	"\x13SetRetentionRequest\x12\x1d\n" +
+	"\aseconds\x18\x01 \x01(\rH\x00R\aseconds\x88\x01\x01B\n" +
+	"\n" +
+	"\b_seconds\"\xdf\x01\n" +
+	"\x11RetentionResponse\x12\x18\n" +
+	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x16\n" +
+	"\x06paused\x18\x02 \x01(\tR\x06paused\x12B\n" +
+	"\amembers\x18\x03 \x03(\v2(.coord.v1.RetentionResponse.MembersEntryR\amembers\x1aT\n" +
+	"\fMembersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"B\n" +
+	"\x0eAutoCompaction\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x1c\n" +
+	"\tretention\x18\x02 \x01(\tR\tretention*t\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_LOCK\x10\x01\x12\x12\n" +
@@ -2427,7 +2659,10 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"Defragment\x12\x1b.coord.v1.DefragmentRequest\x1a\x1c.coord.v1.DefragmentResponse2v\n" +
 	"\x06Voters\x125\n" +
 	"\x04Keep\x12\x15.coord.v1.KeepRequest\x1a\x16.coord.v1.KeepResponse\x125\n" +
-	"\x04Plan\x12\x15.coord.v1.PlanRequest\x1a\x16.coord.v1.PlanResponse2\x90\x01\n" +
+	"\x04Plan\x12\x15.coord.v1.PlanRequest\x1a\x16.coord.v1.PlanResponse2\x91\x01\n" +
+	"\tRetention\x12A\n" +
+	"\x03Get\x12\x1d.coord.v1.GetRetentionRequest\x1a\x1b.coord.v1.RetentionResponse\x12A\n" +
+	"\x03Set\x12\x1d.coord.v1.SetRetentionRequest\x1a\x1b.coord.v1.RetentionResponse2\x90\x01\n" +
 	"\x06Places\x12L\n" +
 	"\aObserve\x12\x1e.coord.v1.ObservePlacesRequest\x1a\x1f.coord.v1.ObservePlacesResponse0\x01\x128\n" +
 	"\x05Break\x12\x16.coord.v1.BreakRequest\x1a\x17.coord.v1.BreakResponse2\x84\x01\n" +
@@ -2448,7 +2683,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -2481,10 +2716,15 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Folder)(nil),                      // 28: coord.v1.Folder
 	(*LimitRequest)(nil),                // 29: coord.v1.LimitRequest
 	(*LimitResponse)(nil),               // 30: coord.v1.LimitResponse
-	nil,                                 // 31: coord.v1.MemberState.HeardFormatsEntry
-	(*etcdserverpb.StatusResponse)(nil), // 32: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 33: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 34: coord.v1.Place
+	(*GetRetentionRequest)(nil),         // 31: coord.v1.GetRetentionRequest
+	(*SetRetentionRequest)(nil),         // 32: coord.v1.SetRetentionRequest
+	(*RetentionResponse)(nil),           // 33: coord.v1.RetentionResponse
+	(*AutoCompaction)(nil),              // 34: coord.v1.AutoCompaction
+	nil,                                 // 35: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 36: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 37: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 38: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 39: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
@@ -2492,48 +2732,55 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	14, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
 	6,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	5,  // 4: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	32, // 5: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	33, // 6: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	37, // 5: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	38, // 6: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 7: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	19, // 8: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	8,  // 9: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	31, // 10: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	35, // 10: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
 	7,  // 11: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
 	6,  // 12: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	9,  // 13: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	14, // 14: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	14, // 15: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	19, // 16: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 17: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	3,  // 18: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
-	20, // 19: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	23, // 20: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 21: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	34, // 22: coord.v1.Listing.places:type_name -> coord.v1.Place
-	28, // 23: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	1,  // 24: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	10, // 25: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	12, // 26: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	15, // 27: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	17, // 28: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	21, // 29: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	24, // 30: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	26, // 31: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	29, // 32: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 33: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	11, // 34: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	13, // 35: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	16, // 36: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	18, // 37: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	22, // 38: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	25, // 39: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	27, // 40: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	30, // 41: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	33, // [33:42] is the sub-list for method output_type
-	24, // [24:33] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	34, // 13: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	9,  // 14: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	14, // 15: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	14, // 16: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	19, // 17: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 18: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	3,  // 19: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
+	20, // 20: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	23, // 21: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 22: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	39, // 23: coord.v1.Listing.places:type_name -> coord.v1.Place
+	28, // 24: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	36, // 25: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	34, // 26: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 27: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	10, // 28: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	12, // 29: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	15, // 30: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	17, // 31: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	31, // 32: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	32, // 33: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	21, // 34: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	24, // 35: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	26, // 36: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	29, // 37: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 38: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	11, // 39: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	13, // 40: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	16, // 41: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	18, // 42: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	33, // 43: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	33, // 44: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	22, // 45: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	25, // 46: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	27, // 47: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	30, // 48: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	38, // [38:49] is the sub-list for method output_type
+	27, // [27:38] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -2545,15 +2792,16 @@ func file_coordv1_view_proto_init() {
 	file_coordv1_view_proto_msgTypes[14].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[22].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[28].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   36,
 			NumExtensions: 0,
-			NumServices:   4,
+			NumServices:   5,
 		},
 		GoTypes:           file_coordv1_view_proto_goTypes,
 		DependencyIndexes: file_coordv1_view_proto_depIdxs,

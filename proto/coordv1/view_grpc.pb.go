@@ -372,6 +372,156 @@ var Voters_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Retention_Get_FullMethodName = "/coord.v1.Retention/Get"
+	Retention_Set_FullMethodName = "/coord.v1.Retention/Set"
+)
+
+// RetentionClient is the client API for Retention service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Retention is how long the cluster keeps history. With a retention, the leader compacts what is older, and the alarm NOSPACE
+// ends when every member has room.
+type RetentionClient interface {
+	// Get requires any user.
+	Get(ctx context.Context, in *GetRetentionRequest, opts ...grpc.CallOption) (*RetentionResponse, error)
+	// Set requires role root, and a release that knows retention on all members and observers.
+	Set(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*RetentionResponse, error)
+}
+
+type retentionClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewRetentionClient(cc grpc.ClientConnInterface) RetentionClient {
+	return &retentionClient{cc}
+}
+
+func (c *retentionClient) Get(ctx context.Context, in *GetRetentionRequest, opts ...grpc.CallOption) (*RetentionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetentionResponse)
+	err := c.cc.Invoke(ctx, Retention_Get_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *retentionClient) Set(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*RetentionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetentionResponse)
+	err := c.cc.Invoke(ctx, Retention_Set_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// RetentionServer is the server API for Retention service.
+// All implementations must embed UnimplementedRetentionServer
+// for forward compatibility.
+//
+// Retention is how long the cluster keeps history. With a retention, the leader compacts what is older, and the alarm NOSPACE
+// ends when every member has room.
+type RetentionServer interface {
+	// Get requires any user.
+	Get(context.Context, *GetRetentionRequest) (*RetentionResponse, error)
+	// Set requires role root, and a release that knows retention on all members and observers.
+	Set(context.Context, *SetRetentionRequest) (*RetentionResponse, error)
+	mustEmbedUnimplementedRetentionServer()
+}
+
+// UnimplementedRetentionServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedRetentionServer struct{}
+
+func (UnimplementedRetentionServer) Get(context.Context, *GetRetentionRequest) (*RetentionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
+}
+func (UnimplementedRetentionServer) Set(context.Context, *SetRetentionRequest) (*RetentionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Set not implemented")
+}
+func (UnimplementedRetentionServer) mustEmbedUnimplementedRetentionServer() {}
+func (UnimplementedRetentionServer) testEmbeddedByValue()                   {}
+
+// UnsafeRetentionServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to RetentionServer will
+// result in compilation errors.
+type UnsafeRetentionServer interface {
+	mustEmbedUnimplementedRetentionServer()
+}
+
+func RegisterRetentionServer(s grpc.ServiceRegistrar, srv RetentionServer) {
+	// If the following call panics, it indicates UnimplementedRetentionServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Retention_ServiceDesc, srv)
+}
+
+func _Retention_Get_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRetentionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RetentionServer).Get(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Retention_Get_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RetentionServer).Get(ctx, req.(*GetRetentionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Retention_Set_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRetentionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RetentionServer).Set(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Retention_Set_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RetentionServer).Set(ctx, req.(*SetRetentionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Retention_ServiceDesc is the grpc.ServiceDesc for Retention service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Retention_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "coord.v1.Retention",
+	HandlerType: (*RetentionServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Get",
+			Handler:    _Retention_Get_Handler,
+		},
+		{
+			MethodName: "Set",
+			Handler:    _Retention_Set_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "coordv1/view.proto",
+}
+
+const (
 	Places_Observe_FullMethodName = "/coord.v1.Places/Observe"
 	Places_Break_FullMethodName   = "/coord.v1.Places/Break"
 )

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/recipes/retry"
@@ -63,7 +64,31 @@ func (s *Storage) bootstrap() error {
 			first = wal.Position{}
 		}
 	}
-	return s.createMember(cluster, first)
+	if len(cluster.Members) > 1 { // each of them derives the first state, so it must not depend on other settings
+		return s.createMember(cluster, first)
+	}
+	err = s.found(func(store *kvcore.Store) error {
+		return store.Bootstrap(first.Term, first.Index, member.ConfState(cluster.Members), cluster.Members)
+	})
+	if err != nil {
+		return err
+	}
+	return s.createLog(cluster, first)
+}
+
+// found creates the store of a cluster that this machine starts alone. begin writes its first state.
+func (s *Storage) found(begin func(*kvcore.Store) error) error {
+	err := s.installer().Write(func(store *kvcore.Store) error {
+		if err := begin(store); err != nil || s.RetentionSeconds == 0 {
+			return err
+		}
+		s.Logger.Info("the new cluster compacts older history; 'coordctl retention' changes that", "retention", time.Duration(s.RetentionSeconds)*time.Second)
+		return store.InitRetention(s.RetentionSeconds)
+	})
+	if err != nil {
+		return fmt.Errorf("coordd: create the store: %w", err)
+	}
+	return nil
 }
 
 // createMember creates the store of a new member, and then its log, which begins after first.
@@ -71,6 +96,10 @@ func (s *Storage) createMember(cluster *member.Cluster, first wal.Position) erro
 	if err := s.installer().Create(cluster.Members, first); err != nil {
 		return fmt.Errorf("coordd: create the store: %w", err)
 	}
+	return s.createLog(cluster, first)
+}
+
+func (s *Storage) createLog(cluster *member.Cluster, first wal.Position) error {
 	return datadir.CreateLog(s.FS, s.Dir.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, first, s.logOptions())
 }
 

@@ -20,7 +20,7 @@ func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 		first := datadir.Beginning
 		self := &coordpb.Member{Id: member.RandomID(), Name: s.Name, PeerUrls: s.PeerURLs}
 		s.Logger.Info("this machine starts a new cluster; the others join it", "member", fmt.Sprintf("%x", self.Id))
-		if err := s.installer().Write(func(store *kvcore.Store) error { return store.Found(first.Term, first.Index, self) }); err != nil {
+		if err := s.found(func(store *kvcore.Store) error { return store.Found(first.Term, first.Index, self) }); err != nil {
 			return err
 		}
 		id := datadir.Identity{Cluster: member.RandomID(), Member: self.Id}

@@ -98,3 +98,24 @@ func TestDefragmentationGivesWay(t *testing.T) {
 		t.Errorf("defragment after the file was replaced: %v", err)
 	}
 }
+
+// TestRequestedDefragmentationTakesOver: an operator who defragments a full store does not find it busy.
+func TestRequestedDefragmentationTakesOver(t *testing.T) {
+	store, err := openStore(filepath.Join(t.TempDir(), "db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	s := &Storage{Store: store}
+	s.defragmenter.background.Store(true)
+	s.defragmenter.Lock()
+	go func() { // as one in the background does
+		for s.defragmenter.overtaking.Load() == 0 && t.Context().Err() == nil {
+			runtime.Gosched()
+		}
+		s.defragmenter.Unlock()
+	}()
+	if err := s.Defragment(t.Context(), func(int64, int64) {}); err != nil {
+		t.Error(err)
+	}
+}

@@ -51,6 +51,7 @@ type Config struct {
 	Join                                []string // peer URLs of --join
 	Observe                             []string // peer URLs of an observer's sources; Open sets them for an observer with Join
 	MovedTo                             []string // peer URLs of --moved-to
+	RetentionSeconds                    uint32   // of a cluster that this machine starts alone; 0: off
 
 	TLS       peer.ClientTLS
 	HasSecret bool // so a machine with which TLS fails may be a member with another one

@@ -106,3 +106,38 @@ tests:
             exp_annotations:
               summary: A prefix uses over 90 % of its limit of keys, bytes or history; it cannot grow beyond 100 %
               action: coordctl limit shows which. Delete some of its keys, compact, or raise the limit.
+  # Stores that grow with and without compactions, and one that nobody writes to.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_quota_backend_bytes{instance="half"}', values: '1000000x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="half"}', values: '600000+1x30'}
+      - {series: 'etcd_debugging_mvcc_current_revision{instance="half"}', values: '1+1x30'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{instance="half"}', values: '-1x30'}
+      - {series: 'etcd_server_quota_backend_bytes{instance="fast"}', values: '1000000x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="fast"}', values: '0+1000x30'}
+      - {series: 'etcd_debugging_mvcc_current_revision{instance="fast"}', values: '1+1x30'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{instance="fast"}', values: '-1x30'}
+      - {series: 'etcd_server_quota_backend_bytes{instance="slow"}', values: '1000000x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="slow"}', values: '0+10x30'}
+      - {series: 'etcd_debugging_mvcc_current_revision{instance="slow"}', values: '1+1x30'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{instance="slow"}', values: '-1x30'}
+      - {series: 'etcd_server_quota_backend_bytes{instance="compacted"}', values: '1000000x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="compacted"}', values: '600000+1x30'}
+      - {series: 'etcd_debugging_mvcc_current_revision{instance="compacted"}', values: '9+1x30'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{instance="compacted"}', values: '1+1x30'}
+      - {series: 'etcd_server_quota_backend_bytes{instance="quiet"}', values: '1000000x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="quiet"}', values: '600000x30'}
+      - {series: 'etcd_debugging_mvcc_current_revision{instance="quiet"}', values: '9x30'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{instance="quiet"}', values: '-1x30'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: CoorddHistoryGrows
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: half}
+            exp_annotations:
+              summary: Nothing compacts the history, and the store of half is half full, or will be full within a day
+              action: coordctl retention shows how long history is kept, and sets it. If you turn it on, the first compaction comes after that time.
+          - exp_labels: {severity: warning, instance: fast}
+            exp_annotations:
+              summary: Nothing compacts the history, and the store of fast is half full, or will be full within a day
+              action: coordctl retention shows how long history is kept, and sets it. If you turn it on, the first compaction comes after that time.

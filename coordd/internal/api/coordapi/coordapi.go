@@ -1,5 +1,5 @@
 // Package coordapi implements the gRPC services of coord.v1: locks and the other recipes, members and voters, space,
-// history and recovery. The files in proto/coordv1 document the methods.
+// history, retention and recovery. The files in proto/coordv1 document the methods.
 package coordapi
 
 import (
@@ -47,6 +47,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterSpaceServer(core.GRPC, most)
 	coordv1.RegisterHistoryServer(core.GRPC, most)
 	coordv1.RegisterRecoveryServer(core.GRPC, most)
+	coordv1.RegisterRetentionServer(core.GRPC, &retentionServer{service: base})
 	core.CheckEncoded = checkRestoreParts
 }
 

@@ -19,9 +19,10 @@ import (
 
 // The formats that know a command: see kvcore.Format.
 const (
-	LimitsFormat  = 2
-	PolicyFormat  = 2
-	reserveFormat = 3
+	LimitsFormat    = 2
+	PolicyFormat    = 2
+	reserveFormat   = 3
+	retentionFormat = 3
 )
 
 // RequireFormat fails unless every member knows the format. A member of an earlier release stops at a command that it
@@ -57,6 +58,39 @@ func (s *Server) allKnowReserve() bool {
 	}
 	formats, _, _ := s.formats.Poll(s.askFormats)
 	return s.knowReserve(formats)
+}
+
+// WhyNoRetention asks all members, and names one of them or an observer that may not know the retention. Otherwise it
+// returns "". As for the reserve, the last answer of a member that is down counts.
+func (s *Server) WhyNoRetention() string {
+	formats := s.formats.refresh(s.askFormats)
+	for _, m := range s.Store.Members() {
+		name := cmp.Or(m.GetName(), strconv.FormatUint(m.GetId(), 16))
+		switch format, known := formats[m.GetId()]; {
+		case !known:
+			return "the release of member " + name + " is not known, because it does not answer: start or remove it"
+		case format < retentionFormat:
+			return "member " + name + " runs an earlier release: upgrade it"
+		}
+	}
+	if formats[anyObserver] >= retentionFormat {
+		return ""
+	}
+	which := "an observer"
+	for _, o := range s.Members().GetObservers() {
+		if o.GetFormat() < retentionFormat {
+			which = "observer " + o.GetName()
+		}
+	}
+	return which + " runs an earlier release: upgrade it"
+}
+
+// WhyRetentionPaused returns why the retention compacts nothing, or "". It compacts only while an operator could change it.
+func (s *Server) WhyRetentionPaused() string {
+	if s.Store.Corrupt(0) {
+		return "the alarm CORRUPT is active for all members"
+	}
+	return s.WhyNoRetention()
 }
 
 func (s *Server) knowReserve(formats map[uint64]uint32) bool {

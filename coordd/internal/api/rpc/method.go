@@ -50,7 +50,7 @@ func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 	isOneOf := func(names ...string) bool { return slices.Contains(names, m.service) || slices.Contains(names, m.name) }
 	m.health = isOneOf("grpc.health.v1.Health")
 	m.admin = isOneOf("etcdserverpb.Cluster", "etcdserverpb.Maintenance")
-	m.maintenance = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters")
+	m.maintenance = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters", "coord.v1.Retention")
 	m.data = !m.health && !m.admin && !m.maintenance && !isOneOf("etcdserverpb.Auth")
 	if m.data {
 		m.prefix = prefix

@@ -7,26 +7,27 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
-// Compact compacts the store by a policy while this member is the leader, until ctx ends.
+// Compact compacts the store by a policy while this member is the leader, until ctx ends. If the cluster has a retention,
+// [Retention] does that instead.
 func (m *Member) Compact(ctx context.Context, p *CompactionPolicy) {
 	m.compact(ctx, p)
 	m.Repeat(ctx, p.interval, func(ctx context.Context) { m.compact(ctx, p) })
 }
 
 func (m *Member) compact(ctx context.Context, p *CompactionPolicy) {
-	if !m.Node.Status().IsLeader() {
+	if !m.Node.Status().IsLeader() || m.Store.Retention() > 0 {
 		return
 	}
-	revision := m.Store.Revision() - p.keep
-	if p.period > 0 {
-		var err error
-		if revision, err = m.Store.RevisionAt(m.Node.Time().Add(-p.period).UnixMilli()); err != nil || revision == 1 {
-			return // compacted already, empty, or of unknown time: that will be known after a period
-		}
-	}
+	revision := m.oldestKept(p)
 	if !p.due(m.Now(), revision) {
+		return
+	}
+	if err := m.Node.ReadIndex(ctx); err != nil || m.Store.Retention() > 0 { // this member may not have known of it
 		return
 	}
 	if revision > m.Store.CompactRevision() { // otherwise another compaction was faster
@@ -36,6 +37,18 @@ func (m *Member) compact(ctx context.Context, p *CompactionPolicy) {
 		m.Logger.Info("automatic compaction", "revision", revision)
 	}
 	p.last, p.compacted = m.Now(), revision
+}
+
+// oldestKept returns the revision at which a policy would compact now, or 0 or less.
+func (m *Member) oldestKept(p *CompactionPolicy) (revision int64) {
+	if p.period == 0 {
+		return m.Store.Revision() - p.keep
+	}
+	revision, err := m.Store.RevisionAt(m.Node.Time().Add(-p.period).UnixMilli())
+	if err != nil || revision == 1 {
+		return 0 // compacted already, empty, or of unknown time: that will be known after a period
+	}
+	return revision
 }
 
 // Modes of auto-compaction, as in etcd.
@@ -50,6 +63,7 @@ type CompactionPolicy struct {
 	interval time.Duration // between two checks
 	keep     int64         // revisions; 0: those of a period
 	period   time.Duration
+	flags    *coordv1.AutoCompaction
 
 	last      time.Time // time of the last compaction by this process
 	compacted int64     // its revision
@@ -58,6 +72,7 @@ type CompactionPolicy struct {
 // NewCompactionPolicy parses mode and retention in the format of etcd's flags: for Periodic a duration or a
 // number of hours, for Revision a number of revisions. It returns nil for a retention of 0.
 func NewCompactionPolicy(mode, retention string) (*CompactionPolicy, error) {
+	flags := &coordv1.AutoCompaction{Mode: mode, Retention: retention}
 	n, err := strconv.ParseInt(retention, 10, 64)
 	bare := err == nil
 	switch {
@@ -68,24 +83,26 @@ func NewCompactionPolicy(mode, retention string) (*CompactionPolicy, error) {
 	case mode == Revision && (!bare || n < 0):
 		return nil, fmt.Errorf("retention %q: give the number of revisions to keep", retention)
 	case mode == Revision:
-		return &CompactionPolicy{keep: n, interval: revisionInterval}, nil
+		return &CompactionPolicy{keep: n, interval: revisionInterval, flags: flags}, nil
 	}
-	const maxHours = 1 << 20
-	period := time.Duration(n) * time.Hour
-	if !bare {
-		period, err = time.ParseDuration(retention)
-	}
+	period, err := input.DurationIn(retention, time.Hour)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("retention %q: give hours, or a duration such as 30m", retention)
-	case bare && (n < 0 || n > maxHours):
-		return nil, fmt.Errorf("retention: give hours from 0 to %d", maxHours)
+		return nil, fmt.Errorf("retention: %w", err)
 	case period == 0:
 		return nil, nil
 	case period < minPeriod:
 		return nil, fmt.Errorf("retention %q: give at least %s", retention, minPeriod)
 	}
-	return &CompactionPolicy{period: period, interval: cycle(period) / checksPerPeriod}, nil
+	return &CompactionPolicy{period: period, interval: cycle(period) / checksPerPeriod, flags: flags}, nil
+}
+
+// Flags returns what the policy was parsed from, or nil for no policy. Do not modify it.
+func (p *CompactionPolicy) Flags() *coordv1.AutoCompaction {
+	if p == nil {
+		return nil
+	}
+	return p.flags
 }
 
 const (

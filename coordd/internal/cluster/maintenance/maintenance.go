@@ -1,5 +1,5 @@
 // Package maintenance runs a member's background tasks: one file per task. Only the leader changes
-// anything, except that every member watches its own quota.
+// anything, except that every member watches its own quota, and defragments its own store.
 package maintenance
 
 import (

@@ -73,7 +73,11 @@ func (q *Quota) Raise(ctx context.Context) bool {
 		return true
 	}
 	total, inUse := q.Store.Size()
-	q.Logger.Warn("the store has reached its quota: compact, defragment, then disarm the alarm NOSPACE",
+	advice := "compact, defragment, then disarm the alarm NOSPACE"
+	if q.Store.Retention() > 0 {
+		advice = "delete keys, shorten 'coordctl retention' or compact; the alarm NOSPACE then ends by itself"
+	}
+	q.Logger.Warn("the store has reached its quota: "+advice,
 		"bytes", total, "in_use_bytes", inUse, "quota_bytes", q.Bytes)
 	return q.raise(ctx, pb.AlarmType_NOSPACE, self)
 }

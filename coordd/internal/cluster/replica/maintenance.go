@@ -36,10 +36,22 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 		func(ctx context.Context) { self.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
 		func(ctx context.Context) { self.Repeat(ctx, r.ElectionTimeout, r.transferIfDamaged) },
 	}
+	retention := &maintenance.Retention{Member: self, Members: r.services.Members, Paused: r.services.WhyRetentionPaused}
+	all = append(all, retention.Run,
+		func(ctx context.Context) { r.Quota.MakeRoom(ctx, r.defragment) },
+		func(ctx context.Context) { self.DisarmNoSpace(ctx, r.services.Members) })
 	if r.Compaction != nil {
 		all = append(all, func(ctx context.Context) { self.Compact(ctx, r.Compaction) })
 	}
 	return all
+}
+
+// defragment defragments the store, once a compaction's removals have reached it.
+func (r *Replica) defragment(ctx context.Context) error {
+	if err := r.Node.AwaitFlush(ctx); err != nil {
+		return err
+	}
+	return r.DefragmentInBackground(ctx)
 }
 
 // Collectors returns the metrics of the background work and of observers.

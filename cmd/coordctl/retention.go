@@ -1,0 +1,90 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+var retentionCommand = command{
+	use:   "retention [<duration> | off]",
+	short: "Show or set how long the cluster keeps history",
+	long: `Show or set how long the cluster keeps history. The leader compacts what is older; the current value of each key stays.
+A shorter retention deletes history within moments, and that cannot be undone.
+
+Only the time counts in which members run with a retention, so the history that exists when you turn it on stays that long.
+If members have --auto-compaction-retention, the longest of all settings counts. 'coordctl compaction' works regardless.
+
+With a retention, the alarm NOSPACE ends when every member has a tenth of its quota free, also if you have raised it by hand.`,
+	example: `  coordctl retention
+  coordctl retention 7d
+  coordctl retention off      # keep all history`,
+	args: between(0, 1, "a duration or off"),
+	check: func(r request) (err error) {
+		if len(r.args) > 0 {
+			_, err = parseRetention(r.args[0])
+		}
+		return err
+	},
+	ask: func(r request) (result, error) {
+		client := coordv1.NewRetentionClient(r.ActiveConnection())
+		if len(r.args) == 0 {
+			return retentionResult(client.Get(r.ctx, &coordv1.GetRetentionRequest{}))
+		}
+		seconds, _ := parseRetention(r.args[0]) // check has parsed it
+		return retentionResult(client.Set(r.ctx, &coordv1.SetRetentionRequest{Seconds: &seconds}))
+	},
+}
+
+// parseRetention refuses 0, which could mean all history or none.
+func parseRetention(text string) (seconds uint32, _ error) {
+	if text == "off" {
+		return 0, nil
+	}
+	d, err := input.Retention(text)
+	switch {
+	case err != nil:
+		return 0, badArguments("%v; off keeps all history", err)
+	case d < time.Second || d > math.MaxUint32*time.Second:
+		return 0, badArguments("%q: give a retention from 1 second to 136 years; off keeps all history", text)
+	}
+	return uint32((d + time.Second - 1) / time.Second), nil
+}
+
+var errNoRetention = &advisedError{
+	errors.New("this server has no retention"),
+	"etcd and earlier releases of coordd compact by their flag --auto-compaction-retention",
+}
+
+func retentionResult(now *coordv1.RetentionResponse, err error) (result, error) {
+	return result{now, now, func(t *text) {
+		t.field("Seconds", now.GetSeconds())
+		t.quoted("Paused", now.GetPaused())
+		switch {
+		case now.GetSeconds() > 0:
+			t.linef("Retention: %s", input.FormatDuration(time.Duration(now.GetSeconds())*time.Second))
+		case len(now.GetMembers()) > 0:
+			t.line("Retention: off. The leader compacts by its own flags, if it has any.")
+		default:
+			t.line("Retention: off. The history grows until a client compacts it. To keep one day: coordctl retention 1d")
+		}
+		if now.GetPaused() != "" {
+			t.linef("Paused: %s", now.GetPaused())
+		}
+		for _, name := range slices.Sorted(maps.Keys(now.GetMembers())) {
+			m := now.GetMembers()[name]
+			flags := fmt.Sprintf("%s has --auto-compaction-mode %s --auto-compaction-retention %s", name, m.GetMode(), m.GetRetention())
+			t.quoted("Member", flags)
+			t.linef("Member %s", flags)
+		}
+		if now.GetSeconds() > 0 && len(now.GetMembers()) > 0 {
+			t.line("The longest of these settings counts.")
+		}
+	}}, ifUnimplemented(err, errNoRetention)
+}

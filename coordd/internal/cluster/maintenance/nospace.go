@@ -1,0 +1,107 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// In a cluster with a retention, the alarm NOSPACE ends by itself. The quota limits the file, which a compaction does not
+// shrink. So during the alarm each member without room defragments its store, and the leader disarms when all have room.
+// If it does so too early, the next write raises the alarm again.
+
+const (
+	// roomDivisor says which part of its quota a member must have free. With less, the alarm would return at once.
+	roomDivisor = 10
+	// restFactor is how many times longer than a defragmentation the pause after it is.
+	restFactor = 10
+	// A failed defragmentation is repeated after a pause that doubles: it may have filled the disk.
+	minDefragmentBackoff = time.Minute
+	maxDefragmentBackoff = time.Hour
+)
+
+// HasRoom reports whether so much of the quota is free that the alarm NOSPACE may end.
+func (q *Quota) HasRoom() bool { return q.allows(q.Bytes / roomDivisor) }
+
+// endsByItself returns the NOSPACE alarms, if the cluster has a retention.
+func (m *Member) endsByItself() []*pb.AlarmMember {
+	if m.Store.Retention() == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(m.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE })
+}
+
+// MakeRoom defragments the store while it lacks room during the alarm: at first, and after each compaction. It returns when
+// ctx ends. defragment must first flush the store.
+func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) error) {
+	const never = -2 // no compact revision
+	done, backoff := int64(never), minDefragmentBackoff
+	q.Repeat(ctx, retentionInterval, func(ctx context.Context) {
+		if len(q.endsByItself()) == 0 {
+			done, backoff = never, minDefragmentBackoff
+			return
+		}
+		compacted := q.Store.CompactRevision()
+		if compacted == done || q.HasRoom() || q.Store.Corrupt(q.Node.Status().ID) || q.Store.AwaitCompaction(ctx, compacted) != nil {
+			return
+		}
+		began := q.Now()
+		switch err := defragment(ctx); {
+		case ctx.Err() != nil:
+		case err != nil:
+			q.Logger.Warn("cannot defragment the full store; trying again", "error", err, "after", backoff)
+			q.Sleep(ctx, backoff)
+			backoff = min(2*backoff, maxDefragmentBackoff)
+		default:
+			total, _ := q.Store.Size()
+			q.Logger.Info("defragmented the full store", "bytes", total, "quota_bytes", q.Bytes, "has_room", q.HasRoom())
+			done = compacted
+			q.Sleep(ctx, restFactor*q.Now().Sub(began))
+		}
+	})
+}
+
+// DisarmNoSpace ends the alarm while this member is the leader, until ctx ends. members returns the state of all members.
+func (m *Member) DisarmNoSpace(ctx context.Context, members func() *coordv1.ObserveMembersResponse) {
+	var logged []string
+	m.Repeat(ctx, retentionInterval, func(ctx context.Context) {
+		alarms := m.endsByItself()
+		if len(alarms) == 0 || !m.Node.Status().IsLeader() {
+			logged = nil
+			return
+		}
+		if lacking := withoutRoom(members(), alarms); len(lacking) > 0 {
+			if !slices.Equal(lacking, logged) {
+				m.Logger.Warn("the alarm NOSPACE ends when every member answers and has a tenth of its quota free", "waits_for", lacking)
+			}
+			logged = lacking
+			return
+		}
+		for _, a := range alarms {
+			request := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: pb.AlarmType_NOSPACE}
+			if !m.propose(ctx, request, "cannot disarm the alarm NOSPACE") {
+				return
+			}
+		}
+		m.Logger.Info("disarmed the alarm NOSPACE: every member has room")
+	})
+}
+
+// withoutRoom names the members that are not known to have room. One that lacks an alarm also lacks the writes before it.
+func withoutRoom(now *coordv1.ObserveMembersResponse, alarms []*pb.AlarmMember) (names []string) {
+	for _, m := range now.GetMembers() {
+		lacks := func(a *pb.AlarmMember) bool {
+			return !slices.ContainsFunc(m.GetState().GetAlarms(), func(b *pb.AlarmMember) bool { return a.Alarm == b.Alarm && a.MemberID == b.MemberID })
+		}
+		if !m.GetState().GetHasRoom() || slices.ContainsFunc(alarms, lacks) {
+			names = append(names, cmp.Or(m.GetName(), fmt.Sprintf("%x", m.GetId())))
+		}
+	}
+	return names
+}
