@@ -5,12 +5,15 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -31,8 +34,26 @@ HOST is a hostname, a machine id, or the beginning of one.`,
 			return err
 		}
 		s.warnIfFull(ctx)
-		return s.show(e, func(w io.Writer) { printExplanation(w, s.groupName(), e) })
+		return s.show(e, func(w io.Writer) { printExplanation(w, s.groupName(), e, s.inRollouts(ctx, &e.Machine)) })
 	})
+}
+
+// inRollouts says what the rollouts that are not over still want of a machine.
+func (s *session) inRollouts(ctx context.Context, m *plan.Machine) (lines []string) {
+	for _, r := range s.openRollouts(ctx) {
+		status, err := s.reports().Read(ctx, r)
+		if err != nil {
+			s.warn("cannot tell whether rollout %s includes it: %v", r.ID, err)
+			continue
+		}
+		for _, t := range status.Targets {
+			if t.ID == m.ID && strings.EqualFold(t.Hostname, m.Hostname) && t.State != rollout.Done && t.State != report.Skipped {
+				text := fmt.Sprintf("%s (%s) is %s, and this machine is %s", r.ID, r.Action(), status.State, t.State)
+				lines = append(lines, strings.TrimSuffix(text+": "+t.Why, ": "))
+			}
+		}
+	}
+	return lines
 }
 
 var meanings = map[plan.Progress]string{
@@ -53,8 +74,11 @@ var keptMeanings = map[string]string{
 	agent.BackingOff.String(): "needs a reboot, and waits for reboot.back_off after its last attempt",
 }
 
-func printExplanation(w io.Writer, group string, m *plan.Explanation) {
+func printExplanation(w io.Writer, group string, m *plan.Explanation, rollouts []string) {
 	meaning := meanings[m.Standing]
+	if m.Standing == plan.Settled && len(rollouts) > 0 {
+		meaning = "is idle, but a rollout includes it"
+	}
 	if m.Failed && !m.IsAbsent() {
 		meaning = "is not healthy after its reboot, and has no slot"
 	}
@@ -90,6 +114,9 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation) {
 	}
 	for _, why := range m.Why {
 		fmt.Fprintf(w, "  %-11s %s\n", "Because:", line.Printable(why))
+	}
+	for _, text := range rollouts {
+		fmt.Fprintf(w, "  %-11s %s\n", "Rollout:", line.Printable(text))
 	}
 	if !m.Opens.IsZero() {
 		fmt.Fprintf(w, "  %-11s %s\n", "Not before:", m.Opens.Local().Format(time.DateTime))

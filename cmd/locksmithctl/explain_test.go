@@ -13,7 +13,7 @@ func TestExplainBlamesNoBlocker(t *testing.T) {
 		var out strings.Builder
 		m := &plan.Explanation{}
 		m.ID, m.Standing, m.State = "m1", plan.Kept, state
-		printExplanation(&out, "web", m)
+		printExplanation(&out, "web", m, nil)
 		if first, _, _ := strings.Cut(out.String(), "\n"); !strings.Contains(first, want) {
 			t.Errorf("a machine that is %s is explained as %q, want %q", state, first, want)
 		}

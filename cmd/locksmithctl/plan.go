@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
@@ -43,10 +44,24 @@ func newPlanCommand(s *session) *cobra.Command {
 			return err
 		}
 		s.warnIfFull(ctx)
-		return s.show(p, func(w io.Writer) { printPlan(w, p, all) })
+		return s.show(p, func(w io.Writer) {
+			printPlan(w, p, all)
+			for _, r := range s.openRollouts(ctx) {
+				fmt.Fprintf(w, "\nRollout %s (%s) is not over, and may include idle machines: locksmithctl rollout status %[1]s\n", r.ID, line.Printable(r.Action()))
+			}
+		})
 	})
 	cmd.Flags().BoolVar(&all, "all", false, "also list machines that need no reboot")
 	return cmd
+}
+
+// openRollouts returns the rollouts of the group that are not over. Without the permission or an answer, it returns none.
+func (s *session) openRollouts(ctx context.Context) []*rollout.Rollout {
+	all, err := s.reports().Store().List(ctx, s.groupName())
+	if err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(all, func(r *rollout.Rollout) bool { return !r.IsActive(time.Now()) })
 }
 
 // alarmsTimeout limits the request for alarms. It goes through the log, and a plan must not need that.

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -57,6 +58,10 @@ type Consent struct {
 	Restart      []string `json:"restart,omitempty"`       // full names of units
 	WithoutUsers bool     `json:"without_users,omitempty"` // also if the store has no users
 	Obstacle     string   `json:"obstacle,omitempty"`      // why the agent cannot follow any, whatever it allows
+
+	// Schedule has the machine's own windows and blackouts, if there are any. Those without a zone are at UTCOffsetSeconds.
+	Schedule         *window.Config `json:"schedule,omitempty"`
+	UTCOffsetSeconds int            `json:"utc_offset_seconds,omitempty"`
 }
 
 // Record returns the machine as the rules see it.

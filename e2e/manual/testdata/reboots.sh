@@ -38,6 +38,9 @@ locksmithctl() {
 example ROLLOUTS 'locksmithctl rollout start --group web --dry-run' | has web-1
 example ROLLOUTS 'locksmithctl rollout start --group web --at'
 example README 'locksmithctl rollout start'
+(! locksmithctl --group web rollout status) | has 'expires before' # the agent's blackout
+locksmithctl --group web explain web-1 | has 'Rollout:'
+locksmithctl --group web plan | has 'is not over'
 export LOCKSMITHCTL_GROUP=web
 example ROLLOUTS 'locksmithctl rollout pause'
 locksmithctl rollout list | has canceled

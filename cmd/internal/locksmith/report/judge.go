@@ -30,6 +30,7 @@ type judge struct {
 	plan      *plan.Plan
 	planned   map[string]*plan.Machine // by key
 	pending   map[string]*Machine      // by key: the machines that are neither done nor skipped
+	openings  map[string]time.Time     // by key: see firstOpenings
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
 
 	scenario plan.Scenario
@@ -53,6 +54,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 		plan: plan.Of(fleet, v.Group, r.Now), planned: map[string]*plan.Machine{}, pending: map[string]*Machine{},
 	}
 	j.scenario = plan.Scenario{Group: slotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual)}
+	j.openings = firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires)
 	if v.Unit != "" {
 		j.scenario.Home = v.Group
 	}
@@ -74,15 +76,13 @@ func (j *judge) run() {
 			j.add(m, &j.view.Targets[i].Progress, members[key(m.ID, m.Hostname)])
 		}
 	}
+	j.doubtOtherHolders()
 	awaited := j.awaitOthers()
 	if never := j.foresee(); len(never) > 0 {
 		j.blame(never, awaited)
 	}
 	if len(j.tooLate) > 0 {
-		j.Problems = append(j.Problems, Problem{
-			Kind: KindStuck, Why: "the rollout expires before the turn of " + line.Few(j.tooLate, ", ", maxNames),
-			Advice: []Advice{{"to see why", "locksmithctl --group " + word(j.Group) + " plan"}, {"to start another with a later --expires", "locksmithctl rollout cancel " + j.ID}},
-		})
+		j.Problems = append(j.Problems, j.expiry())
 	}
 	switch {
 	case j.State == Paused:
@@ -92,6 +92,28 @@ func (j *judge) run() {
 		j.State = Failed
 	default:
 		j.State = Stuck
+	}
+}
+
+// expiry returns the problem of the machines that are too late.
+func (j *judge) expiry() Problem {
+	p := Problem{
+		Kind: KindStuck, Why: "the rollout expires before the turn of " + line.Few(j.tooLate, ", ", maxNames),
+		Advice: []Advice{{"to see why", "locksmithctl --group " + word(j.Group) + " plan"}, {"to see a machine's windows, there", "locksmithd config"}},
+	}
+	if j.ID != "" { // not a dry run
+		p.Advice = append(p.Advice, Advice{"to start another with a later --expires", "locksmithctl rollout cancel " + j.ID})
+	}
+	return p
+}
+
+// doubtOtherHolders notes the machines outside the rollout that are down for unusually long, although they are not stuck yet.
+func (j *judge) doubtOtherHolders() {
+	for _, r := range j.fleet.Down() {
+		isOverdue := r.IsAbsent() || j.Usual > 0 && j.Now.Sub(r.Since) > plan.Overdue*j.Usual
+		if isOverdue && j.pending[key(r.ID, r.Hostname)] == nil && j.competes(&r) && j.diagnoseDown(&r) == nil {
+			j.Unforeseen = append(j.Unforeseen, r.Name())
+		}
 	}
 }
 
@@ -130,6 +152,9 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	r.Priority, r.Since, r.PhaseSince = seen.Priority, j.Begins, later(j.Now, j.Begins)
+	if opens := j.openings[key(m.ID, m.Hostname)]; opens.After(r.PhaseSince) {
+		r.PhaseSince, m.Why = opens, cmp.Or(m.Why, "its own windows or blackouts delay it")
+	}
 	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" {
 		r.PhaseSince = later(r.PhaseSince, seen.Opens)
 	}
@@ -307,8 +332,14 @@ func (j *judge) awaitOthers() (all []awaited) {
 		if limit := m.Since.Add(j.stuckAfter); m.Failed && !m.IsAbsent() && j.Now.After(limit) {
 			p = &Problem{
 				Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit,
-				Why: withReasons("later stages wait until it passes its health checks, or has their stage", m.Why...),
+				Why:    withReasons("later stages wait until it passes its health checks, or has their stage", m.Why...),
+				Advice: []Advice{{"for details", command("--group "+word(j.Group)+" explain", m.Name())}},
 			}
+		}
+		isHeldUp := m.Failed || m.IsAbsent() || m.Standing == plan.Kept && m.Opens.IsZero()
+		if p == nil && isHeldUp && slices.ContainsFunc(j.scenario.Asking, func(r slots.Record) bool { return r.Stage > m.Stage }) &&
+			!slices.Contains(j.Unforeseen, m.Name()) {
+			j.Unforeseen = append(j.Unforeseen, m.Name())
 		}
 		if p != nil {
 			j.scenario.Awaited = append(j.scenario.Awaited, slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.Group, Stage: m.Stage})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
 )
 
 const late = rollout.DefaultStuckAfter + time.Second
@@ -382,5 +384,41 @@ func BenchmarkOf(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// TestOwnWindowsAreForeseen: a machine tells of its windows before a rollout asks anything of it.
+func TestOwnWindowsAreForeseen(t *testing.T) {
+	client := connect(t)
+	for closed, state := range map[time.Duration]report.State{5 * time.Hour: report.Scheduled, 100 * time.Hour: report.Stuck} {
+		f := newFleet(t, client)
+		f.agent("web-1", func(s *slots.Status) {
+			end := f.now.Add(closed + time.Hour).Format("2006-01-02 15:04") // at an offset of one hour
+			s.Rollouts.Schedule = &window.Config{Blackouts: []window.Blackout{{From: "2000-01-01", To: end}}}
+			s.Rollouts.UTCOffsetSeconds = 3600
+		})
+		f.start(rollout.Request{NotBefore: f.now.Add(time.Hour)})
+		if r := f.after(0); state == report.Stuck {
+			f.want(r, state, "expires before the turn of web-1")
+		} else {
+			f.want(r, state)
+			f.wantEnd(r, f.now.Add(closed).Truncate(time.Minute).Sub(f.now)+usual)
+		}
+	}
+}
+
+// TestOthersMakeTheEndUnknown: machines outside the rollout may hold it up long before they count as stuck.
+func TestOthersMakeTheEndUnknown(t *testing.T) {
+	client := connect(t)
+	for name, holdUp := range map[string]func(f *fleet){
+		"down":      func(f *fleet) { f.slot("web", "canary", slots.Rebooting, "") },
+		"unhealthy": func(f *fleet) { f.agent("canary", func(s *slots.Status) { s.State = "failed" }) },
+	} {
+		f := newFleet(t, client, "web-1")
+		f.start(rollout.Request{})
+		holdUp(f)
+		if r := f.after(3*usual + time.Minute); !slices.Equal(r.Unforeseen, []string{"canary"}) {
+			t.Errorf("%s: the end is unknown because of %q, want the canary", name, r.Unforeseen)
+		}
 	}
 }
