@@ -85,6 +85,9 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation, rollouts [
 	if m.Undecided {
 		meaning = "may need a reboot: its agent cannot tell"
 	}
+	if m.Holder == nil && m.State == agent.Verifying.String() {
+		meaning = "has booted, and checks its health without a slot"
+	}
 	if instead := keptMeanings[m.State]; meaning == meanings[plan.Kept] && instead != "" {
 		meaning = instead
 	}

@@ -169,11 +169,23 @@ func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 // in phase Verifying whatever the limits say, and keeps it like any failed machine. If there is a slot with its id already,
 // FailWithoutSlot returns that one unchanged: it may be another program's.
 func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now time.Time) (*Slot, error) {
+	r.Failed = why
+	return g.takeBeyondLimits(ctx, r, now)
+}
+
+// VerifyWithoutSlot is FailWithoutSlot for a machine that has booted without a slot, and is not known to be healthy yet.
+func (g *Group) VerifyWithoutSlot(ctx context.Context, r Record, now time.Time) (*Slot, error) {
+	r.Failed = ""
+	return g.takeBeyondLimits(ctx, r, now)
+}
+
+// takeBeyondLimits records a machine that is down already.
+func (g *Group) takeBeyondLimits(ctx context.Context, r Record, now time.Time) (*Slot, error) {
 	if err := r.Check(); err != nil {
 		return nil, err
 	}
-	r.Group, r.Phase, r.Failed, r.Since, r.PhaseSince, r.Fence = g.group, Verifying, why, now.UTC(), now.UTC(), 0
-	t := g.begin(ctx, "fail "+r.ID)
+	r.Group, r.Phase, r.Since, r.PhaseSince, r.Fence = g.group, Verifying, now.UTC(), now.UTC(), 0
+	t := g.begin(ctx, "take a slot for "+r.ID)
 	t.class = stopWrite
 	var held Record
 	err := t.change(func() (_ []clientv3.Op, err error) {
@@ -182,10 +194,11 @@ func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now t
 		}
 		held = r
 		terms, err := t.readTerms()
-		return []clientv3.Op{
-			putJSON(g.holderKey(r.ID), r), t.putRecordEvent(r, Failed, "", why, now),
-			putJSON(g.standingKey(), terms.Standing.fail(terms.Policy, r.Name()+": "+why, now)),
-		}, err
+		ops, standing := []clientv3.Op{putJSON(g.holderKey(r.ID), r)}, terms.Standing
+		if r.Failed != "" {
+			ops, standing = append(ops, t.putRecordEvent(r, Failed, "", r.Failed, now)), standing.fail(terms.Policy, r.Name()+": "+r.Failed, now)
+		}
+		return append(ops, putJSON(g.standingKey(), standing)), err // the standing tells the v2 semaphore of the change
 	})
 	if err != nil {
 		return nil, err

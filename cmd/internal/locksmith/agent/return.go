@@ -42,12 +42,15 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if slot == nil && do == noAction {
-		if err := a.noteBootThatSoaks(ctx); err != nil {
+		if slot, err = a.noteBootWithoutSlot(ctx, now); err != nil {
 			return err
+		}
+		if slot != nil {
+			return a.verifyReturn(ctx, now, slot, bootedAlone)
 		}
 	}
 	if slot == nil && do != undrain && a.persisted.Upgrade.isDone(a.bootID) {
-		do, why = undrain, "the machine has booted without the agent"
+		do, why = undrain, bootedAlone
 	}
 	lostState := slot != nil && a.hasLostState(&slot.Record)
 	if lostState {
@@ -71,20 +74,50 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// noteBootThatSoaks has a boot that nobody wanted verified like any other, if the group has a soak time. Each boot of a canary
-// begins that again, and must not let later stages follow a broken machine.
-func (a *Agent) noteBootThatSoaks(ctx context.Context) error {
+const bootedAlone = "the machine has booted without the agent"
+
+// noteBootWithoutSlot has a crash or a reboot by hand verified like any other boot, where others rely on that. With a soak time,
+// later stages must not follow a broken canary. Where missing machines count as down, so does this one until it is healthy:
+// it takes a slot, and returns it.
+func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) (own *slots.Slot, err error) {
 	before := a.persisted.bootBefore(a.bootID)
-	if !a.isFirst || before == "" || a.persisted.Upgrade.isDone(a.bootID) {
-		return nil
+	if !a.isFirst || before == "" {
+		return nil, nil
 	}
-	return a.inStore(ctx, func(ctx context.Context) error {
+	err = a.inStore(ctx, func(ctx context.Context) error {
 		terms, err := a.Group.Terms(ctx)
-		if err == nil && terms.Policy.SoakSeconds > 0 {
+		if err != nil || terms.Policy.SoakSeconds == 0 && !terms.Policy.CountMissing {
+			return err
+		}
+		if !a.persisted.Upgrade.isDone(a.bootID) {
 			a.setUpgrade(upgrade{BootID: before})
 		}
-		return err
+		if terms.Policy.CountMissing {
+			slot, err := a.Group.VerifyWithoutSlot(ctx, a.recordWithoutSlot("a boot without a slot"), now)
+			own = a.ifOwn(slot)
+			return err
+		}
+		return nil
 	})
+	return own, a.unlessFull(err)
+}
+
+// recordWithoutSlot returns the record of a slot that the machine takes because it is down already.
+func (a *Agent) recordWithoutSlot(reason string) slots.Record {
+	r := a.Self
+	r.Member, r.BootID, r.TakenBy, r.Reason = a.member, a.bootID, slots.TakenByAgent, reason
+	return r
+}
+
+// ifOwn returns the slot if the agent may verify the machine with it, and otherwise nil.
+func (a *Agent) ifOwn(slot *slots.Slot) *slots.Slot {
+	if slot == nil {
+		return nil
+	}
+	if do, _ := a.compare(&slot.Record); do != verifyAndRelease {
+		return nil
+	}
+	return slot
 }
 
 // resume continues where the last agent was under this boot id. If the state is lost, that may have been before a boot.
@@ -213,17 +246,10 @@ func (a *Agent) isFailureAccepted() bool { return a.slot == nil && a.persisted.F
 
 // takeFailedSlot makes the failure of a machine without a slot count like any other.
 func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
-	r := a.Self
-	r.Member, r.BootID, r.TakenBy, r.Reason = a.member, a.bootID, slots.TakenByAgent, "a reboot without a slot has failed"
 	return a.unlessFull(a.inStore(ctx, func(ctx context.Context) error {
-		slot, err := a.Group.FailWithoutSlot(ctx, r, why, now)
-		if err != nil {
-			return err
-		}
-		if do, _ := a.compare(&slot.Record); do == verifyAndRelease {
-			a.slot = slot
-		}
-		return nil
+		slot, err := a.Group.FailWithoutSlot(ctx, a.recordWithoutSlot("a reboot without a slot has failed"), why, now)
+		a.slot = a.ifOwn(slot)
+		return err
 	}))
 }
 

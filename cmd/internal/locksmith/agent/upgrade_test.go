@@ -167,6 +167,28 @@ func TestBootThatNobodyWanted(t *testing.T) {
 	})
 }
 
+// TestCrashedMachineIsDownUntilHealthy: where missing machines count, one that returns from a crash does so until it is healthy.
+func TestCrashedMachineIsDownUntilHealthy(t *testing.T) {
+	withState(t, func(w *world) {
+		_, _, err := w.group.ChangePolicy(w.Context(), func(p *slots.Policy) { p.CountMissing = true })
+		testenv.Must(w, err)
+		w.machine.wanted = nil
+		w.steps(Idle)
+		w.machine.sick = "no network"
+		w.boot()
+		w.steps(Verifying)
+		w.phases(slots.Verifying)
+		w.restart()
+		w.steps(Verifying, Verifying)
+		w.machine.sick = ""
+		w.steps(Idle)
+		w.phases()
+		if len(w.machine.calls) > 0 {
+			t.Errorf("the agent called %q on a machine that was not drained", w.machine.calls)
+		}
+	})
+}
+
 // TestFailureAfterUnlock: a machine whose slot was released while it was down takes one for its failure, but only once.
 func TestFailureAfterUnlock(t *testing.T) {
 	withState(t, func(w *world) {
