@@ -338,7 +338,8 @@ func (s *secretReport) next() (string, error) {
 	case s.hasClients:
 		return "Next: run 'coordctl auth enable'. While users are off, clients with credentials are refused.", nil
 	}
-	return "All machines use the same secret, and nothing is left to do on them. After a change, give the clients ca.pem again.", nil
+	return "All machines use the same secret, and nothing is left to do on them. After a change, give the clients ca.pem again. " +
+		"Passwords stay valid, also one of root: after a theft or a move, review them.", nil
 }
 
 func (s *secretReport) print(t *text) {
