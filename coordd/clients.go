@@ -133,7 +133,7 @@ func (c *clients) newRPC() (*api.Server, error) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
 			s.Contacts, s.OtherClusters, s.Joins = c.replica.Voters.Contacts(), c.replica.OtherClusters(), c.cfg.joins()
 			s.AutoCompaction = c.replica.Compaction.Flags()
-			s.Backup, s.Secret = c.backup.get(), c.replica.Secret()
+			s.Backup, s.Secret, s.Version = c.backup.get(), c.replica.Secret(), c.replica.Version
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxPartialRequests: c.cfg.budget().unfinished, MaxUnsent: c.cfg.budget().unsent,

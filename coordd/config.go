@@ -33,6 +33,7 @@ type Config struct {
 	VoteOnlyIfListed         bool          // stay an observer unless Join has one of InitialAdvertisePeerURLs
 	MovedTo                  string        // the present peer address, if an operator confirms that this voter has moved and is no copy
 	Zone                     string        // what fails together with this machine, such as a rack; the cluster spreads its voters
+	Version                  string        // of the program, for the console: an operator follows an upgrade by it
 	Observe                  []string      // peer URLs: copy the cluster from there as an observer, which is no member
 	ObserveMaxLag            time.Duration // /readyz fails if an observer's copy is further behind
 	Namespace                string        // of an observer: prefix of all keys of its clients, which they do not see

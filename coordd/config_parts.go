@@ -51,7 +51,7 @@ func (c *Config) forReplica(data *storage.Storage, p *ports, fail func(error)) r
 		Voters:          &maintenance.Voters{Slots: c.RebootSlots, Joins: c.joins()},
 		Comparer:        &maintenance.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
-		ClientURLs: c.advertised(p.clientURLs), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,
+		ClientURLs: c.advertised(p.clientURLs), Zone: c.Zone, Version: cmp.Or(c.Version, "unknown"), VoteOnlyIfListed: c.VoteOnlyIfListed,
 		Secret: func() *coordv1.SecretState { return p.secretState(c) }, Fail: fail,
 	}
 }

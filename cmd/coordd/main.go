@@ -293,6 +293,7 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 	defer signal.Stop(toggles)
 	defer signal.Stop(hangups)
 
+	cfg.Version = build.Version()
 	server, err := coordd.Start(cfg, logs.Logger)
 	if err != nil {
 		return nil, err

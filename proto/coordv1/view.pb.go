@@ -227,7 +227,9 @@ type Observer struct {
 	// barred says that VoterPolicy.barred names the machine. The asked member sets it.
 	Barred bool `protobuf:"varint,10,opt,name=barred,proto3" json:"barred,omitempty"`
 	// secret is absent if the observer has none.
-	Secret        *SecretState `protobuf:"bytes,11,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret *SecretState `protobuf:"bytes,11,opt,name=secret,proto3" json:"secret,omitempty"`
+	// version is as in MemberState.
+	Version       string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +339,13 @@ func (x *Observer) GetSecret() *SecretState {
 		return x.Secret
 	}
 	return nil
+}
+
+func (x *Observer) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -482,8 +491,10 @@ type MemberState struct {
 	HasRoom bool `protobuf:"varint,18,opt,name=has_room,json=hasRoom,proto3" json:"has_room,omitempty"`
 	// auto_compaction is absent if the member has no --auto-compaction-retention.
 	AutoCompaction *AutoCompaction `protobuf:"bytes,19,opt,name=auto_compaction,json=autoCompaction,proto3" json:"auto_compaction,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// version is the release of coordd that the member runs. Earlier releases leave it empty.
+	Version       string `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberState) Reset() {
@@ -640,6 +651,13 @@ func (x *MemberState) GetAutoCompaction() *AutoCompaction {
 		return x.AutoCompaction
 	}
 	return nil
+}
+
+func (x *MemberState) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 // SecretState is what a machine with --secret-file reports about it.
@@ -2462,7 +2480,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
 	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
-	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xb7\x02\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xd1\x02\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2476,7 +2494,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06format\x18\t \x01(\rR\x06format\x12\x16\n" +
 	"\x06barred\x18\n" +
 	" \x01(\bR\x06barred\x12-\n" +
-	"\x06secret\x18\v \x01(\v2\x15.coord.v1.SecretStateR\x06secret\"\xcf\x01\n" +
+	"\x06secret\x18\v \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x12\x18\n" +
+	"\aversion\x18\f \x01(\tR\aversion\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2487,7 +2506,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xc3\x06\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xdd\x06\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2507,7 +2526,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06backup\x18\x0e \x01(\v2\x15.coord.v1.BackupStateR\x06backup\x12-\n" +
 	"\x06secret\x18\x10 \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x12\x19\n" +
 	"\bhas_room\x18\x12 \x01(\bR\ahasRoom\x12A\n" +
-	"\x0fauto_compaction\x18\x13 \x01(\v2\x18.coord.v1.AutoCompactionR\x0eautoCompaction\x1a?\n" +
+	"\x0fauto_compaction\x18\x13 \x01(\v2\x18.coord.v1.AutoCompactionR\x0eautoCompaction\x12\x18\n" +
+	"\aversion\x18\x11 \x01(\tR\aversion\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
