@@ -270,6 +270,8 @@ var table = []row{
 	{"GET /peer-urls", ``, nothing},
 	{"GET /metrics", ``, nothing},
 	{"GET /console/", ``, nothing},
+	{"GET /console/status", ``, readyMember},
+	{"POST /console/parse", `{"kind": "size", "text": "1 MB"}`, nothing},
 	{"GET /debug/pprof/", ``, nothing},
 	{"GET /debug/pprof/cmdline", ``, nothing},
 	{"GET /debug/pprof/symbol", ``, nothing},

@@ -62,7 +62,9 @@ func startSpec(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 		testenv.Skip(t, "no browser: %v; install it: apt-get install chromium", noBrowser)
 	}
 	spec.Program, spec.Dir = program(t, "coordd"), t.TempDir()
-	spec.Flags = append([]string{"--client-cert-auth=false", "--trusted-ca-file", ""}, spec.Flags...) // the browser has no certificate
+	if spec.SecretFile == "" {
+		spec.Flags = append([]string{"--client-cert-auth=false", "--trusted-ca-file", ""}, spec.Flags...) // the browser has no certificate
+	}
 	c, err := cluster.Start(harness.Context(t), spec)
 	if err != nil {
 		t.Fatal(err)
@@ -177,6 +179,9 @@ func openTab(t *testing.T, member, screen string) *page {
 		t.Fatal(err)
 	}
 	p.do(chromedp.Navigate(member + "/console/" + screen))
+	if losesAnswers {
+		eval[any](p, loseAnswers)
+	}
 	return p
 }
 

@@ -34,7 +34,7 @@ func testText(t *testing.T, member string, store *clientv3.Client) {
 	p.press("large")
 	p.press("Show all 1 MiB")
 	p.await(`document.querySelector("pre.value")?.innerText.length === 1 << 20`)
-	p.press(`binary\xff\x00`)
+	p.press(`binary\x{ff}\u{0}`)
 	p.sees("fe 00 62 69 6e 61 72 79")
 	p.press("עברית")
 	p.sees("مرحبا بالعالم")
@@ -182,6 +182,9 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 
 	p.press("Restore all…")
 	p.sees("1 new, 1 overwritten, 1 deleted, 0 the same.")
+	eval[any](p, `[...document.querySelectorAll("summary")].find((e) => e.innerText.endsWith("time/changed")).click()`)
+	p.await(`document.querySelector("details .diff")?.innerText === "- new\n+ old"`)
+	p.photograph("restore")
 	put(t, store, "time/changed", "newer") // after the page has read the difference
 	p.press("Restore")
 	p.sees("Restored 2 keys.")
@@ -327,15 +330,7 @@ func testFiles(t *testing.T, member string, store *clientv3.Client) {
 	if _, err := store.Delete(harness.Context(t), "files/", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
-	compare := func(file string) {
-		p.press("Import…")
-		eval[any](p, `{
-			const chosen = new DataTransfer();
-			chosen.items.add(new File([$1], "keys.json"));
-			document.querySelector("[type=file]").files = chosen.files;
-		}`, file)
-		p.press("Compare")
-	}
+	compare := func(file string) { p.chooseFile([]byte(file)) }
 	for file, problem := range map[string]string{
 		"{\n\"keys\": [,]}": "see its line 2", "null": `no list "keys"`, `{"keys": [null]}`: "Entry 1",
 		`{"keys": [{"key": "files/a", "value": ""}, {"key": "files/b", "value": 1}]}`:       "Entry 2",
@@ -382,7 +377,7 @@ func testSpace(t *testing.T, member string, store *clientv3.Client) {
 	p.fill("keys", "3")
 	p.fill("bytes", "a lot")
 	p.press("Set the limit")
-	p.sees("Write the size as a number with a unit")
+	p.sees(`Largest size: "a lot"`)
 	p.fill("bytes", "1.5 MiB")
 	p.confirm("Set the limit")
 	p.sees("3 of 3")

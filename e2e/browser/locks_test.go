@@ -95,5 +95,5 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 	p.press("Open…")
 	p.fill("reason", "done")
 	p.press("Take it away")
-	p.await(`!document.body.innerText.includes("migration")`)
+	p.await(`!document.querySelector("main").innerText.includes("migration")`)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,10 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	asked := c.Members[0]
 	p := open(t, asked.ClientURL, "")
 	p.sees("The cluster works. 1 member may fail")
+
+	version, err := exec.Command(program(t, "coordd"), "--version").Output()
+	harness.Must(t, err)
+	p.await(`[...document.querySelectorAll("[data-label=Version]")].filter((cell) => cell.innerText === $1).length === 3`, strings.Fields(string(version))[2])
 
 	before := leader(t, store, c)
 	p.press("Make leader…")
@@ -35,9 +40,17 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	revision := put(t, store, "compact", "old")
 	put(t, store, "compact", "new")
 	p.press("Compact…")
+	for _, c := range []struct{ time, want string }{{"", "Give a time or a revision"}, {"6m", "6 months"}, {"1 week", "There is nothing to erase"}} {
+		p.fill("time", c.time)
+		p.press("Show what it erases")
+		p.sees(c.want)
+	}
+	p.fill("time", "")
 	p.fill("revision", fmt.Sprint(revision+1))
+	p.press("Show what it erases")
+	p.sees("This erases all history")
 	p.press("Compact")
-	p.sees("The history begins at revision")
+	p.sees(fmt.Sprintf("The history begins at revision %d.", revision+1))
 	if _, err := store.Get(harness.Context(t), "compact", clientv3.WithRev(revision)); !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Errorf("a read of a compacted revision: %v, want ErrCompacted", err)
 	}
@@ -95,6 +108,8 @@ func TestChangeMembers(t *testing.T) {
 	dead := c.Members[2]
 	dead.Kill()
 	c.Forget(dead)
+	locks := open(t, c.Members[0].ClientURL, "#/locks/") // its stream tells nothing about members
+	locks.awaitCurrent()
 	fresh, err := c.Prepare()
 	if err != nil {
 		t.Fatal(err)
@@ -123,6 +138,11 @@ func TestChangeMembers(t *testing.T) {
 	}
 	p.pressIn(fresh.Name, "Promote…")
 	p.confirm("Promote")
+	links := eval[[]string](locks, `import("./outage.js").then(async ({survey, otherMembers}) =>
+		(await survey(), [...otherMembers().querySelectorAll("a")].map((a) => a.innerText)))`)
+	if !slices.Contains(links, fresh.Name) || slices.Contains(links, dead.Name) {
+		t.Errorf("after %s has replaced %s, a page that was open links to %q", fresh.Name, dead.Name, links)
+	}
 
 	p.pressIn(fresh.Name, "Remove…", "The cluster works. 1 member may fail")
 	p.fill("sure", c.Members[1].Name)
@@ -133,6 +153,7 @@ func TestChangeMembers(t *testing.T) {
 	c.Forget(fresh)
 	fresh.Kill()
 
+	eval[any](p, loseAnswers)
 	p.press("Add a member…")
 	p.fill("name", "later")
 	p.fill("url", fresh.PeerURL)

@@ -67,6 +67,28 @@ func testReboots(t *testing.T, member string, _ *clientv3.Client) {
 	}
 }
 
+// testClusterPause checks that the page says that reboots continue only when the pauses of the group and of the cluster have ended.
+func testClusterPause(t *testing.T, member string, store *clientv3.Client) {
+	p := open(t, member, "#/reboots/mail")
+	for _, button := range []string{"Pause…", "Pause the cluster…"} {
+		p.press(button)
+		p.fill("reason", "an incident")
+		p.confirm("Pause")
+	}
+	p.sees("The whole cluster is paused since")
+	p.photograph("paused")
+	p.press("Resume…")
+	p.confirm("Resume")
+	p.sees("The pause of the group has ended. No machine gets a slot now: the whole cluster is paused.")
+	p.press("Resume the cluster…")
+	p.confirm("Resume")
+	p.sees("Reboots of mail continue.")
+	group, err := slots.NewGroup(store, slots.DefaultPrefix, "mail")
+	harness.Must(t, err)
+	_, err = group.Acquire(harness.Context(t), slots.Record{ID: "mail-1"})
+	harness.Must(t, err)
+}
+
 // testTurns checks when the page expects the turns of a machine in the queue, and of one whose window is closed.
 func testTurns(t *testing.T, member string, store *clientv3.Client) {
 	ctx, now := harness.Context(t), time.Now()

@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-var pictures = flag.String("pictures", "", "write pictures of the screen Rollouts to this directory")
+var pictures = flag.String("pictures", "", "write pictures of some screens to this directory")
 
 // stagedGroup is a group without agents. The test writes what they would.
 type stagedGroup struct {

@@ -19,6 +19,10 @@ func TestUsers(t *testing.T) {
 	put(t, store, "b/secret", "for others")
 	_, err1 := store.RoleAdd(ctx, "reader")
 	_, err2 := store.RoleGrantPermission(ctx, "reader", "a/", "a0", clientv3.PermissionType(clientv3.PermRead))
+	for _, key := range []string{"c", "e"} {
+		_, err := store.RoleGrantPermission(ctx, "reader", key, "", clientv3.PermissionType(clientv3.PermReadWrite))
+		harness.Must(t, err)
+	}
 	for name, role := range map[string]string{"root": "root", "anna": "reader"} {
 		_, err3 := store.UserAdd(ctx, name, "secret of "+name)
 		_, err4 := store.UserGrantRole(ctx, name, role)
@@ -43,6 +47,13 @@ func TestUsers(t *testing.T) {
 	p.press("Review the change")
 	p.press("Save")
 	p.sees("Nothing was written: this needs permission to read and write the key.")
+
+	p.chooseFile([]byte(`{"keys": [{"key": "c", "value": ""}, {"key": "d", "value": ""}]}`))
+	p.sees("it needs permission to read and write d.")
+	p.confirm("Cancel")
+	p.chooseFile([]byte(`{"keys": [{"key": "c", "value": ""}, {"key": "e", "value": ""}]}`)) // the key between them does not matter
+	p.confirm("Import")
+	p.sees("Imported 2 keys.")
 
 	if left := eval[int](p, `localStorage.length + document.cookie.length`); left != 0 {
 		t.Error("the page stores data outside its tab")

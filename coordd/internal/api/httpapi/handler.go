@@ -12,7 +12,6 @@ import (
 	"net/http/pprof"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/api/console"
 	"github.com/coordd/coordd/coordd/internal/api/routes"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/kvcore"
@@ -79,8 +78,7 @@ func NewHandler(cfg Config) http.Handler {
 		mux.Handle("/v2/", boundJSON(jsonBytes, cfg.KeysV2, cfg.ClientID))
 	}
 	if cfg.EnableConsole {
-		mux.Handle("GET "+console.Path, console.New())
-		mux.HandleFunc("/{$}", console.RedirectBrowsers)
+		serveConsole(mux, cfg, jsonBytes)
 	}
 	if cfg.Reboots != nil {
 		mux.Handle("/locksmith/", boundJSON(jsonBytes, boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ClientID))

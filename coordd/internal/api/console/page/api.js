@@ -20,6 +20,7 @@ export class Refusal extends Error {
 }
 
 export const user = () => session?.name;
+export const isSigningIn = () => Boolean(signingIn);
 
 // onSignIn sets what asks for a user. It returns once authenticate has succeeded.
 export function onSignIn(ask) {
@@ -27,10 +28,15 @@ export function onSignIn(ask) {
 }
 
 export async function authenticate(name, password) {
-  const response = await send("v3/auth/authenticate", {name, password});
-  if (!response.ok) throw await refusalOf(response);
-  session = {name, token: (await response.json()).token};
+  session = {name, token: await tokenOf(name, password)};
   sessionStorage.setItem(storageKey, JSON.stringify(session));
+}
+
+// tokenOf proves a password.
+export async function tokenOf(name, password) {
+  const response = await send("v3/auth/authenticate", {name, password}, AbortSignal.timeout(silenceMillis));
+  if (!response.ok) throw await refusalOf(response);
+  return (await response.json().catch(lost)).token;
 }
 
 export function signOut() {
@@ -43,10 +49,26 @@ export async function call(path, request = {}, signal) {
   return (await post(path, request, signal)).json().catch(lost);
 }
 
-// probe returns whether the member is "ready", "alone" without a majority, or "silent". It needs no user.
-export function probe() {
-  return fetch(new URL("readyz/linearizable_read", member), {cache: "no-store", signal: AbortSignal.timeout(probeMillis)})
-    .then(async (response) => (await response.text(), response.status === 503 ? "alone" : "ready")).catch(() => "silent");
+// peek is call for what the page can do without. It asks nobody to sign in, and returns undefined after any problem.
+export function peek(path, request = {}) {
+  return send(path, request, AbortSignal.timeout(probeMillis)).then((response) => response.ok ? response.json() : undefined).catch(() => {});
+}
+
+// first returns the first answer of a stream.
+export async function first(path) {
+  for await (const answer of stream(path, {})) return answer;
+  throw new Refusal(14, "The member has ended the connection.");
+}
+
+// probe returns the member's status, which needs no user. Its state is "ready", "alone" without a majority, or "silent".
+export async function probe() {
+  try {
+    const response = await fetch(new URL("console/status", member), {cache: "no-store", signal: AbortSignal.timeout(probeMillis)});
+    const status = await response.json().catch(() => ({}));
+    return {...status, state: response.status === 503 ? "alone" : response.status > 501 ? "silent" : "ready"};
+  } catch {
+    return {state: "silent"};
+  }
 }
 
 // lost explains the error of a connection.
@@ -108,7 +130,7 @@ function send(path, request, signal) {
 }
 
 async function refusalOf(response) {
-  const text = await response.text();
+  const text = await response.text().catch(lost);
   try {
     const answer = JSON.parse(text);
     const {code, message} = answer.error ?? answer; // a stream wraps its error, also the first one

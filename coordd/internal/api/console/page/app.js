@@ -1,10 +1,11 @@
 // The frame around the screens: navigation, shortcuts and login.
 
 import {authenticate, onSignIn, signOut, user} from "./api.js";
+import {label, typedLabel} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, el, render} from "./dom.js";
 import {current, go, link} from "./route.js";
-import {forget} from "./state.js";
+import {checkMember, forget} from "./state.js";
 import {explainTerms} from "./terms.js";
 import * as cluster from "./cluster.js";
 import * as keys from "./keys.js";
@@ -40,7 +41,7 @@ function show() {
 function frame() {
   render(document.querySelector("nav"), Object.entries(screens).map(([name, {title}]) =>
     el("a", {href: link(name), "aria-current": name === shown && "page"}, title)));
-  render(document.getElementById("account"), user() && [el("span", {}, user()), button("Sign out", leave, "quiet")],
+  render(document.getElementById("account"), user() && [el("span", {}, label(user())), button("Sign out", leave, "quiet")],
     button("Shortcuts", listShortcuts, "quiet wide"));
 }
 
@@ -59,14 +60,19 @@ onSignIn(async () => {
   const before = user();
   signOut();
   frame();
-  const run = ({name, password}) => authenticate(name, password).catch((error) => {
-    if (!/not enabled/.test(error.message)) throw error; // else the cluster needs no users any more
+  const run = ({name, password}) => authenticate(typedLabel(name), password).catch((error) => {
+    if (/not enabled/.test(error.message)) return; // the cluster needs no users any more
+    if (error.code !== 4 && error.code !== 14) throw error;
+    checkMember();
+    throw new Error(`Signing in needs a majority of the members, so try again when they answer (${error.message.replace(/\.$/, "")}).`);
   });
+  setTimeout(checkMember);
   await ask({
     title: "Sign in", action: "Sign in", open: false, run,
-    text: before ? "Your session has ended. Sign in again to continue where you were." : "This cluster has users. You see and change what your user may.",
+    text: [before ? "Your session has ended. Sign in again to continue where you were." : "This cluster has users. You see and change what your user may.",
+      el("div", {id: "outage", role: "status"})],
     fields: {
-      name: {label: "User", value: before, required: true, autocomplete: "username"},
+      name: {label: "User", value: before && label(before), required: true, autocomplete: "username"},
       password: {label: "Password", type: "password", autocomplete: "current-password", autofocus: Boolean(before)},
     },
   });
@@ -118,3 +124,4 @@ explainTerms();
 useShortcuts();
 addEventListener("hashchange", show);
 show();
+checkMember();

@@ -1,11 +1,13 @@
 // The screen Cluster: every member as it sees itself, and what an operator does with members.
 
-import {call, stream} from "./api.js";
-import {toArray} from "./bytes.js";
+import {call, first, stream} from "./api.js";
+import {label, toArray} from "./bytes.js";
+import {compact} from "./compact.js";
 import {ask, download, say} from "./dialog.js";
 import {button, cell, el, render, svg, table} from "./dom.js";
 import {count, digits, duration, many, size} from "./format.js";
 import {addMember, promote, removeMember, replaceMember} from "./members.js";
+import {otherMembers, recovery} from "./outage.js";
 import {begin, listen} from "./state.js";
 import {term} from "./terms.js";
 
@@ -41,9 +43,9 @@ export function show(main) {
 function member({id, name, client_urls: urls = [], is_learner: learner = false, answered = false, state, error}) {
   const status = state?.status ?? {};
   return {
-    id, name: name || "(not started)", url: urls[0], learner, answered, error, known: Boolean(state?.status),
+    id, name: name ? label(name) : "(not started)", url: urls[0], learner, answered, error, known: Boolean(state?.status),
     leader: status.leader ?? "0", term: Number(status.raftTerm ?? 0), index: Number(status.raftIndex ?? 0), applied: Number(status.raftAppliedIndex ?? 0),
-    size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: status.version,
+    size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: state?.version,
     revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
     backup: state?.backup,
@@ -78,7 +80,7 @@ function measure(last, now, loads) {
 function actions(cluster) {
   const revision = Math.max(...cluster.members.map((m) => m.revision));
   return el("div", {class: "actions"}, button("Add a member…", () => addMember(cluster)),
-    button("Save a snapshot…", () => saveSnapshot(revision)), button("Compact…", () => compact(revision)));
+    button("Save a snapshot…", () => saveSnapshot(revision)), button("Compact…", compact));
 }
 
 // backup shows the newest report of a continuous backup, with the limit of the alert.
@@ -99,6 +101,7 @@ function view(cluster, loads) {
   const points = (name) => loads.map((load) => ({at: load.at, value: load[name]}));
   return [
     summary(members),
+    versions([...members.filter(({known}) => known), ...observers]),
     policy && voterPlan(policy, leaderOf(members)?.plan),
     alarms(members),
     cluster.others.map((why) => el("p", {class: "summary bad"}, el("strong", {}, "There is another cluster. "), why)),
@@ -117,10 +120,11 @@ function view(cluster, loads) {
 // observerTable shows the read replicas, which are no members.
 function observerTable(observers, index) {
   return [el("h2", {}, "Observers"), el("p", {class: "note"}, "They serve clients from a copy, and do not vote."),
-    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote, barred}) => el("tr", {},
-      el("th", {scope: "row"}, el("bdi", {}, name), mayVote && el("span", {class: "tag"}, barred ? "must not vote" : "can get a vote"),
+    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag"), term("version", "Version")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote, barred, version}) => el("tr", {},
+      el("th", {scope: "row"}, el("bdi", {}, label(name)), mayVote && el("span", {class: "tag"}, barred ? "must not vote" : "can get a vote"),
         el("div", {class: "note"}, urls[0])),
-      cell("Gets its copy from", source), cell("Index", count(Number(applied))), cell("Lag", count(Math.max(0, index - applied))))))];
+      cell("Gets its copy from", source), cell("Index", count(Number(applied))), cell("Lag", count(Math.max(0, index - applied))),
+      cell("Version", versionOf({version})))))];
 }
 
 // leaderOf returns the member that leads by its own account, in the newest term.
@@ -137,12 +141,24 @@ function summary(members) {
   const spare = answering - needed;
   const names = silent.map(({name}) => name).join(", ");
   const missing = silent.length === 0 ? "" : `${names} ${silent.length === 1 ? "does" : "do"} not answer. `;
-  if (spare < 0) return el("p", {class: "summary bad"}, `${missing}Nothing can be written until ${many(-spare, "more member")} answer${spare === -1 ? "s" : ""}.`);
+  if (spare < 0) {
+    return el("div", {class: "summary bad"},
+      el("p", {}, `${missing}Nothing can be written until ${many(-spare, "more member")} answer${spare === -1 ? "s" : ""}.`), recovery(), otherMembers());
+  }
   if (!leaderOf(members)) return el("p", {class: "summary warn"}, `${missing}The members elect a leader. Writes wait until then.`);
   const future = voters.length === 1 ? "This cluster has one member. If it fails, nothing works until it is back."
     : spare === 0 ? "The cluster works, but if another member fails, nothing can be written."
       : `The cluster works. ${many(spare, "member")} may fail without an interruption of more than a second.`;
   return el("p", {class: `summary ${missing || spare === 0 && voters.length > 1 ? "warn" : "good"}`}, missing + future);
+}
+
+const versionOf = ({version}) => version || "an earlier release";
+
+// versions shows how far an upgrade is.
+function versions(machines) {
+  const all = [...Map.groupBy(machines, versionOf)];
+  return all.length > 1 && el("p", {class: "summary"}, el("strong", {}, "The machines run different versions. "),
+    all.map(([version, some]) => `${some.length} of ${machines.length}: ${version}. `));
 }
 
 // voterPlan says how many voters the cluster keeps, and what it does next.
@@ -154,7 +170,8 @@ function voterPlan({voters, wait_seconds: wait, paused, barred = []}, plan) {
 }
 
 const remedies = {
-  NOSPACE: "The store has reached its limit and refuses writes. Delete keys, compact, defragment each member, then clear the alarm.",
+  NOSPACE: "The store has reached its limit and refuses writes. Delete keys and compact. With a retention, the alarm then ends by itself. " +
+    "Otherwise defragment each member, and clear it.",
   CORRUPT: "The data of this member differ from those of the others. Rebuild the member from them before you clear the alarm.",
 };
 
@@ -181,7 +198,7 @@ function row(m, cluster, leader, index) {
     cell("Term", count(m.term)), cell("Index", count(m.applied)), cell("Lag", count(lag)),
     cell("Size", size(m.size), m.quota > 0 && [el("span", {class: "note"}, ` of ${size(m.quota)}`),
       el("meter", {min: 0, max: m.quota, high: 0.8 * m.quota, value: m.size, "aria-label": "Share of the limit"})]),
-    cell("Version", m.version), cell("Alarms", m.alarms.length === 0 ? "none" : el("span", {class: "bad"}, [...new Set(m.alarms.map(({alarm}) => alarm))].join(" "))),
+    cell("Version", versionOf(m)), cell("Alarms", m.alarms.length === 0 ? "none" : el("span", {class: "bad"}, [...new Set(m.alarms.map(({alarm}) => alarm))].join(" "))),
     buttons);
 }
 
@@ -194,43 +211,51 @@ function rowActions(m, cluster, leader) {
     mayGo && button("Remove…", () => removeMember(m, cluster), "quiet danger"));
 }
 
+// membersNow reads the members again. A member asks the others once a second.
+async function membersNow() {
+  await new Promise((resolve) => setTimeout(resolve, 1000));
+  return (await first("coord.v1/members/observe")).members.map(member);
+}
+
 const moveLeader = ({id, name}) => ask({
   title: `Make ${name} the leader?`, action: "Make leader",
   text: "Clients notice a delay of less than a second. Do this before you stop the machine of the present leader.",
-  run: async () => {
-    await call("coord.v1/members/moveleader", {target_id: id});
-    say(`${name} leads.`);
-  },
+  run: (_, {change}) => change({
+    send: () => call("coord.v1/members/moveleader", {target_id: id}),
+    check: async () => leaderOf(await membersNow())?.id === id,
+    news: `${name} leads.`,
+  }),
 });
 
-const defragment = ({id, name, size: bytes, used}) => ask({
-  title: `Defragment ${name}?`, action: "Defragment",
-  text: `Its file has ${size(bytes)}, and ${size(used)} of that are in use. This gives the rest back to the disk.`,
-  run: async () => {
-    await call("coord.v1/members/defragment", {member_id: id});
-    say(`The file of ${name} is as small as its content.`);
-  },
-});
+function defragment({id, name, size: bytes, used}) {
+  const sizeNow = async () => (await membersNow()).find((m) => m.id === id && m.known)?.size;
+  return ask({
+    title: `Defragment ${name}?`, action: "Defragment",
+    text: `Its file has ${size(bytes)}, and ${size(used)} of that are in use. This gives the rest back to the disk.`,
+    run: (_, {change}) => change({
+      send: () => call("coord.v1/members/defragment", {member_id: id}),
+      check: async () => await sizeNow() < bytes,
+      news: `The file of ${name} is as small as its content.`,
+    }),
+  });
+}
 
-const compact = (revision) => ask({
-  title: "Compact the history?", action: "Compact", danger: true,
-  text: "The cluster forgets how keys were before this revision. Their present values stay. This makes room, and cannot be undone.",
-  fields: {revision: {label: "First revision to keep", type: "number", min: 1, value: revision, required: true}},
-  run: async (fields) => {
-    await call("v3/kv/compaction", {revision: fields.revision, physical: true});
-    say(`The history begins at revision ${count(fields.revision)}.`);
-  },
-});
-
-const clearAlarm = (memberID, alarm, who) => ask({
-  title: `Clear ${alarm} on ${who}?`, action: "Clear the alarm", danger: true, text: remedies[alarm] ?? "",
-  run: () => call("v3/maintenance/alarm", {action: "DEACTIVATE", memberID, alarm}),
-});
+function clearAlarm(memberID, alarm, who) {
+  const isCleared = async () => !(await call("v3/maintenance/alarm", {action: "GET"})).alarms?.some((one) => one.memberID === memberID && one.alarm === alarm);
+  return ask({
+    title: `Clear ${alarm} on ${who}?`, action: "Clear the alarm", danger: true, text: remedies[alarm] ?? "",
+    run: (_, {change}) => change({
+      send: () => call("v3/maintenance/alarm", {action: "DEACTIVATE", memberID, alarm}),
+      check: isCleared,
+      news: async () => await isCleared() ? "The alarm is cleared. It returns if its cause remains." : "The alarm is raised again: its cause remains.",
+    }),
+  });
+}
 
 const saveSnapshot = (revision) => ask({
   title: "Save a snapshot?", action: "Save",
   text: "You get a file with all keys, users and permissions of this moment. coordctl snapshot restore makes a cluster from it.",
-  run: async (_, signal, progress) => {
+  run: async (_, {signal, progress}) => {
     async function* parts() {
       for await (const {blob = "", remaining_bytes: left = 0} of stream("v3/maintenance/snapshot", {}, signal)) {
         progress(`${size(left)} left`);
@@ -248,7 +273,7 @@ const longest = 180_000; // milliseconds that it shows
 const shortest = 30_000;
 
 // chart draws points, {at, value} with at in milliseconds, below a number and what it means.
-function chart(label, number, note, points) {
+function chart(caption, number, note, points) {
   const now = points.at(-1)?.at ?? 0;
   const span = Math.max(shortest, now - (points[0]?.at ?? 0));
   const top = Math.max(...points.map(({value}) => value), 0);
@@ -257,7 +282,7 @@ function chart(label, number, note, points) {
   const line = points.map(({at, value}) => `${x(at)},${y(value)}`).join(" ");
   const first = points.length ? x(points[0].at) : width;
   return el("figure", {class: "chart"},
-    el("figcaption", {}, label, el("strong", {}, number), el("span", {class: "note"}, note)),
+    el("figcaption", {}, caption, el("strong", {}, number), el("span", {class: "note"}, note)),
     svg("svg", {viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: "none", "aria-hidden": "true"},
       svg("polygon", {points: `${first},${height} ${line} ${width},${height}`}), svg("polyline", {points: line})));
 }

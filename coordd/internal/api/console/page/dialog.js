@@ -1,38 +1,66 @@
 // Questions to the user, and short news.
 
 import {button, el, render} from "./dom.js";
+import {write} from "./outcome.js";
 
-// ask shows a question. The fields are inputs by name: {label, type, value, required}, or {label, options}. It returns
-// true once run has succeeded with their values, and false if the user gives up. If run fails, the question stays and
-// shows why. run also gets a signal that ends with the question, and a function that shows its progress. Without an
-// action, there is only something to read.
+const typingMillis = 300; // after the last key, a field says what it has understood
+const newsMillis = 3000; // a question waits so long for the state after its change
+
+// ask shows a question. It returns true once run has succeeded, and false if the user gives up. If run fails, the question
+// stays and shows why. Without an action, there is only something to read.
+//
+// The fields are inputs by name: {label, type, value, required, read}, or {label, options}. For read, see fields.js.
+// run gets their values, and these tools:
+//
+//   signal    ends with the question
+//   progress  shows a text
+//   change    makes a change: {send, check, news}. See write in outcome.js, and tell
 export function ask({title, text = [], fields = {}, action, danger, run, open = true}) {
-  const inputs = Object.entries(fields).map(([name, {label, options, ...attributes}]) => el("label", {}, label,
-    options ? el("select", {name, ...attributes}, options.map((option) => el("option", {value: option}, option)))
-      : el("input", {name, autocomplete: "off", spellcheck: "false", ...attributes})));
+  const inputs = Object.entries(fields).map(([name, field]) => input(name, field));
   const progress = el("p", {role: "status"});
   const problem = el("p", {class: "problem", role: "alert"});
   const go = action && el("button", {class: danger ? "danger" : "primary"}, action);
   const cancel = open && button(action ? "Cancel" : "Close", () => box.close());
   const form = el("form", {method: "dialog"},
     el("h2", {id: "question"}, title), [text].flat().map((part) => part && typeof part === "string" ? el("p", {}, part) : part),
-    inputs, progress, problem, el("div", {class: "actions"}, cancel, go));
+    inputs.map(({element}) => element), progress, problem, el("div", {class: "actions"}, cancel, go));
   const box = el("dialog", {"aria-labelledby": "question"}, form);
   const ended = new AbortController();
+  const warn = (why) => {
+    render(problem, why);
+    render(cancel, "Close"); // that takes nothing back
+  };
+  const tools = {
+    signal: ended.signal,
+    progress: (news) => render(progress, news),
+    async change({send, check, news}) {
+      ended.signal.throwIfAborted();
+      unsay();
+      const answer = await write({title: title.replace(/\?$/, ""), warn, send, check});
+      render(problem);
+      if (news) await tell(news, answer);
+      return answer;
+    },
+  };
   document.body.append(box);
   box.showModal();
+  const focused = document.activeElement;
+  if (focused.type === "text") focused.selectionStart = focused.value.length; // a name goes on after its folder
   return new Promise((resolve) => {
     let done = false;
     form.onsubmit = async (event) => {
       event.preventDefault();
+      if (go.disabled) return;
       go.disabled = true;
       render(problem);
       try {
-        await run(Object.fromEntries(new FormData(form)), ended.signal, (news) => render(progress, news));
+        await run(Object.fromEntries(await Promise.all(inputs.map(({entry}) => entry()))), tools);
         done = true;
         box.close();
       } catch (error) {
-        render(problem, error.code === 7 ? `Your user may not do this: ${error.message}.` : error.message);
+        const why = error.code === 7 ? `Your user may not do this: ${error.message}.` : error.message;
+        if (box.open) render(problem, why);
+        else if (error.name !== "AbortError") say(why);
         go.disabled = false;
       }
     };
@@ -47,15 +75,49 @@ export function ask({title, text = [], fields = {}, action, danger, run, open = 
   });
 }
 
+// input returns the element of a field, and a function that returns its name and value. If a field with read is empty, its
+// value is undefined.
+function input(name, {label, options, read, ...attributes}) {
+  const control = options ? el("select", {name, ...attributes}, options.map((option) => el("option", {value: option}, option)))
+    : el("input", {name, autocomplete: "off", spellcheck: "false", ...attributes});
+  const echo = read && el("span", {class: "echo note", role: "status"});
+  const show = (text, says) => text === control.value && render(echo, says);
+  async function understand() {
+    const text = control.value;
+    const {value, says} = text === "" ? {} : await read(text).catch((error) => {
+      show(text, el("span", {class: "bad"}, error.message));
+      throw new Error(`${label.split(/[,;]/)[0]}: ${error.message}`);
+    });
+    show(text, says);
+    return value;
+  }
+  let typing;
+  control.oninput = read && (() => {
+    clearTimeout(typing);
+    typing = setTimeout(() => understand().catch(() => {}), typingMillis); // the field shows the error
+  });
+  const entry = async () => [name, read ? await understand() : control.files?.[0] ?? control.value];
+  return {element: el("label", {}, label, control, echo), entry};
+}
+
+// tell says how things are after a change. news is a text, or a function that reads the store and returns one.
+async function tell(news, answer) {
+  if (typeof news === "string") return say(news);
+  const unread = "That is done, but the state after it cannot be read now.";
+  await Promise.race([news(answer).catch(() => unread).then(say), new Promise((resolve) => setTimeout(resolve, newsMillis))]);
+}
+
 let timer;
 
 // say shows short news at the edge of the screen.
 export function say(text) {
-  const notice = document.getElementById("notice");
-  render(notice, el("p", {}, text));
+  render(document.getElementById("notice"), el("p", {}, text));
   clearTimeout(timer);
-  timer = setTimeout(() => render(notice), 6000);
+  timer = setTimeout(unsay, 6000 + 40 * text.length);
 }
+
+// unsay removes the news, which must not pass for that of the next change.
+export const unsay = () => render(document.getElementById("notice"));
 
 // download collects the parts of a file, and gives it to the user when it is complete.
 export async function download(name, parts) {

@@ -19,7 +19,7 @@ function field(label, bytes) {
 export const exportFolder = ({prefix, revision: chosen}) => ask({
   title: prefix ? `Export the keys that begin with ${name(prefix)}?` : "Export all keys?", action: "Export",
   text: `You get a JSON file with their names and values, as they ${chosen ? `were at revision ${count(chosen)}` : "are now"}. Secrets in them are readable there.`,
-  run: async (_, signal, progress) => {
+  run: async (_, {signal, progress}) => {
     const {count: all, revision: now} = await range({...within(prefix), revision: chosen, count_only: true}, signal);
     const revision = chosen || now;
     async function* parts() {
@@ -37,13 +37,37 @@ export const exportFolder = ({prefix, revision: chosen}) => ask({
   },
 });
 
+// decode returns the text of a file in UTF-8 or UTF-16, with or without a byte order mark. JSON begins with ASCII, so in UTF-16
+// one of its first two bytes is 0.
+function decode(bytes) {
+  const [a, b] = bytes;
+  const encoding = a === 0xff && b === 0xfe || b === 0 ? "utf-16le" : a === 0xfe && b === 0xff || a === 0 ? "utf-16be" : "utf-8";
+  try {
+    const text = new TextDecoder(encoding, {fatal: true}).decode(bytes);
+    if (!text.includes("\0")) return text;
+  } catch {
+    // Windows has many code pages, and a wrong guess would change names and values.
+  }
+  throw new Error("The file is neither UTF-8 nor UTF-16. Save it as UTF-8, not as ANSI: Notepad offers that under Save as, Encoding.");
+}
+
+// slips are the usual causes of a line that looks like JSON, but is none.
+const slips = [
+  [/[“”„]/, 'It has curly quotes: write " instead.'],
+  [/[^\S \t\r]/, "It has a no-break space or another unusual one: write a plain space instead."],
+  [/(?<!\\)(\\\\)*\\(?![\\"/bfnrt]|u[0-9a-fA-F]{4})/, "A backslash must be written twice."],
+];
+
 // parse returns the keys of a file, in the order of the store.
 function parse(text) {
   let keys;
   try {
     keys = JSON.parse(text)?.keys;
   } catch {
-    throw new Error(`The file is not JSON: see its line ${wrongLine(text)}.`);
+    if (text.trim() === "") throw new Error("The file is empty.");
+    const number = wrongLine(text);
+    const line = text.split("\n")[number - 1];
+    throw new Error(`The file is not JSON: see its line ${number}. ${slips.find(([pattern]) => pattern.test(line))?.[1] ?? ""}`);
   }
   if (!Array.isArray(keys)) throw new Error(`The file has no list "keys". Export a folder to see the format.`);
   const all = keys.map((entry, i) => {
@@ -68,10 +92,10 @@ function bytesOf(entry, label) {
 
 export const importFile = (done) => ask({
   title: "Import keys", action: "Compare", text: "Choose a file that Export has made. You see what would change before anything is written.",
-  fields: {file: {label: "JSON file", type: "file", accept: ".json", required: true}},
-  run: async ({file}, signal, progress) => {
+  fields: {file: {label: "JSON file", type: "file", required: true}},
+  run: async ({file}, {signal, progress}) => {
     if (file.size > largestFile) throw new Error("The file is larger than 256 MiB. Export and import smaller folders.");
-    const all = parse(new TextDecoder("utf-8", {fatal: true}).decode(await file.arrayBuffer()));
+    const all = parse(decode(new Uint8Array(await file.arrayBuffer())));
     if (all.length === 0) throw new Error("The file has no keys.");
     const review = await compareFile(all, signal, progress);
     review().then(done);

@@ -3,6 +3,7 @@
 import {name} from "./bytes.js";
 import {say} from "./dialog.js";
 import {button, el} from "./dom.js";
+import {readCount} from "./fields.js";
 import {count, exactly} from "./format.js";
 import {restore} from "./restore.js";
 import {go} from "./route.js";
@@ -63,10 +64,15 @@ export function differences(at, address, signal, needs) {
     return {to, keys: await changes(where, Math.min(at.revision, to), Math.max(at.revision, to), signal)};
   }, {needs});
 
-  const compare = (event) => {
+  const compare = async (event) => {
     event.preventDefault();
-    const other = Number(event.target.other.value) || 0;
-    go(address(other && other < at.revision ? {revision: other, other: at.revision} : {other})); // the earlier one first
+    const text = event.target.other.value;
+    try {
+      const other = text && Number((await readCount(text)).value);
+      go(address(other && other < at.revision ? {revision: other, other: at.revision} : {other})); // the earlier one first
+    } catch (error) {
+      say(error.message);
+    }
   };
 
   const writeBack = async (seen) => await restore(where, at.revision, seen, signal) && go(address({revision: 0, view: ""}));
@@ -74,7 +80,7 @@ export function differences(at, address, signal, needs) {
   function view() {
     const head = el("form", {class: "bar", onsubmit: compare},
       el("span", {}, "Compared with"),
-      el("input", {name: "other", type: "number", min: 1, value: at.other || "", placeholder: "now", "aria-label": "Other revision"}),
+      el("input", {name: "other", class: "short", value: at.other || "", placeholder: "now", "aria-label": "Other revision"}),
       el("button", {}, "Compare"),
       !at.other && (differing.problem || differing.value?.keys.length > 0) && // also if there are too many to list
         button("Restore all…", () => writeBack(differing.problem ? 0 : differing.value.to), "danger"));

@@ -1,21 +1,22 @@
 // One key: its value, its lease, and changing it.
 
-import {name} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {label, name} from "./bytes.js";
+import {ask, say, unsay} from "./dialog.js";
 import {button, el} from "./dom.js";
 import {count, duration, exactly, many} from "./format.js";
+import {write} from "./outcome.js";
 import {restore} from "./restore.js";
 import {go} from "./route.js";
 import {empty, load, redraw, toRead} from "./state.js";
-import {get, history, lease, range, remove, save} from "./store.js";
+import {get, history, lease, newestRevision, range, removing, saving} from "./store.js";
 import {term} from "./terms.js";
-import {difference, editable, flow, panel, parse, readable, wrongLine} from "./value.js";
+import {editable, flow, panel, parse, valueDifference, wrongLine} from "./value.js";
 
 // detail shows the chosen key. It calls changed after it has written.
 export function detail(at, address, signal, changed) {
   const {key, revision} = at;
   let valueState = {};
-  let editing; // {text, view, lineEnd, seen, review, problem}
+  let editing; // what editable returns, and {seen, revision, review, busy, problem}
   let pages = 1; // of the history
 
   // shown is the key as it is, or was at the revision. Then other is the key now, or at the revision to compare with.
@@ -24,7 +25,7 @@ export function detail(at, address, signal, changed) {
     const later = revision ? await range({key, revision: at.other}, signal) : undefined;
     if (at.edit && !old) edit(shown);
     return {shown, other: later?.keys[0], seen: later?.revision};
-  }, {needs: () => toRead(name(key), false)});
+  }, {needs: () => toRead(key, false)});
 
   const left = load(async () => { // of its lease
     const id = !revision && (await range({key, keys_only: true}, signal)).keys[0]?.lease;
@@ -41,50 +42,54 @@ export function detail(at, address, signal, changed) {
     return {...all, pages};
   });
 
-  function written(news) {
-    say(news);
+  function written() {
     for (const piece of [state, past]) piece.reload();
     changed();
   }
 
   function edit(seen) {
-    editing = {...editable(seen?.value ?? ""), seen};
+    editing = {...editable(seen?.value ?? ""), seen, revision: newestRevision()};
   }
 
   const leave = () => {
     editing = null;
-    if (at.edit) go(address({edit: ""}));
+    if (at.edit && !signal.aborted) go(address({edit: ""}));
     redraw();
   };
 
-  async function write() {
+  async function save() {
+    const own = editing;
+    const show = (busy, problem) => {
+      Object.assign(own, {busy, problem});
+      redraw();
+    };
+    unsay();
+    show(true);
     try {
-      await save(key, parse(editing), editing.seen);
-      written("Saved.");
+      await write({title: `Save ${name(key)}`, warn: (why) => show(true, why), ...saving(key, parse(own), own.seen, own.revision)});
+      say("Saved.");
+      written();
       leave();
     } catch (error) {
-      editing.problem = error.code === 7 ? "Nothing was written: this needs permission to read and write the key." : error.message;
-      redraw();
+      show(false, error.code === 7 ? "Nothing was written: this needs permission to read and write the key." : error.message);
+      if (signal.aborted) say(own.problem);
     }
   }
 
   // deleteKey gets the key as the user saw it: it may change while the question is open.
   const deleteKey = (shown) => ask({
-    title: "Delete this key?", text: [el("p", {class: "key"}, el("bdi", {}, name(key))), "The slider still shows it afterwards, until the history is compacted."],
+    title: `Delete the key ${name(key)}?`, text: "The slider still shows it afterwards, until the history is compacted.",
     action: "Delete", danger: true,
-    run: async () => {
-      await remove(shown);
-      written("Deleted.");
-    },
+    run: (_, {change}) => change({...removing(shown), news: "Deleted."}).then(written),
   });
 
   const writeBack = async (seen) => await restore({key}, revision, seen, signal) && go(address({revision: 0}));
 
   function view() {
     return el("section", {class: "panel", "data-key": key, "aria-label": "Chosen key"},
-      el("div", {class: "title"}, el("h2", {class: "key"}, el("bdi", {}, name(key))),
+      el("div", {class: "title"}, el("h2", {class: "key"}, el("bdi", {}, name(key, 2000))),
         el("a", {class: "close", href: address({key: ""}), "aria-label": "Close this key"}, "×")),
-      state.view(({shown, other}) => editing ? editor(editing, shown, leave, write) : [content(shown, other), changes()]));
+      state.view(({shown, other}) => editing ? editor(editing, shown, leave, save) : [content(shown, other), changes()]));
   }
 
   function content(shown, other) {
@@ -114,7 +119,7 @@ export function detail(at, address, signal, changed) {
       changes.length === 0 ? el("p", {class: "note"}, "No change is known.") : el("table", {}, el("tbody", {}, changes.map((change) =>
         el("tr", {class: change.revision === revision && "chosen"},
           el("td", {}, el("a", {href: address({revision: change.revision})}, change.time ? exactly(change.time) : `Revision ${count(change.revision)}`)),
-          el("td", {}, el("bdi", {}, change.user)),
+          el("td", {}, el("bdi", {}, label(change.user ?? ""))),
           el("td", {}, change.expired ? "deleted: its lease expired" : change.deleted ? "deleted" : change.version === "1" ? "created" : "changed"))))),
       more && button("Earlier changes", earlier, "more"),
       changes.length > 1 && !revision && el("p", {class: "note"}, "Choose a time to see that state, or to restore it.")]));
@@ -128,7 +133,7 @@ export function detail(at, address, signal, changed) {
       el("div", {class: "title"}, el("h3", {}, `What changed until ${until}`),
         !at.other && button("Restore…", () => writeBack(state.value.seen), "danger")),
       !other && el("p", {}, "The key was deleted."),
-      difference(shown ? readable(shown.value) : "", other ? readable(other.value) : ""),
+      valueDifference(shown?.value ?? "", other?.value ?? ""),
       shown && el("h3", {}, "Value then"),
     ];
   }
@@ -144,8 +149,8 @@ export function detail(at, address, signal, changed) {
   return {view};
 }
 
-// editor changes the text of editing, and shows the difference before it calls write.
-function editor(editing, present, leave, write) {
+// editor changes the text of editing, and shows the difference before it calls save.
+function editor(editing, present, leave, save) {
   const {text, view, seen} = editing;
   const review = (on) => () => {
     Object.assign(editing, {review: on, problem: null});
@@ -160,7 +165,7 @@ function editor(editing, present, leave, write) {
   if (!editing.review) {
     return [
       el("p", {class: "problem"}, present?.changed !== seen?.changed && "Somebody has changed the key meanwhile. Cancel to see the new value."),
-      el("label", {}, view === "Hex" ? "New value, two hexadecimal digits for each byte" : editing.lineEnd === null ? "New value" : "New value. It is saved in one line, as it was",
+      el("label", {}, view === "Hex" ? "New value, two hexadecimal digits for each byte" : editing.isLine ? "New value. It is saved in one line, as it was" : "New value",
         el("textarea", {name: "value", ...flow(text), "data-key": "edit", rows: 14, spellcheck: "false", value: text, oninput}, text)),
       el("p", {class: "problem", role: "status"}, wrong && [wrong, button("Go to it", () => select(line), "quiet")]),
       el("div", {class: "actions"}, button("Cancel", leave), button("Review the change", review(true), "primary")),
@@ -170,9 +175,10 @@ function editor(editing, present, leave, write) {
   const problem = editing.problem || (value === null ? "This is not hexadecimal." : wrong);
   return [
     el("p", {}, seen ? "This will change:" : "This will be the value:"),
-    value !== null && difference(readable(seen?.value ?? ""), wrong ? text : readable(value)),
+    value !== null && valueDifference(seen?.value ?? "", value),
     problem && el("p", {class: "problem", role: "alert"}, problem),
-    el("div", {class: "actions"}, button("Back", review(false)), value !== null && button(wrong ? "Save anyway" : "Save", write, wrong ? "danger" : "primary")),
+    el("fieldset", {class: "actions", disabled: editing.busy}, button("Back", review(false)),
+      value !== null && button(wrong ? "Save anyway" : "Save", save, wrong ? "danger" : "primary")),
   ];
 }
 

@@ -1,9 +1,10 @@
 // The screen Keys: what is in the store, now or at an earlier revision.
 
 import {call, user} from "./api.js";
-import {cut, name, toText, typed} from "./bytes.js";
+import {name, preview, toText, typed} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, el, render, table} from "./dom.js";
+import {readKey} from "./fields.js";
 import {exportFolder, importFile} from "./files.js";
 import {count, many, size} from "./format.js";
 import * as history from "./history.js";
@@ -48,8 +49,8 @@ export function show(main, {place: prefix, options}) {
 
   function create() {
     return ask({
-      title: "New key", action: "Continue", fields: {key: {label: "Name", value: name(prefix), required: true}},
-      run: ({key}) => go(address({key: typed(key), revision: 0, view: at.flat ? "list" : "", edit: 1})),
+      title: "New key", action: "Continue", fields: {key: {label: "Name", value: name(prefix, Infinity), required: true, read: readKey}},
+      run: ({key}) => go(address({key, revision: 0, view: at.flat ? "list" : "", edit: 1})),
     });
   }
 
@@ -64,7 +65,7 @@ function field(attributes, label, enter, value) {
     enter(typed(event.target[0].value));
   };
   return el("form", {class: "field", onsubmit},
-    el("input", {...attributes, value: value && name(value), placeholder: `${label}…`, "aria-label": label, autocomplete: "off", spellcheck: "false"}));
+    el("input", {...attributes, value: value && name(value, Infinity), placeholder: `${label}…`, "aria-label": label, autocomplete: "off", spellcheck: "false"}));
 }
 
 // listing is the list of the keys and folders. It loads their names, and then what is known of them beside.
@@ -88,7 +89,7 @@ function listing(at, address, signal, needs, stays) {
     for (const {key} of page.entries.filter(isKnown)) page.values.set(key, old?.values.get(key));
     for (const keys of runs(page.entries.map((entry) => isKnown(entry) ? {} : entry))) {
       for await (const {key, value} of previews(keys, at.revision, signal)) {
-        page.values.set(key, value.length > 120 ? `${name(cut(value, 120))}… ${size(value.length)}` : name(value));
+        page.values.set(key, preview(value, 120));
       }
     }
     return {...page, complete: true};
@@ -176,7 +177,7 @@ export function readable(prefix, screen, signal) {
     const answers = await Promise.all(roles.map((role) => call("v3/auth/role/get", {role}, signal)));
     return [...new Set(answers.flatMap(({perm = []}) => perm).filter(({permType}) => permType !== "WRITE").map(({key}) => atob(key ?? "")))];
   };
-  return () => [toRead(name(prefix)), (starts ??= load(read)).view((keys) => keys.length === 0 ? el("p", {}, "Your user may read no keys.")
+  return () => [toRead(prefix), (starts ??= load(read)).view((keys) => keys.length === 0 ? el("p", {}, "Your user may read no keys.")
     : el("p", {}, "You may read: ", keys.map((key) => [el("a", {href: link(screen, key)}, el("bdi", {}, name(key))), " "])))];
 }
 
@@ -207,7 +208,7 @@ export function search(at, address, signal, needs, stays) {
     try {
       for await (const keys of scan({...where, key: found.from, revision: found.revision}, ended)) {
         ended.throwIfAborted();
-        if (!keys.every((key) => look(found, key, word))) return found;
+        if (!keys.every((key) => look(found, key, word, at.find))) return found;
         show(found);
       }
       found.done = true;
@@ -239,11 +240,11 @@ export function search(at, address, signal, needs, stays) {
         el("td", {class: "key"}, el("bdi", {}, around[0], el("mark", {}, around[1]), around[2])))))])};
 }
 
-// look notes whether a key contains the word, and returns whether the search goes on.
-function look(found, {key, value}, word) {
+// look notes whether a key contains the word, and returns whether the search goes on. bytes is the word as it was typed.
+function look(found, {key, value}, word, bytes) {
   const text = textOf(value);
   const start = text.toLowerCase().indexOf(word);
-  if (start >= 0 || textOf(key).toLowerCase().includes(word)) {
+  if (start >= 0 || textOf(key).toLowerCase().includes(word) || key.includes(bytes) || value.includes(bytes)) {
     const [from, to] = start < 0 ? [0, 0] : [start, start + word.length];
     const parts = [(from > 20 ? "…" : "") + text.slice(Math.max(0, from - 20), from), text.slice(from, to), text.slice(to, to + 40)];
     // split and join make a copy: a slice would keep the whole value in memory.

@@ -1,8 +1,8 @@
 // The screen Live: changes below a prefix as they happen.
 
-import {cut, name, typed} from "./bytes.js";
+import {name, preview, typed} from "./bytes.js";
 import {button, el, render} from "./dom.js";
-import {clock, count, size} from "./format.js";
+import {clock, count} from "./format.js";
 import {go, link} from "./route.js";
 import {begin, listen, mute, toRead} from "./state.js";
 import {within} from "./store.js";
@@ -25,7 +25,7 @@ export function show(main, {place: prefix}) {
     changes = listen({
       path: "v3/watch",
       request: {create_request: {key: btoa(key), range_end: btoa(end)}},
-      needs: () => toRead(name(prefix)),
+      needs: () => toRead(prefix),
       receive: (answer) => {
         if (answer.created) waiting.push(divider(seen === 0 ? "Waiting for changes" : "Changes before this line may be missing"));
         for (const event of answer.events ?? []) {
@@ -70,11 +70,12 @@ export function show(main, {place: prefix}) {
       el("h1", {}, title),
       el("p", {class: "lead"}, "Every change of a key, as it happens. Watching costs the cluster little and changes nothing."),
       el("form", {class: "bar", onsubmit: search},
-        el("input", {class: "grow", type: "search", name: "prefix", value: name(prefix), placeholder: "All keys, or those that begin with…",
+        el("input", {class: "grow", type: "search", name: "prefix", value: name(prefix, Infinity), placeholder: "All keys, or those that begin with…",
           "aria-label": "Keys that begin with", autocomplete: "off", spellcheck: "false"}),
         el("button", {}, "Watch"),
         button(paused ? "Resume" : "Pause", pause, "primary"),
-        el("span", {class: "note", role: "status"}, paused ? "Paused. Resume continues with the present." : `${count(seen)} changes seen`)),
+        el("span", {class: "note", role: "status"}, paused ? "Paused. Resume continues with the present." : `${count(seen)} changes seen`,
+          seen > mostRows && `, the last ${mostRows} shown`)),
       instead);
   }
 
@@ -91,13 +92,11 @@ function divider(text) {
 function row({type, kv}) {
   const [what, kind] = type === "DELETE" ? ["deleted", "bad"] : kv.version === "1" ? ["created", "good"] : ["changed", ""];
   const key = atob(kv.key);
-  const value = atob(kv.value ?? "");
-  const preview = value.length > 200 ? `${name(cut(value, 200))}… ${size(value.length)}` : name(value);
   const folder = key.slice(0, key.lastIndexOf("/") + 1);
   return el("tr", {},
     el("td", {class: "note wide"}, clock(new Date())),
     el("td", {}, el("span", {class: `tag ${kind}`}, what)),
     el("td", {class: "key"}, el("a", {href: link("keys", folder, {key})}, el("bdi", {}, name(key)))),
-    el("td", {class: "preview"}, el("bdi", {}, preview)),
+    el("td", {class: "preview"}, el("bdi", {}, preview(atob(kv.value ?? ""), 200))),
     el("td", {class: "number wide"}, count(kv.mod_revision)));
 }

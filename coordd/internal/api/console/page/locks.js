@@ -1,13 +1,13 @@
 // The screen Locks: who holds what, and who waits for it.
 
-import {call, user} from "./api.js";
-import {ask, say} from "./dialog.js";
+import {call, stream, user} from "./api.js";
+import {ask} from "./dialog.js";
 import {button, el, render} from "./dom.js";
 import {count, duration, many, moment, since} from "./format.js";
 import {go, link} from "./route.js";
-import {fromText, name as keyName, toText} from "./bytes.js";
+import {fromText, label, name as keyName, typed, typedLabel} from "./bytes.js";
 import {begin, empty, listen, load, refused, toRead} from "./state.js";
-import {events, range, timeOf, within} from "./store.js";
+import {events, get, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
 export const title = "Locks";
@@ -25,7 +25,7 @@ const waitersAtFirst = 5;
 
 export function show(main, {place, options}) {
   const signal = begin(draw);
-  let wanted = toText(place) ?? "";
+  let wanted = keyName(place, Infinity);
   const listings = new Map(); // by path
   const open = new Set(); // those whose waiters are all shown
   let loaded = false; // all parts of the first list have come
@@ -47,7 +47,7 @@ export function show(main, {place, options}) {
     return ++answers;
   }
 
-  const matching = () => [...listings.entries()].filter(([, {kind, name}]) => name.includes(wanted) && (!options.kind || kind === options.kind))
+  const matching = () => [...listings.entries()].filter(([, {kind, name}]) => name.includes(typedLabel(wanted)) && (!options.kind || kind === options.kind))
     .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
 
   // The times of a holder never change, so the page asks once for each.
@@ -82,7 +82,7 @@ export function show(main, {place, options}) {
   function filter() {
     return el("form", {class: "grow", onsubmit: (event) => {
       event.preventDefault();
-      go(link("locks", fromText(event.target.name.value), options));
+      go(link("locks", typed(event.target.name.value), options));
     }}, el("input", {type: "search", name: "name", value: wanted, oninput: (event) => {
       wanted = event.target.value;
       draw();
@@ -108,12 +108,12 @@ function nothing(others, partial) {
 }
 
 function card(id, {kind, name, limit, places = [], place_count: all = 0}, times, open, redraw) {
-  const [label, meaning] = kinds[kind] ?? [kind, ""];
+  const [kindName, meaning] = kinds[kind] ?? [kind, ""];
   const holding = places.filter(({state}) => state !== "PLACE_STATE_WAITING");
   const waiting = places.filter(({state}) => state === "PLACE_STATE_WAITING");
   const shown = open.has(id) ? waiting : waiting.slice(0, waitersAtFirst);
   return el("section", {class: "card", "data-key": id},
-    el("div", {class: "title"}, el("h2", {}, el("bdi", {}, name)), el("span", {class: "tag", title: meaning}, label),
+    el("div", {class: "title"}, el("h2", {}, el("bdi", {}, label(name))), el("span", {class: "tag", title: meaning}, kindName),
       limit !== undefined && el("span", {class: "note"}, `${many(limit, "place")} at a time`),
       kind !== "KIND_BARRIER" && el("span", {class: "note"}, Number(all) > holding.length ? `${count(all - holding.length)} waiting` : "nobody waits")),
     el("ol", {class: "places"}, holding.map((place) => row(place, kind, name, times.get(idOf(place)))),
@@ -138,7 +138,7 @@ function row(place, kind, name, times, turn) {
     el("span", {class: turn ? "turn" : delayed || unknown ? "tag warn" : "tag good"},
       turn ?? (delayed ? "gone" : unknown ? "first" : kind === "KIND_ELECTION" ? "leads" : kind === "KIND_BARRIER" ? "closed" : "holds")),
     el("div", {class: "who"},
-      el("strong", {}, el("bdi", {}, identity || value || host || "unnamed")), host && identity && host !== identity && [" on ", el("bdi", {}, host)],
+      el("strong", {}, el("bdi", {}, label(identity || value || host || "unnamed"))), host && identity && host !== identity && [" on ", el("bdi", {}, label(host))],
       howLong(began, times, turn),
       shared && el("span", {class: "tag"}, "shared"), Number(weight) > 1 && el("span", {class: "tag"}, many(weight, "place")),
       reason && el("div", {}, el("bdi", {}, reason)),
@@ -153,24 +153,34 @@ function row(place, kind, name, times, turn) {
       Number(place.create_revision) > 0 && button(kind === "KIND_BARRIER" ? "Open…" : "Break…", () => takeAway(place, name), "quiet danger")));
 }
 
+// placeOf reads the place of a holder from the store. It returns undefined if the holder has gone.
+async function placeOf(token) {
+  for await (const {listings = [], more} of stream("coord.v1/places/observe", {})) {
+    const found = listings.flatMap(({places = []}) => places).find((place) => place.token === token);
+    if (found || !more) return found;
+  }
+}
+
 const askToRelease = (token, name) => ask({
-  title: `Ask the holder of ${name} to release?`, action: "Ask", text: "The holder learns your reason and decides. Nothing is taken away.",
+  title: `Ask the holder of ${label(name)} to release?`, action: "Ask", text: "The holder learns your reason and decides. Nothing is taken away.",
   fields: {reason: {label: "Reason", maxlength: 300}},
-  run: async ({reason}) => {
-    await call("coord.v1/holds/asktorelease", {token, name, reason, identity: user()});
-    say("The holder has been asked.");
-  },
+  run: ({reason}, {change}) => change({
+    send: () => call("coord.v1/holds/asktorelease", {token, name, reason, identity: user()}),
+    check: () => placeOf(token).then((place) => !place || place.release_asked && (place.release_asked.reason ?? "") === reason),
+    news: "The holder has been asked.",
+  }),
 });
 
 const takeAway = ({key, create_revision: revision}, name) => ask({
-  title: `Take ${name} away?`, action: "Take it away", danger: true,
+  title: `Take ${label(name)} away?`, action: "Take it away", danger: true,
   text: "The next in the queue gets it at once. The old holder may still work: only databases that check fencing tokens refuse its writes. " +
     "Make sure first that it has stopped.",
   fields: {reason: {label: "Reason", required: true, maxlength: 300}},
-  run: async ({reason}) => {
-    await call("coord.v1/places/break", {key, create_revision: revision, reason, identity: user()});
-    say("It has been taken away.");
-  },
+  run: ({reason}, {change}) => change({
+    send: () => call("coord.v1/places/break", {key, create_revision: revision, reason, identity: user()}),
+    check: async () => (await get(atob(key)))?.created !== Number(revision),
+    news: "It has been taken away.",
+  }),
 });
 
 // timesOf returns when a holder came and when its turn came, in milliseconds. got is 0 if the history does not tell.

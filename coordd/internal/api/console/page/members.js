@@ -1,29 +1,31 @@
 // Adding, replacing and removing members. A new member begins as a learner, so it cannot cost the cluster its majority.
 
 import {call} from "./api.js";
-import {ask, say} from "./dialog.js";
+import {ask} from "./dialog.js";
 import {el} from "./dom.js";
 import {many} from "./format.js";
 import {quoted} from "./state.js";
 
 const newMember = {
   name: {label: "Name of the new member", required: true, pattern: "[^=,\\s]+", title: "A name has no spaces, commas or equals signs."},
-  url: {label: "Peer URL, at which the other members reach it", required: true, placeholder: "https://10.0.0.4:2380"},
+  url: {label: "Peer URL, at which the other members reach it", required: true, placeholder: "https://10.0.0.4:2380",
+    read: async (text) => ({value: text.trim()})},
 };
 const joining = "A machine that starts with --join needs none of this: the cluster gives it a vote when one is free.";
 
-// check refuses what would only fail later. members are those that stay.
-function check({name, url}, members) {
+// validate refuses what would only fail later. members are those that stay.
+function validate({name, url}, members) {
   if (!/^https?:\/\/[^\s/,]+:\d+$/.test(url) || !URL.canParse(url)) throw new Error("Write the peer URL with its scheme and port, such as https://10.0.0.4:2380.");
   if (members.some((m) => m.name === name)) throw new Error("Another member has this name.");
 }
 
-// change asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone,
-// and a promotion until the learner has caught up.
-async function change(what, request, signal, progress) {
+// reconfigure asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone,
+// and a promotion until the learner has caught up. check gets the members.
+async function reconfigure(what, request, check, {change, progress}, news) {
+  const list = async () => (await call("v3/cluster/member/list", {linearizable: true})).members;
   for (let tries = 15; ; tries--) {
     try {
-      return await call(`v3/cluster/member/${what}`, request, signal);
+      return await change({send: () => call(`v3/cluster/member/${what}`, request), check: () => list().then(check), news});
     } catch (error) {
       if (!/unhealthy cluster|in sync/.test(error.message)) throw error;
       if (tries === 0) throw new Error(`The cluster refuses this while a member is silent or behind: ${error.message}.`);
@@ -33,8 +35,13 @@ async function change(what, request, signal, progress) {
   }
 }
 
-async function add({name, url}, signal, progress) {
-  const {member, members} = await change("add", {peerURLs: [url], isLearner: true}, signal, progress);
+const remove = ({id}, tools, news) => reconfigure("remove", {ID: id}, (members) => !members.some(({ID}) => ID === id), tools, news);
+
+async function add({name, url}, tools) {
+  const {member, members} = await reconfigure("add", {peerURLs: [url], isLearner: true}, (members) => {
+    const member = members.find(({peerURLs}) => peerURLs.includes(url));
+    return member && {member, members};
+  }, tools);
   const all = members.flatMap((m) => m.peerURLs.map((peer) => `${m.ID === member.ID ? name : m.name}=${peer}`));
   const flags = {name, "initial-cluster-state": "existing", "initial-cluster": all.join(), "initial-advertise-peer-urls": url};
   ask({title: `Start ${name} now`, text: [
@@ -46,9 +53,9 @@ async function add({name, url}, signal, progress) {
 export const addMember = ({members, policy}) => ask({
   title: "Add a member?", action: "Add", fields: newMember,
   text: ["It gets a copy of all data. It has no vote until you promote it, so nothing breaks if it does not start.", policy && joining],
-  run: (fields, signal, progress) => {
-    check(fields, members);
-    return add(fields, signal, progress);
+  run: (fields, tools) => {
+    validate(fields, members);
+    return add(fields, tools);
   },
 });
 
@@ -65,10 +72,7 @@ function outlook(voters) {
 export const promote = (m, {members}) => ask({
   title: `Give ${m.name} a vote?`, action: "Promote",
   text: ["It counts towards the majority from then on. The cluster refuses until it has caught up.", outlook(members.filter((one) => !one.learner || one === m))],
-  run: async (_, signal, progress) => {
-    await change("promote", {ID: m.id}, signal, progress);
-    say(`${m.name} votes.`);
-  },
+  run: (_, tools) => reconfigure("promote", {ID: m.id}, (now) => now.some(({ID, isLearner}) => ID === m.id && !isLearner), tools, `${m.name} votes.`),
 });
 
 const risks = (m, cluster) => [
@@ -82,15 +86,14 @@ const confirmation = ({name, answered}) => answered && {sure: {label: `It still 
 
 function confirm({sure}, m, cluster) {
   if (spareOf(votersWithout(m, cluster)) < 0) throw new Error("Start or remove the silent members first.");
-  if (m.answered && sure !== m.name) throw new Error(`Type ${m.name} if you mean this member.`);
+  if (m.answered && sure.trim() !== m.name) throw new Error(`Type ${m.name} if you mean this member.`);
 }
 
 export const removeMember = (m, cluster) => ask({
   title: `Remove ${m.name}?`, action: "Remove", danger: true, text: risks(m, cluster), fields: {...confirmation(m)},
-  run: async (fields, signal, progress) => {
+  run: (fields, tools) => {
     confirm(fields, m, cluster);
-    await change("remove", {ID: m.id}, signal, progress);
-    say(`${m.name} is removed.`);
+    return remove(m, tools, `${m.name} is removed.`);
   },
 });
 
@@ -100,12 +103,12 @@ export function replaceMember(m, cluster) {
   return ask({
     title: `Replace ${m.name}?`, action: "Replace", danger: true, fields: {...newMember, ...confirmation(m)},
     text: [...risks(m, cluster), "The new member votes once you have started and promoted it.", cluster.policy && joining],
-    run: async (fields, signal, progress) => {
+    run: async (fields, tools) => {
       confirm(fields, m, cluster);
-      check(fields, cluster.members.filter((one) => one !== m));
-      if (!isRemoved) await change("remove", {ID: m.id}, signal, progress);
+      validate(fields, cluster.members.filter((one) => one !== m));
+      if (!isRemoved) await remove(m, tools);
       isRemoved = true;
-      await add(fields, signal, progress).catch((error) => {
+      await add(fields, tools).catch((error) => {
         throw new Error(`${m.name} is removed, but the new member is not added yet: ${error.message}`);
       });
     },

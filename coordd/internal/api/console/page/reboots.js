@@ -1,17 +1,20 @@
 // The screen Reboots: which machines are down, who is next, and why others wait.
 
 import {call} from "./api.js";
-import {fromText, toText} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {fromText, label, toText} from "./bytes.js";
+import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
+import {readCount, readDuration} from "./fields.js";
 import {duration, many, moment, since, when} from "./format.js";
 import {link} from "./route.js";
 import {begin, empty, listen, load, toRead} from "./state.js";
 import {term} from "./terms.js";
+import {nameOf} from "./timeline.js";
 
 export const title = "Reboots";
 export const letter = "r";
 
+const historyLines = 30; // at first, and with each further page
 const standings = {
   holds: ["slot", "good", "It has a slot, so it may be down."],
   next: ["next", "warn", "It gets the next free slot."],
@@ -27,7 +30,7 @@ const standings = {
 const phases = {held: "still up", draining: "moves its work elsewhere", rebooting: "down", back: "back", verifying: "back, checks its health"};
 const events = {
   granted: "got a slot", rebooting: "reboots", back: "is back", failed: "is not healthy", returned: "is back and healthy",
-  released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "reboots continue",
+  released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "the pause was ended",
   forgotten: "was forgotten", hold: "was put on hold", unhold: "is not on hold any more",
 };
 
@@ -37,6 +40,7 @@ export function show(main, {place, options: {machine}}) {
   const needs = () => toRead("locksmith/");
   const read = (what, request = {}) => call(`locksmith/v1/${what}`, {group, ...request}, signal);
   let plan;
+  let lines = historyLines;
 
   const planned = listen({path: "locksmith/v1/watch", request: {group}, needs, receive: (next) => {
     plan = next;
@@ -44,7 +48,7 @@ export function show(main, {place, options: {machine}}) {
     return plan.revision;
   }});
   const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
-  const history = load(() => read("history", {lines: 30}), {needs, everyMillis: 4000}); // the stream does not notice a lost permission
+  const history = load(() => read("history", {lines: lines + 1}), {needs, everyMillis: 4000}); // the stream does not notice a lost permission
   const forecast = load(() => read("turns"), {everyMillis: 30_000}); // a machine that does not return changes it too
   const explained = machine && load(() => read("explain", {machine: toText(machine)}), {needs});
 
@@ -56,7 +60,12 @@ export function show(main, {place, options: {machine}}) {
         !plan.machines?.length && !history.value?.length && !pauseOf(plan) ? history.view(nobody) : [
           summary(plan), damaged(plan),
           el("div", {class: machine ? "split" : ""}, machines(plan, machine, forecast), machine && panel(explained, group)),
-          el("h2", {}, "History"), history.view(list)]]));
+          el("h2", {}, "History"), history.view((all) => [list(all.slice(-lines)), all.length > lines && button("Earlier events", earlier, "more")])]]));
+  }
+
+  function earlier() {
+    lines += historyLines;
+    history.reload();
   }
 
   draw();
@@ -67,13 +76,12 @@ const nobody = () => empty("No machine takes part yet. Start the agent on each m
 // choice links to a screen of each group.
 export function choice(screen, groups, group) {
   return groups.some((g) => g.group !== group) && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
-    el("a", {href: link(screen, fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, g.group),
+    el("a", {href: link(screen, fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, label(g.group)),
       g.holders?.length > 0 && el("span", {class: "note"}, ` ${many(g.holders.length, "slot")} taken`))));
 }
 
 const pauseOf = ({standing, cluster}) => standing?.pause ?? cluster?.standing?.pause;
 const limitOf = ({policy}) => policy?.max ?? 1;
-const nameOf = ({hostname, id}) => hostname || id;
 const isAbsent = ({standing}) => standing === "missing" || standing === "silent";
 
 function summary(plan) {
@@ -82,14 +90,14 @@ function summary(plan) {
   const down = of("holds");
   const waiting = [...of("next"), ...of("waits")];
   const missing = of("missing");
-  const pause = pauseOf(plan);
+  const paused = (who, pause) => pause && el("p", {class: "summary warn"}, `${who} paused since ${moment(pause.since)}, by ${pause.by}: ${pause.reason}`);
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
   const later = waiting.length === 0 ? "None waits." : `${many(waiting.length, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return [
-    pause && el("p", {class: "summary warn"}, `Reboots are paused since ${moment(pause.since)}, by ${pause.by}: ${pause.reason}`),
+    paused("The whole cluster is", plan.cluster?.standing?.pause), paused("Reboots are", plan.standing?.pause),
     missing.length > 0 && el("p", {class: "summary warn"}, `${many(missing.length, "machine is", "machines are")} missing. `,
       `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`),
-    el("p", {class: "summary"}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once.`),
+    el("p", {class: "summary"}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once. `, stopOf(plan)),
   ];
 }
 
@@ -105,7 +113,7 @@ function machines({group, machines: all = []}, chosen, forecast) {
     const [text, kind, meaning] = standingOf(m);
     return el("tr", {class: fromText(m.id) === chosen && "chosen"},
       el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
-        m.zone && el("div", {class: "note"}, el("bdi", {}, m.zone))),
+        m.zone && el("div", {class: "note"}, el("bdi", {}, label(m.zone)))),
       cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phaseOf(m)}`,
         m.since && m.standing !== "settled" && el("span", {class: "note", title: moment(m.since)}, ` for ${since(m.since)}`)),
       cell("Why", m.wanted && el("div", {}, el("bdi", {}, m.wanted)), reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
@@ -142,57 +150,92 @@ function list(history) {
   if (history.length === 0) return el("p", {class: "note"}, "Nothing yet.");
   return el("ol", {class: "log"}, [...history].reverse().map(({time, hostname, id, event, by, reason}) => el("li", {},
     el("time", {class: "note", datetime: time}, moment(time)), " ",
-    (hostname || id) && el("strong", {}, el("bdi", {}, hostname || id)), ` ${events[event] ?? event}`,
+    (hostname || id) && el("strong", {}, el("bdi", {}, nameOf({hostname, id}))), ` ${events[event] ?? event}`,
     reason && [": ", el("bdi", {}, reason)], by && by !== "locksmithd" && el("span", {class: "note"}, " by ", el("bdi", {}, by)))));
 }
 
 function actions(group, plan) {
   return el("div", {class: "actions"},
-    plan.standing?.pause ? button("Resume…", () => resume(group), "primary")
-      : button("Pause…", () => pause(group)),
+    plan.standing?.pause ? button("Resume…", () => resume(group, false), "primary") : button("Pause…", () => pause(group, false)),
+    plan.cluster?.standing?.pause ? button("Resume the cluster…", () => resume(group, true), "primary") : button("Pause the cluster…", () => pause(group, true)),
     button("Set the limit…", () => setLimit(group, limitOf(plan))));
 }
 
-const change = (what, request, done) => async (fields) => {
-  await call(`locksmith/v1/${what}`, {...request, ...fields});
-  say(done);
-};
+export const planOf = (group) => call("locksmith/v1/plan", {group});
 
-const pause = (group) => ask({
-  title: `Pause reboots of ${group}?`, action: "Pause", text: "No further machine reboots. Those that are down come back as usual.",
-  fields: {reason: {label: "Reason", required: true, maxlength: 300}}, run: change("pause", {group}, "Reboots are paused."),
+// stopOf says what keeps all machines of a plan from rebooting, if anything does.
+export function stopOf(plan) {
+  const stops = [
+    plan.cluster?.standing?.pause && "the whole cluster is paused",
+    plan.standing?.pause && `the group ${label(plan.group)} is paused`,
+    limitOf(plan) === 0 && "the group's limit is 0",
+    plan.cluster?.policy?.max === 0 && "the cluster's limit is 0",
+    plan.damaged?.some(({id}) => id) && "a record cannot be read",
+    plan.closed,
+  ].filter(Boolean);
+  return stops.length > 0 ? `No machine gets a slot now: ${stops.join("; ")}.` : "";
+}
+
+// changing returns the run of a question that changes a group. isDone gets the plan and the answers. news gets the plan after
+// the change, and the change's answer.
+const changing = (group, what, request, isDone, news) => (fields, {change}) => change({
+  send: () => call(`locksmith/v1/${what}`, {...request, ...fields}),
+  check: async () => isDone(await planOf(group), fields),
+  news: async (answer) => {
+    const plan = await planOf(group);
+    const isEmpty = request.group && !request.machine && !plan.machines?.length; // its name may be mistyped
+    return [news(plan, answer), stopOf(plan), isEmpty && `The group ${label(group)} has no machines.`].filter(Boolean).join(" ");
+  },
 });
 
-const resume = (group) => ask({
-  title: `Resume reboots of ${group}?`, action: "Resume", text: "The next machine may reboot at once.", run: change("resume", {group}, "Reboots continue."),
+const reasonField = {label: "Reason", required: true, maxlength: 300};
+const scopeOf = (group, isCluster) => isCluster ? {cluster: true} : {group};
+const pauseIn = (plan, isCluster) => (isCluster ? plan.cluster : plan)?.standing?.pause;
+const machineIn = ({machines: all = []}, m) => all.find(({id, hostname}) => id === m.id && hostname === m.hostname);
+
+const pause = (group, isCluster) => ask({
+  title: `Pause reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Pause", fields: {reason: reasonField},
+  text: "No further machine reboots. Those that are down come back as usual.",
+  run: changing(group, "pause", scopeOf(group, isCluster), (plan) => pauseIn(plan, isCluster),
+    (plan) => pauseIn(plan, isCluster) ? "Reboots are paused." : "Somebody has ended the pause already."),
 });
+
+const resume = (group, isCluster) => ask({
+  title: `Resume reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Resume",
+  text: `The next machine may reboot at once, unless ${isCluster ? "its group has a pause of its own" : "the whole cluster is paused"}.`,
+  run: changing(group, "resume", scopeOf(group, isCluster), (plan) => !pauseIn(plan, isCluster),
+    (plan) => stopOf(plan) ? `The pause of the ${isCluster ? "cluster" : "group"} has ended.` : `Reboots of ${label(group)} continue.`),
+});
+
+const readLimit = (text) => readCount(text).then(({value, says}) => ({value: Number(value), says}));
 
 const setLimit = (group, max) => ask({
-  title: `How many machines of ${group} may be down at once?`, action: "Set the limit", text: "0 stops all reboots.",
-  fields: {max: {label: "Machines", type: "number", min: 0, max: 1_000_000, value: max, required: true}},
-  run: ({max: wanted}) => change("set-max", {group, max: Number(wanted)}, "The limit is set.")(),
+  title: `How many machines of ${label(group)} may be down at once?`, action: "Set the limit", text: "0 stops all reboots.",
+  fields: {max: {label: "Machines", value: max, required: true, read: readLimit}},
+  run: changing(group, "set-max", {group}, (plan, fields) => limitOf(plan) === fields.max, (plan) => `The limit is ${many(limitOf(plan), "machine")}.`),
 });
 
 const unlock = (group, m) => ask({
-  title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true,
+  title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true, fields: {reason: reasonField},
   text: "Another machine may reboot then. Do this only if this one is back, or will not come back.",
-  fields: {reason: {label: "Reason", required: true, maxlength: 300}},
-  run: change("unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence}, "The slot is free."),
+  run: changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},
+    (plan) => machineIn(plan, m)?.record?.fence !== m.record?.fence,
+    (plan) => machineIn(plan, m)?.record ? `${nameOf(m)} has lost that slot, and has another one.` : `${nameOf(m)} has no slot.`),
 });
 
 // holdButton puts a machine on hold, or ends its hold.
 export function holdButton(group, m, isHeld) {
+  const holdIn = (plan) => plan.schedule?.holds?.find(({id}) => id === m.id);
+  const news = (plan, {warnings = []}) =>
+    [holdIn(plan) ? `${nameOf(m)} is on hold until ${when(holdIn(plan).until)}` : `${nameOf(m)} is not on hold`, ...warnings].join("; ") + ".";
   const hold = () => ask({
     title: `Hold ${nameOf(m)}?`, action: "Hold", text: "It gets no slot during that time. Later stages wait for it.",
-    fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true}, reason: {label: "Reason", required: true, maxlength: 200}},
-    async run(fields) {
-      const {warnings = []} = await call("locksmith/v1/hold", {group, machine: m.id, ...fields});
-      say(["It is on hold", ...warnings].join("; ") + ".");
-    },
+    fields: {for: {label: "For, such as 90 min, 12h or 7d", value: "1d", required: true, read: readDuration}, reason: {...reasonField, maxlength: 200}},
+    run: changing(group, "hold", {group, machine: m.id}, (plan) => holdIn(plan), news),
   });
   const end = () => ask({
     title: `End the hold of ${nameOf(m)}?`, action: "End the hold", text: "It may get a slot at once.",
-    run: change("unhold", {group, machine: m.id}, "The hold has ended."),
+    run: changing(group, "unhold", {group, machine: m.id}, (plan) => !holdIn(plan), news),
   });
   return isHeld ? button("End hold…", end, "quiet") : button("Hold…", hold, "quiet");
 }
@@ -200,9 +243,9 @@ export function holdButton(group, m, isHeld) {
 function forget(group, m, all) {
   const hasClone = all.some((other) => other !== m && other.id === m.id);
   return ask({
-    title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true,
+    title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true, fields: {reason: reasonField},
     text: "No other machine waits for it then. If its agent returns, it is listed again.",
-    fields: {reason: {label: "Reason", required: true, maxlength: 300}},
-    run: change("forget", {group, machine: hasClone ? nameOf(m) : m.id}, "The machine is forgotten."),
+    run: changing(group, "forget", {group, machine: hasClone ? m.hostname : m.id}, (plan) => !machineIn(plan, m),
+      (plan) => machineIn(plan, m) ? `${nameOf(m)} is listed again.` : "The machine is forgotten."),
   });
 }

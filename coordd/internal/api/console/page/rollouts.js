@@ -1,11 +1,12 @@
 // The screen Rollouts: how far a rollout is, when it will end, and which machine needs a person.
 
 import {call} from "./api.js";
-import {fromText, toText} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {fromText, label, toText} from "./bytes.js";
+import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
+import {readFuture, readList} from "./fields.js";
 import {many, moment, when} from "./format.js";
-import {choice, holdButton} from "./reboots.js";
+import {choice, holdButton, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {begin, empty, followChanges, load, toRead} from "./state.js";
 import {term} from "./terms.js";
@@ -45,13 +46,16 @@ export function show(main, {place, options}) {
     return found;
   }
 
-  async function change(route, request, done) {
-    const answer = await call(`locksmith/v1/${route}`, {group, ...request});
-    say(done);
-    chosen.reload();
-    all.reload();
-    return answer;
-  }
+  // changing returns the run of a question that changes a rollout. isDone gets its status.
+  const changing = (route, request, isDone, done) => (fields, {change}) => change({
+    send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
+    check: async () => isDone(await statusOf(request.id)),
+    news: () => {
+      chosen.reload();
+      all.reload();
+      return news(request.id, done);
+    },
+  });
 
   function find(event) {
     wanted = event.target.value.trim().toLowerCase();
@@ -60,10 +64,10 @@ export function show(main, {place, options}) {
 
   function draw() {
     render(main,
-      el("div", {class: "title"}, el("h1", {}, title), actions(group, chosen.value, change)),
+      el("div", {class: "title"}, el("h1", {}, title), actions(group, chosen.value, changing)),
       el("p", {class: "lead"}, "A rollout reboots machines of a ", term("group"), ", or restarts a service on them, within the group's limits."),
       choice("rollouts", groups.value ?? [], group),
-      chosen.view((rollout) => rollout ? [summary(rollout), problems(rollout, change), picture(rollout, wanted, find, change), outcome(rollout)]
+      chosen.view((rollout) => rollout ? [summary(rollout), problems(rollout, changing), picture(rollout, wanted, find, changing), outcome(rollout)]
         : empty("This group has had no rollout. Start one here, or with:", "locksmithctl rollout start --reason 'a new kernel' --wait")),
       all.value?.length > 1 && [el("h2", {}, "Rollouts of this group"), list(all.value, chosen.value)]);
   }
@@ -93,26 +97,26 @@ function summary(r) {
       el("span", {}, r.ended ? `until ${moment(r.ended)}` : `expires ${when(r.expires)}`)));
 }
 
-function problems(r, change) {
+function problems(r, changing) {
   const {problems: all = []} = r;
   const machineOf = (p) => r.targets.find((m) => m.id === p.id && m.hostname === p.hostname);
   return all.length > 0 && [table("cards", ["Needs a person", "Why", "What helps", ""], all.slice(0, mostListed).map((p) => el("tr", {},
     el("th", {scope: "row"}, p.id ? machineLink(r, p) : el("a", {href: link("reboots", fromText(r.group))}, "The group"), tag(p.kind)),
     cell("Why", el("bdi", {}, p.why)),
     cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
-    el("td", {}, machineOf(p) && machineActions(r, machineOf(p), change))))),
+    el("td", {}, machineOf(p) && machineActions(r, machineOf(p), changing))))),
   all.length > mostListed && el("p", {class: "note"}, `${many(all.length - mostListed, "more machine needs", "more machines need")} a person.`)];
 }
 
-function picture(r, wanted, find, change) {
-  const label = (m) => machineLink(r, m);
+function picture(r, wanted, find, changing) {
+  const head = (m) => machineLink(r, m);
   const details = (m) => el("div", {class: "bar"}, el("span", {title: m.why}, tag(m.stuck ? "stuck" : m.state)),
     m.state === "done" && !r.unit ? el("bdi", {class: "note wide"}, m.kernel) : m.held && el("span", {class: "note"}, "held"),
-    m.state === "waiting" && !m.stuck && machineActions(r, m, change));
+    m.state === "waiting" && !m.stuck && machineActions(r, m, changing));
   return [
     r.targets.length > mostListed && el("input", {type: "search", name: "find", value: wanted, placeholder: "Show only machines whose name contains…",
       "aria-label": "Part of a machine's name", autocomplete: "off", spellcheck: "false", oninput: find}),
-    timeline(r, r.targets.filter((m) => nameOf(m).toLowerCase().includes(wanted)), {label, details})];
+    timeline(r, r.targets.filter((m) => nameOf(m).toLowerCase().includes(wanted)), {head, details})];
 }
 
 function outcome({kernels = [], left_out: leftOut = []}) {
@@ -130,29 +134,40 @@ function list(rollouts, chosen) {
     cell("State", tag(r.state)), cell("Machines", el("bdi", {}, r.summary)), cell("From", moment(r.begins)))));
 }
 
-function actions(group, r, change) {
-  const whole = (route, question) => () => ask({...question, run: (fields) => change(`rollout/${route}`, {id: r.id, ...fields}, question.done)});
-  const pause = whole("pause", {
-    title: "Pause this rollout?", action: "Pause", done: "The rollout is paused.", fields: {reason: reasonField},
+const statusOf = (id) => call("locksmith/v1/rollout/status", {id});
+
+// news says how a rollout is after a change, and what stops its machines.
+async function news(id, done = "") {
+  const r = await statusOf(id);
+  const state = r.state === "failed" ? "has failed" : `is ${r.state}`;
+  return `${done} The rollout ${state}: ${r.summary}. ${r.ended ? "" : stopOf(await planOf(r.group))}`.trim();
+}
+
+function actions(group, r, changing) {
+  const whole = (route, isDone, question) => () => ask({...question, run: changing(route, {id: r.id}, isDone)});
+  const pause = whole("pause", ({state}) => state === "paused", {
+    title: "Pause this rollout?", action: "Pause", fields: {reason: reasonField},
     text: "No further machine begins. Those that are down come back as usual.",
   });
-  const resume = whole("resume", {title: "Resume this rollout?", action: "Resume", done: "The rollout continues.", text: "The next machine may begin at once."});
-  const cancel = whole("cancel", {
-    title: "Cancel this rollout?", action: "Cancel the rollout", danger: true, done: "The rollout is canceled.", fields: {reason: reasonField},
+  const resume = whole("resume", ({state}) => state !== "paused", {title: "Resume this rollout?", action: "Resume", text: "The next machine may begin at once."});
+  const cancel = whole("cancel", ({canceled}) => canceled, {
+    title: "Cancel this rollout?", action: "Cancel the rollout", danger: true, fields: {reason: reasonField},
     text: "No further machine begins, and this cannot be undone. Those that are down come back as usual.",
   });
   return el("div", {class: "actions"},
     r && !r.ended && [r.state === "paused" ? button("Resume…", resume, "primary") : button("Pause…", pause), button("Cancel…", cancel, "danger")],
-    button("Start…", () => start(group, change), (!r || r.ended) && "primary"));
+    button("Start…", () => start(group), (!r || r.ended) && "primary"));
 }
 
-function machineActions(r, m, change) {
-  const about = (route, request, question) => () => ask({
-    ...question, run: (fields) => change(route, {...request, ...fields}, question.done),
+function machineActions(r, m, changing) {
+  const about = (route, isDone, done, question) => () => ask({
+    ...question, run: changing(route, {id: r.id, machines: [m.name]}, ({targets}) => targets.some((now) => now.name === m.name && isDone(now)), done),
   });
-  const retry = about("rollout/retry", {id: r.id, machines: [m.name]}, {title: `Try ${nameOf(m)} again?`, action: "Retry", done: "It tries again.", text: "It may begin at once."});
-  const skip = about("rollout/skip", {id: r.id, machines: [m.name]}, {
-    title: `Go on without ${nameOf(m)}?`, action: "Skip", done: "It is left out.", fields: {reason: reasonField},
+  const retry = about("retry", ({attempt}) => attempt > m.attempt, `${nameOf(m)} gets another attempt.`, {
+    title: `Try ${nameOf(m)} again?`, action: "Retry", text: "It may begin at once.",
+  });
+  const skip = about("skip", ({state}) => state === "skipped", `${nameOf(m)} is left out.`, {
+    title: `Go on without ${nameOf(m)}?`, action: "Skip", fields: {reason: reasonField},
     text: "This rollout leaves it out. If it has a slot, it keeps that.",
   });
   return !r.ended && el("div", {class: "actions"},
@@ -162,25 +177,26 @@ function machineActions(r, m, change) {
 }
 
 // start asks twice. The second question names the machines that a dry run has found.
-async function start(group, change) {
-  const words = (text) => text.split(/[\s,]+/).filter(Boolean);
+async function start(group) {
+  const listed = () => call("locksmith/v1/rollout/list", {group});
   let request;
   let preview;
+  let earlier; // IDs of the group's rollouts
   const isChosen = await ask({
-    title: `Start a rollout in ${group}`, action: "Show the machines",
+    title: `Start a rollout in ${label(group)}`, action: "Show the machines",
     fields: {
       reason: reasonField,
       restart: {label: "Restart this service, such as nginx.service", placeholder: "No, reboot"},
-      machines: {label: "Machines", placeholder: "All"},
-      zones: {label: "Zones", placeholder: "All"},
+      machines: {label: "Machines", placeholder: "All", read: readList},
+      zones: {label: "Zones", placeholder: "All", read: readList},
       kernel: {label: "Only those that do not run this kernel yet", placeholder: "None"},
-      at: {label: "Not before; empty for now", type: "datetime-local"},
+      at: {label: "Not before, such as tomorrow 2am", placeholder: "Now", read: readFuture},
     },
-    async run({machines, zones, at, ...rest}) {
-      const all = {...rest, machines: words(machines), zones: words(zones), at: at && new Date(at).toISOString()};
-      request = Object.fromEntries(Object.entries(all).filter(([, value]) => value.length > 0));
-      preview = await call("locksmith/v1/rollout/start", {group, ...request, dry_run: true});
+    async run(fields) {
+      request = {group, ...Object.fromEntries(Object.entries(fields).filter(([, value]) => value))};
+      preview = await call("locksmith/v1/rollout/start", {...request, dry_run: true});
       if (preview.state === "done") throw new Error(`Nothing to do: ${preview.summary}.`);
+      earlier = (await listed()).map(({id}) => id);
     },
   });
   if (!isChosen) return;
@@ -189,6 +205,13 @@ async function start(group, change) {
     text: [few(preview.targets.map(nameOf)), `It begins ${when(preview.begins)}.`,
       ...(preview.warnings ?? []).map((warning) => `Note: ${warning}.`),
       ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
-    run: async () => go(link("rollouts", fromText(group), {id: (await change("rollout/start", request, "The rollout has started.")).id})),
+    async run(_, {signal, change}) {
+      const {id} = await change({
+        send: () => call("locksmith/v1/rollout/start", request),
+        check: async () => (await listed()).find((r) => !earlier.includes(r.id) && r.reason === preview.reason),
+        news: (started) => news(started.id),
+      });
+      if (!signal.aborted) go(link("rollouts", fromText(group), {id}));
+    },
   });
 }

@@ -1,9 +1,10 @@
 // The screen Space: what fills the store, and the limits of folders.
 
 import {call} from "./api.js";
-import {name, typed} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {name} from "./bytes.js";
+import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
+import {readCount, readKey, readSize} from "./fields.js";
 import {count, many, size} from "./format.js";
 import {crumbs, readable} from "./keys.js";
 import {link} from "./route.js";
@@ -65,12 +66,13 @@ function limits(limited, change) {
     el("td", {class: "actions"}, button("Change…", change(folder), "quiet")))))];
 }
 
-const units = {"": 1, b: 1, kb: 1e3, mb: 1e6, gb: 1e9, kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30};
+// limitOf reads the limit of a prefix from the store.
+const limitOf = async (prefix) => (await usage({prefix, limited: true})).folders.find((folder) => folder.prefix === prefix) ?? {maxKeys: 0, maxBytes: 0};
 
-function bytesOf(text) {
-  const [, number, unit] = text.toLowerCase().match(/^\s*(\d+(?:\.\d+)?)\s*([kmg]i?b|b|)\s*$/) ?? [];
-  if (!number) throw new Error("Write the size as a number with a unit, such as 100 MB or 2 GiB.");
-  return Math.ceil(number * units[unit]);
+async function describeLimit(prefix) {
+  const {maxKeys, maxBytes} = await limitOf(prefix);
+  const limits = [maxKeys && many(maxKeys, "key"), maxBytes && `${size(maxBytes)} (${many(maxBytes, "byte")})`].filter(Boolean);
+  return `${prefix ? `The keys that begin with ${name(prefix)}` : "All keys together"} have ${limits.length ? `a limit of ${limits.join(" and ")}` : "no limit"}.`;
 }
 
 const setLimit = ({prefix, maxKeys, maxBytes}) => ask({
@@ -78,13 +80,17 @@ const setLimit = ({prefix, maxKeys, maxBytes}) => ask({
   text: "Programs get an error for each write that would grow beyond the limit. Deletions and smaller values always pass. " +
     "0 removes a limit, and an empty field leaves it as it is.",
   fields: {
-    prefix: {label: "Keys that begin with", value: name(prefix, Infinity)},
-    keys: {label: "Most keys", type: "number", min: 0, placeholder: maxKeys},
-    bytes: {label: "Largest size, such as 100 MB", placeholder: maxBytes && size(maxBytes)},
+    prefix: {label: "Keys that begin with", value: name(prefix, Infinity), read: readKey},
+    keys: {label: "Most keys", placeholder: maxKeys && count(maxKeys), read: readCount},
+    bytes: {label: "Largest size, such as 100 MB", placeholder: maxBytes && size(maxBytes), read: readSize},
   },
-  run: async ({prefix, keys, bytes}) => {
+  run: ({prefix = "", keys, bytes}, {change}) => {
     if (!keys && !bytes) throw new Error("Give a number of keys, a size, or both.");
-    await call("coord.v1/space/limit", {prefix: btoa(typed(prefix)), max_keys: keys || undefined, max_bytes: bytes ? bytesOf(bytes) : undefined});
-    say("The limit is set.");
+    const is = (wanted, now) => !wanted || Number(wanted) === now;
+    return change({
+      send: () => call("coord.v1/space/limit", {prefix: btoa(prefix), max_keys: keys, max_bytes: bytes}),
+      check: () => limitOf(prefix).then(({maxKeys, maxBytes}) => is(keys, maxKeys) && is(bytes, maxBytes)),
+      news: () => describeLimit(prefix),
+    });
   },
 });

@@ -6,16 +6,17 @@
 //   refused  the permission that is missing
 //   empty    what would be here, and how to make it
 
-import {Refusal, call, follow, probe, unfollow, user} from "./api.js";
+import {Refusal, follow, isSigningIn, unfollow, user} from "./api.js";
+import {hex, name, toText, visible} from "./bytes.js";
 import {el, fade, render} from "./dom.js";
 import {clock, since} from "./format.js";
+import {diagnosis, findMembers, otherMembers, survey} from "./outage.js";
 
 const probeMillis = 5000; // between two questions whether the member still reaches the others
 
 let stream; // of the screen: {path, alone, heard, version, problem}
 let cutOff; // why the last probe has failed
 let confirmed; // when the screen was last known to be current
-let others = []; // the members that serve this page too
 let scope; // of the address that is shown: {ended, pieces, draw}
 
 const isRefused = (problem) => problem?.code === 7;
@@ -61,8 +62,8 @@ export function listen({path, request = {}, receive, needs, speaks, alone}) {
   follow({path, request, speaks, report, receive: (answer) => {
     const isNew = !own.heard || own.problem;
     Object.assign(own, {heard: true, problem: null, version: receive(answer) ?? own.version});
-    if (isNew) findOthers();
-    if (isNew && cutOff) ask();
+    if (isNew) findMembers();
+    if (isNew && cutOff) checkMember();
     if (isNew) redraw();
     else judge();
     refresh();
@@ -141,15 +142,20 @@ function view(value, problem, needs, content) {
 // refused says that the user may not see something, and which permission it needs.
 export const refused = (needs) => el("div", {class: "refused", role: "alert"}, el("h2", {}, `${user() ?? "Your user"} may not see this`), needs);
 
-// toRead names the permission to read keys, with the command that grants it. keys is a name as people read it.
+// toRead names the permission to read keys, with the command that grants it.
 export function toRead(keys, isPrefix = true) {
-  const which = !keys ? "all keys" : isPrefix ? `the keys that begin with ${keys}` : `the key ${keys}`;
+  const which = !keys ? "all keys" : isPrefix ? `the keys that begin with ${name(keys)}` : `the key ${name(keys)}`;
   return hint(`It needs permission to read ${which}. An administrator can grant that on the screen Users, or with:`,
-    `coordctl role grant-permission ROLE ${isPrefix ? "--prefix " : ""}read ${quoted(keys)}`);
+    `coordctl role grant-permission ROLE ${isPrefix ? "--prefix " : ""}read ${quotedBytes(keys)}`);
 }
 
 // quoted returns a text as one word for a shell.
 export const quoted = (text) => /^[\w/.:,=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+
+function quotedBytes(bytes) {
+  const text = toText(bytes);
+  return text !== null && visible(text) === text ? quoted(text) : `$'${bytes.replace(/[^\w/.:-]/g, (byte) => `\\x${hex(byte)}`)}'`;
+}
 
 const hint = (text, command) => [el("p", {}, text), command && el("pre", {}, command)];
 
@@ -160,7 +166,7 @@ export const empty = (text, command) => el("div", {class: "empty"}, hint(text, c
 function trouble() {
   if (!stream) return null;
   if (stream.problem && !isRefused(stream.problem)) return stream.problem;
-  if (cutOff && !(cutOff.answers && stream.alone)) return cutOff;
+  if (cutOff && !(cutOff.status.state === "alone" && stream.alone)) return cutOff;
   return [...scope.pieces].map(({problem}) => problem).find(isPassing);
 }
 
@@ -172,29 +178,25 @@ function judge() {
   if (isCurrent) confirmed = new Date();
   main.toggleAttribute("data-old", Boolean(why));
   if (why) fade(main);
-  const there = ({name, url}) => [el("a", {href: `${url}/console/${location.hash}`}, el("bdi", {}, name)), " "];
-  render(document.getElementById("age"), why && el("p", {class: "summary warn"},
-    confirmed ? [`What you see is from ${clock(confirmed)}`, el("span", {"aria-hidden": "true"}, `, ${since(confirmed)} ago`), ". It may be different now. "]
-      : "This member cannot tell how things are. ",
-    why.code !== 16 && others.length > 0 && ["Ask another member: ", others.map(there)]));
+  const account = [cutOff && diagnosis(cutOff.status), otherMembers()];
+  render(document.getElementById("age"), why && el("div", {class: "summary warn"},
+    el("p", {}, confirmed ? [`What you see is from ${clock(confirmed)}`, el("span", {"aria-hidden": "true"}, `, ${since(confirmed)} ago`), ". It may be different now."]
+      : "This member cannot tell how things are."),
+    why.code !== 16 && account));
   render(document.getElementById("status"), why ? el("span", {class: "bad"}, why.message, why.code !== 16 && " Trying again…")
     : isCurrent && el("span", {class: "good"}, "Connected"));
+  const signIn = document.getElementById("outage"); // its question covers the screen
+  if (signIn) render(signIn, cutOff && el("div", {class: "summary bad"}, el("p", {}, cutOff.message, " Nobody can sign in here until it does."), account));
 }
 
-async function findOthers() {
-  const {header, members} = await call("v3/cluster/member/list").catch(() => ({}));
-  others = members?.filter(({ID}) => ID !== header.member_id)
-    .map(({name, clientURLs = []}) => ({name, url: clientURLs.find((url) => /^https?:/.test(url))})).filter(({url}) => url) ?? others;
-}
-
-// ask finds out what no stream tells: that the member hangs, or that it has lost the others and knows only the past.
-async function ask() {
-  if (!stream || document.hidden) return;
-  const state = await probe();
-  cutOff = state === "ready" ? null : Object.assign(
-    new Refusal(14, state === "alone" ? "This member does not reach a majority." : "This member does not answer."), {answers: state === "alone"});
+// checkMember finds out what no stream tells: that the member hangs, or that it has lost the others and knows only the past.
+export async function checkMember() {
+  if (!stream && !isSigningIn() || document.hidden) return;
+  const status = await survey();
+  cutOff = status.state === "ready" ? null
+    : Object.assign(new Refusal(14, status.state === "alone" ? "This member does not reach a majority." : "This member does not answer."), {status});
   redraw(); // also because times on the screen have grown
   refresh();
 }
 
-setInterval(ask, probeMillis);
+setInterval(checkMember, probeMillis);

@@ -189,28 +189,49 @@ export async function lease(id, signal) {
 
 const same = ({key, changed}) => ({key: btoa(key), target: "MOD", result: "EQUAL", mod_revision: changed});
 
-// commit writes everything or nothing: nothing if one of the comparisons is wrong.
-async function commit(compare, success) {
-  let answer;
-  try {
-    answer = await call("v3/kv/txn", {compare, success});
-  } catch (error) {
-    if (/too large/.test(error.message)) {
-      error.message = "Nothing was changed: this is too large for one request. It may have 1.5 MiB, or what --max-request-bytes says.";
-    }
-    throw error;
+// commit writes a key, unless it has changed since it was seen. isDone reads whether the key is as the write leaves it.
+function commit(seen, operation, isDone) {
+  async function send() {
+    const answer = await call("v3/kv/txn", {compare: [same(seen)], success: [operation]}).catch((error) => {
+      if (/too large/.test(error.message)) {
+        error.message = "Nothing was changed: this is too large for one request. It may have 1.5 MiB, or what --max-request-bytes says.";
+      }
+      throw error;
+    });
+    // A browser repeats a request whose connection breaks, so the other change may be this one.
+    if (!answer.succeeded && !await isDone()) throw new Error("Somebody else has changed this meanwhile. Nothing was written. Look at the new state first.");
   }
-  if (!answer.succeeded) throw new Error("Somebody else has changed this meanwhile. Nothing was written. Look at the new state first.");
+  return {send, check: isDone};
 }
 
-// save writes a value, if the key is still as it was seen; undefined means that there was none. The key keeps its lease.
-export function save(key, value, seen) {
-  return commit([same({key, changed: seen?.changed ?? 0})], [{request_put: {key: btoa(key), value: btoa(value), ignore_lease: Boolean(seen)}}]);
+// successor returns the change that followed a state of a key, if there is one. Others may have changed the key again since.
+async function successor({key, changed, revision}) {
+  for (let before = 0, found; ;) {
+    const {changes, more} = await history(key, before);
+    found = changes.findLast((change) => change.revision > (changed || revision)) ?? found;
+    if (!more || found !== changes.at(-1)) return found;
+    before = found.revision;
+  }
 }
 
-// remove deletes a key, if it is still as it was seen.
-export function remove(seen) {
-  return commit([same(seen)], [{request_delete_range: {key: btoa(seen.key)}}]);
+// saving returns the change that writes a value, for write in outcome.js. seen is the key as the user saw it at a revision;
+// undefined means that there was none. The key keeps its lease.
+export function saving(key, value, seen, revision) {
+  const from = {key, changed: seen?.changed ?? 0, revision};
+  return commit(from, {request_put: {key: btoa(key), value: btoa(value), ignore_lease: Boolean(seen)}}, async () => {
+    const change = await successor(from);
+    return Boolean(change) && !change.deleted && atob(change.value ?? "") === value;
+  });
+}
+
+// removing returns the change that deletes a key, if it is still as it was seen.
+export function removing(seen) {
+  return commit(seen, {request_delete_range: {key: btoa(seen.key)}}, async () => (await get(seen.key))?.created !== seen.created);
+}
+
+// mayChange reports whether the user may read and write a key. Its comparison never holds.
+export function mayChange(key) {
+  return call("v3/kv/txn", {compare: [same({key, changed: -1})], success: [{request_put: {key: btoa(key)}}]}).then(() => true, ({code}) => code !== 7);
 }
 
 const previewBytes = 300_000; // of a page of keys

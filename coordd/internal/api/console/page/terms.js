@@ -9,7 +9,7 @@ const meanings = {
   index: "How many entries of the common log this member has applied.",
   lag: "Log entries that this member still has to apply. It is normally close to 0.",
   size: "Size of this member's file, and the limit at which the cluster refuses writes.",
-  version: "Release of the etcd API that this member speaks.",
+  version: "Release of coordd that this machine runs. Earlier releases do not tell theirs.",
   alarm: "A problem that stops writes until somebody solves it and clears the alarm.",
   latency: "Average time in which the members answered requests of clients.",
   elections: "How often a member has seen another leader.",

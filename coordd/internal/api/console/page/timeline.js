@@ -1,5 +1,6 @@
 // The picture of a rollout: a row for each machine along a time axis, by stage.
 
+import {label} from "./bytes.js";
 import {el, svg} from "./dom.js";
 import {duration, many, moment} from "./format.js";
 
@@ -11,14 +12,14 @@ const mostTicks = 7;
 const shownSteps = ["waiting", "draining", "down", "checking", "failed", "stuck", "expected"];
 
 const millis = (time) => new Date(time).getTime();
-export const nameOf = ({hostname, id}) => hostname || id;
+export const nameOf = ({hostname, id}) => label(hostname || id);
 
-// timeline draws machines of a rollout. label and details return the cells to the left and to the right of a machine's row.
-export function timeline(rollout, machines, {label, details}) {
+// timeline draws machines of a rollout. head and details return the cells to the left and to the right of a machine's row.
+export function timeline(rollout, machines, {head, details}) {
   const axis = axisOf(rollout);
   const stages = [...Map.groupBy(machines, ({stage}) => stage)].sort(([a], [b]) => a - b);
   const row = (m) => el("tr", {"data-key": `${m.id} ${m.hostname}`},
-    el("th", {scope: "row"}, label(m)), el("td", {class: "lane"}, lanes(axis, [m], rowPixels)), el("td", {}, details(m)));
+    el("th", {scope: "row"}, head(m)), el("td", {class: "lane"}, lanes(axis, [m], rowPixels)), el("td", {}, details(m)));
   const thin = (all) => [
     el("tr", {}, el("th", {scope: "row", class: "note"}, many(all.length, "machine")),
       el("td", {class: "lane"}, lanes(axis, all, Math.min(6, blockPixels / all.length))), el("td", {class: "note"}, tally(all).map((part) => el("div", {}, part)))),

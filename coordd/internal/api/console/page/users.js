@@ -1,9 +1,10 @@
 // The screen Users: who may sign in, and what each role permits.
 
-import {call, signOut, user} from "./api.js";
-import {after, name, typed} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {call, signOut, tokenOf, user} from "./api.js";
+import {after, label, name, typedLabel} from "./bytes.js";
+import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
+import {readKey, readLabel} from "./fields.js";
 import {begin, empty, followChanges, load} from "./state.js";
 
 export const title = "Users";
@@ -35,7 +36,7 @@ export function show(main) {
 }
 
 async function read(known, signal) {
-  const get = (what, request) => call(`v3/auth/${what}`, request, signal);
+  const get = (what, request) => auth(what, request, signal);
   const {enabled = false, authRevision: revision} = await get("status");
   if (known && known.revision === revision && known.enabled === enabled) return known;
   const [{users = []}, {roles = []}] = await Promise.all([get("user/list"), get("role/list")]);
@@ -47,20 +48,20 @@ async function read(known, signal) {
 }
 
 // removable is a text with a button that takes it away.
-const removable = (text, label, onclick) => el("span", {class: "tag removable"}, el("bdi", {}, text),
-  el("button", {type: "button", class: "quiet", "aria-label": label, title: label, onclick}, "×"));
+const removable = (text, title, onclick) => el("span", {class: "tag removable"}, el("bdi", {}, text),
+  el("button", {type: "button", class: "quiet", "aria-label": title, title, onclick}, "×"));
 
 function userRow({name, roles}, allRoles) {
   const more = [...new Set([...allRoles.map(({role}) => role), "root"])].filter((role) => !roles.includes(role));
-  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, name), name === user() && el("span", {class: "tag"}, "you")),
-    cell("Roles", roles.length === 0 ? "none" : roles.map((role) => removable(role, `Take ${role} from ${name}`, () => revokeRole(name, role)))),
+  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, label(name)), name === user() && el("span", {class: "tag"}, "you")),
+    cell("Roles", roles.length === 0 ? "none" : roles.map((role) => removable(label(role), `Take ${label(role)} from ${label(name)}`, () => revokeRole(name, role)))),
     el("td", {class: "actions"}, more.length > 0 && button("Give a role…", () => grantRole(name, more), "quiet"),
       button("New password…", () => setPassword(name), "quiet"), button("Delete…", () => deleteUser(name), "quiet danger")));
 }
 
 function roleRow({role, permissions}, users) {
-  const permission = (one) => removable(describe(one), `Take away from ${role}: ${describe(one)}`, () => revoke(role, one));
-  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, role)),
+  const permission = (one) => removable(describe(one), `Take away from ${label(role)}: ${describe(one)}`, () => revoke(role, one));
+  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, label(role))),
     cell("Permits", role === "root" ? "everything" : permissions.length === 0 ? "nothing" : permissions.map(permission)),
     el("td", {class: "actions"}, role !== "root" && button("Permit…", () => permit(role), "quiet"),
       button("Delete…", () => deleteRole(role, users.filter(({roles}) => roles.includes(role))), "quiet danger")));
@@ -73,10 +74,30 @@ function describe({permType = "READ", key = "", range_end: end = ""}) {
   return `${kinds[permType]} ${keys}`;
 }
 
-// change asks a question, and then makes the request that request returns for the answers.
-const change = (what, request, done, question) => ask({...question, run: async (fields) => {
-  await call(`v3/auth/${what}`, request(fields));
-  say(done);
+const auth = (what, request, signal) => call(`v3/auth/${what}`, request, signal);
+const hasUser = async (name) => (await auth("user/list")).users?.includes(name);
+const hasRole = async (role) => (await auth("role/list")).roles?.includes(role);
+const isGiven = async (name, role) => (await auth("user/get", {name})).roles?.includes(role);
+const areOn = async () => (await auth("status")).enabled;
+const not = (check) => async (request) => !await check(request);
+
+async function isPermitted(role, wanted) {
+  const {perm = []} = await auth("role/get", {role});
+  return perm.some((one) => describe(one) === describe(wanted));
+}
+
+// hasPassword can prove a password only while users are on. Otherwise any change of users after a revision counts.
+async function hasPassword({name, password}, revision) {
+  const {enabled, authRevision} = await auth("status");
+  if (authRevision === revision || !await hasUser(name)) return false;
+  return !enabled || tokenOf(name, password).catch((error) => /authentication failed/.test(error.message) ? false : Promise.reject(error));
+}
+
+// change asks a question, and then makes the request that request returns for the answers. check gets that request, and the revision
+// of the users before it.
+const change = (what, request, check, news, question) => ask({...question, run: async (fields, tools) => {
+  const [wanted, revision] = [request(fields), all.value?.revision];
+  await tools.change({send: () => auth(what, wanted), check: () => check(wanted, revision), news});
   all.reload();
 }});
 
@@ -90,64 +111,64 @@ function checked({password, again}) {
   return password;
 }
 
-const addUser = () => change("user/add", (fields) => ({name: fields.name, password: checked(fields)}), "The user is created.", {
-  title: "New user", action: "Create", text: "It may do nothing until it gets a role.", fields: {name: {label: "Name", required: true}, ...passwords},
+const addUser = () => change("user/add", (fields) => ({name: fields.name, password: checked(fields)}), hasPassword, "The user is created.", {
+  title: "New user", action: "Create", text: "It may do nothing until it gets a role.", fields: {name: {label: "Name", required: true, read: readLabel}, ...passwords},
 });
 
-const setPassword = (name) => change("user/changepw", (fields) => ({name, password: checked(fields)}), "The password is changed.", {
-  title: `Change the password of ${name}?`, action: "Change the password", danger: true, fields: passwords,
+const setPassword = (name) => change("user/changepw", (fields) => ({name, password: checked(fields)}), hasPassword, "The password is changed.", {
+  title: `Change the password of ${label(name)}?`, action: "Change the password", danger: true, fields: passwords,
   text: "Its sessions end. Programs that use the old password fail until they get the new one.",
 });
 
 const yourself = (name) => name === user() && "This is your own user: you may lose access to this screen.";
 
-const deleteUser = (name) => change("user/delete", () => ({name}), "The user is deleted.", {
-  title: `Delete the user ${name}?`, action: "Delete", danger: true,
+const deleteUser = (name) => change("user/delete", () => ({name}), not(() => hasUser(name)), "The user is deleted.", {
+  title: `Delete the user ${label(name)}?`, action: "Delete", danger: true,
   text: ["Programs that use it fail at once, and lose their locks. Its keys stay.", yourself(name)],
 });
 
-const grantRole = (name, options) => change("user/grant", ({role}) => ({user: name, role}), "The role is given.", {
-  title: `Give ${name} a role?`, action: "Give the role", fields: {role: {label: "Role", options}},
+const grantRole = (name, roles) => change("user/grant", ({role}) => ({user: name, role: typedLabel(role)}), ({role}) => isGiven(name, role), "The role is given.", {
+  title: `Give ${label(name)} a role?`, action: "Give the role", fields: {role: {label: "Role", options: roles.map(label)}},
   text: "The role root may do everything: read and delete all keys, and manage users and members.",
 });
 
-const revokeRole = (name, role) => change("user/revoke", () => ({name, role}), "The role is taken away.", {
-  title: `Take the role ${role} from ${name}?`, action: "Take it away", danger: true,
+const revokeRole = (name, role) => change("user/revoke", () => ({name, role}), not(() => isGiven(name, role)), "The role is taken away.", {
+  title: `Take the role ${label(role)} from ${label(name)}?`, action: "Take it away", danger: true,
   text: ["Programs of this user fail at once where they need this role.", yourself(name)],
 });
 
-const addRole = () => change("role/add", ({name}) => ({name}), "The role is created.", {
-  title: "New role", action: "Create", text: "It permits nothing at first.", fields: {name: {label: "Name", required: true}},
+const addRole = () => change("role/add", ({name}) => ({name}), ({name}) => hasRole(name), "The role is created.", {
+  title: "New role", action: "Create", text: "It permits nothing at first.", fields: {name: {label: "Name", required: true, read: readLabel}},
 });
 
-const deleteRole = (role, users) => change("role/delete", () => ({role}), "The role is deleted.", {
-  title: `Delete the role ${role}?`, action: "Delete", danger: true,
-  text: users.length === 0 ? "No user has it." : `These users lose what it permits at once: ${users.map(({name}) => name).join(", ")}.`,
+const deleteRole = (role, users) => change("role/delete", () => ({role}), not(() => hasRole(role)), "The role is deleted.", {
+  title: `Delete the role ${label(role)}?`, action: "Delete", danger: true,
+  text: users.length === 0 ? "No user has it." : `These users lose what it permits at once: ${users.map(({name}) => label(name)).join(", ")}.`,
 });
 
 const scopes = ["the keys that begin with this name", "the key with this name", "all keys"];
 
-function permission({kind, scope, key}) {
+function permission({kind, scope, key: from = ""}) {
   const [isOne, isAll] = [scope === scopes[1], scope === scopes[2]];
-  if (isAll === Boolean(key)) throw new Error("Give a name, or choose all keys and give none.");
-  const from = typed(key);
+  if (isAll === Boolean(from)) throw new Error("Give a name, or choose all keys and give none.");
   return {permType: Object.keys(kinds).find((type) => kinds[type] === kind), key: btoa(from || "\0"), range_end: isOne ? "" : btoa(after(from))};
 }
 
-const permit = (role) => change("role/grant", (fields) => ({name: role, perm: permission(fields)}), "It is permitted.", {
-  title: `What may ${role} do?`, action: "Permit", text: "This replaces a permission of the role for exactly the same keys.",
-  fields: {kind: {label: "It may", options: Object.values(kinds)}, scope: {label: "Which keys", options: scopes}, key: {label: "Name, such as /app/"}},
+const permit = (role) => change("role/grant", (fields) => ({name: role, perm: permission(fields)}), ({perm}) => isPermitted(role, perm), "It is permitted.", {
+  title: `What may ${label(role)} do?`, action: "Permit", text: "This replaces a permission of the role for exactly the same keys.",
+  fields: {kind: {label: "It may", options: Object.values(kinds)}, scope: {label: "Which keys", options: scopes}, key: {label: "Name, such as /app/", read: readKey}},
 });
 
-const revoke = (role, one) => change("role/revoke", () => ({role, key: one.key, range_end: one.range_end}), "The permission is taken away.", {
-  title: `Take this permission from ${role}?`, action: "Take it away", danger: true,
+const revoke = (role, one) => change("role/revoke", () => ({role, key: one.key, range_end: one.range_end}),
+  not(() => isPermitted(role, one)), "The permission is taken away.", {
+  title: `Take this permission from ${label(role)}?`, action: "Take it away", danger: true,
   text: `Programs with this role fail at once where they ${describe(one)}`,
 });
 
 const turnOn = () => change("enable", () => {
   if (!all.value.users.some(({name, roles}) => name === "root" && roles.includes("root"))) throw new Error("Create the user root first, and give it the role root.");
   return {};
-}, "Users are on.", {
+}, areOn, "Users are on.", {
   title: "Turn users on?", action: "Turn them on", danger: true,
   text: "Every program without a user fails at once, and loses its locks. Make sure that you know the password of root.",
 });
@@ -155,8 +176,8 @@ const turnOn = () => change("enable", () => {
 const turnOff = () => ask({
   title: "Turn users off?", action: "Turn them off", danger: true,
   text: "Everybody who reaches a member can then read, change and delete everything. Users and roles stay stored.",
-  run: async () => {
-    await call("v3/auth/disable");
+  run: async (_, tools) => {
+    await tools.change({send: () => auth("disable"), check: not(areOn), news: "Users are off."});
     signOut();
     all.reload();
     dispatchEvent(new Event("hashchange")); // the frame shows the user

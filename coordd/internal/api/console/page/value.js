@@ -2,6 +2,7 @@
 
 import {button, el} from "./dom.js";
 import {fromText, hex, toText} from "./bytes.js";
+import {compare, difference} from "./diff.js";
 import {size} from "./format.js";
 
 const mostShown = 50_000; // characters at first: more would make the page slow
@@ -19,10 +20,18 @@ function shown(value, view) {
   return view === "JSON" ? indented(text) ?? text : text;
 }
 
-// readable is a value for a comparison.
-export function readable(value) {
-  return shown(value, views(value)[0]);
+// valueDifference shows how two values differ. It compares JSON with line breaks only if these hide no difference.
+export function valueDifference(old, now) {
+  const both = [old, now].filter(Boolean);
+  const isJSON = both.every(isCompact) && lineEndOf(both[0] ?? "") === lineEndOf(both.at(-1) ?? "");
+  const view = both.some((value) => views(value)[0] === "Hex") ? "Hex" : isJSON ? "JSON" : "Text";
+  return difference(shown(old, view), shown(now, view));
 }
+
+const lineEndOf = (text) => text.slice(-2).match(/\r?\n$/)?.[0] ?? "";
+
+// isCompact reports whether a value is JSON without spaces, so that oneLine can undo indented.
+const isCompact = (value) => views(value)[0] === "JSON" && fromText(oneLine(toText(value))) + lineEndOf(value) === value;
 
 function dump(value) {
   const rows = [];
@@ -34,17 +43,31 @@ function dump(value) {
   return rows.join("\n");
 }
 
-// editable returns a value as the user edits it. JSON in one line gets line breaks, and loses them again in parse.
+// editable returns a value as the user edits it. Compact JSON gets line breaks, and loses them again in parse.
 export function editable(value) {
   const [view] = views(value);
   if (view === "Hex") return {view, text: plainHex(value)};
-  const isLine = view === "JSON" && !value.trimEnd().includes("\n");
-  return {view, text: isLine ? shown(value, view) : toText(value), lineEnd: isLine ? value.match(/\n?$/)[0] : null};
+  const [original, isLine] = [toText(value), isCompact(value)];
+  return {view, original, isLine, text: isLine ? indented(original) : original.replace(/\r\n?/g, "\n")};
+}
+
+// withLineEnds gives an edited text the line ends of its original: a text field has only "\n". A new line gets the end of the line
+// that it replaces, or else of the line before it.
+function withLineEnds(text, original) {
+  if (!original.includes("\r")) return text;
+  const ends = original.match(/\r\n?|\n/g);
+  const lines = [];
+  let at = 0; // of the original's lines
+  for (const {old, now} of compare(original.split(/\r\n?|\n/), text.split("\n"))) {
+    now.forEach((line, i) => lines.push(line, ends[Math.max(0, at + Math.min(i, old.length - 1))] ?? ends.at(-1)));
+    at += old.length;
+  }
+  return lines.slice(0, -1).join("");
 }
 
 // parse returns the bytes of an edited value, and null if they cannot be read.
-export function parse({text, view, lineEnd}) {
-  if (view !== "Hex") return fromText(lineEnd === null ? text : oneLine(text) + lineEnd);
+export function parse({text, view, original, isLine}) {
+  if (view !== "Hex") return fromText(isLine ? oneLine(text) + lineEndOf(original) : withLineEnds(text, original));
   const digits = text.replace(/\s/g, "");
   if (digits.length % 2 || /[^0-9a-f]/i.test(digits)) return null;
   return digits.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
@@ -130,68 +153,4 @@ export function wrongLine(text) {
     last = token;
   }
   return lineAt(text.trimEnd().length); // it ends too early
-}
-
-const context = 3; // equal lines that are shown around a change
-const mostCells = 4_000_000; // of the table of common lines; larger texts count as replaced
-const longestLine = 2000;
-
-// lines returns what happened to each line: " " equal, "-" only in the old text, "+" only in the new one.
-function lines(old, now) {
-  const a = old.split("\n");
-  const b = now.split("\n");
-  let start = 0;
-  while (start < a.length && start < b.length && a[start] === b[start]) start++;
-  let end = 0;
-  while (end < a.length - start && end < b.length - start && a.at(-1 - end) === b.at(-1 - end)) end++;
-  const equal = (part) => part.map((text) => ({sign: " ", text}));
-  return [
-    ...equal(a.slice(0, start)),
-    ...middle(a.slice(start, a.length - end), b.slice(start, b.length - end)),
-    ...equal(a.slice(a.length - end)),
-  ];
-}
-
-function middle(a, b) {
-  const removed = a.map((text) => ({sign: "-", text}));
-  const added = b.map((text) => ({sign: "+", text}));
-  if (a.length * b.length > mostCells) return [...removed, ...added];
-  // common[i][j] is how many lines a from i on and b from j on have in common, in order.
-  const common = Array.from({length: a.length + 1}, () => new Uint32Array(b.length + 1));
-  for (let i = a.length - 1; i >= 0; i--) {
-    for (let j = b.length - 1; j >= 0; j--) {
-      common[i][j] = a[i] === b[j] ? common[i + 1][j + 1] + 1 : Math.max(common[i + 1][j], common[i][j + 1]);
-    }
-  }
-  const result = [];
-  let i = 0;
-  let j = 0;
-  while (i < a.length && j < b.length) {
-    if (a[i] === b[j]) {
-      result.push({sign: " ", text: a[i++]});
-      j++;
-    } else if (common[i + 1][j] >= common[i][j + 1]) result.push(removed[i++]);
-    else result.push(added[j++]);
-  }
-  return [...result, ...removed.slice(i), ...added.slice(j)];
-}
-
-const tags = {" ": "span", "-": "del", "+": "ins"};
-
-// difference shows the difference, without the equal lines that are far from a change.
-export function difference(old, now) {
-  const all = lines(old, now);
-  if (all.every(({sign}) => sign === " ")) return el("p", {class: "note"}, "There is no difference.");
-  const near = all.map(() => false);
-  all.forEach(({sign}, at) => {
-    if (sign !== " ") near.fill(true, Math.max(0, at - context), at + context + 1);
-  });
-  const rows = [];
-  all.forEach(({sign, text}, at) => {
-    if (near[at]) {
-      const shown = text.length > longestLine ? text.slice(0, longestLine) + "…" : text;
-      rows.push(el(tags[sign], {}, `${sign} ${shown}`));
-    } else if (at === 0 || near[at - 1]) rows.push(el("span", {class: "gap"}, "⋯"));
-  });
-  return el("pre", {class: "diff", dir: "ltr", tabindex: 0, "aria-label": "Difference"}, rows);
 }
