@@ -125,7 +125,7 @@ func (i *issuer) check(r request) error {
 	case !userName.MatchString(i.folder.user):
 		return badArguments("%q cannot name a user and a folder: begin with a letter or digit, and use at most 128 of those and . _ @ -", i.folder.user)
 	case i.folder.user == auth.Root:
-		return badArguments("the user root belongs to the secret; choose another name. If it was given a password, only `coordctl user passwd root` ends that, and give it --role root")
+		return badArguments("the user root belongs to the secret; choose another name, and give it --role root. To replace a password of root, run `coordctl user passwd root`")
 	case r.changed("dir") && r.cmd.Flag("dir").Value.String() == "":
 		return badArguments("--dir is empty; name a folder or leave the flag out")
 	case !r.isProtected():
