@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/datatool"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 var backupCommand = command{
@@ -44,12 +46,29 @@ command reads only the names of the files; backup verify checks their content.`,
 
 var backupDirectory = oneNonEmpty("the directory of the backup")
 
-// parseKeep reads the value of --keep.
-func parseKeep(text string) (time.Duration, error) {
-	if d, ok := parseAgo(text); ok && d > 0 {
-		return d, nil
+// positiveAge reads the value of a flag that says how old something may be. "7 days ago" is as good as 7d.
+func positiveAge(flag, text string, parse func(string) (time.Duration, error)) (time.Duration, error) {
+	age, err := parse(strings.TrimSuffix(text, " ago"))
+	switch {
+	case err != nil:
+		return 0, badArguments("--%s: %w", flag, err)
+	case age == 0:
+		return 0, badArguments("--%s must be above 0, such as 7d or 36h", flag)
 	}
-	return 0, badArguments("--keep must say how long to keep, such as 7d or 36h, not %q", text)
+	return age, nil
+}
+
+// keep reads the value of --keep, and says back what it means.
+func (r request) keep(text string) (time.Duration, error) {
+	keep, err := positiveAge("keep", text, input.Retention)
+	switch {
+	case err != nil:
+	case strings.HasSuffix(text, "m"):
+		r.notef("Warning: --keep is only %s: m means minutes; for months, write mo", input.FormatDuration(keep))
+	default:
+		r.sayBack("--keep is %s", input.FormatDuration(keep))
+	}
+	return keep, err
 }
 
 func backupRunCommand(f *pflag.FlagSet) command {
@@ -78,7 +97,7 @@ With users enabled, the command needs role root, and fails when the user loses i
 				Logger: slog.New(slog.NewTextHandler(r.stderr, nil)),
 			}
 			if *keep != "" {
-				if cfg.Keep, err = parseKeep(*keep); err != nil {
+				if cfg.Keep, err = r.keep(*keep); err != nil {
 					return err
 				}
 			}
@@ -151,9 +170,12 @@ The copy takes as much space in $TMPDIR as the store of a member.`,
 		formats: tableFormats,
 		args:    backupDirectory,
 		run: func(r request) error {
-			age, ok := parseAgo(*maxAge)
-			if r.changed("max-age") && (!ok || age == 0) {
-				return badArguments("--max-age must say how old the backup may be, such as 15m or 1d, not %q", *maxAge)
+			if !r.changed("max-age") {
+				return verifyBackup(r, 0)
+			}
+			age, err := positiveAge("max-age", *maxAge, input.Duration)
+			if err != nil {
+				return err
 			}
 			return verifyBackup(r, age)
 		},
@@ -187,7 +209,7 @@ func verifyBackup(r request, maxAge time.Duration) error {
 }
 
 func backupThinCommand(f *pflag.FlagSet) command {
-	keep := f.String("keep", "", "retention period: 7d, 36h")
+	keep := f.String("keep", "", "retention period: 36h, 7d, 2w, 6mo")
 	return command{
 		use:   "thin <directory> --keep TIME",
 		short: "Prune a backup: delete old files, and join small ones",
@@ -199,7 +221,7 @@ The backup may be running, and an interruption does no harm.`,
 		formats: plainFormats,
 		args:    backupDirectory,
 		ask: func(r request) (result, error) {
-			d, err := parseKeep(*keep)
+			d, err := r.keep(*keep)
 			if err != nil {
 				return result{}, err
 			}

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // barrierTTLSeconds is how long waiting commands continue while the cluster does not respond.
@@ -184,7 +184,7 @@ func (o *runOptions) enterBarrier(r request, parties int) error {
 }
 
 func latchCommand() command {
-	var count int
+	var count int64
 	return command{
 		use:   "latch",
 		short: "Wait until a number of operations are done",
@@ -208,12 +208,12 @@ Exit codes:
 			example: `  coordctl latch set index 2`,
 			args:    exactly(2, "a name and a count"),
 			check: func(r request) (err error) {
-				if count, err = strconv.Atoi(r.args[1]); err != nil || count < 1 || count > recipes.MaxLatchCount {
+				if count, err = input.Count(r.args[1]); err != nil || count < 1 || count > recipes.MaxLatchCount {
 					return badArguments("the count %q must be a number from 1 to %d", r.args[1], recipes.MaxLatchCount)
 				}
 				return nil
 			},
-			run: runBarrierCall(func(r request) error { return r.latch().Set(r.ctx, count) }),
+			run: runBarrierCall(func(r request) error { return r.latch().Set(r.ctx, int(count)) }),
 		}, {
 			use:     "count-down NAME OPERATION",
 			short:   "Report that an operation is done",

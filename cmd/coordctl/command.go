@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // command describes a command of coordctl. One without ask and run only groups others.
@@ -177,6 +178,9 @@ func cleanNames(cmd *cobra.Command, args []string) error {
 		clean, err := setting.Exact(arg)
 		if err != nil {
 			return badArguments("argument %d: %w", i+1, err)
+		}
+		if err := input.CheckLiteral(clean); err != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: argument %d: %v\n", i+1, err)
 		}
 		args[i] = clean
 	}

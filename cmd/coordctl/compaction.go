@@ -1,11 +1,13 @@
 package main
 
 import (
-	"strconv"
+	"fmt"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func compactionCommand(f *pflag.FlagSet) command {
@@ -23,8 +25,10 @@ it then has no time limit unless you set --command-timeout.`,
 		formats: allFormats,
 		args:    exactly(1, "a revision"),
 		check: func(r request) (err error) {
-			rev, err = strconv.ParseInt(r.args[0], 10, 64)
-			return err
+			if rev, err = input.Signed(r.args[0], input.Count); err != nil {
+				return fmt.Errorf("bad revision: %w", err)
+			}
+			return nil
 		},
 		ask: func(r request) (result, error) {
 			var opts []clientv3.CompactOption

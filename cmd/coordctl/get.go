@@ -124,10 +124,10 @@ func getCommand(f *pflag.FlagSet) command {
 				return badArguments("get: --count-only needs --write-out fields, json or table")
 			case *valueOnly && r.format != "simple":
 				return badArguments("get: --print-value-only works only with --write-out simple")
-			case *at != "" && op.Rev() != 0:
+			case r.changed("at") && op.Rev() != 0:
 				return badArguments("get: use either --at or --rev")
-			case *at != "":
-				then, err = parseTime(*at)
+			case r.changed("at"):
+				then, err = r.pastTime("at", *at)
 			}
 			return err
 		},

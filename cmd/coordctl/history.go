@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"math"
-	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func historyCommand(f *pflag.FlagSet) command {
@@ -35,6 +34,9 @@ release or etcd made the change.`,
 			}
 			changes, err := changesOf(r, r.args[0], int(*limit)+1) // the last one only for its value
 			warnOfSharedTime(r, changes[:min(int(*limit), len(changes))])
+			if len(changes) > int(*limit) {
+				r.notef("These are the newest %d changes. There are more: raise --limit", *limit)
+			}
 			return historyResult(changes, int(*limit)), err
 		},
 	}
@@ -42,7 +44,7 @@ release or etcd made the change.`,
 
 // changesOf returns the newest changes of a key: at least limit, if it has so many.
 func changesOf(r request, key string, limit int) (found []*coordv1.Change, err error) {
-	ask := &coordv1.ChangesRequest{Key: []byte(key), Limit: int32(limit)}
+	ask := &coordv1.ChangesRequest{Key: []byte(key), Limit: int32(min(limit, math.MaxInt32))}
 	for {
 		page, err := coordv1.NewHistoryClient(r.ActiveConnection()).Changes(r.ctx, ask)
 		found = append(found, page.GetChanges()...)
@@ -132,31 +134,16 @@ func linesOf(value []byte) []string {
 	return strings.Split(strings.TrimSuffix(string(value), "\n"), "\n")
 }
 
-// ago matches "10 minutes ago" and "90s".
-var ago = regexp.MustCompile(`^(\d+) ?(s|m|h|d|seconds?|minutes?|hours?|days?)( ago)?$`)
-
-// parseAgo reads how long ago a time was. ok is false for a date, and for any other text.
-func parseAgo(text string) (_ time.Duration, ok bool) {
-	if m := ago.FindStringSubmatch(text); m != nil {
-		unit := map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour}[m[2][0]]
-		n, err := strconv.ParseInt(m[1], 10, 64)
-		return time.Duration(n) * unit, err == nil && n <= math.MaxInt64/int64(unit)
+// pastTime reads the value of a flag that names a time, and says back what it means, unless a program reads the output.
+func (r request) pastTime(flag, text string) (time.Time, error) {
+	at, err := input.Past(text, time.Now())
+	if err != nil {
+		return at, badArguments("--%s: %w", flag, err)
 	}
-	d, err := time.ParseDuration(text)
-	return d, err == nil && d >= 0
-}
-
-// parseTime reads a time, or how long ago it was.
-func parseTime(text string) (time.Time, error) {
-	if d, ok := parseAgo(text); ok {
-		return time.Now().Add(-d), nil
+	if _, err := time.Parse(time.RFC3339, text); err != nil { // that has only one reading
+		r.sayBack("--%s is %s", flag, input.FormatTime(at))
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
-		if at, err := time.ParseInLocation(layout, text, time.Local); err == nil {
-			return at, nil
-		}
-	}
-	return time.Time{}, badArguments("%q is no time: give 10m, '10 minutes ago' or 2026-12-22T10:00", text)
+	return at, nil
 }
 
 // revisionAt returns the revision that was current at a time.

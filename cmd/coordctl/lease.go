@@ -11,6 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func leaseCommand() command {
@@ -22,14 +24,15 @@ func leaseCommand() command {
   coordctl put --lease 694d7c1cbd2c8a0a /services/web/1 10.0.0.7:8080
   coordctl lease keep-alive 694d7c1cbd2c8a0a`,
 		sub: []command{withFlags(leaseTimeToLiveCommand), withFlags(leaseKeepAliveCommand), {
-			use:     "grant <ttl>",
-			short:   "Create a lease that expires after ttl seconds unless renewed",
-			example: `  coordctl lease grant 60`,
+			use:   "grant <ttl>",
+			short: "Create a lease that expires after ttl seconds unless renewed",
+			example: `  coordctl lease grant 60
+  coordctl lease grant 5m`,
 			formats: allFormats,
 			args:    exactly(1, "the time to live in seconds"),
 			check: func(r request) (err error) {
-				if ttlSeconds, err = strconv.ParseInt(r.args[0], 10, 64); err != nil {
-					return badArguments("bad TTL %q: it must be a whole number of seconds", r.args[0])
+				if ttlSeconds, err = input.Signed(r.args[0], input.Seconds); err != nil {
+					return badArguments("bad TTL: %w", err)
 				}
 				return nil
 			},

@@ -47,6 +47,13 @@ func (r request) arg(i int) string {
 // notef writes a line to standard error.
 func (r request) notef(format string, args ...any) { fmt.Fprintf(r.stderr, format+"\n", args...) }
 
+// sayBack is notef for what a command has understood. It is silent in the formats for programs.
+func (r request) sayBack(format string, args ...any) {
+	if r.format == "simple" || r.format == "table" {
+		r.notef(format, args...)
+	}
+}
+
 // connect runs f with a client for the endpoints.
 func (r request) connect(endpoints []string, f func(request) error) (err error) {
 	if r.Client, err = r.client(endpoints...); err != nil {

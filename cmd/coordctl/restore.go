@@ -6,10 +6,12 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd/datatool"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func snapshotRestoreCommand(f *pflag.FlagSet) command {
@@ -82,11 +84,11 @@ func restorePointInTime(r request, cfg datatool.RestoreConfig, at string, revisi
 	m := datatool.PointInTime{Revision: revision}
 	byTime, byRevision := r.changed("at"), r.changed("rev")
 	if byTime {
-		if m.Time, err = parseTime(at); err != nil {
+		if m.Time, err = r.pastTime("at", at); err != nil && !errors.Is(err, input.ErrFuture) { // the backup says where it ends
 			return err
 		}
 	}
-	_, relative := parseAgo(at)
+	_, relative := input.Absolute(at, time.Local, false)
 	switch info, err := os.Stat(cfg.Snapshot); {
 	case err == nil && !info.IsDir():
 		return badArguments("--at and --rev need the directory of `coordctl backup run`, but %s is a file", cfg.Snapshot)
@@ -96,7 +98,7 @@ func restorePointInTime(r request, cfg datatool.RestoreConfig, at string, revisi
 		return badArguments("--rev must be at least 1, and --at after 1970")
 	case cfg.SkipHashCheck:
 		return badArguments("--skip-hash-check works only with a file, such as a base of this directory")
-	case hasOthers(cfg) && !byRevision && (!byTime || relative):
+	case hasOthers(cfg) && !byRevision && (!byTime || relative != nil):
 		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
 	}
 	stop := r.showElapsed("Restoring " + cfg.Snapshot)

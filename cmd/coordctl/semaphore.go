@@ -1,12 +1,11 @@
 package main
 
 import (
-	"strconv"
-
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func semaphoreCommand() command {
@@ -31,7 +30,7 @@ slots of a client that crashes become free.`,
 				if len(r.args) == 1 {
 					return nil
 				}
-				if limit, err = strconv.ParseInt(r.args[1], 10, 64); err != nil || limit < 0 || limit > recipes.MaxLimit {
+				if limit, err = input.Count(r.args[1]); err != nil || limit > recipes.MaxLimit {
 					return badArguments("limit is %q: give 0 to %d", r.args[1], recipes.MaxLimit)
 				}
 				return nil

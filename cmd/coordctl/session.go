@@ -131,9 +131,6 @@ func (s *session) readEnvironment(cmd *cobra.Command) error {
 			return badArguments("--%s is empty; name a file or leave the flag out", name)
 		}
 	}
-	for i := range s.endpoints {
-		s.endpoints[i] = strings.TrimSpace(s.endpoints[i])
-	}
 	return nil
 }
 

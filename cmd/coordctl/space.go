@@ -2,16 +2,16 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"text/tabwriter"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func duCommand(f *pflag.FlagSet) command {
@@ -39,7 +39,7 @@ var optionalPrefix = between(0, 1, "at most one prefix")
 func limitCommand(f *pflag.FlagSet) command {
 	keys := f.Int64("keys", 0, "maximum number of keys; 0: no limit")
 	bytes := f.String("bytes", "", "maximum `size`, such as 100MB; 0: no limit")
-	var size uint64
+	var size int64
 	return command{
 		use:   "limit [PREFIX]",
 		short: "Show or set the quota of a prefix",
@@ -57,10 +57,12 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
 		formats: allFormats,
 		args:    optionalPrefix,
 		check: func(r request) (err error) {
-			size, err = humanize.ParseBytes(*bytes)
+			if r.changed("bytes") {
+				size, err = r.limitBytes(*bytes)
+			}
 			switch {
-			case r.changed("bytes") && (err != nil || size > math.MaxInt64):
-				return usageError(r.cmd, fmt.Errorf("--bytes is %q: give a size such as 100MB, 1GiB or 5000", *bytes))
+			case err != nil:
+				return usageError(r.cmd, fmt.Errorf("--bytes: %w", err))
 			case len(r.args) == 0 && (r.changed("keys") || r.changed("bytes")):
 				return badArguments(`limit needs a prefix; "" limits all keys together`)
 			case *keys < 0:
@@ -69,7 +71,7 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
 			return nil
 		},
 		ask: func(r request) (result, error) {
-			set := &coordv1.LimitRequest{Prefix: []byte(r.arg(0)), MaxKeys: ifChanged(r, "keys", *keys), MaxBytes: ifChanged(r, "bytes", int64(size))}
+			set := &coordv1.LimitRequest{Prefix: []byte(r.arg(0)), MaxKeys: ifChanged(r, "keys", *keys), MaxBytes: ifChanged(r, "bytes", size)}
 			if set.MaxKeys != nil || set.MaxBytes != nil {
 				if _, err := coordv1.NewSpaceClient(r.ActiveConnection()).Limit(r.ctx, set); err != nil {
 					return result{}, explainSpaceError(err)
@@ -78,6 +80,20 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
 			return usageOf(r, &coordv1.GetUsageRequest{Prefix: set.Prefix, Limited: true})
 		},
 	}
+}
+
+// limitBytes reads the value of --bytes. Scripts rely on the English reading of 1,500MB and 1.500GB, so that stays with a
+// warning, if it is a size that a store can have.
+func (r request) limitBytes(text string) (int64, error) {
+	const largestStore = 100 << 30
+	size, err := input.Size(text)
+	if two, ok := errors.AsType[*input.AmbiguousError](err); ok {
+		if english, err := input.Size(two.Readings[0]); err == nil && english <= largestStore {
+			r.notef("Warning: --bytes %s is taken as %s, not as %s", text, two.Readings[0], two.Readings[1])
+			return english, nil
+		}
+	}
+	return size, err
 }
 
 // ifChanged returns the value for an optional field of a message: nil unless the user has set the flag.

@@ -72,10 +72,7 @@ func (u *undo) check(r request) (err error) {
 	keys := clientv3.OpGet(r.args[0], optionIf(u.prefix, clientv3.WithPrefix()))
 	u.key, u.end = keys.KeyBytes(), keys.RangeBytes()
 	if u.to != "" {
-		u.target.Time, err = parseTime(u.to)
-	}
-	if u.to != "" && err == nil && u.target.Time.IsZero() { // the zero moment is the newest one
-		return badArguments("undo: --to must be after the year 1")
+		u.target.Time, err = r.pastTime("to", u.to)
 	}
 	return err
 }

@@ -42,7 +42,7 @@ You can also set the key in COORDCTL_WATCH_KEY and COORDCTL_WATCH_RANGE_END, or 
 			if *interactive {
 				return r.follow(watchInteractively)
 			}
-			if err := w.parse(r.args, r.cmd.ArgsLenAtDash()); err != nil {
+			if err := w.parse(r, r.args, r.cmd.ArgsLenAtDash()); err != nil {
 				return err
 			}
 			return r.follow(w.follow)
@@ -60,7 +60,7 @@ const (
 type watch struct {
 	keys             keyRange
 	rev              int64
-	since            string
+	since            *pflag.Flag
 	prevKV, progress bool
 
 	// Set by parse.
@@ -73,7 +73,8 @@ func bindWatch(f *pflag.FlagSet) *watch {
 	w := new(watch)
 	w.keys.bindPrefix(f)
 	f.Int64Var(&w.rev, "rev", 0, "first revision to print; 0 prints only new changes")
-	f.StringVar(&w.since, "since", "", "first print the changes since this time: 1h, '10 minutes ago' or 2026-12-22T10:00")
+	f.String("since", "", "first print the changes since this time: 1h, '10 minutes ago' or 2026-12-22T10:00")
+	w.since = f.Lookup("since")
 	f.BoolVar(&w.prevKV, "prev-kv", false, "also print the value before each change")
 	f.BoolVar(&w.progress, "progress-notify", false, "also print the current revision from time to time while nothing changes")
 	return w
@@ -81,7 +82,7 @@ func bindWatch(f *pflag.FlagSet) *watch {
 
 // parse reads the keys and the command from args. dash is the number of arguments before "--", or negative without
 // "--".
-func (w *watch) parse(args []string, dash int) error {
+func (w *watch) parse(r request, args []string, dash int) error {
 	if dash >= 0 {
 		args, w.command = args[:dash], args[dash:]
 		if len(w.command) == 0 {
@@ -97,11 +98,11 @@ func (w *watch) parse(args []string, dash int) error {
 	}
 	err = w.keys.parse("watch", slices.Concat(args, keys))
 	switch {
-	case err != nil || w.since == "":
+	case err != nil || !w.since.Changed:
 	case w.rev != 0:
 		err = badArguments("watch: use either --since or --rev")
 	default:
-		w.from, err = parseTime(w.since)
+		w.from, err = r.pastTime("since", w.since.Value.String())
 	}
 	return err
 }
@@ -124,7 +125,7 @@ func watchedByEnvironment() ([]string, error) {
 
 // follow prints events and runs the command for each one, until the context ends or the server cancels the watch.
 func (w *watch) follow(r request) error {
-	if w.since != "" {
+	if w.since.Changed {
 		revision, err := revisionSince(r, w.from)
 		if err != nil {
 			return err
@@ -238,7 +239,7 @@ func interpret(r request, line string, end context.CancelCauseFunc) error {
 	if err := f.Parse(words[1:]); err != nil {
 		return err
 	}
-	if err := w.parse(f.Args(), f.ArgsLenAtDash()); err != nil {
+	if err := w.parse(r, f.Args(), f.ArgsLenAtDash()); err != nil {
 		return err
 	}
 	go func() {

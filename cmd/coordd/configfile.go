@@ -90,6 +90,9 @@ func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) e
 		if f.Changed || err == nil && text == "" { // programs that generate such files write all settings
 			continue
 		}
+		if f.Value.Type() == "duration" && isFewNanoseconds(value) {
+			fmt.Fprintf(os.Stderr, "Warning: %s: %s%s is %s, as in etcd: add a unit, such as %vs\n", path, block, key, text, value)
+		}
 		if err == nil {
 			err = environment.SetBy(flags, f.Name, text, path)
 		}
@@ -101,6 +104,13 @@ func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) e
 		}
 	}
 	return nil
+}
+
+// isFewNanoseconds reports whether a value is a number too small to be meant as nanoseconds.
+func isFewNanoseconds(value any) bool {
+	number, _ := value.(json.Number)
+	n, err := number.Int64()
+	return err == nil && 0 < n && time.Duration(n) < time.Millisecond
 }
 
 // currentFirst returns the keys in an order in which the current name of a setting takes precedence over an older one.

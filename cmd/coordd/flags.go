@@ -182,13 +182,7 @@ type list []string
 func (l *list) String() string { return strings.Join(*l, ",") }
 func (l *list) Type() string   { return "list" }
 func (l *list) Set(s string) error {
-	*l = nil
-	if s == "" {
-		return nil
-	}
-	for one := range strings.SplitSeq(s, ",") {
-		*l = append(*l, strings.TrimSpace(one))
-	}
+	*l = input.List(s)
 	return nil
 }
 
@@ -207,7 +201,7 @@ func (l *appendList) Set(s string) error {
 	return err
 }
 
-// unitDuration is a flag for a duration whose value is a number of units, as in etcd.
+// unitDuration is a flag for a duration whose plain number counts units, as in etcd.
 type unitDuration struct {
 	duration *time.Duration
 	unit     time.Duration
@@ -216,9 +210,9 @@ type unitDuration struct {
 func (c unitDuration) String() string { return fmt.Sprint(int64(*c.duration / c.unit)) }
 func (c unitDuration) Type() string   { return strings.TrimPrefix(c.unit.String(), "1") }
 func (c unitDuration) Set(s string) error {
-	d, err := time.ParseDuration(s + c.Type())
-	if err != nil || d < 0 {
-		return fmt.Errorf("give a number of %s, without the unit", c.Type())
+	d, err := input.DurationIn(s, c.unit)
+	if err != nil {
+		return err
 	}
 	*c.duration = d
 	return nil

@@ -2,9 +2,12 @@ package main
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // yamlValue is the value of a flag that also accepts YAML's spellings of a boolean. An empty value stands for the default
@@ -32,13 +35,11 @@ func (v *yamlValue) Set(text string) error {
 // yamlWord returns true, false or an empty text for the spellings of a boolean and of null, in YAML and in Go. It returns
 // other texts as they are.
 func yamlWord(text string) string {
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "", "~", "null":
+	if slices.Contains([]string{"", "~", "null"}, strings.ToLower(strings.TrimSpace(text))) {
 		return ""
-	case "false", "f", "no", "n", "off", "0":
-		return "false"
-	case "true", "t", "yes", "y", "on", "1":
-		return "true"
+	}
+	if b, err := input.Bool(text); err == nil {
+		return strconv.FormatBool(b)
 	}
 	return text
 }

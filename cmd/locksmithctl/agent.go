@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -172,6 +173,36 @@ func (s *session) announceGroup() {
 	case use == namesGroup, use == keepsDefault && logging.IsTerminal(s.cmd.ErrOrStderr()):
 		fmt.Fprintf(s.cmd.ErrOrStderr(), "Group %s\n", s.groupName())
 	}
+}
+
+// checkGroupName keeps commands that take a slot from creating a group whose name is a mistake. Those that set a policy
+// create it, with a warning.
+func (s *session) checkGroupName() error {
+	if unitname.IsGroup(s.groupName()) {
+		return nil
+	}
+	check := func(ctx context.Context) error {
+		warning, err := s.group.CheckName(ctx)
+		if err == nil && warning != "" {
+			s.warn("%s", warning)
+		}
+		return err
+	}
+	switch s.cmd.Name() {
+	case "lock", "reboot":
+		return s.within(check)
+	case "restart": // it waits for a store that is down
+		if err := s.within(check); errors.Is(err, slots.ErrName) && !s.cmd.Flags().Changed("release") {
+			return err
+		}
+	case "set-max", "policy", "pause", "plan":
+		ctx, cancel := context.WithTimeout(s.cmd.Context(), min(emptyTimeout, s.client.Timeout))
+		defer cancel()
+		if warning, _ := s.group.CheckName(ctx); warning != "" { // the command itself reports a store that does not answer
+			s.warn("%s", warning)
+		}
+	}
+	return nil
 }
 
 // emptyTimeout limits the look for machines, which only leads to a warning.

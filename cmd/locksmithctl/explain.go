@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 
@@ -165,9 +166,16 @@ clocks of the machines.`,
 		Args: cobra.NoArgs,
 	}, "reading the history", func(ctx context.Context, _ []string) error {
 		what, _ := s.scope(cluster)
-		events, err := what.History(ctx, n)
+		if n < 1 {
+			return fmt.Errorf("--lines is %d: ask for at least 1", n)
+		}
+		events, err := what.History(ctx, min(n, math.MaxInt-1)+1) // one more shows whether the list is cut
 		if err != nil {
 			return err
+		}
+		if len(events) > n {
+			events = events[1:]
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "These are the newest %d events. There are more: raise --lines.\n", n)
 		}
 		return s.show(events, func(w io.Writer) { printEvents(w, events) })
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func newHoldCommand(s *session) *cobra.Command {
@@ -43,7 +44,7 @@ Without a machine, hold lists the holds of the group.`,
 		return s.hold(ctx, args[0], slots.MachineHold{By: operator(), Reason: reason, Since: now, Until: now.Add(length)}, force)
 	})
 	cmd.Flags().Func("for", "how long, as a `duration` such as 12h or 7d; at most 366d", func(text string) (err error) {
-		length, err = plan.ParseDuration(text)
+		length, err = input.Duration(text)
 		return err
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the plan and the history")

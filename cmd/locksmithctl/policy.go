@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // policyFlags adds a flag for each setting of a policy. apply changes a policy by the flags that were given, if any.
@@ -24,7 +24,11 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
 	soak := f.Duration("soak", 0, "time between the last return of a stage and the start of the next stage")
 	countMissing := f.Bool("count-missing", false, "machines whose agent does not respond count as down; =false: they do not")
-	forgetAfter := f.Duration("forget-after", 0, "when a missing machine leaves the list; 0: never")
+	var forgetAfter time.Duration
+	f.Func("forget-after", "`duration` after which a missing machine leaves the list, such as 30d; 0: never", func(text string) (err error) {
+		forgetAfter, err = input.Signed(text, input.Retention)
+		return err
+	})
 	return func(p *slots.Policy) (given bool) {
 		with := func(flag string, change func()) {
 			if f.Changed(flag) {
@@ -45,7 +49,7 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 		with("breaker", func() { p.Breaker = breaker })
 		with("soak", func() { p.SoakSeconds = seconds(*soak) })
 		with("count-missing", func() { p.CountMissing = *countMissing })
-		with("forget-after", func() { p.ForgetAfterSeconds = seconds(*forgetAfter) })
+		with("forget-after", func() { p.ForgetAfterSeconds = seconds(forgetAfter) })
 		return given
 	}
 }
@@ -83,7 +87,7 @@ and 'reboot'. The days are as in locksmithd's settings, and the time zone is req
 		Example: `  locksmithctl policy
   locksmithctl policy --max 3 --per-zone 1 --breaker 2
   locksmithctl policy --dead-holder release-if-absent --dead-after 2h
-  locksmithctl policy --count-missing --forget-after 720h
+  locksmithctl policy --count-missing --forget-after 30d
   locksmithctl policy --window 'Sat,Sun 02:00 3h Europe/Berlin' --pause-between 10m
   locksmithctl policy --cluster --zones 1`,
 		Args: cobra.NoArgs,
@@ -162,10 +166,11 @@ reboots, as a pause does. Above 0, machines that already hold a slot keep it.`, 
 		if len(args) == 0 {
 			return &failure{text: "New maximum value must be set."}
 		}
-		n, err := strconv.Atoi(args[0])
-		if err != nil || n < 0 || n > slots.MaxSlots {
+		count, err := input.Count(args[0])
+		if err != nil || count > slots.MaxSlots {
 			return &failure{text: "Invalid maximum value: " + args[0]}
 		}
+		n := int(count)
 		old, err := s.group.SetMax(ctx, n)
 		if err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const rolloutExitCodes = `Exit codes of status, wait and start --wait:
@@ -150,8 +151,8 @@ func newRolloutStartCommand(s *session) *cobra.Command {
 choose fewer; a machine must match all of them. Machines that are off are included, and act when they return.
 --dry-run shows the machines, those that would refuse, and the expected end.
 
-A time is 02:00 (the next one), '2027-01-02 02:00' or RFC 3339. The first two are in this machine's time zone,
-unless another follows: '02:00 Europe/Berlin'.
+A time is 02:00 or 'sat 2am' (the next one), 'in 2 hours', '2027-01-02 02:00' or RFC 3339. It is in this machine's
+time zone, unless another follows: '02:00 Europe/Berlin'.
 
 ` + rolloutExitCodes,
 		Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
@@ -184,17 +185,15 @@ unless another follows: '02:00 Europe/Berlin'.
 // resolve sets the times of the request, and checks it.
 func (o *startFlags) resolve(cmd *cobra.Command, now time.Time) (err error) {
 	begins := now
-	if o.at != "" {
-		if begins, err = parseTime(o.at, now); err != nil {
+	if cmd.Flags().Changed("at") && o.at != "now" {
+		if begins, err = input.Future(o.at, now); err != nil {
 			return fmt.Errorf("locksmithctl: --at: %w", err)
 		}
 		o.NotBefore = begins
 	}
-	if lifetime, err := plan.ParseDuration(o.expires); err == nil {
-		o.Expires = begins.Add(lifetime)
-	} else if o.expires != "" {
-		if o.Expires, err = parseTime(o.expires, begins); err != nil {
-			return fmt.Errorf("locksmithctl: --expires: %w; a duration such as 4h or 14d works too", err)
+	if cmd.Flags().Changed("expires") {
+		if o.Expires, err = input.End(o.expires, begins, now); err != nil {
+			return fmt.Errorf("locksmithctl: --expires: %w", err)
 		}
 	}
 	switch {

@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func newRolloutWaitCommand(s *session) *cobra.Command {
@@ -53,7 +53,7 @@ Ctrl-C ends only the wait.
 
 func addWaitTimeout(cmd *cobra.Command, timeout *time.Duration) {
 	cmd.Flags().Func("wait-timeout", "longest wait, as a `duration` such as 2h; the rollout goes on (default no limit)", func(text string) (err error) {
-		if *timeout, err = plan.ParseDuration(text); err == nil && *timeout == 0 {
+		if *timeout, err = input.Duration(text); err == nil && *timeout == 0 {
 			err = errors.New("it must be above 0")
 		}
 		return err

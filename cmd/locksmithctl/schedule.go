@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // scheduleFlags is policyFlags for the schedule of a group.
@@ -20,7 +21,7 @@ func scheduleFlags(f *pflag.FlagSet) (apply func(*slots.Schedule) (given bool)) 
 	blackouts := f.StringArray("blackout", nil, "when none may, such as '2026-12-20..2027-01-02 Europe/Berlin holidays'; repeat it for several; none: never")
 	var pause time.Duration
 	f.Func("pause-between", "`duration` after each return in which no machine goes down; 0: none", func(text string) (err error) {
-		pause, err = plan.ParseDuration(text)
+		pause, err = input.Duration(text)
 		return err
 	})
 	unlessNone := func(list []string) []string {

@@ -94,7 +94,9 @@ func (s *session) connected(cmd *cobra.Command, doing string, f func() error) (e
 			if s.dryRun {
 				s.group.DryRun()
 			}
-			err = f()
+			if err = s.checkGroupName(); err == nil {
+				err = f()
+			}
 		}
 	}
 	log.Info("finished", "error", err)

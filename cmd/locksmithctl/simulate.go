@@ -1,27 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
-)
-
-const (
-	maxFleetBytes    = 16 << 20
-	maxFleetMachines = 10_000
 )
 
 func newSimulateCommand(s *session) *cobra.Command {
@@ -97,61 +88,6 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 		return nil
 	})
 	return rules, machines, absent, err
-}
-
-func readFleet(in io.Reader, name, group string) ([]slots.Record, error) {
-	if name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		in = f
-	}
-	machines, err := parseFleet(in, group)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return machines, nil
-}
-
-// parseFleet reads YAML or JSON. yaml.v3 keeps texts as they are written: a rack 1.10 is
-// not 1.1, and a rack no is not false.
-func parseFleet(in io.Reader, group string) (machines []slots.Record, err error) {
-	text, err := io.ReadAll(io.LimitReader(in, maxFleetBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > maxFleetBytes {
-		return nil, fmt.Errorf("it is larger than %d bytes", maxFleetBytes)
-	}
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	switch err := d.Decode(&machines); {
-	case err != nil && !errors.Is(err, io.EOF):
-		return nil, err
-	case len(machines) > maxFleetMachines:
-		return nil, fmt.Errorf("%d machines are too many, at most %d are allowed", len(machines), maxFleetMachines)
-	case len(machines) == 0:
-		return nil, errors.New("it lists no machines; write a line such as this one for each: - {id: a1, zone: a}")
-	}
-	known := map[string]bool{}
-	for i := range machines {
-		r := &machines[i]
-		for _, name := range []*string{&r.ID, &r.Hostname, &r.Zone, &r.Member} {
-			if *name, err = setting.Clean(*name); err != nil {
-				return nil, fmt.Errorf("%q: %w", *name, err)
-			}
-		}
-		if err := r.Check(); err != nil {
-			return nil, err
-		}
-		if known[r.ID] {
-			return nil, fmt.Errorf("machine %q occurs twice", r.ID)
-		}
-		known[r.ID], r.Group = true, group
-	}
-	return machines, nil
 }
 
 func printRollout(w io.Writer, r *plan.Rollout, machines int) {

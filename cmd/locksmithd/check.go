@@ -75,6 +75,9 @@ func checkHere(cmd *cobra.Command, in config.Input, why string) error {
 	}
 	defer p.store.close()
 	say("agent", "not asked: %s. These checks run outside its sandbox, and its settings may differ", why)
+	for _, warning := range loaded.Warnings {
+		say("warning", "%s", warning)
+	}
 	p.check(cmd.Context(), cmd.OutOrStdout())
 	return nil
 }
@@ -159,6 +162,11 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	if err != nil {
 		say("slot", "the store at %s does not answer: %v", strings.Join(c.Store.Endpoints, ", "), err)
 		return
+	}
+	if warning, err := p.Group.CheckName(ctx); err != nil {
+		say("group", "%v", err)
+	} else if warning != "" {
+		say("group", "%s", warning)
 	}
 	say("slot", "%d of %d free, %d machines waiting", state.Available, state.Max, state.Waiting)
 	if len(state.AlsoDown) > 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/coordd/coordd/cmd/internal/build"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
@@ -111,17 +112,28 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup) (*ag
 		Settings: c, Group: s.group, Machine: h, Schedule: schedule, StateDir: h.StateDir, Log: log, Changed: h.Changed,
 		Self:    slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		Version: build.Version(), Notes: host.RebootingUpdaters("/"), Boots: agent.Boots(host.DefaultStateDir),
-		Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Units: unitsOf(c, s),
+		Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Units: unitsOf(c, s), ChecksGroupName: true,
 	}, h, s}, nil
 }
 
-// missingPrograms lists configured programs that do not exist. They do not stop the
+// missingPrograms lists configured programs that do not exist, or cannot start. They do not stop the
 // agent, because an agent that does not run reports nothing about its machine.
 func missingPrograms(c *config.Config) (missing []string) {
-	for name, argv := range c.Programs {
+	check := func(name string, argv []string) {
 		if _, err := exec.LookPath(argv[0]); err != nil {
 			missing = append(missing, name+": "+err.Error())
+		} else if err := diagnose.Script(argv); err != nil {
+			missing = append(missing, name+": "+err.Error())
 		}
+	}
+	for name, argv := range c.Programs {
+		check(name, argv)
+	}
+	if argv := c.Triggers.SentinelCommand; len(argv) > 0 {
+		check("triggers.sentinel_command", argv)
+	}
+	if argv := c.Reboot.Command; len(argv) > 0 {
+		check("reboot.command", argv)
 	}
 	return missing
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Schedule says when the machines of a group may go down, to reboot or to restart a unit. Slots that an operator takes
@@ -111,8 +112,8 @@ func (s *Schedule) compile(also ...window.Blackout) (*window.Schedule, error) {
 
 // The time zone is required: the machines of a group, and its operators, may each have another.
 var (
-	windowPattern   = regexp.MustCompile(`^(.*\d:\d\d) +(\d\S*) +(\pL\S*)$`)
-	blackoutPattern = regexp.MustCompile(`^(\d[\d :TZ+-]*?) *\.\. *(\d\S*(?: +\d+:[\d:]+)?) +(\pL\S*)(?: +(.*))?$`)
+	windowPattern   = regexp.MustCompile(`^(.*(?:\d:\d\d|\d ?(?i:[ap]m)|(?i:noon|midnight))) +(\d.*?) +(\pL\S*)$`)
+	blackoutPattern = regexp.MustCompile(`^(\d.*?) *(?:\.\.| to ) *(\d\S*(?: +\d[\d:]*(?: ?(?i:[ap]m))?)?) +(\pL\S*)(?: +(.*))?$`)
 )
 
 func parseWindow(text string) (w window.Window, err error) {
@@ -121,8 +122,8 @@ func parseWindow(text string) (w window.Window, err error) {
 		return w, err
 	}
 	w = window.Window{Start: parts[1], Zone: parts[3]}
-	if w.Length, err = time.ParseDuration(parts[2]); err != nil {
-		return w, fmt.Errorf("%q is not a length such as 3h or 90m", parts[2])
+	if w.Length, err = input.Duration(parts[2]); err != nil {
+		return w, fmt.Errorf("length: %w", err)
 	}
 	return w, checkAlone(window.Config{Windows: []window.Window{w}})
 }

@@ -28,7 +28,7 @@ func TestScheduleTexts(t *testing.T) {
 		"Sat 02:00 3h Local":              "zone: \"Local\" is not a time zone",
 		"Caturday 02:00 3h UTC":           "is not a day",
 		"25:00 3h UTC":                    "is not a time of day",
-		"02:00 3 UTC":                     "is not a length",
+		"02:00 3 UTC":                     "needs a unit",
 		"02:00 200h UTC":                  "length: 200h0m0s must be",
 		"2026-12-20..2027-01-02":          "write FROM..TO, time zone",
 		"2026-12-20..2027-01-02 holidays": "\"holidays\" is not a time zone",

@@ -3,10 +3,12 @@ package window
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Limits of a configuration.
@@ -27,7 +29,7 @@ type Config struct {
 
 // Window is a period that repeats every day, or on some days.
 type Window struct {
-	Days   []string      `yaml:"days"`   // on which it starts: mon, Monday, first sat, Sat *-*-1..7, …; none: every day
+	Days   []string      `yaml:"days"`   // on which it starts: mon, mon-fri, first sat, Sat *-*-1..7, 2027-03-28, …; none: every day
 	Start  string        `yaml:"start"`  // time of day, such as 22:30; the days may precede it: Sat *-*-1..7 02:00
 	Length time.Duration `yaml:"length"` // of elapsed time; longer than the expected duration, at most 7 days
 	Zone   string        `yaml:"zone"`   // IANA name, such as Europe/Berlin; empty: the machine's time zone
@@ -113,32 +115,28 @@ func zone(name string, local *time.Location) (*time.Location, error) {
 	if name == "" {
 		return local, nil
 	}
-	loc, err := time.LoadLocation(name)
-	if err != nil || name == "Local" {
-		return nil, fmt.Errorf("%q is not a time zone such as Europe/Berlin or UTC", name)
-	}
-	return loc, nil
+	return input.Zone(name)
 }
 
 // splitStart splits a start into its days, "" for every day, and its time.
 func splitStart(text string) (days, timeOfDay string) {
 	fields := strings.Fields(text)
-	if len(fields) < 2 {
+	last := len(fields) - 1
+	if last > 0 && slices.Contains([]string{"am", "pm", "a.m.", "p.m."}, strings.ToLower(fields[last])) {
+		last--
+	}
+	if last < 1 {
 		return "", text
 	}
-	last := len(fields) - 1
-	return strings.Join(fields[:last], " "), fields[last]
+	return strings.TrimSuffix(strings.Join(fields[:last], " "), " at"), strings.Join(fields[last:], " ")
 }
 
 func timeOfDay(text string) (hour, minute int, err error) {
-	if strings.Count(text, ":") == 2 {
-		text = strings.TrimSuffix(text, ":00")
+	d, err := input.TimeOfDay(text)
+	if err == nil && d%time.Minute != 0 {
+		err = fmt.Errorf("%q has seconds: give a time of day such as 22:30", text)
 	}
-	t, err := time.Parse("15:04", text)
-	if err != nil {
-		return 0, 0, fmt.Errorf("%q is not a time of day such as 22:30", text)
-	}
-	return t.Hour(), t.Minute(), nil
+	return int(d / time.Hour), int(d % time.Hour / time.Minute), err
 }
 
 // The years that a blackout can have.
@@ -149,19 +147,11 @@ const (
 
 // parseTime parses a date, a local time in a zone, or RFC 3339.
 func parseTime(text string, loc *time.Location, isLast bool) (time.Time, error) {
-	for _, layout := range []string{time.RFC3339, time.DateOnly, "2006-01-02 15:04", time.DateTime} {
-		t, err := time.Parse(layout, text)
-		switch {
-		case err != nil:
-			continue
-		case t.Year() < minYear || t.Year() > maxYear:
-			return t, fmt.Errorf("the year %d is out of range", t.Year())
-		case layout != time.RFC3339:
-			t, _ = atWall(t, loc, isLast)
-		}
-		return t, nil
+	t, err := input.Absolute(text, loc, isLast)
+	if err == nil && (t.Year() < minYear || t.Year() > maxYear) {
+		err = fmt.Errorf("the year %d is out of range", t.Year())
 	}
-	return time.Time{}, fmt.Errorf("%q is not a time such as 2026-12-20, 2026-12-20 18:00 or 2026-12-20T18:00:00+01:00", text)
+	return t, err
 }
 
 // ParseCoreOS parses REBOOT_WINDOW_START, such as "Thu 23:00" or "23:00", and
@@ -177,8 +167,8 @@ func ParseCoreOS(start, length string) (Window, error) {
 	if err != nil {
 		return Window{}, fmt.Errorf("start %q: %w", start, err)
 	}
-	if w.Length, err = time.ParseDuration(length); err != nil {
-		return Window{}, fmt.Errorf("length %q must be a duration such as 1h30m", length)
+	if w.Length, err = input.Signed(length, input.Duration); err != nil {
+		return Window{}, fmt.Errorf("length: %w", err)
 	}
 	return w, nil
 }

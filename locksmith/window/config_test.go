@@ -57,7 +57,7 @@ func TestValidate(t *testing.T) {
 		{"", blackout(Blackout{From: "2026-12-20", To: "2026-12-21 00:00:30"})},
 		{"blackouts: ", Config{Blackouts: slices.Repeat([]Blackout{{From: "2026-12-20", To: "2026-12-21"}}, MaxBlackouts+1)}},
 		{"blackouts[0].from: ", blackout(Blackout{To: "2026-12-20"})},
-		{"blackouts[0].from: ", blackout(Blackout{From: "20 Dec 2026", To: "2026-12-21"})},
+		{"blackouts[0].from: ", blackout(Blackout{From: "20 Dec", To: "2026-12-21"})},
 		{"blackouts[0].from: ", blackout(Blackout{From: "0001-01-01", To: "2026-12-21"})},
 		{"blackouts[0].to: ", blackout(Blackout{From: "2026-12-20"})},
 		{"blackouts[0].to: ", blackout(Blackout{From: "2026-12-20", To: "2026-02-30"})},
@@ -104,7 +104,7 @@ func TestParseCoreOS(t *testing.T) {
 	}
 	for _, test := range [][2]string{
 		{"", "1h"}, {"14:00", ""}, {"14:00", "60"}, {"Thu", "1h"}, {"Xyz 14:00", "1h"},
-		{"Thu 14:00 CET", "1h"}, {"25:00", "1h"}, {"14:00x", "1h"}, {"Thu-Fri 14:00", "1h"},
+		{"Thu 14:00 CET", "1h"}, {"25:00", "1h"}, {"14:00x", "1h"}, {"Thu/Fri 14:00", "1h"},
 	} {
 		if got, err := ParseCoreOS(test[0], test[1]); err == nil {
 			t.Errorf("%q, %q: %+v, want an error", test[0], test[1], got)

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Schedule says when one machine may reboot. It may be used concurrently.
@@ -184,7 +186,7 @@ func (r *recurrence) occurrences(all []span, from, to time.Time) []span {
 		if len(r.days) > 0 && !slices.ContainsFunc(r.days, func(d days) bool { return d.contains(day) }) {
 			continue
 		}
-		start, exists := atWall(day, r.zone, false)
+		start, exists := input.AtWall(day, r.zone, false)
 		end := start.Add(r.length)
 		if exists && start.Before(to) && from.Before(end) {
 			all = append(all, span{start: start, end: end, zone: r.zone})

@@ -27,6 +27,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	grpccredentials "google.golang.org/grpc/credentials"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // The files of a folder.
@@ -111,7 +113,7 @@ func parseLine(text string) (string, error) {
 }
 
 func parseEndpoints(text string) ([]string, error) {
-	endpoints := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	endpoints := input.Words(text)
 	if len(endpoints) == 0 {
 		return nil, errors.New("it has no endpoint")
 	}

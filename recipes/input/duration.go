@@ -123,6 +123,18 @@ func DurationIn(text string, unit time.Duration) (time.Duration, error) {
 	return time.Duration(d), err
 }
 
+// Seconds reads a number of seconds, or a duration of whole seconds.
+func Seconds(text string) (int64, error) {
+	if n, err := Count(text); err == nil && !strings.ContainsAny(text, "kKM") { // it may be too long for a Duration
+		return n, nil
+	}
+	d, err := DurationIn(text, time.Second)
+	if err == nil && d%time.Second != 0 {
+		return 0, invalid(text, "a whole number of seconds")
+	}
+	return int64(d / time.Second), err
+}
+
 // Retention is [Duration] for how long data are kept, where months are as likely as minutes. It refuses 6m and 36m.
 // Half an hour or more in steps of five, such as 90m, is minutes.
 func Retention(text string) (time.Duration, error) {

@@ -63,5 +63,34 @@ func unquote(text string) string {
 	if len(all) < 2 || !strings.ContainsRune(quotes, all[0]) || !strings.ContainsRune(quotes, all[len(all)-1]) {
 		return text
 	}
-	return string(all[1 : len(all)-1])
+	if inner := string(all[1 : len(all)-1]); !strings.ContainsAny(inner, quotes) {
+		return inner
+	}
+	return text
+}
+
+// Signed lets a parser of sizes, counts or durations read a minus sign too.
+func Signed[T ~int64](text string, parse func(string) (T, error)) (T, error) {
+	if rest, ok := strings.CutPrefix(strings.TrimSpace(text), "-"); ok {
+		if n, err := parse(rest); err == nil {
+			return -n, nil
+		}
+	}
+	return parse(text)
+}
+
+// Bool reads true, yes, on or 1, and false, no, off or 0. Case does not matter, and t, y, f and n are enough.
+func Bool(text string) (bool, error) {
+	const want = "true or false"
+	cleaned, err := value(text, want)
+	if err != nil {
+		return false, err
+	}
+	switch strings.ToLower(cleaned) {
+	case "true", "t", "yes", "y", "on", "1":
+		return true, nil
+	case "false", "f", "no", "n", "off", "0":
+		return false, nil
+	}
+	return false, invalid(text, want)
 }

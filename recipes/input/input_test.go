@@ -3,6 +3,7 @@ package input
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -63,6 +64,7 @@ var durations = examples{
 
 func TestDuration(t *testing.T) {
 	check(t, Duration, durations)
+	check(t, Seconds, examples{"60": "60", "5m": "300", "99999999999": "99999999999", "1.5": "!whole number of seconds", "5M": "!5 months"})
 	check(t, Retention, examples{
 		"6m": "!6 minutes or 6 months", "36m": "!36 months", "6min": "6m0s", "90m": "1h30m0s", "1h6m": "1h6m0s", "6mo": "4320h0m0s",
 	})
@@ -124,6 +126,35 @@ func TestAbsolute(t *testing.T) {
 	})
 }
 
+func TestEnd(t *testing.T) {
+	end := func(text string, now time.Time) (time.Time, error) { return End(text, now.Add(20*time.Hour), now) } // Sunday 07:00
+	check(t, inUTC(end, saturday(t)), examples{
+		"1d": "2026-10-26 06:00:00", "06:00": "2026-10-26 05:00:00", "tomorrow 9am": "2026-10-25 08:00:00", "in 2 days": "2026-10-26 10:00:00",
+		"today 23:00": "!not after 2026-10-25 07:00", "": "!empty",
+	})
+}
+
+func TestPattern(t *testing.T) {
+	matches := func(compile func(string) (*regexp.Regexp, error)) func(string) (string, error) {
+		return func(text string) (string, error) {
+			pattern, err := compile(text)
+			if err != nil {
+				return "", err
+			}
+			names := []string{"Disk", "DiskFull", "Down", "Disk Down"}
+			return strings.Join(slices.DeleteFunc(names, func(name string) bool { return !pattern.MatchString(name) }), ","), nil
+		}
+	}
+	check(t, matches(Pattern), examples{
+		"Disk": "Disk", "Disk|Down": "Disk,Down", "Disk, Down": "Disk,Down", `["Disk", "Down"]`: "Disk,Down", "Disk | Down": "Disk,Down",
+		"DiskF.*,Down": "DiskFull,Down", "D.{2,3}": "Disk,Down", "Disk Down": "Disk Down", "Disk*": "Disk", "(": "!missing closing",
+	})
+	check(t, matches(WidePattern), examples{"Disk Down": "Disk,Down,Disk Down", "DiskF*": "Disk,DiskFull"})
+	check(t, func(text string) (string, error) { return "fine", CheckPattern(text) }, examples{
+		"Disk.*, Down": "fine", "(Disk Down)": "fine", "Disk Down": "!(Disk Down) or Disk|Down", "Disk*": "!(Disk*) or Disk.*",
+	})
+}
+
 func TestCheckName(t *testing.T) {
 	check(t, func(name string) (string, error) { return "fine", CheckName(name) }, examples{
 		"db": "fine", "rack 7": "fine", "c#": "fine", "eu/west-1": "fine", "größe": "fine",
@@ -145,7 +176,7 @@ func TestLists(t *testing.T) {
 		"a,b": "a|b", " a , b c,": "a|b c", `["a", 'b']`: "a|b", "": "", "[]": "",
 	})
 	check(t, func(text string) (string, error) { return strings.Join(Words(text), "|"), nil }, examples{
-		"a b;c,\nd": "a|b|c|d", "[::1]": "[::1]", "[::1],[::2]": "[::1]|[::2]", "[[::1]:1, b]": "[::1]:1|b", "[10.0.0.1]": "10.0.0.1",
+		"a b;c,\nd": "a|b|c|d", "a b  # both": "a|b", "[::1]": "[::1]", "[::1],[::2]": "[::1]|[::2]", "[[::1]:1, b]": "[::1]:1|b", "[10.0.0.1]": "10.0.0.1",
 	})
 }
 
@@ -197,6 +228,11 @@ func FuzzNamesAndLists(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if slices.Contains(List(text), "") || slices.Contains(Words(text), "") {
 			t.Errorf("%q has an empty item", text)
+		}
+		if narrow, err := Pattern(text); err == nil {
+			if wide, err := WidePattern(text); err != nil || narrow.MatchString(text) && !wide.MatchString(text) {
+				t.Errorf("%q: the wide pattern is %v, %v", text, wide, err)
+			}
 		}
 		if cleaned, err := Clean(text); CheckName(text) == nil && (err != nil || cleaned != text) {
 			t.Errorf("the name %q passes, but looks like %q, %v", text, cleaned, err)

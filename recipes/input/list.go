@@ -2,9 +2,12 @@ package input
 
 import (
 	"net/netip"
+	"regexp"
 	"strings"
 	"unicode"
 )
+
+var trailingCommentPattern = regexp.MustCompile(`\s#.*`)
 
 // List splits a list at commas and line breaks: a,b or a, b or ["a", "b"]. Items lose the spaces and quotes around them, and
 // empty ones are left out. An item may contain spaces.
@@ -12,14 +15,16 @@ func List(text string) []string {
 	return split(text, func(r rune) bool { return r == ',' || r == '\n' })
 }
 
-// Words is [List] for items without spaces, such as addresses. Spaces and semicolons separate them too.
+// Words is [List] for items without spaces, such as addresses. Spaces and semicolons separate them too, and a # after a
+// space begins a comment.
 func Words(text string) []string {
+	text = trailingCommentPattern.ReplaceAllString(text, "")
 	return split(text, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
 }
 
 func split(text string, isSeparator func(rune) bool) (items []string) {
-	for item := range strings.FieldsFuncSeq(unbracket(strings.TrimSpace(text)), isSeparator) {
-		if item = strings.TrimSpace(strings.Trim(strings.TrimSpace(item), quotes)); item != "" {
+	for item := range strings.FieldsFuncSeq(unbracket(unquote(strings.TrimSpace(text))), isSeparator) {
+		if item = strings.TrimSpace(unquote(strings.TrimSpace(item))); item != "" {
 			items = append(items, item)
 		}
 	}

@@ -12,32 +12,41 @@ const hasComment = "has a comment, which counts as part of the value here: put i
 var (
 	// placeholderPattern finds what a shell, a template or its reader should have replaced.
 	placeholderPattern = regexp.MustCompile(`\$[{(\pL_]|\{\{|\}\}|\{%|%\{|<%|^<.*>$|^\{.*\}$|^%\w+%$|^%\pL$|^@\w+@$`)
-	commentPattern     = regexp.MustCompile(`(?:^|\s)#|\s(?://|;)`)
+	commentPattern     = regexp.MustCompile(`(?:^|\s)#|#\s|\s(?://|;)`)
 )
 
-// CheckName reports the signs that a name is not the one that was meant: a comment, quotes, a variable that nothing has
-// replaced, a list, or hidden characters. Such a name is still valid, and one that is in use must keep working: the caller
-// warns then, and refuses only a new one.
+// CheckName reports the signs that a name is not the one that was meant: those of [CheckLiteral], and a list. Such a name is
+// still valid, and one that is in use must keep working: the caller warns then, and refuses only a new one.
 func CheckName(name string) error {
-	if err := Hidden(name); err != nil {
-		return fmt.Errorf("%.60q: %w", name, err)
+	if err := CheckLiteral(name); err != nil {
+		return err
+	}
+	if strings.ContainsAny(name, ",;") || unbracket(name) != name {
+		return fmt.Errorf("%.60q looks like a list: give one name", name)
+	}
+	return nil
+}
+
+// CheckLiteral reports what a shell or a template would have removed from a name or a path, but nothing has: a comment,
+// quotes, a variable, and spaces or hidden characters.
+func CheckLiteral(text string) error {
+	if err := Hidden(text); err != nil {
+		return fmt.Errorf("%.60q: %w", text, err)
 	}
 	var problem string
 	switch {
-	case commentPattern.MatchString(name):
+	case commentPattern.MatchString(text):
 		problem = hasComment
-	case placeholderPattern.MatchString(name):
+	case placeholderPattern.MatchString(text):
 		problem = "has a variable that nothing has replaced: write its value"
-	case strings.Trim(name, quotes) != name:
-		problem = "has quotes, which count as part of the name here: leave them out"
-	case strings.TrimSpace(name) != name:
+	case strings.Trim(text, quotes) != text:
+		problem = "has quotes, which count as part of the value here: leave them out"
+	case strings.TrimSpace(text) != text:
 		problem = "begins or ends with a space: leave it out"
-	case strings.ContainsAny(name, ",;") || unbracket(name) != name:
-		problem = "looks like a list: give one name"
 	default:
 		return nil
 	}
-	return fmt.Errorf("%.60q %s", name, problem)
+	return fmt.Errorf("%.60q %s", text, problem)
 }
 
 // Similar returns a name of the list that is not name, but that people take for the same: it differs only in case, or in

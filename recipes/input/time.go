@@ -17,6 +17,9 @@ const (
 	future direction = +1
 )
 
+// ErrFuture is the error of [Past] for a time after now, which it returns too.
+var ErrFuture = errors.New("is in the future")
+
 // Past reads a time that is not after now: 10m, 10 min ago, yesterday, 14:30, fri 2pm, 2026-12-26 10:49 UTC, RFC 3339,
 // @1798368947, or the output of date. A day without a time is its beginning, as in systemd.time(7). A time of day, a weekday
 // or a date without a year is the latest one. Without a zone, the text is in that of now. A local time that a change of
@@ -24,7 +27,7 @@ const (
 func Past(text string, now time.Time) (time.Time, error) {
 	t, err := moment(text, now, past, "a time such as '10 min ago', 'yesterday 14:00' or '2026-12-22 10:00 UTC'")
 	if err == nil && t.After(now) {
-		return time.Time{}, fmt.Errorf("%.60q is in the future: it means %s, and now is %s", text, FormatTime(t.In(now.Location())), FormatTime(now))
+		return t, fmt.Errorf("%.60q %w: it means %s, and now is %s", text, ErrFuture, FormatTime(t.In(now.Location())), FormatTime(now))
 	}
 	return t, err
 }
@@ -34,9 +37,29 @@ func Past(text string, now time.Time) (time.Time, error) {
 func Future(text string, now time.Time) (time.Time, error) {
 	t, err := moment(text, now, future, "a time such as 02:00, 'in 2 hours' or '2027-01-02 02:00 Europe/Berlin'")
 	if err == nil && !t.After(now) {
-		return time.Time{}, fmt.Errorf("%.60q is not after %s: it means %s", text, FormatTime(now), FormatTime(t.In(now.Location())))
+		return time.Time{}, notAfter(text, t, now)
 	}
 	return t, err
+}
+
+// End reads when something ends that begins at a time: a duration from then, or a later time. Words such as tomorrow count
+// from now, and a time of day is the next one after the beginning.
+func End(text string, begins, now time.Time) (time.Time, error) {
+	if d, err := Duration(text); err == nil {
+		return begins.Add(d), nil
+	}
+	if !nowWordPattern.MatchString(text) {
+		return Future(text, begins.In(now.Location()))
+	}
+	t, err := Future(text, now)
+	if err == nil && !t.After(begins) {
+		return time.Time{}, notAfter(text, t, begins.In(now.Location()))
+	}
+	return t, err
+}
+
+func notAfter(text string, t, limit time.Time) error {
+	return fmt.Errorf("%.60q is not after %s: it means %s", text, FormatTime(limit.Truncate(time.Second)), FormatTime(t.In(limit.Location())))
 }
 
 // Absolute reads a time that does not depend on the present, so it needs a date with a year. Without a zone, the text is in
@@ -47,6 +70,9 @@ func Absolute(text string, zone *time.Location, isLast bool) (time.Time, error) 
 	cleaned, err := value(text, want)
 	if err != nil {
 		return time.Time{}, err
+	}
+	if t, ok := unixTime(cleaned); ok {
+		return t.In(zone), nil
 	}
 	s, err := scanStamp(cleaned)
 	if errors.Is(err, errSyntax) || err == nil && s.year == 0 {
@@ -78,8 +104,18 @@ func FormatTime(t time.Time) string {
 var (
 	agoPattern     = regexp.MustCompile(`^(?:(?i:now) ?)?- ?(.+)$|^(.+) (?i:ago)$`)
 	fromNowPattern = regexp.MustCompile(`^(?:(?:(?i:now) ?)?\+ ?|(?i:in) )(.+)$|^(.+) (?i:from now)$`)
-	unixPattern    = regexp.MustCompile(`^@(\d{1,11})$|^(\d{10})$`)
+	nowWordPattern = regexp.MustCompile(`(?i)\b(?:now|in|today|tomorrow)\b`)
+	unixPattern    = regexp.MustCompile(`^(?:@\d{1,11}|1\d{9})$`)
 )
+
+// unixTime reads the seconds since 1970, as date +%s prints them.
+func unixTime(text string) (_ time.Time, ok bool) {
+	if !unixPattern.MatchString(text) {
+		return time.Time{}, false
+	}
+	seconds, err := strconv.ParseInt(strings.TrimPrefix(text, "@"), 10, 64)
+	return time.Unix(seconds, 0), err == nil
+}
 
 func moment(text string, now time.Time, dir direction, want string) (time.Time, error) {
 	cleaned, err := value(text, want)
@@ -89,9 +125,8 @@ func moment(text string, now time.Time, dir direction, want string) (time.Time, 
 	if strings.EqualFold(cleaned, "now") {
 		return now, nil
 	}
-	if p := unixPattern.FindStringSubmatch(cleaned); p != nil {
-		seconds, err := strconv.ParseInt(p[1]+p[2], 10, 64)
-		return time.Unix(seconds, 0).In(now.Location()), err
+	if t, ok := unixTime(cleaned); ok {
+		return t.In(now.Location()), nil
 	}
 	s, err := scanStamp(cleaned)
 	if err == nil {

@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/cmd/internal/environment"
 )
 
 // program returns a program with the command show and with persistent flags.
@@ -110,23 +111,5 @@ func TestHiddenCharacters(t *testing.T) {
 	root.SetArgs([]string{"show", "--cacert", name})
 	if err := root.Execute(); err != nil || *got["ca"] != name {
 		t.Errorf("--cacert %q is %q, %v", name, *got["ca"], err)
-	}
-}
-
-// TestWrongValues checks that errors about values say what to write.
-func TestWrongValues(t *testing.T) {
-	for flag, want := range map[string]string{
-		"--is=maybe": "give true or false", "--count=1G": "give a whole number", "--size=-1": "give a whole number, 0 or larger", "--wait=5": "such as 30s",
-	} {
-		root := &cobra.Command{Use: "program", SilenceErrors: true, SilenceUsage: true, Run: func(*cobra.Command, []string) {}}
-		root.Flags().Bool("is", false, "")
-		root.Flags().Int("count", 0, "")
-		root.Flags().Uint64("size", 0, "")
-		root.Flags().Duration("wait", 0, "")
-		environment.AddAliases(root)
-		root.SetArgs([]string{flag})
-		if err := root.Execute(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", flag, err, want)
-		}
 	}
 }

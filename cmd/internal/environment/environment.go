@@ -38,7 +38,7 @@ func Set(flags *pflag.FlagSet, prefix string, environ []string) (unknown []strin
 }
 
 // AddAliases accepts the flag names of the project's other programs, on the command line and in the environment, and
-// values as people see them: without hidden characters. It also adds the command version, which does the same as
+// values as people type them: see package input. It also adds the command version, which does the same as
 // --version. Call it after all commands were added to root.
 func AddAliases(root *cobra.Command) {
 	known := map[string]bool{}
@@ -46,7 +46,7 @@ func AddAliases(root *cobra.Command) {
 		for _, flags := range []*pflag.FlagSet{c.PersistentFlags(), c.Flags()} {
 			flags.VisitAll(func(f *pflag.Flag) { known[f.Name] = true })
 			addShorthands(c, flags)
-			cleanValues(flags)
+			readAsTyped(c, flags)
 		}
 	}
 	other := map[string]string{}

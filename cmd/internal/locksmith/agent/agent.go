@@ -72,6 +72,9 @@ type Config struct {
 	Version string       // of the program, for operators
 	Boots   []string     // earlier boot ids of the machine that other programs have saved
 
+	// ChecksGroupName makes the agent refuse a new group whose name looks like a mistake, see [slots.Group.CheckName].
+	ChecksGroupName bool
+
 	// Changed, if not nil, signals that Machine.Wanted may have a new answer.
 	Changed <-chan struct{}
 	// Latest, if not nil, returns the configuration for the next step, see reload.go. inUse is the group that the agent
@@ -101,6 +104,7 @@ type Agent struct {
 	why         []string        // what keeps the agent in its state
 	stepError   string          // why the last step failed; "": it did not fail
 
+	groupName       groupName      // see groupname.go
 	groupSchedule   slots.Schedule // see schedule.go
 	groupScheduleAt time.Time      // when it was read
 

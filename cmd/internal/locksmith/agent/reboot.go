@@ -116,6 +116,9 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	if a.isForRollout() && now.Sub(a.follower.readAt).Abs() > maxBackoff { // no watch reports a restore
 		return 0, a.readInbox(ctx, now)
 	}
+	if err := a.checkGroupName(ctx); err != nil {
+		return 0, err
+	}
 	if err := a.findMember(ctx, now, checkTimeout); err != nil {
 		return 0, err
 	}

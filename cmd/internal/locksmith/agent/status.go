@@ -46,7 +46,7 @@ func (a *Agent) status() slots.Status {
 		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version, Rollouts: a.consent(),
 		Spent: a.wanted != "" && a.isSpent(), Undecided: !a.decided && a.state != Failed, Notifies: a.Settings.Notify.IsSet(),
 		Kernel: a.running.Kernel, OS: a.running.OS, PreviousBoot: a.persisted.bootBefore(a.bootID),
-		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled, a.fellBack), func(note string) bool { return note == "" }),
+		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled, a.fellBack, a.groupName.note), func(note string) bool { return note == "" }),
 	}
 	if a.state != Idle {
 		s.Blocked = slices.Clone(a.why)
@@ -81,6 +81,9 @@ func (a *Agent) announceWish(ctx context.Context, now time.Time) {
 // report writes the status to the store, and with it the machine's entry in the list of its group. If the store cannot tell which
 // member runs here, report writes everything else and returns the error.
 func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
+	if err := a.checkGroupName(ctx); err != nil {
+		return err
+	}
 	if now.Sub(a.memberAt) >= memberPoll {
 		err = a.findMember(ctx, now, storeTimeout)
 	}

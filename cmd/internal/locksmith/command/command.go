@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 )
 
 // waitDelay is how long Run waits for output from processes that have left the process
@@ -40,7 +42,7 @@ type Result struct {
 
 // Run runs a program and waits for its end. It returns an error if the program could not
 // be started, was killed, or had not ended when ctx did. An exit code other than 0 is not
-// an error.
+// an error, unless [diagnose.Script] explains it.
 func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	if err := Validate(argv); err != nil {
 		return Result{ExitCode: -1}, fmt.Errorf("command: %w", err)
@@ -53,6 +55,9 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	cmd.Cancel = func() error { return killGroup(cmd.Process.Pid) }
 	cmd.WaitDelay = waitDelay
 	if err := startGroup(cmd); err != nil {
+		if cause := diagnose.Script(argv); cause != nil {
+			err = cause
+		}
 		return Result{ExitCode: -1}, fmt.Errorf("command: start: %w", err)
 	}
 	awaitExit(cmd.Process.Pid)
@@ -64,6 +69,11 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	stdout.flush()
 	stderr.flush()
 	r := Result{ExitCode: cmd.ProcessState.ExitCode(), Stdout: stdout.kept.String(), Stderr: stderr.kept.String()}
+	if r.ExitCode > 1 { // 1 is an answer of triggers and blockers
+		if cause := diagnose.Script(argv); cause != nil {
+			return r, fmt.Errorf("command: exit code %d: %w", r.ExitCode, cause)
+		}
+	}
 	if cmd.ProcessState.Exited() {
 		return r, nil
 	}

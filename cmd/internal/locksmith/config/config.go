@@ -125,7 +125,7 @@ type Users struct {
 // Prometheus says which alerts forbid a reboot.
 type Prometheus struct {
 	URL       string `yaml:"url"`        // of the server, with its path prefix if it has one; empty: not used
-	Ignore    string `yaml:"ignore"`     // regular expression for whole names of alerts that do not forbid a reboot; empty: none
+	Ignore    string `yaml:"ignore"`     // list of alerts, or regular expression for whole names of alerts, that do not forbid a reboot; empty: none
 	Only      string `yaml:"only"`       // likewise for the only alerts that forbid one; empty: all
 	TokenFile string `yaml:"token_file"` // with the bearer token; empty: none
 	CAFile    string `yaml:"ca_file"`    // PEM; empty: the system's CAs

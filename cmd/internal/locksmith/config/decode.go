@@ -18,7 +18,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // decoder writes settings into a configuration and records where each one was
@@ -51,6 +53,8 @@ func (d *decoder) file(name string, data []byte) {
 		}
 		if hidden := hiddenIn(data, line); hidden != nil { // the parser does not name it
 			text = fmt.Sprintf("%s; %v", text, hidden)
+		} else if hidden := setting.HiddenIn(string(data)); hidden != nil && utf8.Valid(data) { // the parser may notice it lines later
+			text = fmt.Sprintf("%s; %v", text, hidden)
 		}
 		d.fail(at(name, line), "%s", text)
 	case top == nil:
@@ -61,7 +65,7 @@ func (d *decoder) file(name string, data []byte) {
 	}
 }
 
-// unexpected returns the error for a node that is not a block. A hidden character is the likelier cause, if it has one.
+// unexpected returns the error for a node of the wrong kind. A hidden character is the likelier cause, if it has one.
 func unexpected(n *yaml.Node, want string) error {
 	if err := setting.Hidden(n.Value); err != nil {
 		return err
@@ -143,6 +147,8 @@ func (d *decoder) value(name string, n *yaml.Node, v reflect.Value) {
 		err = errors.New(`it has no value; write [] for an empty list and "" for an empty text`)
 	case v.Kind() == reflect.Slice:
 		err = d.list(name, n, v)
+	case n.Kind == yaml.SequenceNode && patternSettings.MatchString(name):
+		err = alternatives(name, n, v)
 	default:
 		err = scalar(name, n, v)
 	}
@@ -189,8 +195,11 @@ func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) error {
 
 // list replaces the current list, unless a repeated flag appends to it.
 func (d *decoder) list(name string, n *yaml.Node, v reflect.Value) error {
+	if n.Kind == yaml.ScalarNode && wordLists.MatchString(name) && n.Value != "" && input.Hidden(n.Value) == nil {
+		n = listNode(splitList(name, n.Value), n.Line)
+	}
 	if n.Kind != yaml.SequenceNode {
-		return errors.New("expected a list such as [one, two]")
+		return unexpected(n, "a list such as [one, two]")
 	}
 	if name != d.grows {
 		v.SetZero()
@@ -213,30 +222,77 @@ func (d *decoder) forgetElements(list string) {
 	maps.DeleteFunc(d.Origins, func(name, _ string) bool { return strings.HasPrefix(name, list+"[") })
 }
 
-var booleans = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
+// wordLists matches the lists that may be written as one text in a file too.
+var wordLists = regexp.MustCompile(`^(store\.endpoints|health\.(units|tcp)|rollouts\.restart)$|\.days$`)
+
+// splitList returns the items of a list that is written as one text.
+func splitList(name, text string) []string {
+	switch {
+	case strings.HasSuffix(name, ".days"): // it has commas and spaces of its own
+		return []string{text}
+	case wordLists.MatchString(name):
+		return input.Words(text)
+	}
+	return input.List(text)
+}
+
+func listNode(texts []string, line int) *yaml.Node {
+	list := &yaml.Node{Kind: yaml.SequenceNode, Line: line}
+	for _, text := range texts {
+		item := textNode(text)
+		item.Line = line
+		list.Content = append(list.Content, item)
+	}
+	return list
+}
+
+// alternatives sets a pattern that matches each item of a list.
+func alternatives(name string, list *yaml.Node, v reflect.Value) error {
+	if len(list.Content) == 0 {
+		return errors.New(`the list is empty: name alerts, or write "" for no pattern`)
+	}
+	var items []string
+	for _, n := range list.Content {
+		if err := scalar(name, n, v); err != nil {
+			return err
+		}
+		items = append(items, v.String())
+	}
+	v.SetString(strings.Join(items, "|"))
+	return nil
+}
+
+// unitSettings matches the settings that name a unit.
+var unitSettings = regexp.MustCompile(`^(health\.units|rollouts\.restart)\[`)
 
 // scalar parses n into v, or leaves v as it is.
 func scalar(name string, n *yaml.Node, v reflect.Value) error {
 	text, hidden := cleanValue(name, n.Value)
-	read, want, ok := any(text), "a text", true
+	if unitSettings.MatchString(name) {
+		text = unitname.Complete(text)
+	}
+	var err error
+	read, want := any(text), "a text"
 	switch v.Interface().(type) {
 	case time.Duration:
-		d, err := time.ParseDuration(text)
-		read, want, ok = d, "a duration such as 30s or 1h30m", err == nil
+		want = "a duration such as 30s or 1h30m"
+		read, err = input.Signed(text, input.Duration)
 	case int:
-		i, err := strconv.Atoi(text)
-		read, want, ok = i, "a whole number", err == nil
+		want = "a whole number"
+		read, err = input.Signed(text, input.Count)
 	case bool:
-		b, known := booleans[strings.ToLower(text)]
-		read, want, ok = b, "true or false", known
+		want = "true or false"
+		read, err = input.Bool(text)
 	}
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		return fmt.Errorf("expected %s, not a list or a block", want)
 	case hidden != nil:
 		return hidden
-	case !ok:
-		return fmt.Errorf("%q is not %s", text, want)
+	case err != nil:
+		return err
+	case v.CanInt() && v.OverflowInt(reflect.ValueOf(read).Int()):
+		return fmt.Errorf("%q is too large", text)
 	}
 	v.Set(reflect.ValueOf(read).Convert(v.Type()))
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Kubernetes says how the machine's node leaves its cluster for a reboot. The agent runs kubectl for that.
@@ -59,5 +60,22 @@ func (k *Kubernetes) validate(f *setting.Errors, hookTimeout time.Duration) {
 		"kubernetes.reboot_delay", "%v must be 0s or more, and below hooks.timeout", k.RebootDelay)
 	for i, selector := range k.BlockingPods {
 		f.If(strings.TrimSpace(selector) == "", fmt.Sprintf("kubernetes.blocking_pods[%d]", i), "it is empty, and would match every pod")
+		f.Add(fmt.Sprintf("kubernetes.blocking_pods[%d]", i), checkSelector(selector))
 	}
+}
+
+// checkSelector refuses a list of values that is written as a selector. Its commas mean "and", so it would match no pod.
+func checkSelector(selector string) error {
+	values := map[string]string{}
+	for _, term := range input.List(selector) {
+		key, value, isEquality := strings.Cut(strings.NewReplacer("==", "=", " ", "").Replace(term), "=")
+		if !isEquality || strings.HasSuffix(key, "!") {
+			continue
+		}
+		if other, ok := values[key]; ok && other != value {
+			return fmt.Errorf("%q matches no pod, since a comma means and: write '%s in (%s,%s)'", selector, key, other, value)
+		}
+		values[key] = value
+	}
+	return nil
 }

@@ -98,6 +98,7 @@ func Load(in Input) (*Loaded, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(d.Origins, func(name, _ string) bool { return strings.Contains(name, "[") }) // a list is one setting
+	d.warnOfDoubts()
 	d.warnOfSecrets()
 	d.warnOfWebhook()
 	return &d.Loaded, nil

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Validate returns all errors in c, joined, or nil. Each one begins with the name of its setting.
@@ -102,19 +102,10 @@ func (p *Prometheus) validate(f *setting.Errors, blocker string) {
 		f.Add(prefix+"url", err)
 	}
 	f.If(p.URL == "" && *p != (Prometheus{}), prefix+"url", "it is empty, but other %s settings are set", blocker)
-	_, err := CompileAnchored(p.Ignore)
+	_, err := input.Pattern(p.Ignore)
 	f.Add(prefix+"ignore", err)
-	_, err = CompileAnchored(p.Only)
+	_, err = input.Pattern(p.Only)
 	f.Add(prefix+"only", err)
-}
-
-// CompileAnchored compiles an expression that must match a whole name, like those of
-// Prometheus.
-func CompileAnchored(expression string) (*regexp.Regexp, error) {
-	if _, err := regexp.Compile(expression); err != nil {
-		return nil, err // the error quotes the expression as it was written
-	}
-	return regexp.Compile("^(?s:" + expression + ")$")
 }
 
 func (c *Health) validate(f *setting.Errors) {

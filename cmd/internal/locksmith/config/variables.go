@@ -191,7 +191,7 @@ func (d *decoder) override(o Override) {
 	v, n := values[slices.Index(names, o.Setting)], textNode(o.Value)
 	switch isList := v.Kind() == reflect.Slice; {
 	case isList && v.Type().Elem().Kind() == reflect.String && !strings.HasPrefix(strings.TrimSpace(o.Value), "["):
-		texts := strings.Split(o.Value, ",")
+		texts := splitList(o.Setting, o.Value)
 		if strings.HasSuffix(o.Setting, "command") {
 			var err error
 			if texts, err = command.Split(o.Value); err != nil {
@@ -199,10 +199,7 @@ func (d *decoder) override(o Override) {
 				return
 			}
 		}
-		n = &yaml.Node{Kind: yaml.SequenceNode}
-		for _, text := range texts {
-			n.Content = append(n.Content, textNode(strings.TrimSpace(text)))
-		}
+		n = listNode(texts, 0)
 	case isList:
 		var err error
 		if n, err = parseYAML([]byte(o.Value)); err != nil {

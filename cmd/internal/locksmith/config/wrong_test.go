@@ -28,6 +28,8 @@ func TestWrongSettings(t *testing.T) {
 		{"poll: 5s\nstrategy: \x01", etc + ":2: control characters are not allowed; character 11 is a control character"},
 		{"poll:\u00a05s", etc + ":1: character 6 is a no-break space"},
 		{"machine:\n  group:\u00a0web", etc + ":2: machine: character 7 is a no-break space"},
+		{"poll:\u00a05s\nstrategy: off", "line 1: character 6 is a no-break space"},
+		{"health:\n  units:\n    -\u00a0nginx", "health.units: character 2 is a no-break space"},
 		{"machine:\n\u00a0 group: web", etc + `:2: "\u00a0 group": character 1 is a no-break space`},
 		{"machine:\n  group\u200b: web", etc + `:2: machine."group\u200b": character 6 is a zero-width space`},
 		{"machine: {group: \"we\tb\"}", etc + ":1: machine.group: character 3 is a tab"},
@@ -43,13 +45,14 @@ func TestWrongSettings(t *testing.T) {
 		{"kubernetes: {drain: true, kubeconfig: .kube/config}", ":1: kubernetes.kubeconfig: "},
 		{"kubernetes: {drain: true, drain_flags: [--grace-period, 60]}", `:1: kubernetes.drain_flags[1]: "60" must be --flag or --flag=value`},
 		{"kubernetes: {drain: true, reboot_delay: 5m}", ":1: kubernetes.reboot_delay: 5m0s must be 0s or more, and below hooks.timeout"},
+		{"kubernetes: {blocking_pods: ['app=db, app=web']}", "matches no pod, since a comma means and: write 'app in (db,web)'"},
 		{"kubernetes: {blocking_pods: ['']}", ":1: kubernetes.blocking_pods[0]: it is empty"},
 
 		{"poll:", ":1: poll: it has no value"},
 		{"windows:", ":1: windows: it has no value"},
 		{"windows: [~]", ":1: windows[0]: it has no value"},
 		{"store: {endpoints: [null]}", ":1: store.endpoints[0]: it has no value"},
-		{"poll: 5", `:1: poll: "5" is not a duration`},
+		{"poll: 5", `:1: poll: "5" needs a unit`},
 		{"poll: soon", `:1: poll: "soon" is not a duration`},
 		{"poll: [5s]", ":1: poll: expected a duration such as 30s or 1h30m"},
 		{"poll: {}", ":1: poll: expected a duration"},
@@ -57,7 +60,6 @@ func TestWrongSettings(t *testing.T) {
 		{"poll: 2h", ":1: poll: 2h0m0s must be"},
 		{"machine: {stage: one}", `:1: machine.stage: "one" is not a whole number`},
 		{"machine: {stage: 1.5}", `:1: machine.stage: "1.5" is not a whole number`},
-		{"machine: {stage: 0x10}", `:1: machine.stage: "0x10" is not a whole number`},
 		{"machine: {stage: -1}", ":1: machine.stage: -1 must be from 0 to 99"},
 		{"machine: {stage: 99999999999999999999}", ":1: machine.stage: "},
 		{"machine: {priority: -1}", ":1: machine.priority: -1 must be"},
@@ -71,7 +73,6 @@ func TestWrongSettings(t *testing.T) {
 		{"machine: [id]", ":1: machine: expected a block of settings"},
 		{"machine: me", ":1: machine: expected a block of settings"},
 
-		{"store: {endpoints: http://a:1}", ":1: store.endpoints: expected a list"},
 		{"store:\n  endpoints: []", ":2: store.endpoints: it is empty"},
 		{"store:\n  endpoints:\n  - http://a:1\n  - ftp://b:2", `:4: store.endpoints[1]: "ftp://b:2" must begin with http://`},
 		{"store: {endpoints: [\"http://a\"]}", ":1: store.endpoints[0]: "},
@@ -101,13 +102,12 @@ func TestWrongSettings(t *testing.T) {
 
 		{"triggers: {sentinel_file: reboot}", ":1: triggers.sentinel_file: "},
 		{"triggers: {sentinel_file: \"\"}", "triggers: no trigger is set"},
-		{"rollouts: {restart: [nginx]}", `:1: rollouts.restart[0]: "nginx" is not a full unit name`},
+		{"rollouts: {restart: [nginx.servce]}", `:1: rollouts.restart[0]: "nginx.servce" is not a full unit name`},
 		{"rollouts: {restart: [locksmithd.service]}", ":1: rollouts.restart[0]: the agent cannot check its own restart"},
 		{"rollouts: {reboot: true}\nstrategy: reboot", "rollouts: a rollout takes slots"},
 		{"triggers: {sentinel_command: check}", ":1: triggers.sentinel_command: expected a list"},
 		{"triggers: {sentinel_command: [\"\"]}", ":1: triggers.sentinel_command: "},
 		{"triggers: {needrestart: maybe}", `:1: triggers.needrestart: "maybe" is not true or false`},
-		{"triggers: {needrestart: y}", `:1: triggers.needrestart: "y" is not true or false`},
 		{"triggers: {update-engine: true}", ":1: triggers.update-engine: there is no such setting; valid here: sentinel_file"},
 		{"blockers:\n  users:\n    grace: -5m", ":3: blockers.users.grace: -5m0s must not be negative"},
 		{"blockers:\n  users: {blocks: true}", ":2: blockers.users.blocks: there is no such setting; valid here: block"},
@@ -124,12 +124,11 @@ func TestWrongSettings(t *testing.T) {
 		{"hooks: {after: [undrain]}", ":1: hooks.after[0]: expected a list"},
 		{"hooks: {after: [[\"\"]]}", ":1: hooks.after[0]: the program's name is missing"},
 		{"hooks: {timeout: -1s}", ":1: hooks.timeout: "},
-		{"health: {units: [nginx]}", `:1: health.units[0]: "nginx" is not a full unit name`},
+		{"health: {units: [nginx.servce]}", `:1: health.units[0]: "nginx.servce" is not a full unit name`},
 		{"health:\n  http:\n  - url: ftp://a/", ":3: health.http[0].url: "},
 		{"health:\n  http:\n  - url: http://a/\n    status: ok", `:4: health.http[0].status: "ok" is not a whole number`},
 		{"health: {tcp: [localhost]}", ":1: health.tcp[0]: "},
 		{"health: {exec: [[]]}", ":1: health.exec[0]: "},
-		{"health: {boot_complete: 1}", `:1: health.boot_complete: "1" is not true or false`},
 		{"health: {units: [.service]}", ":1: health.units[0]: "},
 		{"health: {units: [a b.service]}", ":1: health.units[0]: "},
 		{"health: {units: [../x.service]}", ":1: health.units[0]: "},
@@ -144,7 +143,7 @@ func TestWrongSettings(t *testing.T) {
 		{"windows: {start: 02:00}", ":1: windows: expected a list"},
 		{"windows: [02:00]", ":1: windows[0]: expected a block of settings"},
 		{"windows:\n- length: 2h", ":2: windows[0].start: "},
-		{"windows:\n- start: 2am\n  length: 2h", `:2: windows[0].start: "2am" is not a time of day`},
+		{"windows:\n- start: 2\n  length: 2h", `:2: windows[0].start: "2" can mean 02:00 or 14:00`},
 		{"windows:\n- start: 02:00\n  length: 5m", ":3: windows[0].length: 5m0s must be longer than expected_duration (5m0s)"},
 		{"windows:\n- start: 02:00\n  length: 2h\n- start: 02:00\n  length: 200h", ":5: windows[1].length: "},
 		{"windows:\n- start: 02:00\n  length: 2h\n  days:\n  - mon\n  - noday", `:6: windows[0].days[1]: "noday" is not a day`},
@@ -178,7 +177,7 @@ func TestWrongVariables(t *testing.T) {
 		{[]string{"REBOOT_WINDOW_START=02:00"}, "LOCKSMITHD_REBOOT_WINDOW_LENGTH is missing"},
 		{[]string{"LOCKSMITHD_REBOOT_WINDOW_LENGTH=1h"}, "LOCKSMITHD_REBOOT_WINDOW_START is missing"},
 		{[]string{"REBOOT_WINDOW_START=Mo 02:00", "REBOOT_WINDOW_LENGTH=1h"}, `environment variable REBOOT_WINDOW_START: start "Mo 02:00": "Mo" is not a day`},
-		{[]string{"REBOOT_WINDOW_START=02:00", "REBOOT_WINDOW_LENGTH=60"}, `length "60" must be a duration`},
+		{[]string{"REBOOT_WINDOW_START=02:00", "REBOOT_WINDOW_LENGTH=60"}, `length: "60" needs a unit`},
 		{[]string{"REBOOT_WINDOW_START=02:00", "REBOOT_WINDOW_LENGTH=5m"}, "environment variable REBOOT_WINDOW_LENGTH: windows[0].length: 5m0s must be longer"},
 		{[]string{"LOCKSMITHD_ENDPOINT=http://a:1,b"}, "environment variable LOCKSMITHD_ENDPOINT: store.endpoints[1]: "},
 		{[]string{"LOCKSMITHD_ENDPOINT="}, ""},
@@ -201,7 +200,7 @@ func TestWrongVariables(t *testing.T) {
 		{"store", "x", "--set: store: there is no such setting"},
 		{"store.prefix.x", "x", "--set: store.prefix.x: there is no such setting"},
 		{"", "x", "--set: : there is no such setting"},
-		{"poll", "", `--set: poll: "" is not a duration`},
+		{"poll", "", `--set: poll: it is empty`},
 		{"poll", "0s", "--set: poll: 0s must be"},
 	} {
 		wrong(t, Input{Root: t.TempDir(), Flags: []Override{{flag.setting, flag.value, "--set"}}}, flag.setting, flag.want)
@@ -211,7 +210,7 @@ func TestWrongVariables(t *testing.T) {
 // TestAllErrors: one error lists all mistakes.
 func TestAllErrors(t *testing.T) {
 	root := tree(t, map[string]string{
-		etc: "poll: soon\nstor: {}\n", etc + ".d/a.yaml": "machine: {stage: x, group: \"\"}\nexpected_duration: 5\nwindows: [{start: 2am, length: 5m}]\n",
+		etc: "poll: soon\nstor: {}\n", etc + ".d/a.yaml": "machine: {stage: x, group: \"\"}\nexpected_duration: 5\nwindows: [{start: 2, length: 5m}]\n",
 		etc + ".d/b.yaml": "[", etc + ".d/c.yml": "x", etc + ".d/d.yaml": "-> nowhere",
 		"etc/coreos/update.conf": "REBOOT_STRATEGY off\n", "etc/flatcar/update.conf": "REBOOT_WINDOW_START=02:00\n",
 	})
@@ -328,7 +327,7 @@ func TestUnitVariables(t *testing.T) {
 	}
 	root := tree(t, map[string]string{unitVariables: "LOCKSMITHD_POLL=soon\n"})
 	_, err := Load(Input{Root: root, Environ: []string{"LOCKSMITHD_POLL=soon"}}) // systemd has set it
-	if want := "LOCKSMITHD_POLL in " + root + unitVariables + `:1: poll: "soon" is not a duration such as 30s or 1h30m`; err == nil || err.Error() != want {
+	if want := "LOCKSMITHD_POLL in " + root + unitVariables + `:1: poll: "soon" is not a duration such as 30s, 90m, 12h or 7d`; err == nil || err.Error() != want {
 		t.Errorf("Load returned %v, want only %s", err, want)
 	}
 }

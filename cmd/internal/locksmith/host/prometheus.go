@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // maxAlerts limits the response of Prometheus, in bytes: about ten thousand alerts.
@@ -52,8 +53,8 @@ func getAlerts(ctx context.Context, c *config.Prometheus, path string, parameter
 
 // describeAlerts returns one reason for each name of a firing alert that the settings do not leave out.
 func describeAlerts(c *config.Prometheus, names []string) (why []string) {
-	ignore, _ := config.CompileAnchored(c.Ignore) // Validate has checked both
-	only, _ := config.CompileAnchored(cmp.Or(c.Only, ".*"))
+	ignore, _ := input.Pattern(c.Ignore) // Validate has checked both
+	only, _ := input.WidePattern(cmp.Or(c.Only, ".*"))
 	count := map[string]int{}
 	for _, name := range names {
 		if isIgnored := c.Ignore != "" && ignore.MatchString(name); !isIgnored && only.MatchString(name) {

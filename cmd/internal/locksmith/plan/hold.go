@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
@@ -138,20 +135,4 @@ func Unhold(ctx context.Context, g *slots.Group, name, by string, now time.Time)
 		return g.Unhold(ctx, found[0].ID, by, now)
 	}
 	return nil, ambiguous(name, found)
-}
-
-var daysPattern = regexp.MustCompile(`^(\d{1,4})d(\d.*)?$`)
-
-// ParseDuration is [time.ParseDuration] that also knows whole days of 24 hours, as in 7d or 1d12h. It rejects negative durations.
-func ParseDuration(text string) (time.Duration, error) {
-	days, rest := 0, text
-	if parts := daysPattern.FindStringSubmatch(text); parts != nil {
-		days, _ = strconv.Atoi(parts[1]) // the pattern has checked it
-		rest = cmp.Or(parts[2], "0")
-	}
-	d, err := time.ParseDuration(rest)
-	if d += time.Duration(days) * 24 * time.Hour; err != nil || d < 0 || strings.HasPrefix(text, "-") {
-		return 0, fmt.Errorf("%.40q is not a duration such as 90m, 12h or 7d", text)
-	}
-	return d, nil
 }

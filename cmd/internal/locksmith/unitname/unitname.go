@@ -17,6 +17,17 @@ func Full(name string) string {
 	return name + ".service"
 }
 
+// typePattern matches what looks like the type of a unit, also a misspelt one.
+var typePattern = regexp.MustCompile(`\.[a-zA-Z]*$`)
+
+// Complete is Full for settings that are used much later: it leaves nginx.servce as it is, so that [IsFull] refuses it now.
+func Complete(name string) string {
+	if name == "" || typePattern.MatchString(name) {
+		return name
+	}
+	return Full(name)
+}
+
 // characters matches those of a unit's name, which has at most 255.
 var characters = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
 

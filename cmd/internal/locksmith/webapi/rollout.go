@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // rolloutFields are the fields of requests about rollouts.
@@ -70,24 +70,42 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 		return nil, invalid("group is missing: name the group whose machines are meant")
 	}
 	wanted := rollout.Request{Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Reason: q.Reason, By: q.by}
-	begins := time.Now()
-	if q.At != "" {
-		if wanted.NotBefore, err = time.Parse(time.RFC3339, q.At); err != nil || !wanted.NotBefore.After(begins) {
-			return nil, invalid("at: %.40q is not a future time such as 2027-01-02T02:00:00+01:00", q.At)
-		}
-		begins = wanted.NotBefore
-	}
-	if lifetime, err := plan.ParseDuration(q.Expires); err == nil {
-		wanted.Expires = begins.Add(lifetime)
-	} else if wanted.Expires, err = time.Parse(time.RFC3339, q.Expires); q.Expires != "" && (err != nil || wanted.Expires.IsZero()) {
-		return nil, invalid("expires: %.40q is neither a duration such as 14d nor a time such as 2027-01-02T06:00:00+01:00", q.Expires)
+	if wanted.NotBefore, wanted.Expires, err = q.period(time.Now()); err != nil {
+		return nil, err
 	}
 	if q.has("stuck_after") {
-		if wanted.StuckAfter, err = plan.ParseDuration(q.StuckAfter); err != nil || wanted.StuckAfter == 0 {
+		if wanted.StuckAfter, err = input.Duration(q.StuckAfter); err != nil || wanted.StuckAfter == 0 {
 			return nil, invalid("stuck_after: %.40q is not a duration such as 30m", q.StuckAfter)
 		}
 	}
 	return q.reports().Start(ctx, wanted)
+}
+
+// period reads at and expires. The server does not know the time zone of its client, so a time that depends on it is refused.
+func (q *request) period(now time.Time) (notBefore, expires time.Time, err error) {
+	var begins, ends [2]time.Time
+	for i, zone := range []*time.Location{time.UTC, time.FixedZone("", 90*60)} {
+		from := now.In(zone)
+		if q.At != "" {
+			if begins[i], err = input.Future(q.At, from); err != nil {
+				return notBefore, expires, invalid("at: %v", err)
+			}
+			from = begins[i]
+		}
+		if q.Expires != "" {
+			if ends[i], err = input.End(q.Expires, from, now.In(zone)); err != nil {
+				return notBefore, expires, invalid("expires: %v", err)
+			}
+		}
+	}
+	const noZone = "%s: %.60q needs a time zone, such as Europe/Berlin or UTC"
+	switch {
+	case !begins[0].Equal(begins[1]):
+		return notBefore, expires, invalid(noZone, "at", q.At)
+	case !ends[0].Equal(ends[1]):
+		return notBefore, expires, invalid(noZone, "expires", q.Expires)
+	}
+	return begins[0], ends[0], nil
 }
 
 func (q *request) listRollouts(ctx context.Context) (any, error) {

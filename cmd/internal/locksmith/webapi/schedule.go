@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // scheduleFields are the fields of hold and set-schedule.
@@ -17,7 +18,7 @@ type scheduleFields struct {
 }
 
 func (q *request) hold(ctx context.Context) (any, error) {
-	length, err := plan.ParseDuration(q.For)
+	length, err := input.Duration(q.For)
 	switch {
 	case q.Machine == "":
 		return nil, errNoMachine
@@ -43,7 +44,7 @@ func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
 	}
 	var pause time.Duration
 	if q.PauseBetween != nil {
-		if pause, err = plan.ParseDuration(*q.PauseBetween); err != nil {
+		if pause, err = input.Duration(*q.PauseBetween); err != nil {
 			return nil, invalid("pause_between: %v", err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // ErrOption says that the token setting is invalid.
@@ -73,7 +74,7 @@ func Parse(setting string) (Options, error) {
 		case "priv-key":
 			o.privateKeyFile = value
 		case "ttl":
-			ttl, err := time.ParseDuration(value)
+			ttl, err := input.Duration(value)
 			if err != nil || ttl <= 0 {
 				return Options{}, fmt.Errorf("%w: ttl=%s; give a duration such as 5m", ErrOption, value)
 			}

@@ -1,0 +1,42 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// The settings that take any text, so that a mistake in one would go unnoticed.
+var (
+	nameSettings    = regexp.MustCompile(`^machine\.(group|zone|id|hostname|store_member)$|^kubernetes\.node$`)
+	literalSettings = regexp.MustCompile(`_file$|^store\.(prefix|username|credentials)$|\.kubeconfig$`)
+	patternSettings = regexp.MustCompile(`\.(only|ignore)$`)
+)
+
+// warnOfDoubts warns of valid texts that were probably meant otherwise. They keep their meaning: a machine that an upgrade
+// moved to another group, or gave another id, would lose its slot.
+func (d *decoder) warnOfDoubts() {
+	names, values := settingsOf(reflect.ValueOf(d.Config), "")
+	for i, name := range names {
+		var doubt error
+		switch text := values[i].String(); {
+		case d.Origins[name] == "":
+		case nameSettings.MatchString(name):
+			doubt = input.CheckName(text)
+		case literalSettings.MatchString(name):
+			doubt = input.CheckLiteral(text)
+		case patternSettings.MatchString(name):
+			doubt = input.CheckPattern(text)
+		case strings.HasSuffix(name, "command") && slices.Contains(values[i].Interface().([]string), "#"):
+			doubt = errors.New("no shell reads it, so # and what follows are arguments: put a comment on a line of its own")
+		}
+		if doubt != nil {
+			d.Warnings = append(d.Warnings, fmt.Sprintf("%s: %s: %v", d.Origins[name], name, doubt))
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package slots
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// CheckName looks for signs that the name or the prefix of the group is not the one that was meant: it has a comment, quotes
+// or a variable, or the name differs from that of another group only in case or dashes. Such a group has slots of its own,
+// so more machines would go down than its operator expects.
+//
+// CheckName returns the sign as a warning. Unless the store knows the group, by a machine, a policy or its history, it also
+// returns [ErrName]. Call it before the first write to the group.
+func (g *Group) CheckName(ctx context.Context) (warning string, err error) {
+	t := g.begin(ctx, "check the name of the group")
+	doubt, err := g.doubtName(t)
+	if doubt == "" || err != nil {
+		return "", err
+	}
+	var counts []clientv3.Op
+	for _, part := range []string{entries, agents, queues, holders, histories, termsOfGroups} {
+		counts = append(counts, clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	}
+	found, _, err := t.read(counts...)
+	if err != nil {
+		return "", err
+	}
+	warning = doubt + "; it is a separate group, with slots of its own"
+	if slices.ContainsFunc(found, func(r *pb.RangeResponse) bool { return r.Count > 0 }) {
+		return warning, nil
+	}
+	return warning, fmt.Errorf("%w: %s; it would be a new group, with slots of its own. If that is meant, create it with locksmithctl set-max",
+		ErrName, doubt)
+}
+
+// doubtName returns why the name may be wrong, or "".
+func (g *Group) doubtName(t *operation) (string, error) {
+	if err := input.CheckName(g.group); err != nil {
+		return "group " + err.Error(), nil
+	}
+	if err := input.CheckLiteral(g.prefix); err != nil {
+		return "prefix " + err.Error(), nil
+	}
+	names, err := t.groupNames()
+	if errors.Is(err, rpctypes.ErrPermissionDenied) { // a user of only this group
+		return "", nil
+	}
+	if other := input.Similar(g.group, names); other != "" {
+		return fmt.Sprintf("group %q looks like the group %q", g.group, other), nil
+	}
+	return "", err
+}
+
+// maxGroupsCompared limits the requests of groupNames.
+const maxGroupsCompared = 200
+
+// groupNames returns the groups that have machines or a policy. It reads one key of each group in each part, since a
+// fleet has few groups and many machines.
+func (t *operation) groupNames() (names []string, err error) {
+	parts := []string{entries, agents, holders, termsOfGroups}
+	for after := ""; len(names) < maxGroupsCompared; {
+		var firsts []clientv3.Op
+		for _, part := range parts {
+			end := clientv3.GetPrefixRangeEnd(t.prefix + part)
+			firsts = append(firsts, clientv3.OpGet(t.prefix+part+after, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly()))
+		}
+		found, _, err := t.read(firsts...)
+		if err != nil {
+			return nil, err
+		}
+		var folders []string
+		for i, answer := range found {
+			if kv := first(answer); kv != nil {
+				escaped, _, _ := strings.Cut(string(kv.Key[len(t.prefix+parts[i]):]), "/")
+				folders = append(folders, escaped+"/")
+			}
+		}
+		if len(folders) == 0 {
+			break
+		}
+		next := slices.Min(folders)
+		name, _ := url.QueryUnescape(strings.TrimSuffix(next, "/")) // a damaged key names no group
+		names, after = append(names, name), clientv3.GetPrefixRangeEnd(next)
+	}
+	return names, nil
+}
