@@ -72,7 +72,7 @@ tests:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
               summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
-              action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then run coordctl alarm disarm.
+              action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then, unless the cluster has a retention, run coordctl alarm disarm.
       - {eval_time: 15m, alertname: CoorddStoreFull}
   # The reserve is used in minute 5 only.
   - interval: 1m
