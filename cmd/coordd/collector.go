@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/recipes/input"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // By default, Go collects when the heap has doubled. A small heap is then collected all the time under load, and a large
@@ -17,10 +18,14 @@ import (
 const (
 	// slackTime is the wanted time between collections, as far as minSlack and maxSlack allow.
 	slackTime = 250 * time.Millisecond
-	minSlack  = 2 << 20
+	minSlack  = 1 << 20
 	maxSlack  = 24 << 20
 	// minPercent is the least slack in percent of the live heap, because each collection must mark all of that.
 	minPercent = 60
+
+	// The collector is adjusted at one of these intervals. Under load, the live heap changes with each collection.
+	busyInterval = 25 * time.Millisecond
+	idleInterval = 250 * time.Millisecond
 
 	// loadInterval is the time over which a load is measured.
 	loadInterval = 3 * time.Second
@@ -49,19 +54,24 @@ func readHeap() heapState {
 	return h
 }
 
-// gcPercent returns the value of GOGC for the load between two collections.
-func gcPercent(before, now heapState) int {
-	rate := float64(now.allocated-before.allocated) / max(now.at.Sub(before.at), time.Millisecond).Seconds()
+// allocationRate returns the bytes per second between two states.
+func allocationRate(before, now heapState) float64 {
+	return float64(now.allocated-before.allocated) / now.at.Sub(before.at).Seconds()
+}
+
+// gcPercent returns the value of GOGC for a live heap and an allocation rate.
+func gcPercent(live int64, rate float64) int {
 	slack := min(max(rate*slackTime.Seconds(), minSlack), maxSlack)
-	const step = 20 // each change stops the world
-	return max(int(100*slack/float64(max(now.live, minSlack)))/step*step, minPercent)
+	const minHeap = 4 << 20 // the runtime takes the percentage of at least so much
+	const step = 20         // each change stops the world
+	return max(int(100*slack/float64(max(live, minHeap)))/step*step, minPercent)
 }
 
 // runtimeLimit returns the value of GOMEMLIMIT for a member's limit, and whether the live heap fits. The rest of the limit is
 // for the kernel, the program's code and the cache of the store. If the live heap does not fit, collecting without pause
 // would not help.
 func runtimeLimit(limit, live int64) (bytes int64, fits bool) {
-	wanted, needed := limit/4*3, live+live/4+4*minSlack
+	wanted, needed := limit/4*3, live+live/4+8<<20
 	return max(wanted, needed), needed <= limit
 }
 
@@ -87,54 +97,49 @@ type collector struct {
 	limit int64 // 0: none
 	log   *slog.Logger
 
-	last    heapState // after the last collection
-	percent int       // the values that were set last
+	percent int // the values that were set last
 	bytes   int64
 	warned  bool
 }
 
-// run adjusts the collector after each collection, and returns free memory to the system after a load, such as the start.
-// The runtime alone would take minutes for that.
+// run adjusts the collector, and returns free memory to the system after a load, such as the start. The runtime alone would
+// take minutes for that.
 func (c *collector) run(ctx context.Context) {
-	ticker := time.NewTicker(loadInterval)
-	defer ticker.Stop()
 	var load loadMeter
-	c.last = readHeap()
-	c.adjust()
-	for collected := nextCollection(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-collected:
-			collected = nextCollection()
-			c.adjust()
-		case <-ticker.C:
-			if load.ended(readHeap().allocated) {
+	var rate float64
+	rateFrom := readHeap()
+	loadFrom := rateFrom.at
+	for {
+		now := readHeap()
+		if now.at.Sub(rateFrom.at) >= 2*slackTime {
+			rate, rateFrom = allocationRate(rateFrom, now), now
+		}
+		c.adjust(now.live, rate)
+		if now.at.Sub(loadFrom) >= loadInterval {
+			if loadFrom = now.at; load.ended(now.allocated) {
 				runtime.GC() // pools keep their buffers for one collection
 				debug.FreeOSMemory()
 			}
 		}
+		interval := idleInterval
+		if c.percent > minPercent {
+			interval = busyInterval
+		}
+		if !retry.Sleep(ctx, interval) {
+			return
+		}
 	}
 }
 
-// nextCollection returns a channel that is closed after the next collection.
-func nextCollection() <-chan struct{} {
-	done := make(chan struct{})
-	runtime.AddCleanup(new(*byte), func(done chan struct{}) { close(done) }, done)
-	return done
-}
-
-func (c *collector) adjust() {
-	now := readHeap()
-	if percent := gcPercent(c.last, now); percent != c.percent && os.Getenv("GOGC") == "" {
+func (c *collector) adjust(live int64, rate float64) {
+	if percent := gcPercent(live, rate); percent != c.percent && os.Getenv("GOGC") == "" {
 		c.percent = percent
 		debug.SetGCPercent(percent)
 	}
-	c.last = now
 	if c.limit == 0 {
 		return
 	}
-	bytes, fits := runtimeLimit(c.limit, now.live)
+	bytes, fits := runtimeLimit(c.limit, live)
 	if bytes != c.bytes && os.Getenv("GOMEMLIMIT") == "" {
 		c.bytes = bytes
 		debug.SetMemoryLimit(bytes)
@@ -142,6 +147,6 @@ func (c *collector) adjust() {
 	if !fits && !c.warned {
 		c.warned = true
 		c.log.Warn("keys, history and clients need more memory than the limit allows; raise it, or compact",
-			"in-use", input.FormatSize(now.live), "memory-limit", input.FormatSize(c.limit))
+			"in-use", input.FormatSize(live), "memory-limit", input.FormatSize(c.limit))
 	}
 }

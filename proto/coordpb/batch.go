@@ -60,7 +60,10 @@ func appendID(dst []byte, origin, sequence uint64) []byte {
 
 // EncodeCommand encodes a request as one element of Batch.commands, including its tag, so that a
 // batch is a simple concatenation.
-func EncodeCommand(req proto.Message) ([]byte, error) {
+func EncodeCommand(req proto.Message) ([]byte, error) { return AppendCommand(nil, req) }
+
+// AppendCommand appends the result of EncodeCommand to dst. It allocates at most once.
+func AppendCommand(dst []byte, req proto.Message) ([]byte, error) {
 	kind := kindOf(req)
 	if kind == Kind_KIND_UNSPECIFIED {
 		return nil, fmt.Errorf("%w: no command carries a %T", ErrMalformed, req)
@@ -68,7 +71,7 @@ func EncodeCommand(req proto.Message) ([]byte, error) {
 	size := proto.Size(req)
 	inner := protowire.SizeTag(commandKind) + protowire.SizeVarint(uint64(kind)) +
 		protowire.SizeTag(commandRequest) + protowire.SizeBytes(size)
-	b := make([]byte, 0, protowire.SizeTag(batchCommands)+protowire.SizeBytes(inner))
+	b := slices.Grow(dst, protowire.SizeTag(batchCommands)+protowire.SizeBytes(inner))
 	b = protowire.AppendTag(b, batchCommands, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(inner))
 	b = protowire.AppendTag(b, commandKind, protowire.VarintType)

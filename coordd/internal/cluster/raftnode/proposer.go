@@ -90,7 +90,7 @@ func (n *Node) ProposeThen(ctx context.Context, req proto.Message, w Waiter) err
 }
 
 func (n *Node) enqueue(c *request) (err error) {
-	if c.command, err = coordpb.EncodeCommand(c.req); err != nil {
+	if c.encoded, err = coordpb.AppendCommand(headerSpace[:], c.req); err != nil {
 		return err
 	}
 	if err := n.proposals.add(c); err != nil {
@@ -106,13 +106,13 @@ func (p *proposals) add(c *request) error {
 	switch {
 	case p.closed != nil:
 		return p.closed
-	case len(c.command) > maxCommandBytes:
-		return fmt.Errorf("%w: %d bytes", ErrTooLarge, len(c.command))
-	case len(p.waiting) >= maxWaiting || p.waitingBytes+len(c.command) > max(p.maxBytes, len(c.command)):
+	case len(c.command()) > maxCommandBytes:
+		return fmt.Errorf("%w: %d bytes", ErrTooLarge, len(c.command()))
+	case len(p.waiting) >= maxWaiting || p.waitingBytes+len(c.command()) > max(p.maxBytes, len(c.command())):
 		return ErrTooManyRequests
 	}
 	p.waiting = append(p.waiting, c)
-	p.waitingBytes += len(c.command)
+	p.waitingBytes += len(c.command())
 	return nil
 }
 
@@ -165,8 +165,8 @@ func (p *proposals) next(term uint64, now, cluster time.Time) (*batch, []byte) {
 		return nil, nil
 	}
 	count, size := 0, 0
-	for count < len(p.waiting) && (count == 0 || size+len(p.waiting[count].command) <= maxMessageBytes) {
-		size += len(p.waiting[count].command)
+	for count < len(p.waiting) && (count == 0 || size+len(p.waiting[count].command()) <= maxMessageBytes) {
+		size += len(p.waiting[count].command())
 		count++
 	}
 	p.sequence++
@@ -175,14 +175,31 @@ func (p *proposals) next(term uint64, now, cluster time.Time) (*batch, []byte) {
 	p.waitingBytes -= size
 	p.proposedBytes += size
 	p.proposed[b.sequence] = b
-
-	const headerBytes = 29
-	data := coordpb.AppendHeader(make([]byte, 0, headerBytes+size), p.origin, b.sequence, cluster.UnixMilli())
 	for _, c := range b.requests {
 		c.batch = b
-		data = append(data, c.command...)
 	}
-	return b, data
+	return b, b.encode(p.origin, cluster)
+}
+
+// headerBytes is the maximum size of the header of a batch.
+const headerBytes = 29
+
+// headerSpace is never written: appending to it makes a copy.
+var headerSpace [headerBytes]byte
+
+// encode returns the data of the batch's entry. A single request is not copied: the header goes into the space before it.
+func (b *batch) encode(origin uint64, cluster time.Time) []byte {
+	header := coordpb.AppendHeader(make([]byte, 0, headerBytes), origin, b.sequence, cluster.UnixMilli())
+	if len(b.requests) == 1 {
+		data := b.requests[0].encoded[headerBytes-len(header):]
+		copy(data, header)
+		return data
+	}
+	data := append(make([]byte, 0, len(header)+b.bytes), header...)
+	for _, c := range b.requests {
+		data = append(data, c.command()...)
+	}
+	return data
 }
 
 // drop rejects waiting requests whose context has ended, and those from before deadline for a reason. They are in no log,
@@ -194,7 +211,7 @@ func (p *proposals) drop(deadline time.Time, reason error) {
 			err = reason
 		}
 		if err != nil {
-			p.waitingBytes -= len(c.command)
+			p.waitingBytes -= len(c.command())
 			p.answers.respondAll([]*request{c}, err)
 		}
 		return err != nil

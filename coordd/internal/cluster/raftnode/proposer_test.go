@@ -15,7 +15,7 @@ import (
 // term does.
 func TestOnlyEarlierTermsAreGivenUp(t *testing.T) {
 	p := newProposals(DefaultMemory().Waiting)
-	c := &request{ctx: t.Context(), command: []byte("x"), result: make(chan kvcore.Result, 1)}
+	c := &request{ctx: t.Context(), encoded: make([]byte, headerBytes+1), result: make(chan kvcore.Result, 1)}
 	if err := p.add(c); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestOnlyEarlierTermsAreGivenUp(t *testing.T) {
 // Each process counts its batches from 1. The entry of another process with the same number must not answer a request.
 func TestEntryOfAnotherProcessIsNoAnswer(t *testing.T) {
 	p := newProposals(DefaultMemory().Waiting)
-	if err := p.add(&request{ctx: t.Context(), command: []byte("x")}); err != nil {
+	if err := p.add(&request{ctx: t.Context(), encoded: make([]byte, headerBytes+1)}); err != nil {
 		t.Fatal(err)
 	}
 	own, _ := p.next(5, time.Unix(1, 0), time.Unix(1, 0))

@@ -13,7 +13,7 @@ import (
 type request struct {
 	ctx     context.Context // the caller's context
 	req     proto.Message   // nil: the caller waits for a read index
-	command []byte          // encoded req
+	encoded []byte          // headerBytes of free space, then req as a command
 	since   time.Time
 	batch   *batch // batch of its last proposal
 
@@ -24,6 +24,9 @@ type request struct {
 	times    Timings            // for the waiter
 	answered bool               // guarded by proposals.mu or reads.mu while the request is there
 }
+
+// command returns the encoded req.
+func (r *request) command() []byte { return r.encoded[headerBytes:] }
 
 // newRequest returns a request whose outcome goes to its channel.
 func (n *Node) newRequest(ctx context.Context, req proto.Message) *request {

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"slices"
+	"testing"
+)
+
+const mib = 1 << 20
+
+func TestSlackFollowsTheLoad(t *testing.T) {
+	for name, c := range map[string]struct{ live, rate, least, most int64 }{
+		"idle":       {2 * mib, 0, 0, 2 * mib},
+		"small load": {8 * mib, 40 * mib, 8 * mib, 10 * mib},
+		"heavy load": {8 * mib, 4000 * mib, 20 * mib, 24 * mib},
+		"many keys":  {1000 * mib, 4000 * mib, 500 * mib, 700 * mib},
+	} {
+		if slack := c.live * int64(gcPercent(c.live, float64(c.rate))) / 100; slack < c.least || slack > c.most {
+			t.Errorf("%s: %d bytes of slack, want %d to %d", name, slack, c.least, c.most)
+		}
+	}
+}
+
+// The runtime's limit is below the member's. But data that do not fit must not make the collector run without pause.
+func TestRuntimeLimit(t *testing.T) {
+	if bytes, fits := runtimeLimit(128*mib, 40*mib); bytes >= 128*mib || !fits {
+		t.Errorf("with small data: limit %d, fits %t", bytes, fits)
+	}
+	if bytes, fits := runtimeLimit(128*mib, 200*mib); bytes < 240*mib || fits {
+		t.Errorf("with large data: limit %d, fits %t", bytes, fits)
+	}
+}
+
+// Memory is given back once after the start and after each load, and never while a load goes on.
+func TestLoadEnds(t *testing.T) {
+	var meter loadMeter
+	var allocated int64
+	var ends []int
+	for i, kib := range []int64{5000, 20, 20, 0, 90_000, 40_000, 90_000, 3000, 3000, 3000, 10, 500, 10} {
+		if allocated += kib << 10; meter.ended(allocated) {
+			ends = append(ends, i)
+		}
+	}
+	if want := []int{1, 7, 10}; !slices.Equal(ends, want) {
+		t.Errorf("loads ended in the intervals %v, want %v", ends, want)
+	}
+}
