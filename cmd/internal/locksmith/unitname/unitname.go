@@ -28,12 +28,15 @@ func Complete(name string) string {
 	return Full(name)
 }
 
-// characters matches those of a unit's name, which has at most 255.
-var characters = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
+// characters matches those of a unit's name.
+var characters = regexp.MustCompile(`^[\w:.\\@-]+$`)
+
+// maxLength is not in the pattern, where it would cost every program 200 kB.
+const maxLength = 255
 
 // IsFull reports whether a name is the full name of a unit. The service manager knows no names without a type.
 func IsFull(name string) bool {
-	return strings.LastIndexByte(name, '.') > 0 && Full(name) == name && characters.MatchString(name)
+	return strings.LastIndexByte(name, '.') > 0 && Full(name) == name && len(name) <= maxLength && characters.MatchString(name)
 }
 
 const groupPrefix = "unit-"

@@ -18,7 +18,7 @@ func TestAbandonedRequestsAreNotProposed(t *testing.T) {
 		return ctx
 	}()
 	add := func(ctx context.Context) *request {
-		c := &request{ctx: ctx, command: make([]byte, 100), since: time.Now(), result: make(chan kvcore.Result, 1)}
+		c := &request{ctx: ctx, encoded: make([]byte, headerBytes+100), since: time.Now(), result: make(chan kvcore.Result, 1)}
 		if err := p.add(c); err != nil {
 			t.Fatal(err)
 		}

@@ -114,7 +114,11 @@ func (call *Call) send(ctx context.Context, m proto.Message) error {
 		}
 	}
 	size := proto.Size(m) + len(list)
-	head, err := sized.MarshalAppend(appendPrefix(make([]byte, 0, prefixBytes+size-len(list)), size), m)
+	buffer := encodingBuffer(prefixBytes + size - len(list))
+	if cap(buffer) >= reusedBytes {
+		defer encodings.Put(new(buffer)) // write copies it
+	}
+	head, err := sized.MarshalAppend(appendPrefix(buffer, size), m)
 	if err != nil {
 		return encodingError(err)
 	}
@@ -224,6 +228,22 @@ func (call *Call) finish() {
 
 // listBytes is the size from which unknown fields of a response are sent without a copy.
 const listBytes = 64 << 10
+
+// encodings holds buffers of reusedBytes or more in which send has encoded a message.
+var encodings sync.Pool
+
+const reusedBytes = 4 << 10
+
+// encodingBuffer returns an empty buffer for size bytes. It is not much larger, because only size is counted.
+func encodingBuffer(size int) []byte {
+	if size < reusedBytes {
+		return make([]byte, 0, size)
+	}
+	if b, ok := encodings.Get().(*[]byte); ok && size <= cap(*b) && cap(*b) <= 2*size {
+		return (*b)[:0]
+	}
+	return make([]byte, 0, size+size/64) // the next message is often a few bytes longer
+}
 
 // lists holds buffers for unknown fields of responses. They are not cleared: that takes as long as a new allocation.
 var lists sync.Pool
