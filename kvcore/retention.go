@@ -65,6 +65,10 @@ func (s *Store) AgeHistory(clock func() time.Time) (expired int64) {
 	defer s.mu.Unlock()
 	a, retention := &s.ages, s.current.cluster.retention
 	if retention == 0 {
+		if len(a.marks) > 0 { // a later retention counts anew
+			s.queue(backend.Meta, agesKey, nil)
+		}
+		*a = ages{}
 		return 0
 	}
 	now, step := clock(), retention/marksPerRetention

@@ -143,3 +143,17 @@ func TestRetentionOfABackup(t *testing.T) {
 		t.Errorf("a store for etcd has a retention of %v", s.Retention())
 	}
 }
+
+// TestRetentionCountsAnewAfterOff: the history that exists when a retention is turned on stays that long.
+func TestRetentionCountsAnewAfterOff(t *testing.T) {
+	s := newAgingStore(100)
+	s.put()
+	s.after(0)
+	s.after(99 * time.Second)
+	s.apply(&coordv1.SetRetentionRequest{})
+	s.after(time.Hour)
+	s.apply(&coordv1.SetRetentionRequest{Seconds: new(uint32(100))})
+	if first, early := s.after(0), s.after(99*time.Second); first != 0 || early != 0 {
+		t.Errorf("revisions %d and %d have expired, want none", first, early)
+	}
+}

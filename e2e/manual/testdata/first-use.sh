@@ -47,6 +47,7 @@ coordctl put /teams/a/key value
 example LIMITS 'coordctl du' | has /teams/a/
 example MAINTENANCE 'rev='
 (! coordctl get greeting --rev 2 2>&1) | has compacted
+example MAINTENANCE 'coordctl retention' | has 'Retention: 7 days'
 example MAINTENANCE 'coordctl defrag' | has defragment
 
 example MONITORING 'coordctl endpoint health' | has 'is healthy'
