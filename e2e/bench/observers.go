@@ -17,6 +17,7 @@ import (
 // idleObservers measures what n observers without clients cost: the TCP segments of each, and the members' CPU time for all.
 func idleObservers(n int) measure {
 	return func(t *experiment.T, s *system) result {
+		s.rest(t)
 		before := s.cpuDuring(t, s.duration)
 		observers := s.fronts(t, n).Members
 		t.Sleep(3 * time.Second) // their starts end
