@@ -66,7 +66,8 @@ func (s *Server) Observe(stream observeStream) error {
 			select {
 			case <-feed.Wake():
 			case <-beat.timer.C:
-				m = beat.next(feed.Heartbeat)
+				m = feed.Heartbeat()
+				beat.next(m != nil && s.Source.distance() <= maxPausingDistance)
 			case request := <-received:
 				m = feed.Step(request)
 			case <-ctx.Done():

@@ -13,8 +13,13 @@ import (
 // long, and the observer waits that much longer for the next one. A request of the observer ends the pause on both
 // sides, so a client does not wait longer for a lost source. Earlier releases neither allow nor announce pauses.
 
-// feedPause is the time between two heartbeats for an idle observer.
-const feedPause = time.Second
+const (
+	// feedPause is the time between two heartbeats for an idle observer.
+	feedPause = time.Second
+	// maxPausingDistance is the largest distance of a source that pauses. In a circle of observers, the distance grows by
+	// one with each heartbeat, and must reach maxDistance soon.
+	maxPausingDistance = 2
+)
 
 // endsPause reports whether somebody waits for the outcome of an observer's message.
 func endsPause(m *raftpb.Message) bool { return m.GetType() != raftpb.MsgAppResp }
@@ -42,17 +47,15 @@ func newPace(interval time.Duration, mayPause bool) *pace {
 	return p
 }
 
-// next returns the heartbeat that is due, and times the following one. Without a heartbeat there is no pause.
-func (p *pace) next(heartbeat func() *raftpb.Message) *raftpb.Message {
-	m := heartbeat()
+// next times the next heartbeat: after a pause if that is wanted, and the observer allows it.
+func (p *pace) next(wanted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.paused = m != nil && p.pause > p.interval; p.paused {
+	if p.paused = wanted && p.pause > p.interval; p.paused {
 		p.timer.Reset(p.pause)
 	} else {
 		p.timer.Reset(p.interval)
 	}
-	return m
 }
 
 // resume ends the pause, if there is one.

@@ -32,6 +32,7 @@ const tick, electionTimeout = 100 * time.Millisecond, time.Second
 type fed struct {
 	member, observer *raftnode.Node
 	observers        Observers
+	above            *Source    // tells the source's distance from a member
 	lost             chan error // gets why the observer has given up its source
 
 	earlier        bool // one of the two does not know pauses
@@ -92,11 +93,11 @@ func startNode(t *testing.T, id uint64) (*raftnode.Node, *Source) {
 func startFed(t *testing.T, earlier bool) *fed {
 	member, own := startNode(t, 1)
 	observer, source := startNode(t, 9)
-	f := &fed{member: member, observer: observer, earlier: earlier, lost: make(chan error, 1)}
+	f := &fed{member: member, observer: observer, above: own, earlier: earlier, lost: make(chan error, 1)}
 	calls := grpcserver.New(grpcserver.Config{})
 	coordpb.RegisterPeerServer(calls, &Server{
 		Self: own.config.Self, PeerServer: coordpb.UnimplementedPeerServer{}, Removed: func(uint64) bool { return false },
-		Node: member, Heartbeat: tick, Observers: &f.observers,
+		Node: member, Heartbeat: tick, Observers: &f.observers, Source: f.above,
 	})
 	conn := calls.InProcess(nil, func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		return handle(server, tapped{stream, f})
@@ -185,6 +186,19 @@ func TestRequestEndsThePause(t *testing.T) {
 		}
 		if time.Sleep(10 * electionTimeout); len(f.lost) > 0 {
 			t.Errorf("the observer has left its source: %v", <-f.lost)
+		}
+	})
+}
+
+// Observers notice a circle by the distance, which grows with each heartbeat.
+func TestDistantSourceDoesNotPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startFed(t, false)
+		f.above.beyond.Store(maxPausingDistance)
+		time.Sleep(feedPause)
+		sent := f.sent.Load()
+		if time.Sleep(10 * tick); f.sent.Load()-sent != 10 {
+			t.Errorf("the source sent %d heartbeats in 10 ticks", f.sent.Load()-sent)
 		}
 	})
 }
