@@ -78,7 +78,7 @@ func openDuplex(t *testing.T, path string) *duplex {
 
 // send returns when the server has done all that it can with the text.
 func (d *duplex) send(text string) {
-	go io.WriteString(d.body, text)
+	go func() { _, _ = io.WriteString(d.body, text) }() // the test checks the answer
 	synctest.Wait()
 }
 

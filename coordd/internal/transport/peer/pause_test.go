@@ -116,6 +116,9 @@ func startFed(t *testing.T, earlier bool) *fed {
 	return f
 }
 
+// read makes a read that gets no answer.
+func (f *fed) read(ctx context.Context) { _ = f.observer.ReadIndex(ctx) }
+
 func (f *fed) put(ctx context.Context, at *raftnode.Node) {
 	_, err := at.Propose(ctx, &pb.PutRequest{Key: []byte("k")})
 	must.Succeed(err)
@@ -165,7 +168,7 @@ func TestSilentSourceIsGivenUp(t *testing.T) {
 			f.frozen.Store(true)
 			began := time.Now()
 			if c.reads {
-				go f.observer.ReadIndex(t.Context())
+				go f.read(t.Context())
 			}
 			if err := <-f.lost; !errors.Is(err, errSilent) || time.Since(began) > c.within {
 				t.Errorf("%s: %v after %v, want %v within %v", name, err, time.Since(began), errSilent, c.within)
@@ -180,7 +183,7 @@ func TestRequestEndsThePause(t *testing.T) {
 		f := startFed(t, false)
 		f.member.Retire() // it answers no read
 		sent := f.sent.Load()
-		go f.observer.ReadIndex(t.Context())
+		go f.read(t.Context())
 		if time.Sleep(3 * tick / 2); f.sent.Load() == sent {
 			t.Error("the source sends no heartbeat after a request")
 		}
