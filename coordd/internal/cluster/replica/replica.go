@@ -43,7 +43,7 @@ type Config struct {
 	ClientURLs       []string // as advertised
 	Zone             string
 	Version          string // of the program
-	VoteOnlyIfListed bool // stay an observer unless Join has one of PeerURLs
+	VoteOnlyIfListed bool   // stay an observer unless Join has one of PeerURLs
 
 	Secret func() *coordv1.SecretState // what an observer tells about its secret
 
