@@ -59,6 +59,9 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 		return true
 	}
 	if !isElsewhere {
+		if a.slot == nil { // a failed canary that was unlocked gets its later stage now: it may never be idle
+			a.Self.Stage, a.Self.Priority, a.Self.Zone = next.Self.Stage, next.Self.Priority, next.Self.Zone
+		}
 		return false
 	}
 	if slot := a.sameSlot(ctx, next); slot != nil {

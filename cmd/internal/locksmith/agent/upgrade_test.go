@@ -202,6 +202,15 @@ func TestFailureAfterUnlock(t *testing.T) {
 		w.restart()
 		w.steps(Verifying, Failed, Failed)
 		w.phases()
+
+		later := w.agent.Config // the remedy for a canary that stays broken
+		later.Self.Stage++
+		w.agent.Latest = func(*slots.Group) *Config { return &later }
+		w.agent.reload(w.Context(), w.now)
+		w.steps(Failed)
+		if got := w.listed().Stage; got != later.Self.Stage {
+			t.Errorf("after a reload the failed machine has stage %d, want %d", got, later.Self.Stage)
+		}
 	})
 }
 
