@@ -59,7 +59,7 @@ type Consent struct {
 	WithoutUsers bool     `json:"without_users,omitempty"` // also if the store has no users
 	Obstacle     string   `json:"obstacle,omitempty"`      // why the agent cannot follow any, whatever it allows
 
-	// Schedule has the machine's own windows and blackouts, if there are any. Those without a zone are at UTCOffsetSeconds.
+	// Schedule has the machine's own windows, blackouts and expected duration. Those without a zone are at UTCOffsetSeconds.
 	Schedule         *window.Config `json:"schedule,omitempty"`
 	UTCOffsetSeconds int            `json:"utc_offset_seconds,omitempty"`
 }

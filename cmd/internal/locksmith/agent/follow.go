@@ -57,8 +57,8 @@ func (f *follower) wakeUp() {
 func (a *Agent) consent() *slots.Consent {
 	allowed, f := &a.Settings.Rollouts, &a.follower
 	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, WithoutUsers: allowed.WithoutUsers}
-	if own := a.Settings.Window; allowed.Any() && len(own.Windows)+len(own.Blackouts) > 0 {
-		c.Schedule = &own
+	if allowed.Any() {
+		c.Schedule = new(a.Settings.Window)
 		_, c.UTCOffsetSeconds = a.since.Local().Zone()
 	}
 	switch {

@@ -153,7 +153,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	}
 	r.Priority, r.Since, r.PhaseSince = seen.Priority, j.Begins, later(j.Now, j.Begins)
 	if opens := j.openings[key(m.ID, m.Hostname)]; opens.After(r.PhaseSince) {
-		r.PhaseSince, m.Why = opens, cmp.Or(m.Why, "its own windows or blackouts delay it")
+		r.PhaseSince, m.Why = opens, cmp.Or(m.Why, "its windows or those of the group are closed")
 	}
 	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" {
 		r.PhaseSince = later(r.PhaseSince, seen.Opens)
@@ -220,6 +220,8 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 		p.Advice = []Advice{{"to end the hold", command("--group "+word(j.Group)+" unhold", m.Name)}}
 	case general != nil && general.Kind == KindStuck && j.Unit == "":
 		return general
+	case seen.Holder == nil && j.openings[key(m.ID, m.Hostname)].Equal(j.Expires):
+		p.Why = "no window will open for it: its expected_duration must fit into its own windows and those of the group"
 	default:
 		return j.diagnoseWait(m, progress, seen)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // firstOpenings returns, by key, the first moment from a time on at which both a machine's own schedule and that of its group are
-// open. That is never if there is none. Machines without a schedule of their own are left out.
+// open. That is never if there is none. Machines that do not tell their schedule are left out.
 func firstOpenings(g *slots.GroupView, from, never time.Time) map[string]time.Time {
 	if g == nil {
 		return nil

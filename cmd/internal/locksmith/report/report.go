@@ -212,12 +212,16 @@ func stepsOf(p *rollout.Progress) []Step {
 // end completes the report of a rollout that is over. What its machines do now has nothing to do with it.
 func (r *Report) end() {
 	r.Ended = r.Started
-	for _, m := range r.Targets {
+	for i := range r.Targets {
+		m := &r.Targets[i]
 		for _, s := range m.Steps {
 			r.Ended = later(r.Ended, s.At)
 		}
+		if m.Attempt > 1 && (m.State == rollout.Waiting || m.State == rollout.Refused) {
+			m.State, m.Why = rollout.Failed, "its last attempt has failed, and the rollout ended before the retry"
+		}
 		if m.State == rollout.Failed {
-			r.Problems = append(r.Problems, *failure(&m))
+			r.Problems = append(r.Problems, *failure(m))
 		}
 	}
 	if r.Canceled != nil {

@@ -422,3 +422,26 @@ func TestOthersMakeTheEndUnknown(t *testing.T) {
 		}
 	}
 }
+
+// TestRebootMustFitTheGroupsWindow: that is known before the rollout begins.
+func TestRebootMustFitTheGroupsWindow(t *testing.T) {
+	f := newFleet(t, connect(t))
+	f.agent("web-1", func(s *slots.Status) { s.Rollouts.Schedule = &window.Config{ExpectedDuration: 5 * time.Minute} })
+	f.put("/slots/schedules/web", slots.Schedule{Windows: []string{"02:00 4m UTC"}})
+	f.start(rollout.Request{NotBefore: f.now.Add(time.Hour)})
+	f.want(f.after(0), report.Stuck, "web-1|no window will open")
+}
+
+// TestRetryThatNeverBegan: the machine has acted and failed, so it does not count as left out.
+func TestRetryThatNeverBegan(t *testing.T) {
+	f := newFleet(t, connect(t), "web-1")
+	f.start(rollout.Request{})
+	f.progress("web-1", rollout.Failed, "no network")
+	_, err := f.reader.Retry(t.Context(), f.rollout, nil)
+	testenv.Must(t, err)
+	r := f.after(100 * time.Hour)
+	f.want(r, report.Expired, "web-1 failed|ended before the retry")
+	if len(r.LeftOut) > 0 {
+		t.Errorf("left out: %v", r.LeftOut)
+	}
+}
