@@ -39,7 +39,9 @@ func behind(keys int, observer bool) measure {
 		all.agree(t)
 		all.rest(t)
 		late.Kill()
-		each(keys/100, func(k int) *pb.RequestOp { return putOp(keyAt(k*100), value, 0) }).exhaust(t, s.only(leader))
+		rewrite := each(keys/100, func(k int) *pb.RequestOp { return putOp(keyAt(k*100), value, 0) })
+		rewrite.clients, rewrite.connections = 1, 1 // concurrent requests would share entries of the log
+		rewrite.exhaust(t, s.only(leader))
 		t.Sleep(2 * time.Second) // a flush of the store truncates the log
 		before := carried(links)
 		return measure(func(t *experiment.T, all *system) result {
