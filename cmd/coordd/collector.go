@@ -99,6 +99,7 @@ type collector struct {
 
 	percent int // the values that were set last
 	bytes   int64
+	fitted  time.Time // when the live heap last fitted the limit
 	warned  bool
 }
 
@@ -114,7 +115,7 @@ func (c *collector) run(ctx context.Context) {
 		if now.at.Sub(rateFrom.at) >= 2*slackTime {
 			rate, rateFrom = allocationRate(rateFrom, now), now
 		}
-		c.adjust(now.live, rate)
+		c.adjust(now, rate)
 		if now.at.Sub(loadFrom) >= loadInterval {
 			if loadFrom = now.at; load.ended(now.allocated) {
 				runtime.GC() // pools keep their buffers for one collection
@@ -131,22 +132,26 @@ func (c *collector) run(ctx context.Context) {
 	}
 }
 
-func (c *collector) adjust(live int64, rate float64) {
-	if percent := gcPercent(live, rate); percent != c.percent && os.Getenv("GOGC") == "" {
+func (c *collector) adjust(now heapState, rate float64) {
+	if percent := gcPercent(now.live, rate); percent != c.percent && os.Getenv("GOGC") == "" {
 		c.percent = percent
 		debug.SetGCPercent(percent)
 	}
 	if c.limit == 0 {
 		return
 	}
-	bytes, fits := runtimeLimit(c.limit, live)
+	bytes, fits := runtimeLimit(c.limit, now.live)
 	if bytes != c.bytes && os.Getenv("GOMEMLIMIT") == "" {
 		c.bytes = bytes
 		debug.SetMemoryLimit(bytes)
 	}
-	if !fits && !c.warned {
+	if fits || c.fitted.IsZero() {
+		c.fitted = now.at
+	}
+	const peakTime = 5 * loadInterval // a start reserves memory that it does not use
+	if now.at.Sub(c.fitted) > peakTime && !c.warned {
 		c.warned = true
 		c.log.Warn("keys, history and clients need more memory than the limit allows; raise it, or compact",
-			"in-use", input.FormatSize(live), "memory-limit", input.FormatSize(c.limit))
+			"in-use", input.FormatSize(now.live), "memory-limit", input.FormatSize(c.limit))
 	}
 }

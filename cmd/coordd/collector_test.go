@@ -1,8 +1,11 @@
 package main
 
 import (
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 )
 
 const mib = 1 << 20
@@ -27,6 +30,19 @@ func TestRuntimeLimit(t *testing.T) {
 	}
 	if bytes, fits := runtimeLimit(128*mib, 200*mib); bytes < 240*mib || fits {
 		t.Errorf("with large data: limit %d, fits %t", bytes, fits)
+	}
+}
+
+func TestWarnsOnceOfDataThatDoNotFit(t *testing.T) {
+	t.Setenv("GOGC", "100") // so the collector of the test stays as it is
+	t.Setenv("GOMEMLIMIT", "off")
+	var log strings.Builder
+	c := collector{limit: 128 * mib, log: slog.New(slog.NewTextHandler(&log, nil))}
+	for _, step := range []struct{ second, live, warnings int64 }{{0, 500, 0}, {3, 10, 0}, {59, 10, 0}, {60, 200, 0}, {90, 200, 1}, {120, 200, 1}} {
+		c.adjust(heapState{at: time.Unix(step.second, 0), live: step.live * mib}, 0)
+		if got := strings.Count(log.String(), "WARN"); got != int(step.warnings) {
+			t.Errorf("%d warnings after %d s, want %d", got, step.second, step.warnings)
+		}
 	}
 }
 

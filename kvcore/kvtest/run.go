@@ -60,7 +60,7 @@ type watch struct {
 func NewRun(seed uint64, path string) *Run {
 	r := &Run{Generator: Generator{Rand: rand.New(rand.NewPCG(seed, 0)), Model: NewModel(), Term: 1}, path: path}
 	// Some runs keep almost nothing in memory, so that most reads use the backend.
-	r.options = kvcore.Options{RecentEvents: r.IntN(2) * 1000, RecentBytes: 1 << 20}
+	r.options = kvcore.Options{RecentEvents: r.IntN(2) * 1000, RecentBytes: 1 << 20, SpareBytes: 8 << 10}
 	r.calm = r.IntN(3) == 0
 	r.open(backend.NewMemory())
 	r.twin = must.Get(kvcore.Open(backend.NewMemory(), kvcore.Defaults()))
