@@ -12,5 +12,5 @@ type Memory struct {
 
 // DefaultMemory returns the bounds of a node whose memory has no limit.
 func DefaultMemory() Memory {
-	return Memory{Cache: 1 << 20, ObserverLog: 64 << 20, Waiting: 64 << 20, Uncommitted: 256 << 20, Inflight: 16 << 20, Unflushed: 128 << 20}
+	return Memory{Cache: 1 << 20, ObserverLog: 64 << 20, Waiting: 256 << 20, Uncommitted: 256 << 20, Inflight: 16 << 20, Unflushed: 128 << 20}
 }
