@@ -84,10 +84,6 @@ func decodeFleet(text []byte, group string) (machines []slots.Record, err error)
 }
 
 func decodeMachine(n *yaml.Node) (r slots.Record, err error) {
-	isComplex := func(pair []*yaml.Node) bool { return pair[0].Kind != yaml.ScalarNode }
-	if n.Kind != yaml.MappingNode || slices.ContainsFunc(slices.Collect(slices.Chunk(n.Content, 2)), isComplex) {
-		return r, fmt.Errorf("line %d: this is no machine; %s", n.Line, fleetExample)
-	}
 	var fields map[string]yaml.Node
 	if err := n.Decode(&fields); err != nil { // it merges the fields of <<
 		return r, plainYAMLError(err)
@@ -126,10 +122,14 @@ func setField(r *slots.Record, key string, value *yaml.Node) (err error) {
 	return err
 }
 
-// plainYAMLError returns an error of the YAML library in one line, without its headings.
+// plainYAMLError returns an error of the YAML library in one line, without its headings and the names of types.
 func plainYAMLError(err error) error {
 	if several, ok := errors.AsType[*yaml.TypeError](err); ok {
-		return errors.New(strings.Join(several.Errors, "; "))
+		text, _, namesTypes := strings.Cut(several.Errors[0], "cannot unmarshal")
+		if namesTypes {
+			text += "this is no machine; " + fleetExample
+		}
+		return errors.New(text)
 	}
 	return errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
 }

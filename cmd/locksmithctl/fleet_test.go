@@ -37,3 +37,15 @@ func TestParseFleet(t *testing.T) {
 		}
 	}
 }
+
+func FuzzParseFleet(f *testing.F) {
+	f.Add("- &a {id: a, zone: x}\n- {<<: *a, id: b, stage: 1}\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		machines, _ := parseFleet(strings.NewReader(text), "web") // after an error there are none
+		for _, m := range machines {
+			if err := m.Check(); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

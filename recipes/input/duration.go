@@ -46,6 +46,8 @@ var (
 	termPattern = regexp.MustCompile(`^(?:([\d.,]+) ?|(?i:an?|one) )(\pL+),? ?(?:and )?`)
 	// stopwatchPattern matches 1:30 and 1:30:00.
 	stopwatchPattern = regexp.MustCompile(`^(\d+):([0-5]\d)(?::([0-5]\d))?$`)
+	// hoursAndMorePattern matches 1h30.
+	hoursAndMorePattern = regexp.MustCompile(`^\d+h\d+$`)
 	// minutesPattern matches a number of minutes that could be months.
 	minutesPattern = regexp.MustCompile(`^(\d+) ?m$`)
 )
@@ -73,6 +75,9 @@ func Duration(text string) (time.Duration, error) {
 			return 0, ambiguous(text, p[1]+"h"+p[2]+"m", p[1]+"m"+p[2]+"s")
 		}
 		cleaned = p[1] + "h" + p[2] + "m" + p[3] + "s"
+	}
+	if hoursAndMorePattern.MatchString(cleaned) {
+		return 0, ambiguous(text, cleaned+"m", cleaned+"s")
 	}
 	return sumOfTerms(text, cleaned)
 }

@@ -58,7 +58,7 @@ var durations = examples{
 	"0": "0s", "90s": "1m30s", "6m": "6m0s", "1.500s": "1.5s", "10 min": "10m0s", "7d": "168h0m0s", "1w": "168h0m0s", "1d12h": "36h0m0s",
 	"1,5h": "1h30m0s", "1h 30min": "1h30m0s", "1 Hour and 30 minutes": "1h30m0s", "an hour": "1h0m0s", "2H": "2h0m0s", "01:30:00": "1h30m0s",
 	"1 month": "720h0m0s", "1y": "8760h0m0s", "1 day, 2 hours": "26h0m0s",
-	"30": "!30s, 30m", "6M": "!6 minutes or 6 months", "1:30": "!1h30m or 1m30s", "1,500s": "!1500s or 1.5s", "1h30": "!not a duration",
+	"30": "!30s, 30m", "6M": "!6 minutes or 6 months", "1:30": "!1h30m or 1m30s", "1,500s": "!1500s or 1.5s", "1h30": "!1h30m or 1h30s",
 	"-1s": "!not a duration", "soon": "!not a duration", "300y": "!too large", "": "!empty",
 }
 

@@ -285,6 +285,8 @@ func scalar(name string, n *yaml.Node, v reflect.Value) error {
 		read, err = input.Bool(text)
 	}
 	switch {
+	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && n.Content[0].Kind == yaml.MappingNode:
+		return errors.New("{{ … }} is a variable that nothing has replaced: write its value")
 	case n.Kind != yaml.ScalarNode:
 		return fmt.Errorf("expected %s, not a list or a block", want)
 	case hidden != nil:

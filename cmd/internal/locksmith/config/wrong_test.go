@@ -63,6 +63,7 @@ func TestWrongSettings(t *testing.T) {
 		{"machine: {stage: -1}", ":1: machine.stage: -1 must be from 0 to 99"},
 		{"machine: {stage: 99999999999999999999}", ":1: machine.stage: "},
 		{"machine: {priority: -1}", ":1: machine.priority: -1 must be"},
+		{"machine:\n  group: {{ role }}", ":2: machine.group: {{ … }} is a variable that nothing has replaced"},
 		{"machine: {group: [a]}", ":1: machine.group: expected a text"},
 		{"machine: {group: \"\"}", ":1: machine.group: it is empty"},
 		{"machine: {group: \"a\\nb\"}", ":1: machine.group: "},

@@ -22,7 +22,7 @@ var typePattern = regexp.MustCompile(`\.[a-zA-Z]*$`)
 
 // Complete is Full for settings that are used much later: it leaves nginx.servce as it is, so that [IsFull] refuses it now.
 func Complete(name string) string {
-	if name == "" || typePattern.MatchString(name) {
+	if !characters.MatchString(name) || typePattern.MatchString(name) {
 		return name
 	}
 	return Full(name)
