@@ -3,7 +3,6 @@ package input
 import (
 	"fmt"
 	"math/big"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,13 +42,13 @@ func durationUnit(name string) time.Duration {
 
 var (
 	// termPattern matches the first number and unit of a duration, and what joins it to the next.
-	termPattern = regexp.MustCompile(`^(?:([\d.,]+) ?|(?i:an?|one) )(\pL+),? ?(?:and )?`)
+	termPattern = lazyRegexp(`^(?:([\d.,]+) ?|(?i:an?|one) )(\pL+),? ?(?:and )?`)
 	// stopwatchPattern matches 1:30 and 1:30:00.
-	stopwatchPattern = regexp.MustCompile(`^(\d+):([0-5]\d)(?::([0-5]\d))?$`)
+	stopwatchPattern = lazyRegexp(`^(\d+):([0-5]\d)(?::([0-5]\d))?$`)
 	// hoursAndMorePattern matches 1h30.
-	hoursAndMorePattern = regexp.MustCompile(`^\d+h\d+$`)
+	hoursAndMorePattern = lazyRegexp(`^\d+h\d+$`)
 	// minutesPattern matches a number of minutes that could be months.
-	minutesPattern = regexp.MustCompile(`^(\d+) ?m$`)
+	minutesPattern = lazyRegexp(`^(\d+) ?m$`)
 )
 
 const wantDuration = "a duration such as 30s, 90m, 12h or 7d"
@@ -70,13 +69,13 @@ func Duration(text string) (time.Duration, error) {
 		}
 		return 0, fmt.Errorf("%.60q needs a unit, such as %[2]ss, %[2]sm, %[2]sh or %[2]sd", text, cleaned)
 	}
-	if p := stopwatchPattern.FindStringSubmatch(cleaned); p != nil {
+	if p := stopwatchPattern().FindStringSubmatch(cleaned); p != nil {
 		if p[3] == "" {
 			return 0, ambiguous(text, p[1]+"h"+p[2]+"m", p[1]+"m"+p[2]+"s")
 		}
 		cleaned = p[1] + "h" + p[2] + "m" + p[3] + "s"
 	}
-	if hoursAndMorePattern.MatchString(cleaned) {
+	if hoursAndMorePattern().MatchString(cleaned) {
 		return 0, ambiguous(text, cleaned+"m", cleaned+"s")
 	}
 	return sumOfTerms(text, cleaned)
@@ -86,7 +85,7 @@ func Duration(text string) (time.Duration, error) {
 func sumOfTerms(text, rest string) (time.Duration, error) {
 	sum := new(big.Rat)
 	for rest != "" {
-		term := termPattern.FindStringSubmatch(rest)
+		term := termPattern().FindStringSubmatch(rest)
 		if term == nil {
 			return 0, invalid(text, wantDuration)
 		}
@@ -148,7 +147,7 @@ func Retention(text string) (time.Duration, error) {
 		return 0, err
 	}
 	cleaned, _ := value(text, wantDuration) // Duration has checked it
-	if p := minutesPattern.FindStringSubmatch(cleaned); p != nil && d > 0 && (d < 30*time.Minute || d%(5*time.Minute) != 0) {
+	if p := minutesPattern().FindStringSubmatch(cleaned); p != nil && d > 0 && (d < 30*time.Minute || d%(5*time.Minute) != 0) {
 		return 0, ambiguous(text, p[1]+" minutes", p[1]+" months")
 	}
 	return d, nil

@@ -10,7 +10,9 @@ package input
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
+	"sync"
 )
 
 // AmbiguousError is the error for a text that has two readings.
@@ -93,4 +95,9 @@ func Bool(text string) (bool, error) {
 		return false, nil
 	}
 	return false, invalid(text, want)
+}
+
+// lazyRegexp compiles an expression at its first use. Together they would take 270 kB of each process.
+func lazyRegexp(expression string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
 }

@@ -2,12 +2,11 @@ package input
 
 import (
 	"net/netip"
-	"regexp"
 	"strings"
 	"unicode"
 )
 
-var trailingCommentPattern = regexp.MustCompile(`\s#.*`)
+var trailingCommentPattern = lazyRegexp(`\s#.*`)
 
 // List splits a list at commas and line breaks: a,b or a, b or ["a", "b"]. Items lose the spaces and quotes around them, and
 // empty ones are left out. An item may contain spaces.
@@ -18,7 +17,7 @@ func List(text string) []string {
 // Words is [List] for items without spaces, such as addresses. Spaces and semicolons separate them too, and a # after a
 // space begins a comment.
 func Words(text string) []string {
-	text = trailingCommentPattern.ReplaceAllString(text, "")
+	text = trailingCommentPattern().ReplaceAllString(text, "")
 	return split(text, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
 }
 

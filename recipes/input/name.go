@@ -2,7 +2,6 @@ package input
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"unicode"
 )
@@ -11,8 +10,8 @@ const hasComment = "has a comment, which counts as part of the value here: put i
 
 var (
 	// placeholderPattern finds what a shell, a template or its reader should have replaced.
-	placeholderPattern = regexp.MustCompile(`\$[{(\pL_]|\{\{|\}\}|\{%|%\{|<%|^<.*>$|^\{.*\}$|^%\w+%$|^%\pL$|^@\w+@$`)
-	commentPattern     = regexp.MustCompile(`(?:^|\s)#|#\s|\s(?://|;)`)
+	placeholderPattern = lazyRegexp(`\$[{(\pL_]|\{\{|\}\}|\{%|%\{|<%|^<.*>$|^\{.*\}$|^%\w+%$|^%\pL$|^@\w+@$`)
+	commentPattern     = lazyRegexp(`(?:^|\s)#|#\s|\s(?://|;)`)
 )
 
 // CheckName reports the signs that a name is not the one that was meant: those of [CheckLiteral], and a list. Such a name is
@@ -35,9 +34,9 @@ func CheckLiteral(text string) error {
 	}
 	var problem string
 	switch {
-	case commentPattern.MatchString(text):
+	case commentPattern().MatchString(text):
 		problem = hasComment
-	case placeholderPattern.MatchString(text):
+	case placeholderPattern().MatchString(text):
 		problem = "has a variable that nothing has replaced: write its value"
 	case strings.Trim(text, quotes) != text:
 		problem = "has quotes, which count as part of the value here: leave them out"

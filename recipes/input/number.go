@@ -3,32 +3,31 @@ package input
 import (
 	"fmt"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
 )
 
 var (
 	// quantityPattern splits a text into its number and its unit.
-	quantityPattern = regexp.MustCompile(`^\+?([\d.,](?:[\d.,_'’ ]*[\d.])?(?:[eE]\+?\d\d?)?) ?(\pL*)$`)
+	quantityPattern = lazyRegexp(`^\+?([\d.,](?:[\d.,_'’ ]*[\d.])?(?:[eE]\+?\d\d?)?) ?(\pL*)$`)
 	// decimalPattern matches a number with a decimal point or comma, or without either.
-	decimalPattern = regexp.MustCompile(`^\d*[.,]?\d*(?:[eE]\+?\d\d?)?$`)
+	decimalPattern = lazyRegexp(`^\d*[.,]?\d*(?:[eE]\+?\d\d?)?$`)
 	// oneGroupPattern matches a number whose only separator may be one of thousands or of a fraction.
-	oneGroupPattern = regexp.MustCompile(`^([1-9]\d{0,2})([.,])(\d{3})$`)
+	oneGroupPattern = lazyRegexp(`^([1-9]\d{0,2})([.,])(\d{3})$`)
 	// groupedPattern matches a number with separators of thousands.
-	groupedPattern = regexp.MustCompile(`^[1-9]\d{0,2}(?:(?:,\d{3})+(?:\.\d+)?|(?:\.\d{3})+(?:,\d+)?|(?:['’ ]\d{3})+(?:[.,]\d+)?)$`)
+	groupedPattern = lazyRegexp(`^[1-9]\d{0,2}(?:(?:,\d{3})+(?:\.\d+)?|(?:\.\d{3})+(?:,\d+)?|(?:['’ ]\d{3})+(?:[.,]\d+)?)$`)
 	// basePattern matches a hexadecimal, octal or binary number as Go writes it.
-	basePattern = regexp.MustCompile(`^0(?:[xX][\da-fA-F_]+|[oO][0-7_]+|[bB][01_]+)$`)
+	basePattern = lazyRegexp(`^0(?:[xX][\da-fA-F_]+|[oO][0-7_]+|[bB][01_]+)$`)
 )
 
 // decimal returns the value of a number such as 1.5, 1,5 or 1,000,000, or nil. A leading zero has no meaning.
 func decimal(number string) *big.Rat {
 	number = strings.ReplaceAll(number, "_", "")
-	if groupedPattern.MatchString(number) {
+	if groupedPattern().MatchString(number) {
 		separator := []rune(strings.TrimLeft(number, "0123456789"))[0]
 		number = strings.ReplaceAll(number, string(separator), "")
 	}
-	if !decimalPattern.MatchString(number) {
+	if !decimalPattern().MatchString(number) {
 		return nil
 	}
 	n, _ := new(big.Rat).SetString(strings.ReplaceAll(number, ",", "."))
@@ -38,7 +37,7 @@ func decimal(number string) *big.Rat {
 // checkSeparator refuses a number such as 1,500 or 1.500 with a unit: countries differ in what it means. The first reading
 // is the English one. text is the whole value.
 func checkSeparator(text, number, unit string) error {
-	parts := oneGroupPattern.FindStringSubmatch(number)
+	parts := oneGroupPattern().FindStringSubmatch(number)
 	if parts == nil {
 		return nil
 	}
@@ -59,10 +58,10 @@ func quantity(text, want string, factor func(unit string) int64) (*big.Rat, erro
 	if err != nil {
 		return nil, err
 	}
-	if n, ok := new(big.Int).SetString(cleaned, 0); ok && basePattern.MatchString(cleaned) {
+	if n, ok := new(big.Int).SetString(cleaned, 0); ok && basePattern().MatchString(cleaned) {
 		return new(big.Rat).SetInt(n), nil
 	}
-	parts := quantityPattern.FindStringSubmatch(cleaned)
+	parts := quantityPattern().FindStringSubmatch(cleaned)
 	if parts == nil {
 		return nil, invalid(text, want)
 	}

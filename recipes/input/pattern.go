@@ -8,9 +8,9 @@ import (
 
 var (
 	// plainItemPattern matches an item of a list of names. It may have wildcards, but no other operators.
-	plainItemPattern = regexp.MustCompile(`^[\pL\d_:. *+-]+$`)
+	plainItemPattern = lazyRegexp(`^[\pL\d_:. *+-]+$`)
 	// globPattern finds a star that is meant as in a shell.
-	globPattern = regexp.MustCompile(`([\pL\d_:-])\*`)
+	globPattern = lazyRegexp(`([\pL\d_:-])\*`)
 )
 
 // Pattern compiles a regular expression that must match a whole name, like those of Prometheus. A list, such as A,B or
@@ -38,13 +38,13 @@ func CheckPattern(text string) error {
 }
 
 func secondReading(item string) string {
-	return strings.Join(strings.Fields(globPattern.ReplaceAllString(item, "$1.*")), "|")
+	return strings.Join(strings.Fields(globPattern().ReplaceAllString(item, "$1.*")), "|")
 }
 
 // itemsOf returns the items of a pattern that is a list of one or more plain items, or nil.
 func itemsOf(text string) []string {
 	items := split(text, func(r rune) bool { return strings.ContainsRune(",;|\n", r) })
-	if slices.ContainsFunc(items, func(item string) bool { return !plainItemPattern.MatchString(item) }) {
+	if slices.ContainsFunc(items, func(item string) bool { return !plainItemPattern().MatchString(item) }) {
 		return nil
 	}
 	return items

@@ -3,7 +3,6 @@ package input
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -34,14 +33,14 @@ var errSyntax = errors.New("no date or time")
 
 var (
 	// clockPattern finds 14:30, 14:30:05.123, 2am, 2:30 p.m., noon and midnight, with the T before it and a zone that touches it.
-	clockPattern = regexp.MustCompile(`(?i)(?:^| |(\d)T)(\d\d?(?::\d\d(?::\d\d(?:[.,]\d{1,9})?)?)? ?[ap]\.?m\.?|` +
+	clockPattern = lazyRegexp(`(?i)(?:^| |(\d)T)(\d\d?(?::\d\d(?::\d\d(?:[.,]\d{1,9})?)?)? ?[ap]\.?m\.?|` +
 		`\d\d?:\d\d(?::\d\d(?:[.,]\d{1,9})?)?|noon|midnight)(Z|UTC|[+-][\d:]+)?(?:[ ,]|$)`)
-	clockPartsPattern = regexp.MustCompile(`^(\d\d?)(?::([0-5]\d)(?::([0-5]\d)(?:[.,](\d{1,9}))?)?)? ?(?:([ap])\.?m\.?)?$`)
-	yearFirstPattern  = regexp.MustCompile(`^([1-9]\d{3})[-/.](\d\d?)[-/.](\d\d?)$`)
-	yearLastPattern   = regexp.MustCompile(`^(\d\d?)([-/.])(\d\d?)[-/.]([1-9]\d{3})$`)
-	dayPattern        = regexp.MustCompile(`^(0?[1-9]|[1-3]\d)(?:\.|st|nd|rd|th)?$`)
-	yearPattern       = regexp.MustCompile(`^[1-9]\d{3}$`)
-	zoneNamePattern   = regexp.MustCompile(`^[A-Za-z][\w/+-]*$`)
+	clockPartsPattern = lazyRegexp(`^(\d\d?)(?::([0-5]\d)(?::([0-5]\d)(?:[.,](\d{1,9}))?)?)? ?(?:([ap])\.?m\.?)?$`)
+	yearFirstPattern  = lazyRegexp(`^([1-9]\d{3})[-/.](\d\d?)[-/.](\d\d?)$`)
+	yearLastPattern   = lazyRegexp(`^(\d\d?)([-/.])(\d\d?)[-/.]([1-9]\d{3})$`)
+	dayPattern        = lazyRegexp(`^(0?[1-9]|[1-3]\d)(?:\.|st|nd|rd|th)?$`)
+	yearPattern       = lazyRegexp(`^[1-9]\d{3}$`)
+	zoneNamePattern   = lazyRegexp(`^[A-Za-z][\w/+-]*$`)
 )
 
 // atoi converts digits that a pattern has matched. No digits are 0.
@@ -63,7 +62,7 @@ func TimeOfDay(text string) (time.Duration, error) {
 	case "noon":
 		return 12 * time.Hour, nil
 	}
-	p := clockPartsPattern.FindStringSubmatch(cleaned)
+	p := clockPartsPattern().FindStringSubmatch(cleaned)
 	if p == nil {
 		return 0, invalid(text, want)
 	}
@@ -109,7 +108,7 @@ func abbreviates(short, name string) bool {
 // scanStamp finds the parts of a date and time, in any order.
 func scanStamp(text string) (*stamp, error) {
 	s, rest := &stamp{text: text}, text
-	if p := clockPattern.FindStringSubmatch(text); p != nil {
+	if p := clockPattern().FindStringSubmatch(text); p != nil {
 		var err error
 		if s.clock, err = TimeOfDay(p[2]); err != nil {
 			return nil, err
@@ -148,14 +147,14 @@ func (s *stamp) add(word string) error {
 		s.weekday, s.hasWeekday = weekday, true
 	case monthOf(word) != 0 && s.month == 0:
 		s.month = monthOf(word)
-	case dayPattern.MatchString(lower) && s.day == 0:
-		s.day = atoi(dayPattern.FindStringSubmatch(lower)[1])
-	case yearPattern.MatchString(word) && s.year == 0:
+	case dayPattern().MatchString(lower) && s.day == 0:
+		s.day = atoi(dayPattern().FindStringSubmatch(lower)[1])
+	case yearPattern().MatchString(word) && s.year == 0:
 		s.year = atoi(word)
 	case isDays, isWeekday, side != 0:
 		return errSyntax
-	case offsetPattern.MatchString(s.zone) && word == strings.ToUpper(word) && zoneNamePattern.MatchString(word): // +0100 CET
-	case s.zone == "" && (s.hasClock || s.month != 0 || s.hasDays) && (offsetPattern.MatchString(word) || zoneNamePattern.MatchString(word)):
+	case offsetPattern().MatchString(s.zone) && word == strings.ToUpper(word) && zoneNamePattern().MatchString(word): // +0100 CET
+	case s.zone == "" && (s.hasClock || s.month != 0 || s.hasDays) && (offsetPattern().MatchString(word) || zoneNamePattern().MatchString(word)):
 		s.zone = word
 	case s.year == 0 && s.month == 0 && s.day == 0:
 		return s.addDate(word)
@@ -167,11 +166,11 @@ func (s *stamp) add(word string) error {
 
 // addDate takes a date in digits: 2026-12-26, 26.12.2026, 26/12/2026 or 12/26/2026.
 func (s *stamp) addDate(word string) error {
-	if p := yearFirstPattern.FindStringSubmatch(word); p != nil {
+	if p := yearFirstPattern().FindStringSubmatch(word); p != nil {
 		s.year, s.month, s.day = atoi(p[1]), time.Month(atoi(p[2])), atoi(p[3])
 		return nil
 	}
-	p := yearLastPattern.FindStringSubmatch(word)
+	p := yearLastPattern().FindStringSubmatch(word)
 	if p == nil {
 		return errSyntax
 	}

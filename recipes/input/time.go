@@ -3,7 +3,6 @@ package input
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -48,7 +47,7 @@ func End(text string, begins, now time.Time) (time.Time, error) {
 	if d, err := Duration(text); err == nil {
 		return begins.Add(d), nil
 	}
-	if !nowWordPattern.MatchString(text) {
+	if !nowWordPattern().MatchString(text) {
 		return Future(text, begins.In(now.Location()))
 	}
 	t, err := Future(text, now)
@@ -102,15 +101,15 @@ func FormatTime(t time.Time) string {
 }
 
 var (
-	agoPattern     = regexp.MustCompile(`^(?:(?i:now) ?)?- ?(.+)$|^(.+) (?i:ago)$`)
-	fromNowPattern = regexp.MustCompile(`^(?:(?:(?i:now) ?)?\+ ?|(?i:in) )(.+)$|^(.+) (?i:from now)$`)
-	nowWordPattern = regexp.MustCompile(`(?i)\b(?:now|in|today|tomorrow)\b`)
-	unixPattern    = regexp.MustCompile(`^(?:@\d{1,11}|1\d{9})$`)
+	agoPattern     = lazyRegexp(`^(?:(?i:now) ?)?- ?(.+)$|^(.+) (?i:ago)$`)
+	fromNowPattern = lazyRegexp(`^(?:(?:(?i:now) ?)?\+ ?|(?i:in) )(.+)$|^(.+) (?i:from now)$`)
+	nowWordPattern = lazyRegexp(`(?i)\b(?:now|in|today|tomorrow)\b`)
+	unixPattern    = lazyRegexp(`^(?:@\d{1,11}|1\d{9})$`)
 )
 
 // unixTime reads the seconds since 1970, as date +%s prints them.
 func unixTime(text string) (_ time.Time, ok bool) {
-	if !unixPattern.MatchString(text) {
+	if !unixPattern().MatchString(text) {
 		return time.Time{}, false
 	}
 	seconds, err := strconv.ParseInt(strings.TrimPrefix(text, "@"), 10, 64)
@@ -135,9 +134,9 @@ func moment(text string, now time.Time, dir direction, want string) (time.Time, 
 	if !errors.Is(err, errSyntax) {
 		return time.Time{}, err
 	}
-	if p := agoPattern.FindStringSubmatch(cleaned); p != nil {
+	if p := agoPattern().FindStringSubmatch(cleaned); p != nil {
 		cleaned, dir = p[1]+p[2], past
-	} else if p := fromNowPattern.FindStringSubmatch(cleaned); p != nil {
+	} else if p := fromNowPattern().FindStringSubmatch(cleaned); p != nil {
 		cleaned, dir = p[1]+p[2], future
 	}
 	d, err := Duration(cleaned)

@@ -1,7 +1,6 @@
 package input
 
 import (
-	"regexp"
 	"slices"
 	"sort"
 	"strings"
@@ -9,7 +8,7 @@ import (
 )
 
 // offsetPattern matches +01:00, -0500, +04 and UTC+2.
-var offsetPattern = regexp.MustCompile(`^(?i:UTC|GMT)?([+-])([01]?\d)(?::?([0-5]\d))?$`)
+var offsetPattern = lazyRegexp(`^(?i:UTC|GMT)?([+-])([01]?\d)(?::?([0-5]\d))?$`)
 
 // abbreviations has the offsets of common abbreviations that are no IANA names. Some have two meanings.
 var abbreviations = map[string][]string{
@@ -37,7 +36,7 @@ func zoneAt(name string, wall time.Time, local *time.Location) (*time.Location, 
 	if name == "" {
 		return local, nil
 	}
-	if p := offsetPattern.FindStringSubmatch(name); p != nil {
+	if p := offsetPattern().FindStringSubmatch(name); p != nil {
 		return time.FixedZone("", atoi(p[1]+"60")*(atoi(p[2])*60+atoi(p[3]))), nil
 	}
 	named, err := Zone(name)
