@@ -114,7 +114,8 @@ func TestFuture(t *testing.T) {
 		"2h": "2026-10-24 12:00:00", "in 2 hours": "2026-10-24 12:00:00", "13:00": "2026-10-24 11:00:00", "4am": "2026-10-25 03:00:00",
 		"tomorrow noon": "2026-10-25 11:00:00", "sat 02:00": "2026-10-31 01:00:00", "02:30 UTC": "2026-10-25 02:30:00",
 		"02:00 America/New_York": "2026-10-25 06:00:00", "Jan 2": "2027-01-01 23:00:00",
-		"02:30": "!twice", "2027-03-28 02:30": "!skip", "now": "!not after", "yesterday": "!not after", "1h ago": "!not after",
+		"01:00-05:00": "!a range", "sat 10pm-2": "!a range", "2027-01-02T01:00-05:00": "2027-01-02 06:00:00",
+		"sat midnight": "!the beginning or the end", "02:30": "!twice", "2027-03-28 02:30": "!skip", "now": "!not after", "yesterday": "!not after", "1h ago": "!not after",
 	})
 }
 
@@ -147,7 +148,7 @@ func TestPattern(t *testing.T) {
 	}
 	check(t, matches(Pattern), examples{
 		"Disk": "Disk", "Disk|Down": "Disk,Down", "Disk, Down": "Disk,Down", `["Disk", "Down"]`: "Disk,Down", "Disk | Down": "Disk,Down",
-		"DiskF.*,Down": "DiskFull,Down", "D.{2,3}": "Disk,Down", "Disk Down": "Disk Down", "Disk*": "Disk", "(": "!missing closing",
+		"/D.wn/": "Down", "DiskF.*,Down": "DiskFull,Down", "D.{2,3}": "Disk,Down", "Disk Down": "Disk Down", "Disk*": "Disk", "(": "!missing closing",
 	})
 	check(t, matches(WidePattern), examples{"Disk Down": "Disk,Down,Disk Down", "DiskF*": "Disk,DiskFull"})
 	check(t, func(text string) (string, error) { return "fine", CheckPattern(text) }, examples{

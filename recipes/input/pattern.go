@@ -41,8 +41,11 @@ func secondReading(item string) string {
 	return strings.Join(strings.Fields(globPattern().ReplaceAllString(item, "$1.*")), "|")
 }
 
-// itemsOf returns the items of a pattern that is a list of one or more plain items, or nil.
+// itemsOf returns the items of a pattern that is a list of one or more plain items, the expression in /…/, or nil.
 func itemsOf(text string) []string {
+	if len(text) > 2 && text[0] == '/' && strings.HasSuffix(text, "/") { // as in JavaScript and Grafana
+		return []string{text[1 : len(text)-1]}
+	}
 	items := split(text, func(r rune) bool { return strings.ContainsRune(",;|\n", r) })
 	if slices.ContainsFunc(items, func(item string) bool { return !plainItemPattern().MatchString(item) }) {
 		return nil

@@ -113,6 +113,10 @@ func scanStamp(text string) (*stamp, error) {
 		if s.clock, err = TimeOfDay(p[2]); err != nil {
 			return nil, err
 		}
+		// Only a time with a T or with seconds is that of a program. People write a range like this.
+		if strings.HasPrefix(p[3], "-") && p[1] == "" && strings.Count(p[2], ":") < 2 {
+			return nil, fmt.Errorf("%.60q can be a range, or a time with an offset: give one time, %s or '%[2]s UTC%s'", text, p[2], p[3])
+		}
 		s.hasClock = true
 		rest = strings.Replace(text, p[0], p[1]+" "+p[3]+" ", 1)
 	}
@@ -127,6 +131,8 @@ func scanStamp(text string) (*stamp, error) {
 		s.hasDays && (hasDate || s.hasWeekday), s.side != 0 && (hasDate || !s.hasWeekday),
 		!hasDate && !s.hasDays && !s.hasWeekday && !s.hasClock:
 		return nil, errSyntax
+	case (hasDate || s.hasDays || s.hasWeekday) && strings.Contains(strings.ToLower(text), "midnight"):
+		return nil, fmt.Errorf("%.60q can mean the beginning or the end of that day: write 00:00 with the day that begins then", text)
 	}
 	return s, nil
 }
