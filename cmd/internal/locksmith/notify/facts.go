@@ -78,9 +78,12 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 	}
 }
 
+// nameOf returns the name of the fact that a machine has a problem.
+func nameOf(p *report.Problem) string { return string(p.Kind) + p.Step }
+
 func (f *findings) addProblem(p *report.Problem) {
 	if !f.inRollout[machineOf(p.ID, p.Hostname)] {
-		f.add(machineScope(p.Kind, p.ID, p.Hostname), string(p.Kind), f.event(machineKind(p.Kind), "", "", *p))
+		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(p), f.event(machineKind(p.Kind), "", "", *p))
 	}
 }
 
@@ -151,8 +154,8 @@ func (f *findings) addTargets(r *report.Report) {
 	for _, p := range r.Problems {
 		key := machineOf(p.ID, p.Hostname)
 		if attempt, isTarget := attempts[key]; isTarget {
-			f.add(rolloutScope(r.ID), digest(key.id, key.hostname, string(p.Kind), fmt.Sprint(attempt)), f.event(machineKind(p.Kind), r.ID, "", p))
-			f.add(machineScope(p.Kind, p.ID, p.Hostname), string(p.Kind), nil)
+			f.add(rolloutScope(r.ID), digest(key.id, key.hostname, nameOf(&p), fmt.Sprint(attempt)), f.event(machineKind(p.Kind), r.ID, "", p))
+			f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(&p), nil)
 		}
 	}
 }

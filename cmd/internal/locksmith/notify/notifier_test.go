@@ -43,15 +43,16 @@ func TestNotifier(t *testing.T) {
 	}
 	t.Cleanup(func() { client.Close() })
 	for name, test := range map[string]func(*world){
-		"each problem is told once":        testProblems,
-		"a failure between two rounds":     testShortFailure,
-		"a rollout with three problems":    testRollout,
-		"scheduled, canceled and old ones": testOtherRollouts,
-		"an agent has yet to see a cancel": testSlowToLeave,
-		"the webhook fails":                testFailingWebhook,
-		"a sent event cannot be recorded":  testUnrecorded,
-		"a group without a notifier":       testOrphans,
-		"many machines":                    testManyMachines,
+		"each problem is told once":          testProblems,
+		"a failure between two rounds":       testShortFailure,
+		"a rollout with three problems":      testRollout,
+		"scheduled, canceled and old ones":   testOtherRollouts,
+		"an agent has yet to see a cancel":   testSlowToLeave,
+		"the webhook fails":                  testFailingWebhook,
+		"a sent event cannot be recorded":    testUnrecorded,
+		"a group without a notifier":         testOrphans,
+		"stuck in one step, then in another": testStuckAgain,
+		"many machines":                      testManyMachines,
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := &world{T: t, client: client, now: time.Now(), status: http.StatusOK}
@@ -262,6 +263,21 @@ func testRollout(w *world) {
 	testenv.Must(w, store.Skip(w.Context(), v, named("drain", "lost", "off"), rollout.Decision{By: "ann", At: w.now}))
 	w.expect(n, "rollout_done 1 of 4 done, 3 skipped") // and not their problems once more
 	w.expect(n)
+}
+
+func testStuckAgain(w *world) {
+	n := w.notifier("web")
+	w.alive("slow", slots.Status{State: "idle"})
+	v := w.start(rollout.Request{})
+	w.expect(n, "rollout_started")
+	w.progress(v, "slow", 1, rollout.Draining, "")
+	w.now = w.now.Add(time.Hour)
+	w.expect(n, "machine_stuck slow: it has been draining")
+	w.expect(n, "rollout_stuck")
+	w.goDown("slow")
+	w.progress(v, "slow", 1, rollout.Down, "")
+	w.now = w.now.Add(time.Hour)
+	w.expect(n, "machine_stuck slow: it has not come back")
 }
 
 func testOtherRollouts(w *world) {

@@ -50,7 +50,7 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 	case 0:
 		warnings = append(warnings, "nobody gets a message: no agent has a webhook")
 	case 1:
-		warnings = append(warnings, "only "+senders[0]+" has a webhook: nobody gets a message while it is down")
+		warnings = append(warnings, "only "+senders[0]+" sends this group's messages: give a second agent the webhook")
 	}
 	return warnings
 }

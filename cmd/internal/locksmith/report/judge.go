@@ -238,7 +238,12 @@ func (j *judge) diagnoseStep(m *Machine) *Problem {
 		return nil
 	}
 	why := withReasons(fmt.Sprintf("it has been %s for more than %s", m.State, Duration(j.stuckAfter)), m.Why)
-	return &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Why: why, Since: limit}
+	return &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Why: why, Since: limit, Step: stepOf(m)}
+}
+
+// stepOf returns the phase that the slot of an active machine has, or would have.
+func stepOf(m *Machine) string {
+	return string(map[rollout.State]slots.Phase{rollout.Draining: slots.Draining, rollout.Down: slots.Rebooting, rollout.Checking: slots.Verifying}[m.State])
 }
 
 // diagnoseWait finds a machine that will not ask for a slot.
@@ -254,6 +259,8 @@ func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.
 		p.Why = withReasons("it has been blocked for more than "+Duration(j.stuckAfter), progress.Why)
 	case seen.Standing == plan.Silent && !j.monitored:
 		p.Kind, p.Why = KindMissing, "its agent does not respond, nor does any other"
+	case seen.State == agentFailed && (isRecovering(seen) || !j.Now.After(progress.Waiting.Add(j.stuckAfter))): // the latter after a retry
+		return nil
 	case seen.State == agentFailed && j.Unit == "":
 		p.Why = withReasons("it is not healthy since an earlier reboot", seen.Why...)
 	case seen.Standing == plan.Settled && progress.Waiting.IsZero() && m.Attempt == 1:
@@ -331,7 +338,7 @@ func (j *judge) awaitOthers() (all []awaited) {
 			continue
 		}
 		p := Diagnose(j.Group, &j.plan.Machines[i], j.stuckAfter, j.Now)
-		if limit := m.Since.Add(j.stuckAfter); m.Failed && !m.IsAbsent() && j.Now.After(limit) {
+		if limit := m.Since.Add(j.stuckAfter); m.Failed && !m.IsAbsent() && !isRecovering(&m) && j.Now.After(limit) {
 			p = &Problem{
 				Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit,
 				Why:    withReasons("later stages wait until it passes its health checks, or has their stage", m.Why...),

@@ -33,6 +33,7 @@ type Problem struct {
 	Why      string    `json:"why"`
 	Since    time.Time `json:"since,omitzero"` // zero if that is unknown
 	Advice   []Advice  `json:"advice,omitempty"`
+	Step     string    `json:"-"` // in which the machine is stuck. To get stuck in another one is news
 }
 
 // Name returns the machine's host name or id, or "" if the problem is the group's.
@@ -51,6 +52,11 @@ const (
 	agentBackingOff = "backing off"
 	agentFailed     = "failed"
 )
+
+// isRecovering reports whether a machine that has failed only waits for health.stable_for.
+func isRecovering(m *plan.Machine) bool {
+	return slices.ContainsFunc(m.Why, func(why string) bool { return strings.HasPrefix(why, "all checks pass") })
+}
 
 // Diagnose returns why a machine of a group needs a person, or nil. It needs no rollout. stuckAfter is how long one step may take.
 func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
@@ -101,6 +107,9 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 		p.Why = "it has a slot, and its agent does not respond"
 	default:
 		p.Why = withReasons(fmt.Sprintf("its slot has been in phase %s for more than %s", r.Phase, limit), r.Note)
+	}
+	if p.Kind == KindStuck {
+		p.Step = string(r.Phase)
 	}
 	return p
 }

@@ -213,6 +213,13 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.leaveOut("canary")
 			f.want(f.after(late), report.Stuck, "canary stuck|health checks")
 		},
+		"a failed machine that recovers": func(f *fleet) {
+			f.agent("canary", func(s *slots.Status) {
+				s.State, s.Blocked = agent.Failed.String(), []string{"all checks pass; they must pass for 10s"}
+			})
+			f.start(rollout.Request{Names: []string{"canary"}})
+			f.want(f.after(late), report.Running)
+		},
 		"a blocked canary outside the rollout": func(f *fleet) {
 			f.start(rollout.Request{})
 			f.kept("canary", agent.Blocked.String(), "an inhibitor", time.Time{})
