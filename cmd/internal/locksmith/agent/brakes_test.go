@@ -239,3 +239,15 @@ func TestUndrainThatKeepsFailing(t *testing.T) {
 		w.phases()
 	})
 }
+
+// TestBackOffIsShown: the reason of a machine that backs off is not a present one.
+func TestBackOffIsShown(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.toLastMoment()
+		w.machine.blocks = inhibited
+		w.steps(GivingUp, BackingOff)
+		if why := strings.Join(w.agent.status().Blocked, "; "); !strings.Contains(why, "ended the last attempt; the next is at") {
+			t.Errorf("the status says %q", why)
+		}
+	})
+}

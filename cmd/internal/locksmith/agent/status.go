@@ -51,6 +51,9 @@ func (a *Agent) status() slots.Status {
 	if a.state != Idle {
 		s.Blocked = slices.Clone(a.why)
 	}
+	if a.state == BackingOff { // its reason may be gone by now
+		s.Blocked = append(s.Blocked, "that ended the last attempt; the next is at "+a.until.UTC().Format("15:04:05 UTC")+" (reboot.back_off)")
+	}
 	if a.stepError != "" {
 		s.Blocked = append(s.Blocked, "a step failed and is retried: "+a.stepError)
 	}
