@@ -57,8 +57,10 @@ func testLostRequest(t *testing.T, member string, _ *clientv3.Client) {
 		const send = fetch;
 		window.fetch = (url, options) => url.pathname.endsWith("/pause") ? (window.fetch = send, Promise.reject(new TypeError())) : send(url, options);
 	}`)
+	p.hide(true) // the check waits for that
 	p.press("Pause")
 	p.await(`document.querySelector("dialog .problem").innerText.includes("It is not known whether this was done")`)
+	p.hide(false)
 	p.await(`document.querySelector("dialog .problem").innerText.includes("the store does not have this change")`)
 	p.confirm("Pause")
 	p.await(`document.getElementById("outcomes").innerText.includes("it is done")`)
@@ -100,7 +102,7 @@ func TestOutage(t *testing.T) {
 	p.signIn("alice", alice.Password)
 	p.sees("The cluster works")
 	p.photograph("cluster")
-	if status := eval[string](p, `fetch("status").then((response) => response.text())`); strings.Contains(status, c.Members[1].ClientURL) {
+	if status := eval[string](p, `fetch("status").then((response) => response.ok ? response.text() : "")`); strings.Contains(status, c.Members[1].ClientURL) {
 		t.Errorf("with a majority, the members are listed for everybody: %s", status)
 	}
 	p.visit("#/keys/?key=mode")

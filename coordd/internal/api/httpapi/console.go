@@ -46,11 +46,7 @@ func (h *healthHandler) consoleStatus(w http.ResponseWriter, r *http.Request) {
 			return // a client that hangs up must not get the list
 		}
 		code = http.StatusServiceUnavailable
-		for _, m := range h.Members().GetMembers() {
-			answer.Members = append(answer.Members, consoleMember{
-				Name: m.GetName(), ClientURLs: m.GetClientUrls(), Learner: m.GetIsLearner(), Answered: m.GetAnswered(), Asked: m.GetId() == h.MemberID,
-			})
-		}
+		answer.Members = h.consoleMembers()
 	}
 	digest := sha256.New()
 	for _, m := range h.Store.Members() {
@@ -59,6 +55,19 @@ func (h *healthHandler) consoleStatus(w http.ResponseWriter, r *http.Request) {
 	answer.Membership = fmt.Sprintf("%.8x", digest.Sum(nil))
 	w.Header().Set("Cache-Control", "no-store")
 	writeJSON(w, code, "application/json", answer)
+}
+
+// consoleMembers returns no members on a proxy, whose clients are to stay with it.
+func (h *healthHandler) consoleMembers() (all []consoleMember) {
+	if h.ProxyURL != "" {
+		return nil
+	}
+	for _, m := range h.Members().GetMembers() {
+		all = append(all, consoleMember{
+			Name: m.GetName(), ClientURLs: m.GetClientUrls(), Learner: m.GetIsLearner(), Answered: m.GetAnswered(), Asked: m.GetId() == h.MemberID,
+		})
+	}
+	return all
 }
 
 func parseField(w http.ResponseWriter, r *http.Request) {
