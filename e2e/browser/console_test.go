@@ -22,7 +22,7 @@ func TestConsole(t *testing.T) {
 		{"text", testText}, {"edit", testEdit}, {"place", testPlace}, {"sizes", testSizes}, {"history", testHistory},
 		{"restore", testRestore}, {"json", testJSON}, {"search", testSearch}, {"files", testFiles}, {"space", testSpace},
 		{"bytes", testUnchangedBytes}, {"names", testNames}, {"windows", testWindowsFiles}, {"fields", testFields},
-		{"lost request", testLostRequest}, {"cluster pause", testClusterPause},
+		{"lost request", testLostRequest}, {"slow member", testSlowMember}, {"cluster pause", testClusterPause},
 		{"locks", testLocks}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
 		{"rollouts", testRollouts}, {"large rollout", testLargeRollout},
 		{"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},

@@ -66,6 +66,17 @@ func testLostRequest(t *testing.T, member string, _ *clientv3.Client) {
 	p.await(`document.getElementById("outcomes").innerText.includes("it is done")`)
 }
 
+// testSlowMember checks that the page stops saying "Connected" before it gives up on its member.
+func testSlowMember(t *testing.T, member string, _ *clientv3.Client) {
+	p := open(t, member, "#/live/")
+	p.awaitCurrent()
+	eval[any](p, `{
+		window.fetch = () => new Promise(() => {});
+		import("./state.js").then(({checkMember}) => void checkMember());
+	}`)
+	p.sees("Waiting for the member…")
+}
+
 // TestOutage uses a cluster with a secret through coordctl console, while it loses its majority and gets it back.
 func TestOutage(t *testing.T) {
 	t.Parallel()

@@ -13,9 +13,11 @@ import {clock, since} from "./format.js";
 import {diagnosis, findMembers, otherMembers, survey} from "./outage.js";
 
 const probeMillis = 5000; // between two questions whether the member still reaches the others
+const lateMillis = 2000; // after which a question without an answer shows
 
 let stream; // of the screen: {path, alone, heard, version, problem}
 let cutOff; // why the last probe has failed
+let isLate = false; // a probe has no answer yet
 let confirmed; // when the screen was last known to be current
 let scope; // of the address that is shown: {ended, pieces, draw}
 
@@ -174,7 +176,7 @@ function trouble() {
 function judge() {
   const why = trouble();
   const main = document.getElementById("main");
-  const isCurrent = !why && stream?.heard && !stream.problem;
+  const isCurrent = !why && !isLate && stream?.heard && !stream.problem;
   if (isCurrent) confirmed = new Date();
   main.toggleAttribute("data-old", Boolean(why));
   if (why) fade(main);
@@ -184,7 +186,7 @@ function judge() {
       : "This member cannot tell how things are."),
     why.code !== 16 && account));
   render(document.getElementById("status"), why ? el("span", {class: "bad"}, why.message, why.code !== 16 && " Trying again…")
-    : isCurrent && el("span", {class: "good"}, "Connected"));
+    : isLate ? el("span", {class: "warn"}, "Waiting for the member…") : isCurrent && el("span", {class: "good"}, "Connected"));
   const signIn = document.getElementById("outage"); // its question covers the screen
   if (signIn) render(signIn, cutOff && el("div", {class: "summary bad"}, el("p", {}, cutOff.message, " Nobody can sign in here until it does."), account));
 }
@@ -192,7 +194,13 @@ function judge() {
 // checkMember finds out what no stream tells: that the member hangs, or that it has lost the others and knows only the past.
 export async function checkMember() {
   if (!stream && !isSigningIn() || document.hidden) return;
+  const timer = setTimeout(() => {
+    isLate = true;
+    judge();
+  }, lateMillis);
   const status = await survey();
+  clearTimeout(timer);
+  isLate = false;
   cutOff = status.state === "ready" ? null
     : Object.assign(new Refusal(14, status.state === "alone" ? "This member does not reach a majority." : "This member does not answer."), {status});
   redraw(); // also because times on the screen have grown
