@@ -114,6 +114,8 @@ func (s *Schedule) compile(also ...window.Blackout) (*window.Schedule, error) {
 var (
 	windowPattern   = regexp.MustCompile(`^(.*(?:\d:\d\d|\d ?(?i:[ap]m)|(?i:noon|midnight))) +(\d.*?) +(\pL\S*)$`)
 	blackoutPattern = regexp.MustCompile(`^(\d.*?) *(?:\.\.| to ) *(\d\S*(?: +\d[\d:]*(?: ?(?i:[ap]m))?)?) +(\pL\S*)(?: +(.*))?$`)
+	// misplacedPattern matches a reason that begins with a time or an offset, or has another blackout.
+	misplacedPattern = regexp.MustCompile(`^(?:[+-] ?\d|\d\d?(?::\d\d| ?(?i:[ap]m)\b))|\d[-./]\d+[-./]\d.*(?:\.\.| to ) *\d`)
 )
 
 func parseWindow(text string) (w window.Window, err error) {
@@ -132,6 +134,9 @@ func parseBlackout(text string) (b window.Blackout, err error) {
 	parts, err := match(blackoutPattern, text, "FROM..TO, time zone and reason if any, such as '2026-12-20..2027-01-02 Europe/Berlin holidays'")
 	if err != nil {
 		return b, err
+	}
+	if misplacedPattern.MatchString(parts[4]) {
+		return b, fmt.Errorf("%q would be only the reason: give each blackout by itself, and times before the time zone", parts[4])
 	}
 	b = window.Blackout{From: parts[1], To: parts[2], Zone: parts[3], Reason: parts[4]}
 	return b, checkAlone(window.Config{Blackouts: []window.Blackout{b}})

@@ -24,16 +24,18 @@ func TestScheduleTexts(t *testing.T) {
 		"2026-12-18 11:00 .. 2026-12-18 18:30 UTC":       "blackout until Fri 2026-12-18 18:30 UTC",
 		"2026-12-19T00:00:00+01:00..2026-12-20 UTC 1..2": "may start until Fri 2026-12-18 23:00",
 
-		"Sat 02:00 3h":                    "invalid policy: window \"Sat 02:00 3h\": write days if any, start, length and time zone",
-		"Sat 02:00 3h Local":              "zone: \"Local\" is not a time zone",
-		"Caturday 02:00 3h UTC":           "is not a day",
-		"25:00 3h UTC":                    "is not a time of day",
-		"02:00 3 UTC":                     "needs a unit",
-		"02:00 200h UTC":                  "length: 200h0m0s must be",
-		"2026-12-20..2027-01-02":          "write FROM..TO, time zone",
-		"2026-12-20..2027-01-02 holidays": "\"holidays\" is not a time zone",
-		"2027-12-20..2027-01-02 UTC":      "must be after from",
-		"2026-12-20..2027-01-02 UTC a\nb": "a line break",
+		"Sat 02:00 3h":                     "invalid policy: window \"Sat 02:00 3h\": write days if any, start, length and time zone",
+		"Sat 02:00 3h Local":               "zone: \"Local\" is not a time zone",
+		"Caturday 02:00 3h UTC":            "is not a day",
+		"25:00 3h UTC":                     "is not a time of day",
+		"02:00 3 UTC":                      "needs a unit",
+		"02:00 200h UTC":                   "length: 200h0m0s must be",
+		"2026-12-20..2027-01-02":           "write FROM..TO, time zone",
+		"2026-12-20..2026-12-27 UTC 18:00": "only the reason",
+		"2026-12-01..2026-12-02 UTC audit, 2026-12-24..2027-01-02 UTC holidays": "only the reason",
+		"2026-12-20..2027-01-02 holidays":                                       "\"holidays\" is not a time zone",
+		"2027-12-20..2027-01-02 UTC":                                            "must be after from",
+		"2026-12-20..2027-01-02 UTC a\nb":                                       "a line break",
 	} {
 		s := Schedule{Windows: []string{text}}
 		if strings.HasPrefix(text, "202") {
