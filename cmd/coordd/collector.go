@@ -150,8 +150,9 @@ func (c *collector) adjust(now heapState, rate float64) {
 	}
 	const peakTime = 5 * loadInterval // a start reserves memory that it does not use
 	if now.at.Sub(c.fitted) > peakTime && !c.warned {
+		const mib = 1 << 20
 		c.warned = true
 		c.log.Warn("keys, history and clients need more memory than the limit allows; raise it, or compact",
-			"in-use", input.FormatSize(now.live), "memory-limit", input.FormatSize(c.limit))
+			"needed", input.FormatSize((bytes+mib-1)/mib*mib), "memory-limit", input.FormatSize(c.limit))
 	}
 }

@@ -44,6 +44,9 @@ func TestWarnsOnceOfDataThatDoNotFit(t *testing.T) {
 			t.Errorf("%d warnings after %d s, want %d", got, step.second, step.warnings)
 		}
 	}
+	if want := "needed=258MiB memory-limit=128MiB"; !strings.Contains(log.String(), want) {
+		t.Errorf("the warning %q lacks %q", log.String(), want)
+	}
 }
 
 // Memory is given back once after the start and after each load, and never while a load goes on.

@@ -121,7 +121,7 @@ func bindUsers(f *pflag.FlagSet, cfg *settings) {
 }
 
 func bindLimits(f *pflag.FlagSet, cfg *settings) {
-	f.Var((*memoryLimit)(&cfg.MemoryLimit), "memory-limit", "memory that this member may use, such as 128MiB; its buffers shrink to fit (default: the limit of its container or unit, if any)")
+	f.Var((*memoryLimit)(&cfg.MemoryLimit), "memory-limit", "memory that this member may use, such as 128MiB, at least 32MiB; its buffers shrink to fit (default: the limit of its container or unit, if any)")
 	f.IntVar(&cfg.MaxTxnOps, "max-txn-ops", cfg.MaxTxnOps, "maximum number of operations in one branch of a transaction")
 	f.IntVar(&cfg.MaxRequestBytes, "max-request-bytes", cfg.MaxRequestBytes, "maximum size of a request")
 	f.Uint32Var(&cfg.MaxConcurrentStreams, "max-concurrent-streams", cfg.MaxConcurrentStreams, "maximum number of streams per client connection")
