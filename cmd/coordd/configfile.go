@@ -43,6 +43,13 @@ func readConfigFile(path string, flags *pflag.FlagSet) (err error) {
 	if err := setAll(settings, flags, path, ""); err != nil {
 		return fmt.Errorf("--config-file %s: %w", path, err)
 	}
+	warnings, err := surprisesIn(text, flags)
+	if err != nil {
+		return fmt.Errorf("--config-file %s: %w", path, err)
+	}
+	for _, warning := range warnings {
+		fmt.Fprintf(os.Stderr, "Warning: %s: %s\n", path, warning)
+	}
 	return nil
 }
 
