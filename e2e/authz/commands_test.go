@@ -40,6 +40,7 @@ var commands = []command{
 	{"app", "coordctl undo app/ --prefix --rev 1 --dry-run", outcome{}},
 	{"app", "coordctl du app/", outcome{}},
 	{"root", "coordctl limit other/ --keys 1000", outcome{}},
+	{"root", "coordctl retention 7d", outcome{}},
 	{"app", "coordctl lease grant 600", outcome{}},
 	{"app", "coordctl lease keep-alive --once $id", outcome{}},
 	{"app", "coordctl lease timetolive $id --keys", outcome{}},

@@ -219,7 +219,7 @@ func (s site) testRenew(t *testing.T) {
 	harness.Must(t, os.CopyFS(folder+"-copy", os.DirFS(folder)))
 	s.Coordctl(t, "credentials", "renew", "renewed")
 	harness.Put(t, client, "/renewed/x", "a running program follows")
-	s.expect(t, "! coordctl --credentials renewed-copy get /renewed/x", "authentication failed", "another password")
+	s.expect(t, "! coordctl --credentials renewed-copy get /renewed/x", "authentication failed", "its password has changed")
 }
 
 func (s site) testDeletedUser(t *testing.T) {
