@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // fill puts n keys below a prefix.
@@ -102,7 +102,7 @@ func (s *siege) postUnread(t *testing.T, n int, path, body string) (conns []net.
 	t.Helper()
 	for range n {
 		conn := dial(t, s.address())
-		harness.Must(t, conn.(*net.TCPConn).SetReadBuffer(4<<10))
+		testenv.Must(t, conn.(*net.TCPConn).SetReadBuffer(4<<10))
 		conns = append(conns, conn)
 		fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", path, len(body), body)
 	}

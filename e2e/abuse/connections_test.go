@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestConnections opens many connections that are idle, incomplete or short.
@@ -54,7 +54,7 @@ func TestConnections(t *testing.T) {
 					t.Fatal(err)
 				}
 				sendUnchecked(conn, http2.ClientPreface)
-				harness.Must(t, conn.(*net.TCPConn).SetLinger(0))
+				testenv.Must(t, conn.(*net.TCPConn).SetLinger(0))
 				conn.Close()
 			}
 			return func() {}

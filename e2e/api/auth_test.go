@@ -7,9 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/calls"
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -18,6 +15,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/e2e/internal/calls"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // authSide is one of the compared servers, with its tokens.
@@ -98,7 +100,7 @@ func (s *authSide) call(t *testing.T, step authStep) string {
 		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
 	}
 	method, err := calls.Find("etcdserverpb." + step.method)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	response, err := calls.Invoke(ctx, s.conn, method, step.request, nil)
 	if err != nil {
 		return fmt.Sprintf("%s: %s", status.Code(err), status.Convert(err).Message())

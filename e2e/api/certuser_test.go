@@ -8,10 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // certSide is a member that identifies its clients by their certificates.
@@ -116,7 +118,7 @@ func TestGatewayIgnoresCertificates(t *testing.T) {
 	web := harness.NewHTTPClient(t, &http.Transport{TLSClientConfig: root})
 	isServed := func(header http.Header) bool {
 		r, err := http.NewRequestWithContext(harness.Context(t), http.MethodPost, s.url+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		r.Header = header
 		response, err := web.Do(r)
 		if err != nil {
@@ -140,7 +142,7 @@ func TestGatewayIgnoresCertificates(t *testing.T) {
 		}
 	}
 	login, err := client.Authenticate(harness.Context(t), "root", "root")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if !isServed(http.Header{"Authorization": {login.Token}}) {
 		t.Error("a request with a token of root is refused")
 	}

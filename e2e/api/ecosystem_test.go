@@ -8,9 +8,11 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestConcurrencyPackageExcludes runs etcd's own lock library on coordd.
@@ -43,7 +45,7 @@ func TestConcurrencyPackageExcludes(t *testing.T) {
 			return nil
 		})
 	}
-	harness.Must(t, g.Wait())
+	testenv.Must(t, g.Wait())
 }
 
 func TestEtcdctlWorksUnmodified(t *testing.T) {
@@ -90,9 +92,9 @@ func TestEtcdctlLockAndElectHandOver(t *testing.T) {
 			for n := range holders {
 				holders[n] = harness.Command(t, harness.Etcdctl, append(args, "--endpoints", c.Members[0].ClientURL)...)
 				out, err := holders[n].StdoutPipe()
-				harness.Must(t, err)
+				testenv.Must(t, err)
 				says[n] = bufio.NewReader(out)
-				harness.Must(t, holders[n].Start())
+				testenv.Must(t, holders[n].Start())
 				harness.AwaitKeys(t, client, prefix, n+1)
 			}
 			for n, holder := range holders {

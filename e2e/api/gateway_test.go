@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // gatewaySteps are requests that coordd and etcd get in this order. Keys and values are base64: Zm9v is foo, YmFy is
@@ -126,9 +127,9 @@ func TestGatewayAnswersAsEtcd(t *testing.T) {
 func post(t *testing.T, url, body string, lines int) string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(harness.Context(t), http.MethodPost, url, strings.NewReader(body))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	response, err := http.DefaultClient.Do(request)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer response.Body.Close()
 	var answer []string
 	scanner := bufio.NewScanner(response.Body)

@@ -5,9 +5,11 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestGRPCProxy runs 'coordd grpc-proxy start' in front of members that demand certificates, and etcdctl against it.
@@ -96,7 +98,7 @@ func TestGRPCProxyWithUsers(t *testing.T) {
 func startProxy(t *testing.T, c *cluster.Cluster, flags ...string) *cluster.Member {
 	t.Helper()
 	proxy, err := c.Proxy(flags...)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.KillOnCleanup(t, proxy)
 	harness.StartReady(t, proxy)
 	return proxy

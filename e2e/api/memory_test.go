@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
@@ -16,6 +14,10 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // discard is a codec that drops received messages. Otherwise, the clients would need more memory than the server.
@@ -60,7 +62,7 @@ func TestLargeRangesStayWithinMemory(t *testing.T) {
 			return nil
 		})
 	}
-	harness.Must(t, g.Wait())
+	testenv.Must(t, g.Wait())
 	// The bound covers the responses that are being sent, and one that is being built. That one needs three times its
 	// size, and there is as much garbage again.
 	bound := 256<<20 + 10*answer.Load()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestTCPGateway checks that a client of the gateway keeps working while one of three members is down.
@@ -27,7 +28,7 @@ func TestTCPGateway(t *testing.T) {
 		harness.WantKeys(t, client, "k", 1)
 		harness.StartReady(t, m)
 	}
-	harness.Must(t, gateway.Process.Signal(syscall.SIGTERM))
+	testenv.Must(t, gateway.Process.Signal(syscall.SIGTERM))
 	if err := gateway.Wait(); err != nil {
 		t.Errorf("after SIGTERM, the gateway ends with %v", err)
 	}

@@ -14,11 +14,13 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
 	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestMutualTLS runs three members that require certificates from each other and from clients. Then it replaces all
@@ -44,7 +46,7 @@ func TestMutualTLS(t *testing.T) {
 	// HTTP clients get HTTP/2 on the gRPC port if they support it.
 	web := harness.NewHTTPClient(t, &http.Transport{TLSClientConfig: ca.Config(t, client), ForceAttemptHTTP2: true})
 	response, err := web.Get(c.Members[0].ClientURL + "/version")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer response.Body.Close()
 	if version, err := io.ReadAll(response.Body); err != nil || response.ProtoMajor != 2 || !bytes.Contains(version, []byte(`"etcdserver":"3.7.`)) {
 		t.Errorf("/version answers with %s, %s, %v; want HTTP/2 and etcd 3.7", response.Proto, version, err)
@@ -73,7 +75,7 @@ func replaceCA(t *testing.T, c *cluster.Cluster, ca harness.CA, client certtest.
 	}
 	before.RootCAs.AppendCertsFromPEM(newPEM)
 	former, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), TLS: before, Logger: zap.NewNop()})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer former.Close()
 	if _, err := former.Put(harness.WithTimeout(t, time.Second), "key", "value"); err == nil {
 		t.Error("the members accept a certificate of the replaced CA")
@@ -95,7 +97,7 @@ func TestAutoTLS(t *testing.T) {
 func TestLocalSockets(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "sockets") // the path of a socket must be short
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	ca := harness.NewCA(t, "ca")
 	server := ca.Issue(t, "server")

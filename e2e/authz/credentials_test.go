@@ -19,6 +19,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/credentials"
@@ -60,7 +61,7 @@ func (s site) expect(t *testing.T, line string, texts ...string) {
 func connectWith(t *testing.T, folder string) *clientv3.Client {
 	t.Helper()
 	client, err := recipes.Connect(harness.Context(t), folder)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { client.Close() })
 	return client
 }
@@ -182,8 +183,8 @@ func (s site) testAgent(t *testing.T) {
 func (s site) testApplication(t *testing.T) {
 	client := connectWith(t, s.NewCredentials(t, "app", "--prefix", "/app/", "--locks"))
 	hold, err := recipes.NewMutex(harness.NewSession(t, client), "job", nil).Lock(harness.Context(t))
-	harness.Must(t, err)
-	harness.Must(t, hold.Unlock(harness.Context(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, hold.Unlock(harness.Context(t)))
 	s.expect(t, "coordctl --credentials app lock /app/job true")
 	s.expect(t, "! coordctl --credentials app lock job true", "--prefix job/")
 	for _, line := range []string{"epoch bump", "del --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
@@ -199,9 +200,9 @@ func (s site) testBackup(t *testing.T) {
 	for dir, access := range map[string][]string{"by-folder": {"--credentials", "backup"}, "by-secret": s.AsRoot()} {
 		cmd := s.Command(t, harness.Coordctl, append(access, "backup", "run", dir)...)
 		log, err := cmd.StderrPipe()
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		cmd.Stdout = cmd.Stderr
-		harness.Must(t, cmd.Start())
+		testenv.Must(t, cmd.Start())
 		saved := false
 		for lines := bufio.NewScanner(log); !saved && lines.Scan(); {
 			saved = strings.Contains(lines.Text(), "saved a base")
@@ -216,7 +217,7 @@ func (s site) testBackup(t *testing.T) {
 func (s site) testRenew(t *testing.T) {
 	folder := s.NewCredentials(t, "renewed", "--prefix", "/renewed/")
 	client := connectWith(t, folder)
-	harness.Must(t, os.CopyFS(folder+"-copy", os.DirFS(folder)))
+	testenv.Must(t, os.CopyFS(folder+"-copy", os.DirFS(folder)))
 	s.Coordctl(t, "credentials", "renew", "renewed")
 	harness.Put(t, client, "/renewed/x", "a running program follows")
 	s.expect(t, "! coordctl --credentials renewed-copy get /renewed/x", "authentication failed", "its password has changed")
@@ -225,11 +226,11 @@ func (s site) testRenew(t *testing.T) {
 func (s site) testDeletedUser(t *testing.T) {
 	ctx, client := harness.Context(t), connectWith(t, s.NewCredentials(t, "lost", "--prefix", "/lost/"))
 	members, err := coordv1.NewMembersClient(client.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	places, err := coordv1.NewPlacesClient(client.ActiveConnection()).Observe(ctx, &coordv1.ObservePlacesRequest{})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	renewals, err := pb.NewLeaseClient(client.ActiveConnection()).LeaseKeepAlive(ctx)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	lease := int64(harness.GrantLease(t, client, 600))
 	streams := map[string]func() error{
 		"members": func() error { return members.RecvMsg(new(coordv1.ObserveMembersResponse)) },
@@ -240,7 +241,7 @@ func (s site) testDeletedUser(t *testing.T) {
 		},
 	}
 	for _, receive := range streams {
-		harness.Must(t, receive())
+		testenv.Must(t, receive())
 	}
 	watch := client.Watch(ctx, "/lost/x", clientv3.WithCreatedNotify())
 	<-watch
@@ -309,11 +310,11 @@ func (s site) testCommandsOfADeletedUser(t *testing.T) {
 		var log strings.Builder
 		cmd := s.Command(t, harness.Coordctl, append([]string{"--credentials", user}, args...)...)
 		out, err := cmd.StdoutPipe()
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		cmd.Stderr = &log
-		harness.Must(t, cmd.Start())
+		testenv.Must(t, cmd.Start())
 		_, err = bufio.NewReader(out).ReadString('\n')
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		s.Coordctl(t, "user", "delete", user)
 		if err := cmd.Wait(); err == nil || !strings.Contains(log.String(), "the user was deleted") {
 			t.Errorf("the %s ends with %v\n%s", user, err, &log)
@@ -331,16 +332,16 @@ func TestCredentialsDuringAMove(t *testing.T) {
 	s.expect(t, "coordctl $root auth status", "false")
 	sessions := coordv1.NewSessionsClient(client.ActiveConnection())
 	session, err := sessions.Open(harness.Context(t), &coordv1.OpenSessionRequest{TtlSeconds: 600})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	lock := &coordv1.AcquireRequest{Session: session.Session, Attempt: "1", Name: &coordv1.AcquireRequest_Lock{Lock: "job"}}
 	_, err = sessions.Acquire(harness.Context(t), lock)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 
 	s.expect(t, "! coordctl $root auth enable", "would lose their locks", "role grant-permission locks readwrite --prefix job/")
 	s.expect(t, "coordctl $root role grant-permission locks readwrite --prefix job/")
 	s.expect(t, "coordctl $root auth enable")
 	_, err = sessions.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: session.Session})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.Put(t, client, "/shop/x", "after")
 }
 
@@ -348,7 +349,7 @@ func TestCredentialsDuringAMove(t *testing.T) {
 func (s site) testRepeat(t *testing.T) {
 	folder := s.NewCredentials(t, "again", "--role", "root")
 	password := filepath.Join(folder, credentials.PasswordFile)
-	harness.Must(t, os.Rename(password, password+".pending"))
+	testenv.Must(t, os.Rename(password, password+".pending"))
 	s.expect(t, "coordctl $root credentials new again --prefix /again/", "Wrote")
 	s.expect(t, "coordctl --credentials again put /again/x 1")
 	s.expect(t, "! coordctl --credentials again user list", "permission denied")
@@ -360,16 +361,16 @@ func (s site) testRepeat(t *testing.T) {
 
 func (s site) testConsole(t *testing.T) {
 	folder, err := credentials.Read(s.NewCredentials(t, "person", "--role", "root"))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	ctx, stop := context.WithCancel(harness.Context(t))
 	defer stop()
 	endpoints := "https://" + harness.FreeAddress(t) + "," + s.Members[0].ClientURL // the first member is down
 	cmd := s.Command(t, harness.Coordctl, "console", "--secret-file", s.SecretFile, "--endpoints", endpoints, "--listen", "127.0.0.1:0")
 	out, err := cmd.StdoutPipe()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.Background(t, cmd)
 	page, err := bufio.NewReader(out).ReadString('\n')
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	origin := strings.TrimSuffix(page, "/console/\n")
 	login := `{"name": "person", "password": "` + folder.Password + `"}`
 	for _, c := range []struct{ method, path, body, origin, host, want string }{
@@ -381,11 +382,11 @@ func (s site) testConsole(t *testing.T) {
 		{"GET", "/console/", "", "", "other.example", "only the console"},
 	} {
 		request, err := http.NewRequestWithContext(ctx, c.method, origin+c.path, strings.NewReader(c.body))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		request.Host = c.host
 		request.Header.Set("Origin", c.origin)
 		response, err := harness.NewHTTPClient(t, &http.Transport{}).Do(request)
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		body, err := io.ReadAll(response.Body)
 		response.Body.Close()
 		if err != nil || !strings.Contains(string(body), c.want) || response.Header.Get("Access-Control-Allow-Origin") != "" {

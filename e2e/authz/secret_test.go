@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -48,7 +49,7 @@ func TestGuardsWithASecret(t *testing.T) {
 	file := harness.NewSecretFile(t)
 	r := launch(t, cluster.Spec{Size: 1, SecretFile: file}) // some rows need the leader, and this one stays
 	asRoot, err := secret.RootConfig(file)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	r.admin = harness.Connect(t, clientv3.Config{Endpoints: r.cluster.Endpoints(), TLS: asRoot})
 	leader := r.cluster.Members[0]
 	c := harness.Protected{Cluster: &cluster.Cluster{Members: r.cluster.Members}, SecretFile: file, Dir: t.TempDir()} // without the learner
@@ -58,7 +59,7 @@ func TestGuardsWithASecret(t *testing.T) {
 	r.prepareByGRPC(t)
 	r.addLearner(t)
 	withoutCertificate, err := secret.ClientConfig(file)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	r.dial(t, leader, withoutCertificate)
 	r.tokens[impostor] = "no-token.5"
 	t.Run("users are off", r.testOnlyRootIsServed)
@@ -68,7 +69,7 @@ func TestGuardsWithASecret(t *testing.T) {
 		application: c.NewCredentials(t, "shop", "--prefix", "/b/", "--locks"),
 	} {
 		folder, err := credentials.Read(dir)
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		r.users[as], r.passwords[as], r.tokens[as] = folder.User, folder.Password, r.leader.logIn(t, folder.User, folder.Password)
 	}
 	r.state = r.look(t)
@@ -83,7 +84,7 @@ func TestGuardsWithASecret(t *testing.T) {
 func (r *fixture) dial(t *testing.T, leader *cluster.Member, secure *tls.Config) {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(leader.ClientURL, "https://"), credentials.RequireTLS(secure)...)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	r.leader = &member{Member: leader, role: "the leader", conn: conn}
 	r.web = harness.NewHTTPClient(t, &http.Transport{TLSClientConfig: secure.Clone(), MaxIdleConnsPerHost: atOnce})

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // testUnchangedBytes replaces a part of each value in the editor. All other bytes must stay, and the review must show the change.
@@ -125,7 +126,7 @@ func testWindowsFiles(t *testing.T, member string, store *clientv3.Client) {
 	}
 	wide := func(order binary.ByteOrder, text string) []byte {
 		encoded, err := binary.Append(nil, order, utf16.Encode([]rune(text)))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		return encoded
 	}
 	p := open(t, member, "#/keys/windows/")

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -166,7 +167,7 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 		"changed changed,created created,deleted deleted"`)
 
 	changes, err := coordv1.NewHistoryClient(store.ActiveConnection()).Changes(harness.Context(t), &coordv1.ChangesRequest{Key: []byte("time/deleted")})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	written := changes.GetChanges()[1].GetTimeMillis()
 	p.await(`Date.parse(document.querySelector(".history .moment").innerText.split(", ").at(-1)) === $1`, written)
 	for minutes, want := range map[int]string{0: "1970-01-02T00:00:00.007Z", -330: "1970-01-02T05:30:00.007+05:30", 480: "1970-01-01T16:00:00.007-08:00"} {
@@ -199,7 +200,7 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 		putMany(t, store, "time/many/", first, 100)
 	}
 	lease, err := store.Grant(harness.Context(t), 3600)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	put(t, store, "time/leased", "mine", clientv3.WithLease(lease.ID))
 	put(t, store, "time/coordd/barriers/b/closed", "{}")
 	old["time/leased"], old["time/coordd/barriers/b/closed"] = "mine", "{}"

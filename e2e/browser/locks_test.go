@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // acquire requests a lock over HTTP and returns the lines of the response.
@@ -82,12 +83,12 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 	p.await(`/second.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 
 	_, err := client.Put(ctx, "report/state", "monday")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	blocked := acquire(ctx, t, member, `{"name": "report", "identity": "third"}`)
 	p.await(`/third.* waits for [^]*Blocked by the key report\/state/.test(document.body.innerText)`)
 	p.await(`/third.* waits for ([2-9]|\d\d+) /.test(document.body.innerText)`)
 	_, err = client.Delete(ctx, "report/state")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	awaitLine(t, blocked, "granted")
 	p.await(`/third.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 

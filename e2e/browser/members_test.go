@@ -9,10 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // testMembers tests all actions of the screen Cluster, and kills members while it is open.
@@ -22,7 +24,7 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	p.sees("The cluster works. 1 member may fail")
 
 	version, err := exec.Command(program(t, "coordd"), "--version").Output()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	p.await(`[...document.querySelectorAll("[data-label=Version]")].filter((cell) => cell.innerText === $1).length === 3`, strings.Fields(string(version))[2])
 
 	before := leader(t, store, c)

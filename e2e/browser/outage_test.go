@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -100,13 +101,13 @@ func TestOutage(t *testing.T) {
 	run("credentials", "new", "alice", "--role", "root")
 	run("put", "mode", "old")
 	alice, err := credentials.Read(filepath.Join(dir, "alice"))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	forwarder := coordctl("console", "--listen", "127.0.0.1:0", "--no-browser")
 	out, err := forwarder.StdoutPipe()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.Background(t, forwarder)
 	address, err := bufio.NewReader(out).ReadString('\n')
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	origin := strings.TrimSuffix(address, "/console/\n")
 
 	p := openTab(t, origin, "#/cluster/")

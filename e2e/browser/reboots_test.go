@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/locksmith/slots"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // testReboots tests all actions of the screen Reboots, and checks the results with locksmithctl.
@@ -84,32 +86,32 @@ func testClusterPause(t *testing.T, member string, store *clientv3.Client) {
 	p.confirm("Resume")
 	p.sees("Reboots of mail continue.")
 	group, err := slots.NewGroup(store, slots.DefaultPrefix, "mail")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, err = group.Acquire(harness.Context(t), slots.Record{ID: "mail-1"})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 }
 
 // testTurns checks when the page expects the turns of a machine in the queue, and of one whose window is closed.
 func testTurns(t *testing.T, member string, store *clientv3.Client) {
 	ctx, now := harness.Context(t), time.Now()
 	group, err := slots.NewGroup(store, slots.DefaultPrefix, "db")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	lease, err := store.Grant(ctx, 3600)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	earlier, err := group.Acquire(ctx, slots.Record{ID: "db-0", Since: now})
-	harness.Must(t, err)
-	harness.Must(t, earlier.ReleaseReturned(ctx, now.Add(10*time.Hour))) // so a reboot takes ten hours
+	testenv.Must(t, err)
+	testenv.Must(t, earlier.ReleaseReturned(ctx, now.Add(10*time.Hour))) // so a reboot takes ten hours
 	_, err = group.Acquire(ctx, slots.Record{ID: "db-1", Since: now})
-	harness.Must(t, err)
-	harness.Must(t, group.Enqueue(ctx, lease.ID, slots.Record{ID: "db-2", Since: now}))
+	testenv.Must(t, err)
+	testenv.Must(t, group.Enqueue(ctx, lease.ID, slots.Record{ID: "db-2", Since: now}))
 	opens := now.Add(30 * time.Hour)
-	harness.Must(t, group.Report(ctx, lease.ID, slots.Status{ID: "db-3", State: "closed", Wanted: "a new kernel", Blocked: []string{"the window is closed"}, Opens: opens}))
+	testenv.Must(t, group.Report(ctx, lease.ID, slots.Status{ID: "db-3", State: "closed", Wanted: "a new kernel", Blocked: []string{"the window is closed"}, Opens: opens}))
 
 	p := open(t, member, "#/reboots/db")
 	p.sees("it opens " + opens.Format("2006-01-02 15:04") + ", in 30 h")
 	const turns = `[...document.querySelectorAll("[data-label='Expected turn']")].map((cell) => cell.innerText.split(", ").at(-1)).join() === $1`
 	p.await(turns, ",in 10 h,in 30 h")
-	harness.Must(t, group.Pause(ctx, slots.Pause{By: "root", Reason: "a holiday", Since: now}))
+	testenv.Must(t, group.Pause(ctx, slots.Pause{By: "root", Reason: "a holiday", Since: now}))
 	p.await(turns, ",cannot be foreseen,cannot be foreseen")
 }
 
@@ -118,7 +120,7 @@ func testForget(t *testing.T, member string, store *clientv3.Client) {
 	ctx := harness.Context(t)
 	for _, key := range []string{"locksmith/machines/lb/id-1/lb-1", "locksmith/missing/lb/id-1/lb-1"} {
 		_, err := store.Put(ctx, key, `{"hostname":"lb-1","kernel":"6.12","kernel_before":"6.1","seen":"2026-03-01T12:00:00Z"}`)
-		harness.Must(t, err)
+		testenv.Must(t, err)
 	}
 	p := open(t, member, "#/reboots/lb")
 	p.sees("1 machine is missing. Missing machines do not count as down.")
@@ -131,9 +133,9 @@ func testForget(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("lb-1 was forgotten: scrapped")
 
 	unit, err := slots.NewGroup(store, slots.DefaultPrefix, "unit-haproxy.service")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, err = unit.Acquire(ctx, slots.Record{ID: "lb-2", Home: "lb", Reason: "restart of haproxy.service"})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	p.sees("restarts a service")
 	p.press("Unlock…")
 	p.fill("reason", "repaired")

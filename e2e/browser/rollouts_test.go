@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -33,14 +34,14 @@ func (g *stagedGroup) host(i int) string { return fmt.Sprintf("%s-%d", g.name, i
 
 func (g *stagedGroup) put(key string, value any) {
 	text, err := json.Marshal(value)
-	harness.Must(g, err)
+	testenv.Must(g, err)
 	g.puts = append(g.puts, clientv3.OpPut(key, string(text)))
 }
 
 func (g *stagedGroup) flush() {
 	for batch := range slices.Chunk(g.puts, 128) {
 		_, err := g.store.Txn(harness.Context(g)).Then(batch...).Commit()
-		harness.Must(g, err)
+		testenv.Must(g, err)
 	}
 	g.puts = nil
 }
@@ -58,9 +59,9 @@ func (g *stagedGroup) add(machines, canaries int) {
 // backdate makes the group's rollout older.
 func (g *stagedGroup) backdate(started time.Time) {
 	found, err := g.store.Get(harness.Context(g), "locksmith-rollouts/records/"+g.name+"/", clientv3.WithPrefix())
-	harness.Must(g, err)
+	testenv.Must(g, err)
 	var record map[string]any
-	harness.Must(g, json.Unmarshal(found.Kvs[0].Value, &record))
+	testenv.Must(g, json.Unmarshal(found.Kvs[0].Value, &record))
 	record["started"], g.id = started, record["id"].(string)
 	g.put(string(found.Kvs[0].Key), record)
 }
@@ -184,10 +185,10 @@ func (p *page) photograph(name string) {
 	for _, scheme := range []string{"dark", "light"} {
 		media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
 		_, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, media)
-		harness.Must(p, err)
+		testenv.Must(p, err)
 		eval[any](p, `Promise.all(document.getAnimations().map((a) => a.finished)).then(() => true)`)
 		picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
-		harness.Must(p, err)
-		harness.Must(p, os.WriteFile(filepath.Join(*pictures, name+"-"+scheme+".png"), picture, 0o644))
+		testenv.Must(p, err)
+		testenv.Must(p, os.WriteFile(filepath.Join(*pictures, name+"-"+scheme+".png"), picture, 0o644))
 	}
 }

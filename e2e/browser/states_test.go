@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // screens are the addresses of all screens, with what each shows for an empty store, and which permission it names to a
@@ -30,9 +31,9 @@ func TestStatesOfScreens(t *testing.T) {
 	c := start(t, 1)
 	m, store := c.Members[0], connect(t, c)
 	_, err := store.UserAdd(harness.Context(t), "anna", "secret")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, err = store.UserGrantRole(harness.Context(t), "anna", "root")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	pages := map[string]*page{}
 	for address := range screens {
 		pages[address] = openTab(t, m.ClientURL, address)
@@ -61,19 +62,19 @@ func TestStatesOfScreens(t *testing.T) {
 
 	// A restart keeps the tokens of the logins that it replays from the log. A snapshot first writes the log to the store.
 	snapshot, err := store.SnapshotWithVersion(harness.Context(t))
-	harness.Must(t, err)
-	harness.Must(t, snapshot.Snapshot.Close())
+	testenv.Must(t, err)
+	testenv.Must(t, snapshot.Snapshot.Close())
 	m.Kill()
 	for address, p := range pages {
 		p.awaitOld()
 		p.sees(screens[address].empty)
 	}
-	harness.Must(t, m.Start())
+	testenv.Must(t, m.Start())
 	signIn() // the restart has ended the tokens
 	areCurrent()
 
 	_, err = store.UserChangePassword(harness.Context(t), "anna", "secret") // this ends them too
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	for _, p := range pages {
 		p.sees("Your session has ended.")
 		p.awaitOld()
@@ -82,7 +83,7 @@ func TestStatesOfScreens(t *testing.T) {
 	areCurrent()
 
 	_, err = store.UserRevokeRole(harness.Context(t), "anna", "root")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	for address, p := range pages {
 		if needs := screens[address].needs; needs != "" {
 			p.await(`[...document.querySelectorAll("main .refused")].some((e) => e.innerText.includes($1))`, needs)
@@ -90,7 +91,7 @@ func TestStatesOfScreens(t *testing.T) {
 		}
 	}
 	_, err = store.UserGrantRole(harness.Context(t), "anna", "root")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	areCurrent()
 }
 
@@ -116,13 +117,13 @@ func TestMemberInTrouble(t *testing.T) {
 func TestOtherCluster(t *testing.T) {
 	c, other := startSpec(t, cluster.Spec{Size: 1, NoUsers: true}), startSpec(t, cluster.Spec{Size: 1, NoUsers: true})
 	m, err := c.Joiner()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(m.Kill)
-	harness.Must(t, m.Start())
-	harness.Must(t, m.AwaitReady(harness.Context(t)))
+	testenv.Must(t, m.Start())
+	testenv.Must(t, m.AwaitReady(harness.Context(t)))
 	m.Stop()
-	harness.Must(t, m.Start(m.JoinFlags(append(c.Members, other.Members...))...))
-	harness.Must(t, m.AwaitReady(harness.Context(t)))
+	testenv.Must(t, m.Start(m.JoinFlags(append(c.Members, other.Members...))...))
+	testenv.Must(t, m.AwaitReady(harness.Context(t)))
 	p := openTab(t, m.ClientURL, "#/cluster/")
 	p.sees("There is another cluster.")
 	p.sees(other.Members[0].PeerURL)

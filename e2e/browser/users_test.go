@@ -4,9 +4,11 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestUsers checks that the page shows only what the signed-in user may read, and that another tab is not signed in.
@@ -21,7 +23,7 @@ func TestUsers(t *testing.T) {
 	_, err2 := store.RoleGrantPermission(ctx, "reader", "a/", "a0", clientv3.PermissionType(clientv3.PermRead))
 	for _, key := range []string{"c", "e"} {
 		_, err := store.RoleGrantPermission(ctx, "reader", key, "", clientv3.PermissionType(clientv3.PermReadWrite))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 	}
 	for name, role := range map[string]string{"root": "root", "anna": "reader"} {
 		_, err3 := store.UserAdd(ctx, name, "secret of "+name)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -22,12 +23,12 @@ const (
 // edited returns a copy of the manifests with a change in kustomization.yaml.
 func edited(t *testing.T, from, to string) string {
 	dir := t.TempDir()
-	harness.Must(t, os.CopyFS(dir, os.DirFS(manifests)))
+	testenv.Must(t, os.CopyFS(dir, os.DirFS(manifests)))
 	text := harness.ReadFile(t, dir+"/kustomization.yaml")
 	if !bytes.Contains(text, []byte(from)) {
 		t.Fatalf("kustomization.yaml has no %q", from)
 	}
-	harness.Must(t, os.WriteFile(dir+"/kustomization.yaml", bytes.Replace(text, []byte(from), []byte(to), 1), 0o644))
+	testenv.Must(t, os.WriteFile(dir+"/kustomization.yaml", bytes.Replace(text, []byte(from), []byte(to), 1), 0o644))
 	return dir
 }
 
@@ -49,9 +50,9 @@ func (r *release) script(dir string, printed func(line string)) error {
 	cmd := exec.CommandContext(ctx, dir+"/apply.sh", "--namespace", r.namespace, "--warnings-as-errors")
 	cmd.Env = append(r.environment(), "PATH="+filepath.Dir(r.kubectlPath)+":"+os.Getenv("PATH"))
 	out, err := cmd.StdoutPipe()
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	cmd.Stderr = cmd.Stdout
-	harness.Must(r.t, r.control.Do(cmd.Start))
+	testenv.Must(r.t, r.control.Do(cmd.Start))
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		r.t.Log("apply.sh:", lines.Text())
 		printed(lines.Text())
@@ -62,7 +63,7 @@ func (r *release) script(dir string, printed func(line string)) error {
 // install runs apply.sh of a directory.
 func (r *release) install(dir string) {
 	r.t.Helper()
-	harness.Must(r.t, r.script(dir, func(string) {}))
+	testenv.Must(r.t, r.script(dir, func(string) {}))
 }
 
 // identify returns a text that changes when one of the pods is deleted.
@@ -76,7 +77,7 @@ func checkUpgradeWaits(t *testing.T, r *release) {
 	r.delete("pod coordd-0")
 	r.run("wait poddisruptionbudget/coordd --for=jsonpath={.status.currentHealthy}=2 --timeout=-1s")
 	before := r.identify("coordd-1 coordd-2")
-	harness.Must(t, r.script(edited(t, "newTag: latest", "newTag: v2"), func(line string) {
+	testenv.Must(t, r.script(edited(t, "newTag: latest", "newTag: v2"), func(line string) {
 		if !strings.Contains(line, "members are ready") { // that line follows an attempt to replace them
 			return
 		}

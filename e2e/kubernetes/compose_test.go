@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/kubetest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // stopGrace is how long Docker waits after SIGTERM.
@@ -74,7 +74,7 @@ func TestCompose(t *testing.T) {
 	p.up(all...)
 	before := votersIn(p.coordctl("coordd-0", "member list"))
 	p.down("coordd-1")
-	harness.Must(t, os.RemoveAll(filepath.Join(p.dir, p.Services["coordd-1"].Volumes[0].Source)))
+	testenv.Must(t, os.RemoveAll(filepath.Join(p.dir, p.Services["coordd-1"].Volumes[0].Source)))
 	p.up("coordd-1")
 	await(t, "the member that lost its volume has a new vote", func() error {
 		if now := votersIn(p.coordctl("coordd-0", "member list")); len(now) != 3 || now["coordd-1"] == before["coordd-1"] {
@@ -102,9 +102,9 @@ func (p *project) read(file string) {
 	config := exec.Command(kubetest.Tool(p.t, "docker-compose"), "-f", file, "--profile=*", "config", "--format=json")
 	config.Env = []string{"HOME=" + p.dir, "DOCKER_HOST=unix://" + p.dir + "/none"}
 	out, err := output(p.control, config)
-	harness.Must(p.t, err)
+	testenv.Must(p.t, err)
 	p.Services = nil
-	harness.Must(p.t, json.Unmarshal([]byte(out), p))
+	testenv.Must(p.t, json.Unmarshal([]byte(out), p))
 }
 
 func (p *project) lookup(name string) []string {
@@ -130,16 +130,16 @@ func (p *project) up(names ...string) {
 // create returns a new container of a service. It gets a copy of each volume that it only reads.
 func (p *project) create(name string, s service) *container {
 	c, err := p.newContainer(name, "")
-	harness.Must(p.t, err)
+	testenv.Must(p.t, err)
 	for _, v := range s.Volumes {
 		dir := filepath.Join(p.dir, v.Source)
 		if v.ReadOnly {
-			harness.Must(p.t, exec.Command("cp", "-a", dir, c.root+v.Target).Run())
+			testenv.Must(p.t, exec.Command("cp", "-a", dir, c.root+v.Target).Run())
 			continue
 		}
-		harness.Must(p.t, os.MkdirAll(dir, 0o755))
-		harness.Must(p.t, os.Chown(dir, imageUser, imageUser)) // a new volume gets its owner from the image
-		harness.Must(p.t, c.mount(dir, v.Target))
+		testenv.Must(p.t, os.MkdirAll(dir, 0o755))
+		testenv.Must(p.t, os.Chown(dir, imageUser, imageUser)) // a new volume gets its owner from the image
+		testenv.Must(p.t, c.mount(dir, v.Target))
 	}
 	for variable, value := range s.Environment {
 		c.env = append(c.env, variable+"="+value)
@@ -152,7 +152,7 @@ func (p *project) run(name string) {
 	s := p.Services[name]
 	c := p.create(name, s)
 	_, err := c.exec(p.t.Context(), slices.Concat(s.Entrypoint, s.Command)...)
-	harness.Must(p.t, errors.Join(err, c.remove()))
+	testenv.Must(p.t, errors.Join(err, c.remove()))
 }
 
 func (p *project) start(name string, s service) {
@@ -169,7 +169,7 @@ func (p *project) start(name string, s service) {
 		stop()
 		running.Wait()
 		p.running.Delete(name)
-		harness.Must(p.t, c.remove())
+		testenv.Must(p.t, c.remove())
 	}
 }
 

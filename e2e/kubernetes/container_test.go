@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -39,14 +38,14 @@ func newSite(t *testing.T, lookup func(name string) []string) *site {
 	t.Cleanup(s.net.Close)
 	var err error
 	s.control, err = s.net.AddHost("control")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	serveDNS(t, s.control, lookup)
 	for _, name := range []string{"coordd", "coordctl"} {
 		program, err := os.ReadFile("../../bin/" + name)
 		if err != nil {
 			t.Fatalf("%v; run 'make build' first", err)
 		}
-		harness.Must(t, writeFile(filepath.Join(s.dir, "image", name), program, 0o755))
+		testenv.Must(t, writeFile(filepath.Join(s.dir, "image", name), program, 0o755))
 	}
 	return s
 }

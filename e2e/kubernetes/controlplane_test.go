@@ -19,8 +19,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/kubetest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -71,13 +71,13 @@ func startControlPlane(t *testing.T) *controlPlane {
 
 func (p *controlPlane) writeCredentials(t *testing.T) {
 	ca, err := certs.NewCA("kubernetes", nil)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	pair, err := ca.Issue("api", func(c *x509.Certificate) { certs.SetHosts(c, apiName, p.control.Address, "127.0.0.1") })
-	harness.Must(t, err)
-	harness.Must(t, certs.WriteCert(p.dir+"/ca.crt", ca.Cert))
-	harness.Must(t, certs.WritePair(p.dir+"/api.crt", p.dir+"/api.key", pair))
-	harness.Must(t, os.WriteFile(p.dir+"/tokens", []byte(adminToken+",admin,admin,system:masters\n"), 0o600))
-	harness.Must(t, os.WriteFile(p.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
+	testenv.Must(t, err)
+	testenv.Must(t, certs.WriteCert(p.dir+"/ca.crt", ca.Cert))
+	testenv.Must(t, certs.WritePair(p.dir+"/api.crt", p.dir+"/api.key", pair))
+	testenv.Must(t, os.WriteFile(p.dir+"/tokens", []byte(adminToken+",admin,admin,system:masters\n"), 0o600))
+	testenv.Must(t, os.WriteFile(p.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	p.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DialContext: p.dial, ForceAttemptHTTP2: true}}
@@ -90,11 +90,11 @@ func (p *controlPlane) dial(ctx context.Context, _, address string) (net.Conn, e
 // start runs a program until the test ends.
 func (p *controlPlane) start(t *testing.T, program string, args ...string) {
 	log, err := os.Create(filepath.Join(p.dir, "control-"+filepath.Base(program)+".log"))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer log.Close()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, []string{}, log, log, local.Apart()
-	harness.Must(t, p.control.Do(cmd.Start))
+	testenv.Must(t, p.control.Do(cmd.Start))
 	t.Cleanup(func() { cmd.Process.Kill(); _ = cmd.Wait() }) // it was killed
 }
 

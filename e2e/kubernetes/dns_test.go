@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/network"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // cachedFor is how long the name server repeats an answer, as caches do. So a new name resolves late, and an old address stays.
@@ -20,7 +20,7 @@ const cachedFor = 3 * time.Second
 // serveDNS runs a name server until the test ends. lookup returns the IPv4 addresses of a name; none if it does not exist.
 func serveDNS(t *testing.T, host *network.Host, lookup func(name string) []string) {
 	var conn net.PacketConn
-	harness.Must(t, host.Do(func() (err error) {
+	testenv.Must(t, host.Do(func() (err error) {
 		conn, err = net.ListenPacket("udp", host.Address+":53")
 		return err
 	}))

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestKubernetes(t *testing.T) {
@@ -113,11 +113,11 @@ func testVolumes(t *testing.T, r *release) {
 	l, old := r.startLoad(), t.TempDir()+"/old"
 	r.install(edited(t, "newTag: latest", "newTag: v2"))
 	r.works(l, 3)
-	r.replace("coordd-1", func(volume string) { harness.Must(t, exec.Command("cp", "-a", volume, old).Run()) })
+	r.replace("coordd-1", func(volume string) { testenv.Must(t, exec.Command("cp", "-a", volume, old).Run()) })
 	r.works(l, 3)
 	putBack := func(volume string) {
-		harness.Must(t, os.RemoveAll(volume))
-		harness.Must(t, exec.Command("cp", "-a", old, volume).Run())
+		testenv.Must(t, os.RemoveAll(volume))
+		testenv.Must(t, exec.Command("cp", "-a", old, volume).Run())
 	}
 	// The first time, the volume is of the same member. The cluster replaces that member, unless its leader is new and does not
 	// know what the member had. So the second time, the volume is mostly of a former member.
@@ -201,7 +201,7 @@ func testBackup(t *testing.T, r *release) {
 // commandsUnder returns the arguments of kubectl in a section of the manual.
 func commandsUnder(t *testing.T, heading string) (lines []string) {
 	page, err := os.ReadFile("../../docs/KUBERNETES.md")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, section, _ := strings.Cut(string(page), heading)
 	section, _, _ = strings.Cut(section, "\n#")
 	for _, m := range regexp.MustCompile(`(?m)^    kubectl (.*)$`).FindAllStringSubmatch(section, -1) {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -83,7 +83,7 @@ type pod struct {
 
 func startNode(t *testing.T, p *controlPlane, namespace string) *node {
 	n := &node{controlPlane: p, t: t, namespace: namespace}
-	harness.Must(t, p.call(t.Context(), "POST", "/api/v1/nodes", fmt.Sprintf(`{"metadata": {"name": %q}}`, namespace), nil))
+	testenv.Must(t, p.call(t.Context(), "POST", "/api/v1/nodes", fmt.Sprintf(`{"metadata": {"name": %q}}`, namespace), nil))
 	var pods sync.WaitGroup
 	t.Cleanup(func() { pods.Wait(); p.showLogs(t, namespace+"-*") })
 	stops := map[string]context.CancelFunc{} // by UID

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -30,7 +30,7 @@ type release struct {
 }
 
 func newRelease(t *testing.T, p *controlPlane, namespace string) *release {
-	harness.Must(t, p.call(t.Context(), "POST", "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q, "labels": {
+	testenv.Must(t, p.call(t.Context(), "POST", "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q, "labels": {
 		"pod-security.kubernetes.io/enforce": "restricted", "pod-security.kubernetes.io/warn": "restricted"}}}`, namespace), nil))
 	return &release{startNode(t, p, namespace)}
 }
@@ -40,7 +40,7 @@ func (r *release) run(line string) string {
 	r.t.Helper()
 	r.t.Log("kubectl", line)
 	out, err := r.kubectl(r.t.Context(), r.namespace, strings.Fields(line)...)
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	return out
 }
 
@@ -116,7 +116,7 @@ func (r *release) replace(pod string, change func(volume string)) {
 	defer r.held.Delete(pod)
 	r.delete("pod " + pod)
 	volume, err := r.volume(r.t.Context(), "data-"+pod)
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	change(volume)
 }
 
@@ -150,7 +150,7 @@ func (r *release) awaitBackup(key string) {
 			Revision int64 `json:"mod_revision"`
 		}
 	}
-	harness.Must(r.t, json.Unmarshal([]byte(r.coordctl("coordd-0", "get -w json "+key)), &read))
+	testenv.Must(r.t, json.Unmarshal([]byte(r.coordctl("coordd-0", "get -w json "+key)), &read))
 	await(r.t, "the backup has "+key, func() error {
 		var backup struct {
 			Ranges []struct {
@@ -158,7 +158,7 @@ func (r *release) awaitBackup(key string) {
 			}
 		}
 		list := r.coordctl("coordd-backup-0", "backup list -w json /backup/coordd")
-		harness.Must(r.t, json.Unmarshal([]byte(list), &backup))
+		testenv.Must(r.t, json.Unmarshal([]byte(list), &backup))
 		if n := len(backup.Ranges); n == 0 || backup.Ranges[n-1].LastRevision < read.KVs[0].Revision {
 			return fmt.Errorf("it has %s, but not revision %d", list, read.KVs[0].Revision)
 		}
@@ -170,11 +170,11 @@ func (r *release) awaitBackup(key string) {
 func (r *release) clientTLS(own, trusted string) *tls.Config {
 	r.t.Helper()
 	files, err := r.secret(r.t.Context(), own)
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	files, err = r.secret(r.t.Context(), trusted)
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(files["ca.crt"])
 	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
@@ -202,7 +202,7 @@ func (r *release) startLoad() *load {
 			Backoff: backoff.Config{BaseDelay: pollEvery, MaxDelay: pollEvery}, MinConnectTimeout: 5 * time.Second,
 		})},
 	})
-	harness.Must(r.t, err)
+	testenv.Must(r.t, err)
 	l := new(load)
 	var writing sync.WaitGroup
 	r.t.Cleanup(func() { writing.Wait(); client.Close() })

@@ -18,6 +18,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -66,15 +67,15 @@ func start(t *testing.T, l language, task task) *contender {
 	task.TTL = cmp.Or(task.TTL, 600) // so that only a release lets the next one in
 	task.TimeoutMs = cmp.Or(task.TimeoutMs, harness.Timeout.Milliseconds())
 	argument, err := json.Marshal(task) //nolint:gosec // the password of a test
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	cmd := command(t, l.dir, l.interpreter, l.contender, string(argument))
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), goTaskVariable+"="+string(argument)), t.Output()
 	c := &contender{language: l.name, cmd: cmd, lines: make(chan string)}
 	c.input, err = cmd.StdinPipe()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	output, err := cmd.StdoutPipe()
-	harness.Must(t, err)
-	harness.Must(t, cmd.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	go func() {
 		defer close(c.lines)
 		for lines := bufio.NewScanner(output); lines.Scan(); {
@@ -121,7 +122,7 @@ func (c *contender) holds(t *testing.T) (token fence.Token, slots []string) {
 	t.Helper()
 	words := strings.Fields(c.expect(t, "holding "))
 	token, err := fence.Parse(words[0])
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if words[1] != token.SortKey() {
 		t.Errorf("%s has the sort key %s for the token %s", c.language, words[1], token)
 	}
@@ -139,7 +140,7 @@ func (c *contender) exits(t *testing.T) {
 	case <-harness.Context(t).Done():
 		t.Fatalf("%s does not end", c.language)
 	}
-	harness.Must(t, c.cmd.Wait())
+	testenv.Must(t, c.cmd.Wait())
 }
 
 // goTaskVariable makes the test's program a contender.

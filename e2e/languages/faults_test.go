@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -130,7 +131,7 @@ func (c *contest) stopHolder(t *testing.T, who *contender, signal syscall.Signal
 func testFaults(t *testing.T, libraries []language) {
 	s, c := newSite(t), newContest("counter")
 	self, err := os.Executable()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	languages := append([]language{{name: "Go", interpreter: self}}, libraries...)
 	var serving sync.WaitGroup
 	join := func(l language) *contender {
@@ -194,7 +195,7 @@ func TestContestReports(t *testing.T) {
 	c := newContest("a")
 	who := &contender{input: io.Discard, lines: make(chan string, 1)}
 	who.lines <- "valid"
-	harness.Must(t, c.work(who, newer))
+	testenv.Must(t, c.work(who, newer))
 	if c.work(who, older) == nil {
 		t.Error("a superseded holder may call itself valid")
 	}

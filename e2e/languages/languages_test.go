@@ -68,7 +68,7 @@ func TestLibraries(t *testing.T) {
 func install(t *testing.T) []language {
 	t.Helper()
 	root, err := filepath.Abs("../..")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	tsc := filepath.Join(root, "recipes/node/node_modules/.bin/tsc")
 	for _, argv := range [][]string{{python, "-c", "import flit_core, pip"}, {"npm", "--version"}, {tsc, "--version"}} {
 		if err := command(t, "", argv...).Run(); err != nil {
@@ -82,11 +82,11 @@ func install(t *testing.T) []language {
 	py.interpreter = filepath.Join(py.dir, "venv/bin/python")
 	run(t, py.dir, python, "-m", "venv", "--without-pip", "venv")
 	run(t, py.dir, python, "-m", "pip", "--python", py.interpreter, "install", "--no-index", packages+"/coordd-1.2.3-py3-none-any.whl")
-	harness.Must(t, os.CopyFS(py.dir, os.DirFS(root+"/recipes/python/tests")))
+	testenv.Must(t, os.CopyFS(py.dir, os.DirFS(root+"/recipes/python/tests")))
 
 	node := language{name: "Node", dir: t.TempDir(), interpreter: "node", contender: "contender.mjs"}
 	run(t, node.dir, "npm", "install", "--offline", "--no-audit", "--prefix", ".", packages+"/coordd-1.2.3.tgz")
-	harness.Must(t, os.CopyFS(node.dir, os.DirFS(root+"/recipes/node/test")))
+	testenv.Must(t, os.CopyFS(node.dir, os.DirFS(root+"/recipes/node/test")))
 	run(t, node.dir, tsc, "--strict", "--module", "node20", "--target", "es2022", "--types", "node",
 		"--typeRoots", root+"/recipes/node/node_modules/@types", "contender.mts")
 	return []language{py, node}
@@ -95,7 +95,7 @@ func install(t *testing.T) []language {
 // testOwnTests runs the tests that are written in each language, on the installed packages.
 func testOwnTests(t *testing.T, s *site, py, node language) {
 	vectors, err := filepath.Abs("../../recipes/fence/vectors.json")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	env := []string{"env", "VECTORS=" + vectors, "CREDENTIALS=" + s.credentials}
 	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "test_fence", "test_client")...)
 	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs")...)

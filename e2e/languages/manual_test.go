@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -59,7 +60,7 @@ func testManual(t *testing.T, s *site, py, node language) {
 	if !strings.Contains(string(harness.ReadFile(t, "manual_test.go")), indented) {
 		t.Error("goOfTheManual differs from the manual")
 	}
-	harness.Must(t, goOfTheManual(harness.Context(t), member.ClientURL))
+	testenv.Must(t, goOfTheManual(harness.Context(t), member.ClientURL))
 }
 
 func goOfTheManual(ctx context.Context, endpoint string) error {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -47,7 +48,7 @@ func testQueue(t *testing.T, s stage) {
 	if host, _ := os.Hostname(); !strings.HasPrefix(s.awaitPlaces(t, 2)[1].Holder.Identity, host+"/") {
 		t.Errorf("the waiter does not name its host: %+v", s.places(t))
 	}
-	harness.Must(t, first.Unlock(harness.Context(t)))
+	testenv.Must(t, first.Unlock(harness.Context(t)))
 	token, _ := c.holds(t)
 	s.start(t, task{Call: "verify", Value: token.String()}).expect(t, "returned true")
 	c.ask(t, "fail", "RuntimeError: fail")
@@ -73,9 +74,9 @@ func testBrokenLock(t *testing.T, s stage) {
 	operator := harness.NewSession(t, s.root)
 	c := s.start(t, task{TTL: shortTTL})
 	c.holds(t)
-	harness.Must(t, operator.AskToRelease(harness.Context(t), s.places(t)[0], "a deploy waits"))
+	testenv.Must(t, operator.AskToRelease(harness.Context(t), s.places(t)[0], "a deploy waits"))
 	c.ask(t, "await request", "asked")
-	harness.Must(t, operator.Break(harness.Context(t), s.places(t)[0], "it hangs"))
+	testenv.Must(t, operator.Break(harness.Context(t), s.places(t)[0], "it hangs"))
 	c.ask(t, "await stop", "stopped")
 	c.ask(t, "sleep", "LostError: lost "+s.lock+": it was broken")
 
@@ -84,9 +85,9 @@ func testBrokenLock(t *testing.T, s stage) {
 	c.holds(t)
 	waiter := s.start(t, task{})
 	places := s.awaitPlaces(t, 2)
-	harness.Must(t, operator.Break(harness.Context(t), places[1], "it is not needed"))
+	testenv.Must(t, operator.Break(harness.Context(t), places[1], "it is not needed"))
 	waiter.expect(t, "LostError: lost the place")
-	harness.Must(t, operator.Break(harness.Context(t), places[0], "it hangs"))
+	testenv.Must(t, operator.Break(harness.Context(t), places[0], "it hangs"))
 	c.ask(t, "return", "LostError: lost "+s.lock+": it was broken")
 }
 
@@ -96,11 +97,11 @@ func testFrozenWaiter(t *testing.T, s stage) {
 	c := s.start(t, task{TTL: shortTTL})
 	s.awaitPlaces(t, 2)
 	c.signal(syscall.SIGSTOP)
-	harness.Must(t, first.Unlock(harness.Context(t)))
+	testenv.Must(t, first.Unlock(harness.Context(t)))
 	second := s.hold(t)
 	c.signal(syscall.SIGCONT)
 	s.awaitPlaces(t, 2)
-	harness.Must(t, second.Unlock(harness.Context(t)))
+	testenv.Must(t, second.Unlock(harness.Context(t)))
 	if token, _ := c.holds(t); token.SortKey() <= second.Token().SortKey() {
 		t.Errorf("it works with %s, after %s", token, second.Token())
 	}
@@ -129,10 +130,10 @@ func testEtcdLock(t *testing.T, s stage) {
 	user := "both-" + s.language.name
 	harness.AddUser(t, s.root, user, s.lock+"/", authpb.READWRITE)
 	_, err := s.root.UserGrantRole(harness.Context(t), user, "app")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	s.start(t, task{Credentials: newCredentials(t, user, s.Endpoints()...)}).holds(t)
 	session, err := concurrency.NewSession(s.root)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer session.Close()
 	if err := concurrency.NewMutex(session, s.lock).TryLock(harness.Context(t)); !errors.Is(err, concurrency.ErrLocked) {
 		t.Errorf("TryLock of etcd's library: %v, want ErrLocked", err)
@@ -199,7 +200,7 @@ func testNewCredentials(t *testing.T, s stage) {
 	c := s.start(t, task{Credentials: folder})
 	c.holds(t)
 	_, err := s.root.UserChangePassword(harness.Context(t), user, "new password")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	replace(t, folder, "password", "new password")
 	c.ask(t, "return", "returned null")
 	s.wantPlaces(t, 0)
@@ -232,7 +233,7 @@ func testBadEndpoints(t *testing.T, s stage) {
 	}))
 	t.Cleanup(proxy.Close)
 	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { silent.Close() })
 	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.Released), Plain: true})
 	bad := []string{harness.FreeAddress(t), proxy.URL, older.Endpoints()[0], "https://" + silent.Addr().String()}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -46,7 +47,7 @@ func newCredentials(t *testing.T, user string, endpoints ...string) string {
 func replace(t *testing.T, dir, name, line string) {
 	t.Helper()
 	harness.WriteFile(t, filepath.Join(dir, "new"), []byte(line+"\n"))
-	harness.Must(t, os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, name)))
+	testenv.Must(t, os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, name)))
 }
 
 // stage is what a scenario has: a library, a site that it shares with others, and a name of its own.
@@ -76,7 +77,7 @@ func (s stage) mutex(t *testing.T) *recipes.Mutex {
 func (s stage) hold(t *testing.T) *recipes.Hold {
 	t.Helper()
 	hold, err := s.mutex(t).Lock(harness.Context(t))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return hold
 }
 

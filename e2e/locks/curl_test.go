@@ -11,11 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/fence"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // coordEvent is a line of a coord.v1 stream in JSON.
@@ -53,11 +55,11 @@ type curl struct {
 func startCurl(t *testing.T, url, method string, request any) *curl {
 	t.Helper()
 	body, err := json.Marshal(request)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	cmd := exec.CommandContext(harness.Context(t), "curl", "-sSN", url+"/coord.v1/"+method, "-d", string(body), "-H", "Authorization: "+harness.Token(t, url))
 	out, err := cmd.StdoutPipe()
-	harness.Must(t, err)
-	harness.Must(t, cmd.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	c := &curl{t, cmd, bufio.NewScanner(out)}
 	t.Cleanup(c.kill)
 	return c
@@ -124,7 +126,7 @@ func (c *curl) wantEnd(want codes.Code) {
 	}
 	switch {
 	case !ok:
-		harness.Must(c.t, c.cmd.Wait())
+		testenv.Must(c.t, c.cmd.Wait())
 	case e.Error == nil:
 		c.t.Fatalf("the stream continues, want its end: %s", c.lines.Text())
 	default:
@@ -139,12 +141,12 @@ func (c *curl) wantEnd(want codes.Code) {
 func coord(t *testing.T, status int, url, method string, message body) (answer body) {
 	t.Helper()
 	text, err := json.Marshal(message)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	request, err := http.NewRequestWithContext(t.Context(), "POST", url+"/coord.v1/"+method, bytes.NewReader(text))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	request.Header.Set("Authorization", harness.Token(t, url))
 	response, err := http.DefaultClient.Do(request)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer response.Body.Close()
 	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil || response.StatusCode != status {
 		t.Fatalf("%s %s: %d %v, %v; want %d", method, text, response.StatusCode, answer, err, status)
@@ -198,7 +200,7 @@ func TestCurlAndGoExcludeEachOther(t *testing.T) {
 	}
 	holder.wantEnd(codes.OK)
 	hold, err := mutex.Lock(ctx)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	rises(t, first, hold.Token())
 	wantState(t, url, first, "STALE")
 
@@ -206,13 +208,13 @@ func TestCurlAndGoExcludeEachOther(t *testing.T) {
 	waiter.begun()
 	harness.AwaitKeys(t, client, "/coordd/locks/", 2)
 	wantState(t, url, hold.Token(), "CURRENT")
-	harness.Must(t, hold.Unlock(ctx))
+	testenv.Must(t, hold.Unlock(ctx))
 	second, _ := waiter.granted()
 	rises(t, hold.Token(), second)
 
 	// An operator deletes the key.
 	_, err = client.Delete(ctx, "/coordd/locks/", clientv3.WithPrefix())
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	waiter.wantEnd(codes.Aborted)
 	wantState(t, url, second, "STALE")
 }
@@ -226,7 +228,7 @@ func TestCurlShares(t *testing.T) {
 	one, _ := startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true}).granted()
 	startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true, "try": true}).granted()
 	reader, err := recipes.NewRWMutex(session, "l", nil).TryRLock(ctx)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if _, err := recipes.NewMutex(session, "l", nil).TryLock(ctx); !errors.Is(err, recipes.ErrLocked) {
 		t.Fatalf("TryLock while readers hold the lock: %v, want ErrLocked", err)
 	}
@@ -235,7 +237,7 @@ func TestCurlShares(t *testing.T) {
 	harness.AwaitKeys(t, client, "/coordd/locks/", 4)
 	startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true, "try": true}).wantEnd(codes.AlreadyExists)
 	_, err = client.Delete(ctx, "/coordd/locks/l/q/r/", clientv3.WithPrefix())
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	last, _ := writer.granted()
 	rises(t, one, last)
 	if err := reader.Verify(ctx); !errors.Is(err, recipes.ErrLost) {
@@ -255,7 +257,7 @@ func TestCurlAndGoShareASemaphore(t *testing.T) {
 		t.Fatalf("TryAcquire of 2 slots when 1 is free: %v, want ErrLocked", err)
 	}
 	_, err := semaphore.TryAcquire(ctx, 1)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	waiter := startCurl(t, url, "semaphores/acquire", body{"name": "s"})
 	waiter.begun()
 	coord(t, http.StatusOK, url, "semaphores/setlimit", body{"name": "s", "limit": 4})
@@ -269,7 +271,7 @@ func TestCurlAndGoShareASemaphore(t *testing.T) {
 	forged := token.Fields()
 	forged.Slot = "7"
 	other, err := fence.New(forged)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	wantState(t, url, token, "CURRENT")
 	wantState(t, url, other, "STALE")
 }
@@ -357,9 +359,9 @@ func TestCurlIsCutOff(t *testing.T) {
 	killed.Kill()
 	holder = resume(left[0].ClientURL)
 	left[0].Stop()
-	harness.Must(t, killed.Start())
+	testenv.Must(t, killed.Start())
 	holder.wantEnd(codes.Unavailable)
-	harness.Must(t, killed.AwaitReady(ctx))
+	testenv.Must(t, killed.AwaitReady(ctx))
 	holder = resume(left[1].ClientURL)
 	wantState(t, left[1].ClientURL, token, "CURRENT")
 	select {
@@ -381,7 +383,7 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 	ctx, client := harness.Context(t), harness.NewClient(t, url)
 	mutex := recipes.NewMutex(harness.NewSession(t, client), "l", &recipes.MutexOptions{Reason: "by Go"})
 	hold, err := mutex.Lock(ctx)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	waiter := startCurl(t, url, "locks/acquire", body{"name": "l", "identity": "curl", "reason": "by curl"})
 	waiter.begun()
 	harness.AwaitKeys(t, client, "/coordd/locks/l/", 2)
@@ -404,7 +406,7 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 	if by := hold.Asker(); by.Identity != "me" || by.Reason != "it is urgent" {
 		t.Errorf("the request to release is from %v, want me", by)
 	}
-	harness.Must(t, hold.Unlock(ctx))
+	testenv.Must(t, hold.Unlock(ctx))
 	token, _ := waiter.granted()
 	if contenders := list("locks", "l"); len(contenders) != 1 || contenders[0].(map[string]any)["token"] != token.String() {
 		t.Fatalf("the list is %v, want only the new holder", contenders)
@@ -450,12 +452,12 @@ func TestCurlWaitsAtABarrier(t *testing.T) {
 		t.Fatalf("wait returns while the barrier is held: %s", waits.lines.Text())
 	case <-time.After(100 * time.Millisecond): // no event shows that a client waits
 	}
-	harness.Must(t, barrier.Release(ctx))
+	testenv.Must(t, barrier.Release(ctx))
 	if !<-passed || waits.lines.Text() != "{}" {
 		t.Fatalf("after the barrier's release, wait returns %s, want {}", waits.lines.Text())
 	}
-	harness.Must(t, barrier.Hold(ctx))
+	testenv.Must(t, barrier.Hold(ctx))
 	call("release", http.StatusOK)
 	call("release", http.StatusOK)
-	harness.Must(t, barrier.Wait(ctx))
+	testenv.Must(t, barrier.Wait(ctx))
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/recipes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // startCampaign campaigns in an election, and sends the leadership once elected.
@@ -61,13 +63,13 @@ func TestElectionOutlivesTheClustersLeader(t *testing.T) {
 		t.Fatal("two candidates lead at the same time, one through the election service")
 	default:
 	}
-	harness.Must(t, first.Resign(ctx))
+	testenv.Must(t, first.Resign(ctx))
 	next := <-second
 	if next == nil {
 		t.FailNow()
 	}
 	rises(t, first.Token(), next.Token())
-	harness.Must(t, next.Resign(ctx))
+	testenv.Must(t, next.Resign(ctx))
 	last := <-third
 	if last == nil {
 		t.FailNow()

@@ -19,10 +19,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // fleetLockServer is a FleetLock server with its base URLs, without a slash at the end, and the endpoints of its store.
@@ -49,8 +51,8 @@ func startServe(t *testing.T, args ...string) (base string) {
 	cmd := exec.Command(harness.Program(t, harness.Locksmithctl), append(args, "-listen", "127.0.0.1:0")...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log, err := cmd.StderrPipe()
-	harness.Must(t, err)
-	harness.Must(t, cmd.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	lines := bufio.NewReader(log)
 	for base == "" {
 		line, err := lines.ReadString('\n')
@@ -134,16 +136,16 @@ func TestFleetLock(t *testing.T) {
 func exchange(t *testing.T, base, request string, n int) (answers []string) {
 	t.Helper()
 	u, err := url.Parse(base)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	conn, err := net.DialTimeout("tcp", u.Host, 10*time.Second)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer conn.Close()
 	if u.Scheme == "https" {
 		config := cluster.TLS()
 		config.ServerName = u.Hostname()
 		conn = tls.Client(conn, config)
 	}
-	harness.Must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+	testenv.Must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 	request = strings.NewReplacer("BASE", u.Path, "HOST", u.Host).Replace(request)
 	go func() { _, _ = io.WriteString(conn, request) }() // the server may respond before it has read everything
 	reader := bufio.NewReader(conn)
@@ -391,13 +393,13 @@ func TestRebootsEndAtALimit(t *testing.T) {
 	wantResponse(t, base, "steady-state", "a", "default", 200, "")
 	wantResponse(t, base, "pre-reboot", "c", "default", 503, "store_unavailable")
 	session, err := harness.Login(t, "fleetlock", "fleetlock", m.ClientURL).Authenticate(harness.Context(t), "fleetlock", "fleetlock")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	for route, body := range map[string]string{"pause": `{"reason": "full"}`, "set-max": `{"max": 0}`, "unlock": `{"machine": "b", "reason": "full"}`} {
 		request, err := http.NewRequestWithContext(harness.Context(t), "POST", m.ClientURL+"/locksmith/v1/"+route, strings.NewReader(body))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		request.Header = http.Header{"Authorization": {session.Token}, "Content-Type": {"application/json"}}
 		response, err := http.DefaultClient.Do(request)
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		response.Body.Close()
 		if response.StatusCode != http.StatusOK {
 			t.Errorf("%s: %s", route, response.Status)

@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestLeaseOutlivesItsLeader checks that a client of a follower can keep a lease alive while the leader is killed, and
@@ -23,7 +25,7 @@ func TestLeaseOutlivesItsLeader(t *testing.T) {
 	alive, stopKeepAlive := context.WithCancel(ctx)
 	defer stopKeepAlive()
 	answers, err := client.KeepAlive(alive, lease)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	// Answers come every third of the TTL, so the ones after the leader's end take longer than the TTL.
 	for n := range 6 {
 		if n == 1 {

@@ -39,7 +39,7 @@ type guide struct {
 func readGuide(t *testing.T) guide {
 	t.Helper()
 	text, err := os.ReadFile(guideFile)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, section, found := strings.Cut(string(text), guideHeading)
 	section, _, more := strings.Cut(section, "\n## ")
 	if !found || !more {
@@ -178,7 +178,7 @@ func (r *rollout) everywhere(f func(i int, m *machines.Machine) error) {
 	}
 	all.Wait()
 	for _, err := range errs {
-		harness.Must(r.T, err)
+		testenv.Must(r.T, err)
 	}
 }
 
@@ -219,9 +219,9 @@ func TestGuide(t *testing.T) {
 	r.configure(g)
 	r.enable(g.enable)
 	keys := filepath.Join(t.TempDir(), "secret")
-	harness.Must(t, os.WriteFile(keys, []byte(execute(t, a, "cat", secretFile)), 0o600))
+	testenv.Must(t, os.WriteFile(keys, []byte(execute(t, a, "cat", secretFile)), 0o600))
 	holder, err := secret.RootConfig(keys)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	r.connectWith(holder)
 	for _, m := range r.Machines {
 		r.awaitAgent(m, "idle", "")
@@ -257,18 +257,18 @@ func TestGuide(t *testing.T) {
 func (r *rollout) configure(g guide) {
 	r.Helper()
 	a := r.Machines[0]
-	harness.Must(r.T, run(r.T, a, g.secret))
+	testenv.Must(r.T, run(r.T, a, g.secret))
 	write(r.T, a, g.storeFile, address(g.store))
 	write(r.T, a, g.agentFile, address(g.agent))
-	harness.Must(r.T, run(r.T, a, "locksmithd config")) // with its window
+	testenv.Must(r.T, run(r.T, a, "locksmithd config")) // with its window
 	write(r.T, a, g.agentFile, g.withoutWindows(r.T))
 	a.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
 	remote, _, _ := strings.Cut(strings.TrimPrefix(g.copy, "ssh "+guideIP(0)), "|")
 	archive, err := a.Exec(r.Context(), strings.Fields(remote)...)
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	for _, m := range r.Machines[1:] {
 		m.WriteFile(sshOutput, archive)
-		harness.Must(r.T, run(r.T, m, g.copy, "locksmithd config"))
+		testenv.Must(r.T, run(r.T, m, g.copy, "locksmithd config"))
 	}
 }
 
@@ -284,7 +284,7 @@ func (r *rollout) checkBackup() {
 func (r *rollout) checkCredentials() {
 	r.Helper()
 	m := r.Machines[1]
-	harness.Must(r.T, run(r.T, m, "coordctl credentials new web-7 --role reboots --dir /etc/locksmith/credentials",
+	testenv.Must(r.T, run(r.T, m, "coordctl credentials new web-7 --role reboots --dir /etc/locksmith/credentials",
 		"systemctl restart locksmithd", "locksmithctl status"))
 	r.awaitAgent(m, "idle", "")
 	if err := run(r.T, m, "locksmithctl rollout start"); err == nil || !strings.Contains(err.Error(), "permission") {
@@ -312,7 +312,7 @@ func (r *rollout) checkNeedrestart() {
 	r.Helper()
 	m := r.Machines[0]
 	before := show(r.T, m, "coordd.service", "InvocationID")
-	harness.Must(r.T, run(r.T, m, "dpkg --install /opt/coordd.deb"))
+	testenv.Must(r.T, run(r.T, m, "dpkg --install /opt/coordd.deb"))
 	if out := execute(r.T, m, "needrestart", "-l", "-r", "a"); !strings.Contains(out, "deferred:\n systemctl restart coordd.service") {
 		r.Errorf("needrestart does not report coordd:\n%s", out)
 	}
@@ -337,15 +337,15 @@ func (r *rollout) checkCrashCounts() {
 func (r *rollout) enable(command string) {
 	r.Helper()
 	first, others := r.Machines[0], r.Machines[1:]
-	harness.Must(r.T, run(r.T, first, command))
+	testenv.Must(r.T, run(r.T, first, command))
 	first.WaitJournal(harness.WithTimeout(r.T, rolloutTime), "locksmithd.service", "Started locksmithd.service") // without a store
 	if state := show(r.T, first, "coordd.service", "ActiveState"); state != "activating" {
 		r.Errorf("the member of %s is %s while it is alone, want activating", first.Name, state)
 	}
 	for _, m := range others {
-		harness.Must(r.T, run(r.T, m, command))
+		testenv.Must(r.T, run(r.T, m, command))
 	}
-	harness.Must(r.T, run(r.T, first, "systemctl start coordd")) // waits until the cluster serves clients
+	testenv.Must(r.T, run(r.T, first, "systemctl start coordd")) // waits until the cluster serves clients
 }
 
 // tryGuide runs the last step of the guide on the last machine, and watches the rollout with a file that has the secret.
@@ -353,9 +353,9 @@ func (r *rollout) tryGuide(commands []string, keys string) {
 	r.Helper()
 	r.settled()
 	seen := r.watch("--secret-file", keys, "watch")
-	harness.Must(r.T, run(r.T, r.Machines[2], commands...))
+	testenv.Must(r.T, run(r.T, r.Machines[2], commands...))
 	r.awaitReboots(r.Machines...)
-	harness.Must(r.T, run(r.T, r.Machines[0], "locksmithctl rollout wait"))
+	testenv.Must(r.T, run(r.T, r.Machines[0], "locksmithctl rollout wait"))
 	shown := seen()
 	for _, m := range r.Machines {
 		if !strings.Contains(shown, "\n"+m.Name+" ") {
@@ -390,9 +390,9 @@ func (r *rollout) watch(args ...string) (seen func() string) {
 		append([]string{"-endpoint", strings.Join(r.endpoints, ",")}, args...)...)
 	var shown bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &shown, &shown
-	harness.Must(r.T, cmd.Start())
+	testenv.Must(r.T, cmd.Start())
 	return func() string {
-		harness.Must(r.T, cmd.Process.Signal(os.Interrupt))
+		testenv.Must(r.T, cmd.Process.Signal(os.Interrupt))
 		if err := cmd.Wait(); err != nil {
 			r.Errorf("the watch ended with %v:\n%s", err, &shown)
 		}

@@ -69,7 +69,7 @@ func tell(t *testing.T, f *machines.Fleet) {
 func execute(t *testing.T, m *machines.Machine, argv ...string) string {
 	t.Helper()
 	out, err := m.Exec(harness.WithTimeout(t, 30*time.Second), argv...)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return strings.TrimSpace(out)
 }
 
@@ -143,7 +143,7 @@ func TestRebootThroughLogind(t *testing.T) {
 		t.Errorf("the journal has the boots %s, want two", list)
 	}
 	journal, err := m.Journal(t.Context(), "")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if !strings.Contains(journal, "before the reboot") || !strings.Contains(journal, "System is rebooting") {
 		t.Errorf("the journal does not mention the reboot: %s", journal)
 	}
@@ -274,8 +274,8 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, isolate.Variable) }), hangVariable+"=1")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
-	harness.Must(t, err)
-	harness.Must(t, cmd.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	lines := bufio.NewReader(out)
 	for line := ""; !strings.Contains(line, hangVariable); {
 		if line, err = lines.ReadString('\n'); err != nil {
@@ -286,7 +286,7 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 	if procs := processes(group); len(procs) < 5 {
 		t.Errorf("the program and its machine have only the processes %v", procs)
 	}
-	harness.Must(t, cmd.Process.Kill())
+	testenv.Must(t, cmd.Process.Kill())
 	_, _ = io.Copy(io.Discard, lines) // returns when all processes with this output have ended
 	_ = cmd.Wait()                    // it was killed
 	machines.Sweep(machines.GroupRoot)

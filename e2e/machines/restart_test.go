@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -115,9 +116,9 @@ func (r *restarts) outages() (all []machines.Outage, times map[string]int) {
 	for _, m := range r.Machines {
 		execute(r.T, m, "journalctl", "--sync")
 		journal, err := m.Journal(harness.WithTimeout(r.T, time.Minute), "x.service")
-		harness.Must(r.T, err)
+		testenv.Must(r.T, err)
 		out, err := machines.OutagesOfService(m.Name, journal)
-		harness.Must(r.T, err)
+		testenv.Must(r.T, err)
 		all = append(all, out...)
 		times[m.Name] = len(out)
 	}

@@ -15,11 +15,13 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/e2e/internal/machines"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -94,7 +96,7 @@ func (r *rollout) connectWith(config *tls.Config) {
 		Endpoints: r.endpoints, TLS: config, Logger: zap.NewNop(),
 		DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second, // a machine that is off answers nothing
 	})
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	r.Cleanup(func() { client.Close() })
 	r.client = client
 }
@@ -122,14 +124,14 @@ func (r *rollout) makeMember(spec *machines.Spec, clientURL, cluster string) {
 func deployed(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../deploy/systemd", name))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return string(text)
 }
 
 func program(t *testing.T, name string) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join("../../bin", name))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if _, err := os.Stat(path); err != nil {
 		t.Fatalf("%v; build it first with 'make build'", err)
 	}
@@ -149,11 +151,11 @@ func (r *rollout) changes() (changes []history.Event) {
 	r.Helper()
 	ctx := harness.WithTimeout(r.T, time.Minute)
 	present, err := r.client.Get(ctx, counterKey)
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for resp := range r.client.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(1)) {
-		harness.Must(r.T, resp.Err())
+		testenv.Must(r.T, resp.Err())
 		for _, e := range resp.Events {
 			changes = append(changes, history.EventOf(e))
 		}
@@ -180,7 +182,7 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 		case c.Deleted:
 			delete(phases, name)
 		default:
-			harness.Must(r.T, json.Unmarshal([]byte(c.Value), &record))
+			testenv.Must(r.T, json.Unmarshal([]byte(c.Value), &record))
 			if record.StandsFor == "" {
 				phases[name] = record.Phase
 			}
@@ -202,7 +204,7 @@ func (r *rollout) awaitAgent(m *machines.Machine, state, why string) {
 			State   string   `json:"state"`
 			Blocked []string `json:"blocked"`
 		}
-		harness.Must(r.T, json.Unmarshal([]byte(c.Value), &status))
+		testenv.Must(r.T, json.Unmarshal([]byte(c.Value), &status))
 		reached = status.State == state && strings.Contains(strings.Join(status.Blocked, "\n"), why)
 		return reached
 	}, func() string {
@@ -216,7 +218,7 @@ func (r *rollout) follow(prefix string, seen func(history.Event) bool, failed fu
 	r.Helper()
 	ctx := clientv3.WithRequireLeader(harness.WithTimeout(r.T, rolloutTime))
 	present, err := r.client.Get(ctx, prefix, clientv3.WithPrefix())
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	for _, kv := range present.Kvs {
 		seen(history.EventOf(&clientv3.Event{Kv: kv}))
 	}
@@ -453,12 +455,12 @@ func TestMachineThatIsCutOff(t *testing.T) {
 func (r *rollout) endLease(m *machines.Machine) {
 	r.Helper()
 	present, err := r.client.Get(harness.WithTimeout(r.T, time.Minute), slotsPrefix+"agents/default/"+m.ID)
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	if len(present.Kvs) != 1 || present.Kvs[0].Lease == 0 {
 		r.Fatalf("the agent of %s has no lease: %v", m.Name, present.Kvs)
 	}
 	_, err = r.client.Revoke(harness.WithTimeout(r.T, time.Minute), clientv3.LeaseID(present.Kvs[0].Lease))
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 }
 
 // locksmithctl runs a command of an operator and returns its output.

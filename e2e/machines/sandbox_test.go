@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -47,7 +47,7 @@ printf 'HTTP/1.0 200 OK\r\n\r\nok'
 func examples(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(settingsFile)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	found := map[string]string{}
 	for _, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(text), -1) {
 		setting, _, _ := strings.Cut(block[1], ":")
@@ -65,7 +65,7 @@ func examples(t *testing.T) map[string]string {
 func prometheus(t *testing.T) (url string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", machines.HostIP+":0")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/api/v2/alerts" {
 			fmt.Fprint(w, "[]")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestVariablesAsSystemdReadsThem checks that the agent reads update.conf like systemd reads an EnvironmentFile=.
@@ -26,7 +27,7 @@ func TestVariablesAsSystemdReadsThem(t *testing.T) {
 		var shown struct {
 			Config struct{ Reboot struct{ Reason string } }
 		}
-		harness.Must(t, json.Unmarshal([]byte(execute(t, m, "locksmithd", "config", "--output=json")), &shown))
+		testenv.Must(t, json.Unmarshal([]byte(execute(t, m, "locksmithd", "config", "--output=json")), &shown))
 		if got := shown.Config.Reboot.Reason; strings.TrimSpace(got) != want {
 			t.Errorf("value %s: the agent reads %q, but systemd reads %q", value, got, want)
 		}

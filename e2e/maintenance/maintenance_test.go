@@ -21,7 +21,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -41,9 +41,9 @@ func startFixture(t *testing.T) *fixture {
 	r := &fixture{T: t, ctx: ctx, web: &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}}
 	var err error
 	r.environ, err = cluster.Environ(t.TempDir())
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	r.Cluster, err = cluster.Start(ctx, cluster.Spec{Program: "../../bin/coordd", Size: 3, Dir: t.TempDir()})
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	t.Cleanup(r.Kill)
 	r.succeeds(r.Members[0], "member keep --voters 3")
 	return r
@@ -65,9 +65,9 @@ func (r *fixture) await(check func() error) {
 func (r *fixture) join(flags ...string) *cluster.Member {
 	r.Helper()
 	m, err := r.Joiner()
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	m.Flags = append(m.Flags, flags...)
-	harness.Must(r.T, m.Start())
+	testenv.Must(r.T, m.Start())
 	r.Cleanup(m.Kill)
 	return m
 }
@@ -250,7 +250,7 @@ func TestVotersFail(t *testing.T) {
 	r.await(func() error { return r.ready(observer) })
 	a.Kill()
 	observer.Stop()
-	harness.Must(r.T, observer.Start())
+	testenv.Must(r.T, observer.Start())
 	r.await(func() error { return r.ready(observer) })
 
 	b.Kill()
@@ -266,18 +266,18 @@ func TestVotersFail(t *testing.T) {
 func TestOtherCluster(t *testing.T) {
 	r := startFixture(t)
 	other, err := cluster.Start(r.ctx, cluster.Spec{Program: "../../bin/coordd", Size: 1, Dir: t.TempDir()})
-	harness.Must(r.T, err)
+	testenv.Must(r.T, err)
 	t.Cleanup(other.Kill)
 	stranger := other.Members[0].PeerURL
 	m := r.join()
 	r.await(func() error { return r.ready(m) })
 	m.Stop()
-	harness.Must(r.T, m.Start(m.JoinFlags(slices.Concat(r.Members, other.Members))...))
+	testenv.Must(r.T, m.Start(m.JoinFlags(slices.Concat(r.Members, other.Members))...))
 	r.succeeds(m, "member plan", "Warning: ", stranger)
 	r.fails(m, "endpoint health", stranger)
 	for path, want := range map[string]string{"/readyz": stranger, "/health": stranger, "/metrics": "coordd_other_clusters 1"} {
 		_, body, err := r.get(m, path)
-		harness.Must(r.T, err)
-		harness.Must(r.T, contains(body, []string{want}))
+		testenv.Must(r.T, err)
+		testenv.Must(r.T, contains(body, []string{want}))
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func retentionCommand(m *cluster.Member, args ...string) []string {
@@ -66,7 +67,7 @@ func TestExistingClusterGetsNoRetention(t *testing.T) {
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 1, Join: 1, Plain: true})
 	harness.Upgrade(t, c.Members[0])
 	joiner, err := c.Joiner()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.KillOnCleanup(t, joiner)
 	joiner.Program = harness.Program(t, harness.Coordd)
 	harness.StartReady(t, joiner, "--default-retention")

@@ -10,13 +10,14 @@ import (
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestAddressIsFollowed runs the only machine of a list whose network comes late. Then the machine gets another address there.
 func TestAddressIsFollowed(t *testing.T) {
 	t.Parallel()
 	host, err := newNetwork(t).AddHost("m")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	run := func(name, args string) (output string, err error) {
 		err = host.Do(func() error {
 			cmd := exec.Command(name, strings.Fields(args)...)
@@ -46,7 +47,7 @@ func TestAddressIsFollowed(t *testing.T) {
 			"--heartbeat-interval", "40", "--election-timeout", "200")
 		cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+systemd.Notices.LocalAddr().String())
 		cmd.Stderr, cmd.SysProcAttr = t.Output(), local.Apart()
-		harness.Must(t, host.Do(cmd.Start))
+		testenv.Must(t, host.Do(cmd.Start))
 		t.Cleanup(func() {
 			cmd.Process.Kill()
 			_ = cmd.Wait() // it was killed
@@ -63,8 +64,8 @@ func TestAddressIsFollowed(t *testing.T) {
 		"If no VPN or other network is still to come, give --listen-peer-urls http://[fd00:1::5]:2380"
 	systemd.Await("STATUS=waiting for its cluster: " + reason)
 	says("member plan", reason)
-	harness.Must(t, waiting.Process.Signal(syscall.SIGTERM))
-	harness.Must(t, waiting.Wait())
+	testenv.Must(t, waiting.Process.Signal(syscall.SIGTERM))
+	testenv.Must(t, waiting.Wait())
 
 	start()
 	says("member plan", reason)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestMemberOfErasedClusterStaysOut erases two of three machines, and starts a new cluster there with the same settings. The
@@ -46,7 +47,7 @@ func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 			harness.Put(t, harness.NewClient(t, renewed[0].ClientURL, renewed[1].ClientURL), "new", "")
 
 			harness.ExpectRefusal(t, old, "move "+old.DataDir+" away and add "+harness.RebuildFlag)
-			harness.Must(t, os.Rename(old.DataDir, old.DataDir+".old"))
+			testenv.Must(t, os.Rename(old.DataDir, old.DataDir+".old"))
 			harness.StartReady(t, old, harness.RebuildFlag)
 			client := harness.NewClient(t, old.ClientURL)
 			harness.WantKeys(t, client, "new", 1)
@@ -79,15 +80,15 @@ func TestErasedMemberStaysOut(t *testing.T) {
 	}
 	erased, others := c.Members[0], c.Members[1:]
 	harness.RemoveAll(t, erased.DataDir)
-	harness.Must(t, erased.Start())
+	testenv.Must(t, erased.Start())
 	harness.AwaitLog(t, erased, `"msg":"raft state"`)
 	for _, m := range others {
-		harness.Must(t, m.Start())
+		testenv.Must(t, m.Start())
 	}
 	harness.ExpectExit(t, erased, "move "+erased.DataDir+" away and add "+harness.RebuildFlag)
 	harness.WantKeys(t, harness.NewClient(t, others[0].ClientURL, others[1].ClientURL), "kept", 1)
-	harness.Must(t, os.Rename(erased.DataDir, erased.DataDir+".old"))
-	harness.Must(t, erased.Start(harness.RebuildFlag))
+	testenv.Must(t, os.Rename(erased.DataDir, erased.DataDir+".old"))
+	testenv.Must(t, erased.Start(harness.RebuildFlag))
 	harness.AwaitLog(t, erased, harness.RebuildComplete)
 	harness.CheckHashes(t, c)
 }
@@ -99,10 +100,10 @@ func TestMemberWithoutItsDataIsRefused(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	lost, other := c.Members[0], c.Members[1]
 	lost.Kill()
-	harness.Must(t, lost.Start("--data-dir", t.TempDir()))
+	testenv.Must(t, lost.Start("--data-dir", t.TempDir()))
 	harness.ExpectExit(t, lost, "has run in this cluster before")
 	other.Kill()
-	harness.Must(t, lost.Start("--data-dir", other.DataDir))
+	testenv.Must(t, lost.Start("--data-dir", other.DataDir))
 	harness.ExpectExit(t, lost, "belong to member "+other.Name)
 	harness.StartAll(t, lost, other)
 }

@@ -82,11 +82,11 @@ func TestFleetWithALateNameIsRestored(t *testing.T) {
 	clusters := []uint64{f.awaitValue("fruit", "saved")}
 
 	snapshot, err := f.client.Snapshot(harness.Context(t))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	data, err := io.ReadAll(snapshot)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	backup := filepath.Join(f.dir, "backup.db")
-	harness.Must(t, os.WriteFile(backup, data, 0o600))
+	testenv.Must(t, os.WriteFile(backup, data, 0o600))
 
 	for range 2 {
 		harness.Put(t, f.client, "fruit", "lost")

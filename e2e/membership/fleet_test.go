@@ -51,7 +51,7 @@ func startFleet(t *testing.T, size int, byName bool) *fleet {
 	f := &fleet{t: t, dir: t.TempDir(), net: newNetwork(t), byName: byName}
 	host := func(name string) *network.Host {
 		h, err := f.net.AddHost(name)
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		return h
 	}
 	var endpoints []string
@@ -79,14 +79,14 @@ func (f *fleet) start(m *fleetMachine) {
 		listed = append(listed, m.Address)
 	}
 	log, err := os.OpenFile(filepath.Join(f.dir, m.Name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	harness.Must(f.t, err)
+	testenv.Must(f.t, err)
 	defer log.Close()
 	m.cmd = exec.Command(harness.Program(f.t, harness.Coordd), "--name", m.Name, "--data-dir", filepath.Join(f.dir, m.Name), "--join", strings.Join(listed, ","))
 	if f.byName {
 		m.cmd = f.commandWithName(m)
 	}
 	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = log, log, local.Apart()
-	harness.Must(f.t, m.Do(m.cmd.Start))
+	testenv.Must(f.t, m.Do(m.cmd.Start))
 	f.t.Cleanup(func() { f.lose(m) })
 }
 

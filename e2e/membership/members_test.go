@@ -5,13 +5,15 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // memberViews reads the stream in which one member reports the state of all.
@@ -24,7 +26,7 @@ type memberViews struct {
 func observeMembers(t *testing.T, at *clientv3.Client) *memberViews {
 	t.Helper()
 	stream, err := coordv1.NewMembersClient(at.ActiveConnection()).Observe(harness.Context(t), &coordv1.ObserveMembersRequest{})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return &memberViews{t: t, stream: stream}
 }
 
@@ -103,13 +105,13 @@ func TestMaintainMembersThroughOthers(t *testing.T) {
 	grown := views.await(other.Name, isLarge)
 	harness.Compact(t, harness.NewClient(t, other.ClientURL), harness.Put(t, root, "last", ""))
 	_, err := members.Defragment(ctx, &coordv1.DefragmentRequest{MemberId: grown.Id})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	views.await(other.Name, func(m *coordv1.MemberView) bool { return isReachable(m) && !isLarge(m) })
 	if v := views.await(leader.Name, isReachable); !isLarge(v) {
 		t.Errorf("the request also defragmented another member: %v", v)
 	}
 	_, err = members.MoveLeader(ctx, &coordv1.MoveLeaderRequest{TargetId: grown.Id})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	views.await(asked.Name, func(m *coordv1.MemberView) bool { return m.State.Status.Leader == grown.Id })
 }
 

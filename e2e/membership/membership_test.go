@@ -9,11 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestMembersComeAndGo adds a learner, promotes it and removes another member, while a client writes.
@@ -70,7 +72,7 @@ func TestJoiningWaitsForTheOthers(t *testing.T) {
 	c := harness.StartCluster(t, 1)
 	joins, _ := harness.AddMember(t, c, harness.NewClient(t, c.Endpoints()...), true)
 	c.Members[0].Kill()
-	harness.Must(t, joins.Start())
+	testenv.Must(t, joins.Start())
 	harness.AwaitLog(t, joins, `"msg":"member"`) // next, the new member asks the others
 	harness.StartReady(t, c.Members[0])
 	if err := joins.AwaitReady(harness.Context(t)); err != nil {
@@ -90,7 +92,7 @@ func TestForcedCluster(t *testing.T) {
 	harness.Get(t, harness.NewClient(t, left.ClientURL), "x") // afterwards it has all keys
 
 	left.Kill()
-	harness.Must(t, left.Start("--force-new-cluster"))
+	testenv.Must(t, left.Start("--force-new-cluster"))
 	harness.ExpectExit(t, left, "stop them first") // refused, because the others still run
 	c.Kill()
 	harness.StartReady(t, left, "--force-new-cluster")

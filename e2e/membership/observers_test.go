@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestObserversUnderLoad restarts members and observers and moves the leader. Clients of the observers must lose no
@@ -57,8 +59,8 @@ func TestObserverServesEverything(t *testing.T) {
 	client := harness.NewClient(t, o.ClientURL)
 
 	session, err := concurrency.NewSession(client, concurrency.WithTTL(60))
-	harness.Must(t, err)
-	harness.Must(t, concurrency.NewMutex(session, "lock/").Lock(ctx))
+	testenv.Must(t, err)
+	testenv.Must(t, concurrency.NewMutex(session, "lock/").Lock(ctx))
 	left, err := harness.NewClient(t, c.Endpoints()...).TimeToLive(ctx, session.Lease(), clientv3.WithAttachedKeys())
 	if err != nil || left.TTL < 1 || len(left.Keys) != 1 {
 		t.Errorf("the members have the session's lease as %v, %v", left, err)
@@ -146,7 +148,7 @@ func TestObserverNeedsPeerCertificate(t *testing.T) {
 	harness.StartObserver(t, c)
 	stranger := harness.NewCA(t, "other").Issue(t, "member")
 	refused, err := c.Observer("--peer-client-cert-file", stranger.CertFile, "--peer-client-key-file", stranger.KeyFile)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.KillOnCleanup(t, refused)
 	harness.ExpectRefusal(t, refused, "no source of --observe answers")
 }
@@ -158,7 +160,7 @@ func TestObserversInACircle(t *testing.T) {
 	c := harness.StartCluster(t, 1)
 	a, errA := c.Observer()
 	b, errB := c.Observer()
-	harness.Must(t, errors.Join(errA, errB))
+	testenv.Must(t, errors.Join(errA, errB))
 	member := c.Members[0]
 	client := harness.NewClient(t, member.ClientURL)
 	for _, o := range []*cluster.Member{a, b} {

@@ -38,7 +38,7 @@ func listening(t *testing.T, pid int) (addresses []string) {
 	t.Helper()
 	table := harness.ReadFile(t, fmt.Sprintf("/proc/%d/net/tcp", pid))
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	sockets := map[string]bool{}
 	for _, file := range files {
 		if to, err := os.Readlink(file); err == nil { // it may be closed meanwhile

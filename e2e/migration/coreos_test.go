@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestCoreOS tests the variables and the differences. e2e/keysv2 tests old agents that use coordd.
@@ -76,7 +77,7 @@ func testStrategy(r *row) {
 func testWindowVariables(r *row) {
 	const zone = "Asia/Tokyo"
 	location, err := time.LoadLocation(zone)
-	harness.Must(r, err)
+	testenv.Must(r, err)
 	for i, prefix := range []string{"LOCKSMITHD_REBOOT_WINDOW_", "REBOOT_WINDOW_"} {
 		window := func(name string, from time.Duration) *agenttest.Machine {
 			m := r.machine(name + "12"[i:i+1])
@@ -94,7 +95,7 @@ func testCredentials(r *row) {
 	r.store = harness.StartSpec(r.T, cluster.Spec{}).Endpoints()[0] // with certificates and users
 	m := r.machine("a")
 	variables, err := cluster.Environ(filepath.Dir(m.Path("ca")))
-	harness.Must(r, err)
+	testenv.Must(r, err)
 	for _, variable := range variables {
 		m.Env = append(m.Env, strings.Replace(variable, "LOCKSMITHCTL_", "LOCKSMITHD_", 1))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/kubetest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
@@ -73,9 +74,9 @@ func testSentinelCommand(r *row) {
 
 func testDays(r *row) {
 	var c window.Config
-	harness.Must(r, yaml.Unmarshal([]byte(r.code[0]), &c))
+	testenv.Must(r, yaml.Unmarshal([]byte(r.code[0]), &c))
 	schedule, err := window.New(c, "a", time.FixedZone("not that of kured", 5*60*60))
-	harness.Must(r, err)
+	testenv.Must(r, err)
 	monday := time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
 	for hour, want := range map[time.Duration]bool{1: false, 21: false, 23: true, 24 + 1: true, 24 + 3: false, 24 + 23: false} {
 		if at := monday.Add(hour * time.Hour); schedule.At(at, time.Time{}).Open != want {

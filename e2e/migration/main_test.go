@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -83,7 +84,7 @@ func (r *row) try(line string) (string, error) {
 func (r *row) run(line string) string {
 	r.Helper()
 	out, err := r.try(line)
-	harness.Must(r, err)
+	testenv.Must(r, err)
 	return out
 }
 

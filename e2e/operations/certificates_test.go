@@ -43,7 +43,7 @@ func TestManualCertificates(t *testing.T) {
 
 	for name, want := range map[string]bool{"a-peer": true, "client": false} {
 		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+"-key.pem"))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		if pair.Leaf.IsCA {
 			t.Errorf("%s.pem can sign certificates", name)
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestInstall runs make install in a new root. The units must start the installed programs, and changed settings must
@@ -16,7 +17,7 @@ func TestInstall(t *testing.T) {
 	t.Parallel()
 	harness.Program(t, harness.Coordd)
 	root := t.TempDir()
-	harness.Must(t, os.MkdirAll(filepath.Join(root, "etc/coordd"), 0o755))
+	testenv.Must(t, os.MkdirAll(filepath.Join(root, "etc/coordd"), 0o755))
 	harness.WriteFile(t, filepath.Join(root, "etc/coordd/coordd.env"), []byte("COORDD_NAME=mine\n"))
 	harness.RunInRoot(t, "make", "install", "DESTDIR="+root)
 	for file, want := range map[string]string{
@@ -51,7 +52,7 @@ func TestInstall(t *testing.T) {
 // checkLinks checks that the installed manual links to no file that is only in the repository.
 func checkLinks(t *testing.T, dir string) {
 	pages, err := filepath.Glob(dir + "/docs/*.md")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	relativeLink := regexp.MustCompile(`\]\(([^):#]+)[)#]`)
 	for _, page := range append(pages, dir+"/README.md", dir+"/SECURITY.md", dir+"/CONTRIBUTING.md") {
 		for _, m := range relativeLink.FindAllSubmatch(harness.ReadFile(t, page), -1) {

@@ -11,11 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/kvcore/backend"
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/kvcore/backend"
 )
 
 // TestQuota fills a store up to its quota. It must refuse writes until etcdctl has deleted, compacted and
@@ -130,7 +132,7 @@ func TestDamagedMemberStopsServing(t *testing.T) {
 func damage(t *testing.T, file, value string) {
 	t.Helper()
 	db, err := bbolt.Open(file, 0o600, &bbolt.Options{Timeout: time.Second})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	err = db.Update(func(tx *bbolt.Tx) error {
 		records := tx.Bucket([]byte("key"))
 		found := false
@@ -150,10 +152,10 @@ func damage(t *testing.T, file, value string) {
 		}
 		return nil
 	})
-	harness.Must(t, errors.Join(err, db.Close()))
+	testenv.Must(t, errors.Join(err, db.Close()))
 	b, err := backend.AdoptBolt(file)
-	harness.Must(t, err)
-	harness.Must(t, b.Close())
+	testenv.Must(t, err)
+	testenv.Must(t, b.Close())
 }
 
 // TestAutoCompaction checks that history older than the retention is compacted automatically.

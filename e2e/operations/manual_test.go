@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 var (
@@ -48,7 +49,7 @@ func unknownIn(t *testing.T, words []string) string {
 func TestManualNamesExistingCommands(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../../docs/*.md")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	checked := map[string]bool{}
 	for _, page := range append(pages, "../../README.md", "../../SECURITY.md", "../keysv2/V2.md") {
 		for _, command := range commandsIn(string(harness.ReadFile(t, page))) {

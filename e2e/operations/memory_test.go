@@ -8,15 +8,16 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // anonymousMiB returns the memory of a member that the kernel cannot take back.
 func anonymousMiB(t *testing.T, m *cluster.Member) uint64 {
 	t.Helper()
 	process, err := procfs.NewProc(m.PID())
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	status, err := process.NewStatus()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return status.RssAnon >> 20
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestOperationsUnderLoad runs the tasks of an operator on five members, while clients write, read and watch. No
@@ -36,7 +37,7 @@ func replaceLeader(t *testing.T, l *harness.Load) {
 	harness.RemoveMember(t, l.Cluster, own, leader)
 	harness.CheckLog(t, leader, harness.WasRemoved, "Error: this member failed")
 	for _, client := range append(l.Clients, l.Client) {
-		harness.Must(t, client.Sync(harness.Context(t)))
+		testenv.Must(t, client.Sync(harness.Context(t)))
 		if !slices.Contains(client.Endpoints(), joined.ClientURL) || slices.Contains(client.Endpoints(), leader.ClientURL) {
 			t.Errorf("after the change of members, a client has the endpoints %v", client.Endpoints())
 		}
@@ -50,7 +51,7 @@ func saveSnapshots(t *testing.T, l *harness.Load) {
 		l.Rush(t)
 		acked := l.Acked()
 		var saved struct{ Revision int64 }
-		harness.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Etcdutl, "snapshot", "status", harness.SaveSnapshot(t, harness.Etcdctl, m), "-w", "json")), &saved))
+		testenv.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Etcdutl, "snapshot", "status", harness.SaveSnapshot(t, harness.Etcdctl, m), "-w", "json")), &saved))
 		if saved.Revision < acked {
 			t.Errorf("the snapshot of %s ends at revision %d, but %d was acknowledged before", m.Name, saved.Revision, acked)
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestMemberSurvivesSignals checks that a member survives SIGHUP, which logrotate sends, and SIGPIPE.
@@ -29,12 +30,12 @@ func TestMemberSurvivesSignals(t *testing.T) {
 func TestBrokenLogPipe(t *testing.T) {
 	t.Parallel()
 	reader, writer, err := os.Pipe()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	cmd := harness.Command(t, harness.Coordd, "--data-dir", filepath.Join(t.TempDir(), "data"), "--log-level", "debug",
 		"--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:0",
 		"--listen-peer-urls", "http://127.0.0.1:0")
 	cmd.Stderr = writer
-	harness.Must(t, cmd.Start())
+	testenv.Must(t, cmd.Start())
 	writer.Close()
 	if _, err := io.ReadFull(reader, make([]byte, 1)); err != nil {
 		t.Fatal(err)

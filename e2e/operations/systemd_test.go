@@ -19,10 +19,10 @@ import (
 func socket(t *testing.T) (file *os.File, address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	file, err = l.(*net.TCPListener).File()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { file.Close() })
 	return file, l.Addr().String()
 }
@@ -34,7 +34,7 @@ func TestSystemdService(t *testing.T) {
 	clients, address := socket(t)
 	peers, peerAddress := socket(t)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer client.Close()
 	answered := make(chan error, 1)
 	go func() { // this client connects before the service runs
@@ -54,9 +54,9 @@ func TestSystemdService(t *testing.T) {
 	if err := <-answered; err != nil {
 		t.Errorf("the client that connected before the service started: %v", err)
 	}
-	harness.Must(t, cmd.Process.Signal(syscall.SIGUSR1))
+	testenv.Must(t, cmd.Process.Signal(syscall.SIGUSR1))
 	harness.Await(t, "SIGUSR1 did not change the log's level", func() bool { return bytes.Contains(harness.ReadFile(t, logFile), []byte("changing the log level")) })
-	harness.Must(t, cmd.Process.Signal(syscall.SIGTERM))
+	testenv.Must(t, cmd.Process.Signal(syscall.SIGTERM))
 	m.Await("STOPPING=1")
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("after SIGTERM, coordd ends with %v", err)
@@ -82,7 +82,7 @@ func TestUnitsAreValid(t *testing.T) {
 	testenv.NeedProgram(t, "systemd-analyze")
 	dir := t.TempDir()
 	found, err := filepath.Glob(filepath.Join("..", "..", "deploy", "systemd", "*.s*e*")) // services and sockets
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	var services []string
 	arguments := []string{"verify", "--man=no", "--recursive-errors=no"}
 	for _, unit := range found {

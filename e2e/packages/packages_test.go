@@ -71,9 +71,9 @@ type system string
 func newSystem(t *testing.T, dirs ...string) system {
 	t.Helper()
 	s := system(t.TempDir())
-	harness.Must(t, os.Chmod(string(s), 0o755))
+	testenv.Must(t, os.Chmod(string(s), 0o755))
 	for _, dir := range append(dirs, "etc", "run") {
-		harness.Must(t, os.MkdirAll(s.path(dir), 0o755))
+		testenv.Must(t, os.MkdirAll(s.path(dir), 0o755))
 	}
 	return s
 }
@@ -90,7 +90,7 @@ func (s system) wantFile(t *testing.T, name, want string) {
 func (s system) wantEnabled(t *testing.T, want string) {
 	t.Helper()
 	units, err := filepath.Glob(s.path("etc/systemd/system/*.wants/*"))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	for i, unit := range units {
 		units[i] = filepath.Base(unit)
 	}
@@ -126,7 +126,7 @@ func (s system) checkInstalled(t *testing.T) {
 		"etc/locksmith/locksmithd.yaml.d": 0o755, "etc/needrestart/conf.d/coordd.conf": 0o644,
 	} {
 		info, err := os.Stat(s.path(name))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		if got := info.Mode().Perm(); got != want {
 			t.Errorf("/%s has the mode %o, want %o", name, got, want)
 		}

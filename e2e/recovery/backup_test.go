@@ -11,13 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/datatool"
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/datatool"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // checkRestored compares the history of restored members with the original up to a revision. After it, there must be only
@@ -113,7 +115,7 @@ func TestBackupHealsAGap(t *testing.T) {
 	checkRestored(t, harness.StartRestored(t, cluster.Spec{}, dir), m, last)
 
 	var listed struct{ Ranges []datatool.Range }
-	harness.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Coordctl, "backup", "list", dir, "-w", "json")), &listed))
+	testenv.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Coordctl, "backup", "list", dir, "-w", "json")), &listed))
 	restore := []string{"snapshot", "restore", dir, "--data-dir", t.TempDir()}
 	for _, outside := range []string{fmt.Sprint("--rev=", before+100), fmt.Sprint("--rev=", last+1), "--at=2999-01-01"} {
 		harness.MustExitWith(t, 1, append(restore, outside), listed.Ranges[0].String(), listed.Ranges[1].String())
@@ -174,7 +176,7 @@ func TestBackupEndsWithItsPermission(t *testing.T) {
 	b := harness.StartBackup(t, dir, c.Endpoints(), "--user", "saver:saver")
 	permitted, _ := harness.AwaitBackedUp(t, dir, client)
 	_, err := client.UserRevokeRole(harness.Context(t), "saver", "root")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.Put(t, client, "secret", "v")
 	if code := b.End(t, 0); code != 1 || !strings.Contains(string(harness.ReadFile(t, b.LogFile)), "Error: etcdserver: permission denied") {
 		t.Errorf("the backup ended with exit code %d, want 1 and the reason", code)

@@ -9,10 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestLaggingMemberCatchesUp starts a member that missed more than the log contains. It must get only the missing
@@ -60,7 +62,7 @@ func TestLaggingMemberCatchesUp(t *testing.T) {
 		t.Errorf("%s did not receive the whole store", lagging.Name)
 	}
 	caughtUp.Store(true)
-	harness.Must(t, writing.Wait())
+	testenv.Must(t, writing.Wait())
 	harness.CheckHashes(t, c)
 	harness.WantKeys(t, harness.NewClient(t, lagging.ClientURL), "fill/", keys, clientv3.WithSerializable())
 
@@ -80,13 +82,13 @@ func killWhileReceiving(t *testing.T, m *cluster.Member) (log string) {
 	received := func() bool {
 		return bytes.Contains(harness.ReadFile(t, m.LogFile)[before:], []byte("received a snapshot"))
 	}
-	harness.Must(t, m.Start())
+	testenv.Must(t, m.Start())
 	harness.AwaitEvery(t, time.Millisecond, m.Name+" receives no store", func() bool {
 		partial, _ := filepath.Glob(filepath.Join(m.DataDir, "member", "snap", "receive-*.tmp"))
 		return len(partial) > 0 || received()
 	})
 	m.Kill() // in the middle of the stream, unless the test is late
-	harness.Must(t, m.Start())
+	testenv.Must(t, m.Start())
 	harness.AwaitEvery(t, time.Millisecond, m.Name+" receives no whole stream", received)
 	m.Kill() // it has the store, but has perhaps not installed it
 	harness.StartReady(t, m)

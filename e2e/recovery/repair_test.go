@@ -9,9 +9,11 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // checkDamaged checks that 'coordctl check data' reports damage.
@@ -23,13 +25,13 @@ func checkDamaged(t *testing.T, m *cluster.Member) {
 // rebuild starts a member with the flag, and returns its ID once it serves as a voter.
 func rebuild(t *testing.T, c *cluster.Cluster, m *cluster.Member) (id uint64) {
 	t.Helper()
-	harness.Must(t, m.Start(harness.RebuildFlag))
+	testenv.Must(t, m.Start(harness.RebuildFlag))
 	return awaitVoter(t, c, m)
 }
 
 func awaitVoter(t *testing.T, c *cluster.Cluster, m *cluster.Member) (id uint64) {
 	t.Helper()
-	harness.Must(t, m.AwaitReady(harness.Context(t)))
+	testenv.Must(t, m.AwaitReady(harness.Context(t)))
 	own := harness.NewClient(t, m.ClientURL)
 	harness.Await(t, m.Name+" does not serve as a voter", func() bool {
 		status := harness.StatusOf(t, own, m)
@@ -61,7 +63,7 @@ func tearLastEntry(t *testing.T, m *cluster.Member) {
 	var last struct{ Offset int64 }
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, `"type":"normal"`) {
-			harness.Must(t, json.Unmarshal([]byte(line), &last))
+			testenv.Must(t, json.Unmarshal([]byte(line), &last))
 		}
 	}
 	file := segments(t, m)[0]
@@ -99,14 +101,14 @@ var kinds = []struct {
 		harness.RemoveAll(t, harness.StoreFile(m))
 	}, []string{"store: ", "db: there is no store"}, false},
 	{"a store cut short", 0, func(t *testing.T, m *cluster.Member) {
-		harness.Must(t, os.Truncate(harness.StoreFile(m), 64<<10))
+		testenv.Must(t, os.Truncate(harness.StoreFile(m), 64<<10))
 	}, []string{"store: ", "db: ", "damaged"}, false},
 	{"a store of zeros", 0, func(t *testing.T, m *cluster.Member) {
 		harness.WriteFile(t, harness.StoreFile(m), make([]byte, 1<<20))
 	}, []string{"store: ", "db: ", "no meta page"}, false},
 	{"flips in the store's pages", 0, func(t *testing.T, m *cluster.Member) {
 		info, err := os.Stat(harness.StoreFile(m))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		for page := int64(2); page < info.Size()/4096; page++ { // the number of the page
 			harness.FlipBit(t, harness.StoreFile(m), page*4096)
 		}
@@ -154,7 +156,7 @@ func TestDamagedMembersAreRebuilt(t *testing.T) {
 		m.Kill()
 		harness.RemoveAll(t, harness.StoreFile(m))
 	}
-	harness.Must(t, victims[0].Start(harness.RebuildFlag))
+	testenv.Must(t, victims[0].Start(harness.RebuildFlag))
 	rebuild(t, c, victims[1])
 	awaitVoter(t, c, victims[0])
 
@@ -168,7 +170,7 @@ func rebuildAfterAlarm(t *testing.T, c *cluster.Cluster, m *cluster.Member) {
 	id := harness.MemberID(t, own, m)
 	raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: id}
 	_, err := pb.NewMaintenanceClient(own.ActiveConnection()).Alarm(harness.Context(t), raise)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	m.Stop()
 	harness.MustExitWith(t, 6, []string{"check", "data", "--data-dir", m.DataDir}, "alarm CORRUPT")
 	if after := rebuild(t, c, m); after != id { // it also checks that no alarm is left
@@ -183,7 +185,7 @@ func killWhileRebuilding(t *testing.T, c *cluster.Cluster, m *cluster.Member) {
 		m.Kill()
 		harness.RemoveAll(t, filepath.Join(m.DataDir, "member", lost))
 		for after := time.Duration(0); after < 400*time.Millisecond; after += 50 * time.Millisecond {
-			harness.Must(t, m.Start(harness.RebuildFlag))
+			testenv.Must(t, m.Start(harness.RebuildFlag))
 			time.Sleep(after)
 			m.Kill()
 		}
@@ -217,7 +219,7 @@ func TestTwoLogsOfThreeAreTooMany(t *testing.T) {
 	for _, m := range victims {
 		all := segments(t, m)
 		harness.FlipBit(t, all[len(all)-1], 5000)
-		harness.Must(t, m.Start(harness.RebuildFlag))
+		testenv.Must(t, m.Start(harness.RebuildFlag))
 	}
 	for _, m := range victims {
 		harness.ExpectExit(t, m, "must be connected and have a quorum without it")
@@ -257,7 +259,7 @@ func TestSingleMemberCannotBeRebuilt(t *testing.T) {
 	harness.MustExitWith(t, 0, []string{"check", "data", "--data-dir", m.DataDir, "-w", "json"}, `"whole":true`)
 	harness.FlipBit(t, segments(t, m)[0], 4160)
 	for _, flags := range [][]string{nil, {harness.RebuildFlag}} {
-		harness.Must(t, m.Start(flags...))
+		testenv.Must(t, m.Start(flags...))
 		harness.ExpectExit(t, m, filepath.Base(segments(t, m)[0]), "coordctl snapshot restore "+harness.StoreFile(m)+" --skip-hash-check")
 	}
 	again := harness.StartRestored(t, cluster.Spec{}, harness.StoreFile(m), "--skip-hash-check")

@@ -4,12 +4,14 @@ import (
 	"context"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/fence"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // TestRestoreEndsHolders restores a backup that lacks a held lock. The holder must learn that its lock is lost, and a
@@ -49,14 +51,14 @@ func TestRestoreEndsHolders(t *testing.T) {
 			awaitProgress(t, all, 2) // so the session's watch has received at least one
 			held := mustLock(t, session)
 			guard := fence.NewGuard(held.Token().Fields().Resource)
-			harness.Must(t, guard.Advance(held.Token()))
+			testenv.Must(t, guard.Advance(held.Token()))
 
 			m.Kill()
 			harness.Restore(t, c.restorer, backup, store, store.Members)
 			harness.StartReady(t, m)
 			if c.restorer != harness.Coordctl {
 				_, err := recipes.BumpEpoch(ctx, all)
-				harness.Must(t, err)
+				testenv.Must(t, err)
 			}
 
 			if err := guard.Advance(mustLock(t, harness.NewSession(t, next)).Token()); err != nil {
@@ -77,7 +79,7 @@ func TestRestoreEndsHolders(t *testing.T) {
 func mustLock(t *testing.T, s *recipes.Session) *recipes.Hold {
 	t.Helper()
 	h, err := recipes.NewMutex(s, "job", nil).Lock(t.Context())
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return h
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/retry"
@@ -56,7 +57,7 @@ func planFleet(t *testing.T, join bool) *fleet {
 		newObserver = func() (*cluster.Member, error) { return c.Observer("--data-dir", t.TempDir()) }
 	}
 	observer, err := newObserver()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	harness.KillOnCleanup(t, observer)
 	f.machines = append(c.Members, observer)
 	harness.MustRun(t, coordctl, "secret", "new", f.file)
@@ -122,7 +123,7 @@ func (f *fleet) credentials(name string) (client *clientv3.Client, folder string
 	folder = filepath.Join(f.dir, name)
 	f.await(f.holder(), "credentials new "+name+" --prefix /load/ --locks --dir "+folder, 0, "Wrote")
 	read, err := credentials.Read(folder)
-	harness.Must(f.t, err)
+	testenv.Must(f.t, err)
 	return harness.Connect(f.t, read.Config()), folder
 }
 
@@ -147,7 +148,7 @@ func startLoad(t *testing.T, client *clientv3.Client, name string) *load {
 	})
 	var err error
 	l.hold, err = recipes.NewMutex(l.session, name, nil).Lock(harness.Context(t))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {

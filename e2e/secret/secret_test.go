@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestOpenClusterMovesUnderLoad(t *testing.T) {
@@ -71,7 +72,7 @@ func TestForgottenAllowPlainIsNamed(t *testing.T) {
 	first, second := f.machines[0], f.machines[1]
 	first.Stop()
 	f.useSecret(first)
-	harness.Must(t, first.Start())
+	testenv.Must(t, first.Start())
 	harness.AwaitLog(t, first, "give --allow-plain too")
 	const advice = "--secret-file needs --allow-plain"
 	f.await([]string{"--secret-file", f.file, "--endpoints", withTLS([]string{first.ClientURL})[0]}, "secret status", 1, advice)
@@ -88,7 +89,7 @@ func TestSecretChangesUnderLoad(t *testing.T) {
 	client, folder := f.credentials("app")
 	work := startLoad(t, client, "work")
 	config, err := secret.RootConfig(f.file)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	ofRoot := startLoad(t, harness.NewTLSClient(t, config, withTLS(local.Endpoints(f.machines[:3]))...), "root") // its connections get closed
 	giveCAs := func() {
 		harness.WriteFile(t, filepath.Join(folder, "ca.pem"), []byte(harness.MustRun(t, coordctl, "secret", "ca", f.file)))
@@ -152,10 +153,10 @@ func TestBackupRestoresUnderAnotherSecret(t *testing.T) {
 	c := harness.Plan(t, cluster.Spec{SecretFile: next, Join: 1, Flags: []string{"--join", first.PeerURL}})
 	second := c.Members[0]
 	harness.Restore(t, coordctl, backup, c, c.Members)
-	harness.Must(t, second.Start())
+	testenv.Must(t, second.Start())
 	harness.AwaitLog(t, second, "the old cluster may still serve at "+first.PeerURL)
 	first.Stop()
-	harness.Must(t, second.AwaitReady(harness.Context(t)))
+	testenv.Must(t, second.AwaitReady(harness.Context(t)))
 	if got := harness.MustRun(t, coordctl, "--secret-file", next, "--endpoints", second.ClientURL, "get", "fruit"); got != "fruit\napple\n" {
 		t.Errorf("the restored member has %q", got)
 	}

@@ -70,7 +70,7 @@ func TestConvertThreeMembers(t *testing.T) {
 	ends := map[string][2]uint64{}
 	for _, m := range c.Members {
 		var end struct{ Term, Index uint64 }
-		harness.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Coordctl, "-w", "json", "convert", m.DataDir)), &end))
+		testenv.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Coordctl, "-w", "json", "convert", m.DataDir)), &end))
 		ends[m.Name] = [2]uint64{end.Term, end.Index}
 	}
 	newest := slices.MaxFunc(c.Members, func(a, b *cluster.Member) int {
@@ -90,7 +90,7 @@ func TestConvertThreeMembers(t *testing.T) {
 	// A member from another conversion must not join.
 	stray := c.Members[0]
 	stray.Stop()
-	harness.Must(t, stray.Start("--data-dir", filepath.Join(dir, "newest", stray.Name)))
+	testenv.Must(t, stray.Start("--data-dir", filepath.Join(dir, "newest", stray.Name)))
 	harness.Put(t, harness.NewClient(t, c.Members[1].ClientURL, c.Members[2].ClientURL), "late", "without it")
 	harness.AwaitLog(t, stray, "made by one run of coordctl convert")
 	stray.Kill()
@@ -114,7 +114,7 @@ func TestConvertKilledMember(t *testing.T) {
 	m.Kill()
 	dir := t.TempDir()
 	from, to := filepath.Join(dir, "etcd"), filepath.Join(dir, "new")
-	harness.Must(t, errors.Join(os.CopyFS(from, os.DirFS(m.DataDir)), os.WriteFile(filepath.Join(from, store), first, 0o600)))
+	testenv.Must(t, errors.Join(os.CopyFS(from, os.DirFS(m.DataDir)), os.WriteFile(filepath.Join(from, store), first, 0o600)))
 	harness.MustRun(t, harness.Coordctl, "convert", from, "--to", to)
 
 	harness.StartReady(t, m)
@@ -135,7 +135,7 @@ func TestEtcdDirectoriesAreNotChanged(t *testing.T) {
 	before := digest(t, m.DataDir)
 	m.Program = harness.Program(t, harness.Coordd)
 	for _, flags := range [][]string{nil, {"--rebuild-from-peers"}, {"--force-new-cluster"}} {
-		harness.Must(t, m.Start(flags...))
+		testenv.Must(t, m.Start(flags...))
 		harness.ExpectExit(t, m, "coordctl convert "+m.DataDir)
 	}
 	for _, args := range [][]string{{"check", "data"}, {"debug", "wal"}, {"debug", "snap"}} {
@@ -157,7 +157,7 @@ func TestEtcdDirectoriesAreNotChanged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "etcd")
-			harness.Must(t, errors.Join(os.CopyFS(dir, os.DirFS(m.DataDir)), bad.change(dir)))
+			testenv.Must(t, errors.Join(os.CopyFS(dir, os.DirFS(m.DataDir)), bad.change(dir)))
 			refuseConversion(t, dir, to, bad.want)
 		})
 	}
@@ -165,9 +165,9 @@ func TestEtcdDirectoriesAreNotChanged(t *testing.T) {
 		t.Errorf("refused conversions left the files %v, %v", left, err)
 	}
 	interrupted := to + ".converting"
-	harness.Must(t, os.Mkdir(interrupted, 0o700))
+	testenv.Must(t, os.Mkdir(interrupted, 0o700))
 	refuseConversion(t, m.DataDir, to, "remove "+interrupted)
-	harness.Must(t, os.Remove(interrupted))
+	testenv.Must(t, os.Remove(interrupted))
 	harness.MustRun(t, harness.Coordctl, "convert", m.DataDir, "--to", to+"/")
 	refuseConversion(t, m.DataDir, to, "exists")
 	if diff := cmp.Diff(before, digest(t, m.DataDir)); diff != "" {
@@ -208,7 +208,7 @@ func stir(t *testing.T, m *cluster.Member) {
 		for _, kind := range []pb.AlarmType{pb.AlarmType_NOSPACE, pb.AlarmType_CORRUPT} {
 			alarm := &pb.AlarmRequest{Action: action, MemberID: 123, Alarm: kind} // not the converted member
 			_, err := pb.NewMaintenanceClient(root.ActiveConnection()).Alarm(harness.Context(t), alarm)
-			harness.Must(t, err)
+			testenv.Must(t, err)
 			mix(t, root, random, 100)
 			mix(t, alice, random, 100)
 		}
@@ -219,7 +219,7 @@ func stir(t *testing.T, m *cluster.Member) {
 	_, errPassword := root.UserChangePassword(ctx, "bob", "new")
 	_, errDelete := root.UserDelete(ctx, "bob")
 	_, errDisable := root.AuthDisable(ctx)
-	harness.Must(t, errors.Join(errPassword, errDelete, errDisable))
+	testenv.Must(t, errors.Join(errPassword, errDelete, errDisable))
 	mix(t, client, random, 300)
 	harness.Put(t, client, "key/b", "for checkUsers")
 	changeMembers(t, client)
@@ -230,13 +230,13 @@ func changeMembers(t *testing.T, client *clientv3.Client) {
 	t.Helper()
 	ctx := harness.Context(t)
 	removed, err := client.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, err = client.MemberRemove(ctx, removed.Member.ID)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	added, err := client.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:3"}) // its ID follows from the URL
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	_, err = client.MemberUpdate(ctx, added.Member.ID, []string{"http://127.0.0.1:2"})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if _, err := client.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:4"}); err == nil {
 		t.Fatal("etcd has accepted a second learner, want a refusal in its log")
 	}
@@ -294,6 +294,6 @@ func digest(t *testing.T, dir string) map[string][sha256.Size]byte {
 		sums[path] = sha256.Sum256(data)
 		return err
 	})
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return sums
 }

@@ -9,15 +9,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/proto/coordv1"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // TestLimitsAndReleases upgrades a cluster from a release without limits. A limit waits for the last member. After that, no
@@ -124,7 +126,7 @@ func TestNoUserFillsTheStore(t *testing.T) {
 	user := func(name string) *clientv3.Client {
 		harness.AddUser(t, root, name, name, authpb.READWRITE)
 		_, err := coordv1.NewSpaceClient(root.ActiveConnection()).Limit(ctx, &coordv1.LimitRequest{Prefix: []byte(name), MaxBytes: new(int64(limit))})
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		return harness.Login(t, name, name, endpoints...)
 	}
 	value := strings.Repeat("v", limit/2)

@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -108,14 +109,14 @@ func (g *mixedGroup) wantRefusals(while string) {
 // holdByRestart takes the slot of a unit's group for a machine of this group.
 func (g *mixedGroup) holdByRestart() {
 	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{g.store}})
-	harness.Must(g.T, err)
+	testenv.Must(g.T, err)
 	defer client.Close()
 	unit, err := slots.NewGroup(client, slots.DefaultPrefix, "unit-nginx.service")
-	harness.Must(g.T, err)
+	testenv.Must(g.T, err)
 	slot, err := unit.Acquire(harness.Context(g.T), slots.Record{ID: "new", Home: "default", TakenBy: slots.TakenByRestart})
-	harness.Must(g.T, err)
+	testenv.Must(g.T, err)
 	g.wantRefusals("a machine restarts a unit")
-	harness.Must(g.T, slot.Release(harness.Context(g.T)))
+	testenv.Must(g.T, slot.Release(harness.Context(g.T)))
 }
 
 // holdEverybody lets each FleetLock server and each command take the slot, and another release it. In the end the group

@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/recipes"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
 )
 
 // TestMoveFromEtcdAndBack follows docs/BACKUP.md: it moves a cluster from etcd to coordd and back. Keys, their
@@ -37,7 +39,7 @@ func checkWayBack(t *testing.T, m *cluster.Member) {
 	before := harness.ContentOf(t, m, 0)
 	var version string
 	_, err := fmt.Sscanf(harness.MustRun(t, harness.Etcdutl, "version"), "etcdutl version: %s", &version)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	back := harness.StartRestored(t, cluster.Spec{Program: harness.Etcd}, harness.SaveSnapshot(t, harness.Coordctl, m, "--for-etcd", version))
 	harness.CheckContent(t, back, before)
 	checkUsers(t, back)
@@ -58,7 +60,7 @@ func furnish(t *testing.T, m *cluster.Member) clientv3.LeaseID {
 	harness.AddAdmin(t, client, "root")
 	harness.AddUser(t, client, "alice", "key/", authpb.READ)
 	_, errPassword := client.UserChangePassword(ctx, "alice", alicesPassword)
-	harness.Must(t, errors.Join(errDelete, errPassword))
+	testenv.Must(t, errors.Join(errDelete, errPassword))
 	return lease
 }
 

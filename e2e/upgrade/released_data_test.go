@@ -12,9 +12,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/google/go-cmp/cmp"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // For each released format, testdata/released-FORMAT.tgz holds the data directory of a member, killed while it ran, and a backup
@@ -57,7 +59,7 @@ func TestReleasedData(t *testing.T) {
 
 func testReleasedData(t *testing.T, format int) {
 	var want answers
-	harness.Must(t, json.Unmarshal(harness.ReadFile(t, fmt.Sprintf(releasedAnswers, format)), &want))
+	testenv.Must(t, json.Unmarshal(harness.ReadFile(t, fmt.Sprintf(releasedAnswers, format)), &want))
 	for from, since := range map[string]int{"data directory": 1, "backup": 0} { // the keys that were written after the backup
 		t.Run(from, func(t *testing.T) {
 			files := t.TempDir()
@@ -67,7 +69,7 @@ func testReleasedData(t *testing.T, format int) {
 			if from == "backup" {
 				harness.Restore(t, harness.Coordctl, filepath.Join(files, releasedBackup), c, c.Members)
 			} else {
-				harness.Must(t, os.Rename(filepath.Join(files, m.Name), m.DataDir))
+				testenv.Must(t, os.Rename(filepath.Join(files, m.Name), m.DataDir))
 			}
 			harness.StartReady(t, m)
 			if diff := cmp.Diff(want, answersOf(t, m, want.Held.Revision)); diff != "" {
@@ -94,7 +96,7 @@ func answersOf(t *testing.T, m *cluster.Member, revision int64) answers {
 	_, nodes := harness.Fetch(t, http.DefaultClient, m.ClientURL+"/v2/keys/app?recursive=true")
 	_, versions := harness.Fetch(t, http.DefaultClient, m.ClientURL+"/version")
 	var version struct{ EtcdCluster string }
-	harness.Must(t, json.Unmarshal([]byte(versions), &version))
+	testenv.Must(t, json.Unmarshal([]byte(versions), &version))
 	return answers{harness.ContentOf(t, m, revision), nodes, version.EtcdCluster}
 }
 
@@ -117,23 +119,23 @@ func recordReleased(t *testing.T) {
 	for lock, layout := range releasedLocks {
 		holder := harness.Command(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "lock", lock, layout, "--ttl=86400")
 		holds, err := holder.StdoutPipe()
-		harness.Must(t, err)
-		harness.Must(t, holder.Start())
+		testenv.Must(t, err)
+		testenv.Must(t, holder.Start())
 		_, err = holds.Read(make([]byte, 1)) // it prints the key of its lock
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		holder.Process.Kill() // its lock lives as long as the lease
 		_ = holder.Wait()     // it was killed
 	}
 
 	text, err := json.MarshalIndent(answersOf(t, m, 0), "", "\t")
-	harness.Must(t, err)
-	harness.Must(t, os.WriteFile(fmt.Sprintf(releasedAnswers, releasedFormat), append(text, '\n'), 0o644))
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(fmt.Sprintf(releasedAnswers, releasedFormat), append(text, '\n'), 0o644))
 	backup := filepath.Join(t.TempDir(), releasedBackup)
 	harness.MustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "snapshot", "save", backup)
 	harness.MustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "put", releasedSince, "in the log alone")
 	m.Kill()
 	archive, err := filepath.Abs(fmt.Sprintf(releasedFiles, releasedFormat))
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	// Most of the log consists of zeros. tar stores them compactly only in a sparse file.
 	pack := exec.CommandContext(t.Context(), "sh", "-c", `cp -r --sparse=always "$1" "$2" . && tar --owner=0 --group=0 -czSf "$3" *`, "sh", m.DataDir, backup, archive)
 	pack.Dir = t.TempDir()

@@ -8,8 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // These tests compare the programs and the Go API with the last release, which 'make released' builds. Additions
@@ -78,7 +80,7 @@ func complete(t *testing.T, program string, args []string) map[string]string {
 func takesFlag(t *testing.T, program string, command []string, flag string) bool {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), program, append(append([]string{"__complete"}, command...), flag+"=")...).CombinedOutput()
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	return !strings.Contains(string(out), "does not support flag")
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // Zincati is a machine that speaks FleetLock.
@@ -33,7 +34,7 @@ func (z Zincati) ask(t *testing.T, route string) (granted bool) {
 	body := fmt.Sprintf(`{"client_params": {"id": %q, "group": %q}}`, z.ID, z.Group)
 	harness.Await(t, z.BaseURL+" does not answer", func() bool {
 		request, err := http.NewRequestWithContext(harness.Context(t), http.MethodPost, z.BaseURL+"v1/"+route, strings.NewReader(body))
-		harness.Must(t, err)
+		testenv.Must(t, err)
 		request.Header.Set("fleet-lock-protocol", "true")
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // The programs that 'make build released' builds.
@@ -74,7 +75,7 @@ func (m *Machine) Has(name string) bool {
 func (m *Machine) Configure(text string) {
 	m.t.Helper()
 	var more map[string]any
-	harness.Must(m.t, yaml.Unmarshal([]byte(strings.ReplaceAll(text, "DIR/", m.dir+"/")), &more))
+	testenv.Must(m.t, yaml.Unmarshal([]byte(strings.ReplaceAll(text, "DIR/", m.dir+"/")), &more))
 	merge(m.settings, more)
 }
 
@@ -99,9 +100,9 @@ func merge(into, from map[string]any) {
 func (m *Machine) Command(args ...string) *exec.Cmd {
 	m.t.Helper()
 	text, err := yaml.Marshal(m.settings)
-	harness.Must(m.t, err)
+	testenv.Must(m.t, err)
 	harness.WriteFile(m.t, m.Path("settings.yaml"), text)
-	harness.Must(m.t, os.MkdirAll(m.Path("state"), 0o700))
+	testenv.Must(m.t, os.MkdirAll(m.Path("state"), 0o700))
 	cmd := harness.Command(m.t, m.Program, append(args, "--config", m.Path("settings.yaml"))...)
 	cmd.Env = append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + m.dir, "STATE_DIRECTORY=" + m.Path("state"), "RUNTIME_DIRECTORY=" + m.dir,
@@ -117,12 +118,12 @@ func (m *Machine) Boot() {
 	harness.WriteFile(m.t, m.Path("boot-id"), []byte(m.BootID+"\n"))
 	harness.RemoveAll(m.t, m.Path("down"))
 	log, err := os.Create(m.Path("log"))
-	harness.Must(m.t, err)
+	testenv.Must(m.t, err)
 	defer log.Close()
 	cmd := m.Command()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Cancel = nil // it runs until Crash, however long the test takes
-	harness.Must(m.t, cmd.Start())
+	testenv.Must(m.t, cmd.Start())
 	m.agent = cmd
 }
 
@@ -138,8 +139,8 @@ func (m *Machine) Crash() {
 // Stop shuts the machine down. Its agent has time to say so.
 func (m *Machine) Stop() {
 	m.t.Helper()
-	harness.Must(m.t, m.agent.Process.Signal(syscall.SIGTERM))
-	harness.Must(m.t, m.agent.Wait())
+	testenv.Must(m.t, m.agent.Process.Signal(syscall.SIGTERM))
+	testenv.Must(m.t, m.agent.Wait())
 	m.agent = nil
 }
 

@@ -9,10 +9,12 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // Backup is a process of coordctl backup run.
@@ -28,11 +30,11 @@ func StartBackup(t *testing.T, dir string, endpoints []string, flags ...string) 
 	args := append([]string{"backup", "run", dir, "--endpoints", strings.Join(endpoints, ","), "--dial-timeout", "2m"}, flags...)
 	b := &Backup{Cmd: exec.Command(Program(t, Coordctl), args...), LogFile: filepath.Join(t.TempDir(), "log")}
 	log, err := os.Create(b.LogFile)
-	Must(t, err)
+	testenv.Must(t, err)
 	defer log.Close()
 	b.Stderr = log
 	alive, err := local.Start(b.Cmd, nil)
-	Must(t, err)
+	testenv.Must(t, err)
 	b.ended = alive.Done()
 	t.Cleanup(func() {
 		b.End(t, syscall.SIGKILL)

@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/certs/certtest"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/coordd/certs/certtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // CA issues certificates in files.
@@ -47,7 +49,7 @@ func (a CA) Args(own certtest.Pair, more ...string) []string {
 func (a CA) Config(t *testing.T, own certtest.Pair) *tls.Config {
 	t.Helper()
 	cert, err := tls.LoadX509KeyPair(own.CertFile, own.KeyFile)
-	Must(t, err)
+	testenv.Must(t, err)
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(ReadFile(t, a.File))
 	return &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{cert}}

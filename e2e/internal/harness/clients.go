@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
-	"github.com/coordd/coordd/recipes"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -23,6 +21,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
 )
 
 // NewClient connects the official client to endpoints until the test ends.
@@ -53,7 +55,7 @@ func DialMember(t *testing.T, url string) *grpc.ClientConn {
 	t.Helper()
 	_, address, _ := strings.Cut(url, "://")
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(cluster.Credentials(url)))
-	Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -115,7 +117,7 @@ func AwaitKeys(t *testing.T, client *clientv3.Client, prefix string, n int) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	got, err := client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
-	Must(t, err)
+	testenv.Must(t, err)
 	changes := client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(got.Header.Revision+1))
 	for count := int(got.Count); count != n; {
 		resp, ok := <-changes
@@ -150,14 +152,14 @@ func Fill(t *testing.T, c *clientv3.Client, n, size int) {
 			}
 		})
 	}
-	Must(t, g.Wait())
+	testenv.Must(t, g.Wait())
 }
 
 // Compact returns when the member that is asked has removed the history before a revision.
 func Compact(t *testing.T, c *clientv3.Client, revision int64) {
 	t.Helper()
 	_, err := c.Compact(Context(t), revision, clientv3.WithCompactPhysical())
-	Must(t, err)
+	testenv.Must(t, err)
 }
 
 // GrantLease returns a new lease.
@@ -192,7 +194,7 @@ func AddUser(t *testing.T, c *clientv3.Client, name, prefix string, kind authpb.
 	_, errKeys := c.RoleGrantPermission(ctx, name, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(kind))
 	_, errUser := c.UserAdd(ctx, name, name)
 	_, errGrant := c.UserGrantRole(ctx, name, name)
-	Must(t, errors.Join(errRole, errKeys, errUser, errGrant))
+	testenv.Must(t, errors.Join(errRole, errKeys, errUser, errGrant))
 }
 
 // AddAdmin creates a user with role root. The password is the name.
@@ -200,7 +202,7 @@ func AddAdmin(t *testing.T, c *clientv3.Client, name string) {
 	t.Helper()
 	_, errUser := c.UserAdd(Context(t), name, name)
 	_, errGrant := c.UserGrantRole(Context(t), name, "root")
-	Must(t, errors.Join(errUser, errGrant))
+	testenv.Must(t, errors.Join(errUser, errGrant))
 }
 
 // EnableAuth creates the user root and enables authentication.
@@ -214,12 +216,12 @@ func EnableAuth(t *testing.T, c *clientv3.Client) {
 func Fetch(t *testing.T, client *http.Client, url string) (code int, body string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(Context(t), http.MethodGet, url, nil)
-	Must(t, err)
+	testenv.Must(t, err)
 	response, err := client.Do(request)
-	Must(t, err)
+	testenv.Must(t, err)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	Must(t, err)
+	testenv.Must(t, err)
 	return response.StatusCode, string(text)
 }
 
@@ -234,7 +236,7 @@ func Scrape(t *testing.T, url string) string {
 func NewSession(t *testing.T, c *clientv3.Client) *recipes.Session {
 	t.Helper()
 	session, err := recipes.NewSession(Context(t), c, &recipes.SessionOptions{TTLSeconds: 60})
-	Must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { session.Close() })
 	return session
 }

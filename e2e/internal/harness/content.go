@@ -7,9 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // CheckContent checks that every member has the content from before a move.
@@ -45,7 +47,7 @@ func ContentOf(t *testing.T, m *cluster.Member, revision int64) Content {
 	}
 	h := Content{Keys: list(revision), Leases: map[int64][]string{}}
 	hash, err := client.HashKV(ctx, m.ClientURL, revision)
-	Must(t, err)
+	testenv.Must(t, err)
 	h.Revision, h.Hash = revision, hash.Hash
 	if revision == 0 {
 		h.Revision = hash.Header.Revision
@@ -54,10 +56,10 @@ func ContentOf(t *testing.T, m *cluster.Member, revision int64) Content {
 		h.Old = list(earlier)
 	}
 	leases, err := client.Leases(ctx)
-	Must(t, err)
+	testenv.Must(t, err)
 	for _, l := range leases.Leases {
 		ttl, err := client.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
-		Must(t, err)
+		testenv.Must(t, err)
 		for _, key := range ttl.Keys {
 			h.Leases[int64(l.ID)] = append(h.Leases[int64(l.ID)], string(key))
 		}

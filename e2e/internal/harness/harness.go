@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // Timeout limits each wait for something that must happen, also on a busy machine.
@@ -37,14 +38,6 @@ func Main(m *testing.M) {
 		panic(err)
 	}
 	m.Run()
-}
-
-// Must fails the test if err is not nil.
-func Must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // Context returns a context for one step of a test. It ends after [Timeout].
@@ -77,7 +70,7 @@ func AwaitEvery(t *testing.T, interval time.Duration, failure string, holds func
 func FreeAddress(t *testing.T) string {
 	t.Helper()
 	taken, err := local.TakePorts(1)
-	Must(t, err)
+	testenv.Must(t, err)
 	return fmt.Sprintf("127.0.0.1:%d", taken[0])
 }
 
@@ -85,21 +78,21 @@ func FreeAddress(t *testing.T) string {
 func ReadFile(t *testing.T, file string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(file)
-	Must(t, err)
+	testenv.Must(t, err)
 	return data
 }
 
 // WriteFile writes a file that only its owner can read.
 func WriteFile(t *testing.T, file string, data []byte) {
 	t.Helper()
-	Must(t, os.WriteFile(file, data, 0o600))
+	testenv.Must(t, os.WriteFile(file, data, 0o600))
 }
 
 // RemoveAll removes files and directories.
 func RemoveAll(t *testing.T, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		Must(t, os.RemoveAll(name))
+		testenv.Must(t, os.RemoveAll(name))
 	}
 }
 
@@ -107,12 +100,12 @@ func RemoveAll(t *testing.T, names ...string) {
 func FlipBit(t *testing.T, file string, at int64) {
 	t.Helper()
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
-	Must(t, err)
+	testenv.Must(t, err)
 	defer f.Close()
 	b := make([]byte, 1)
 	_, err = f.ReadAt(b, at)
-	Must(t, err)
+	testenv.Must(t, err)
 	b[0] ^= 0x10
 	_, err = f.WriteAt(b, at)
-	Must(t, err)
+	testenv.Must(t, err)
 }

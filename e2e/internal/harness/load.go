@@ -12,10 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -204,7 +206,7 @@ func (l *Load) history(t *testing.T) (history []event, last int64) {
 	}
 	for i, m := range l.Cluster.Members {
 		r := &recorder{first: first}
-		Must(t, r.follow(Context(t), NewClient(t, m.ClientURL), loadPrefix, last))
+		testenv.Must(t, r.follow(Context(t), NewClient(t, m.ClientURL), loadPrefix, last))
 		got := slices.Concat(l.past, upTo(r.take(), last))
 		if i == 0 {
 			history = got
@@ -309,6 +311,6 @@ func (l *Load) Defragment(t *testing.T) {
 	for _, m := range l.Cluster.Members {
 		l.Rush(t)
 		_, err := l.Client.Defragment(Context(t), m.ClientURL)
-		Must(t, err)
+		testenv.Must(t, err)
 	}
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // AddMember plans a member and adds it to the cluster, as a learner or as a voter. Like etcd, coordd refuses changes until
@@ -14,7 +16,7 @@ import (
 func AddMember(t *testing.T, c *cluster.Cluster, client *clientv3.Client, learner bool) (*cluster.Member, uint64) {
 	t.Helper()
 	m, err := c.Prepare()
-	Must(t, err)
+	testenv.Must(t, err)
 	KillOnCleanup(t, m)
 	add := client.MemberAdd
 	if learner {
@@ -47,7 +49,7 @@ const WasRemoved = "was removed from the cluster and cannot rejoin"
 func StartObserver(t *testing.T, c *cluster.Cluster, flags ...string) *cluster.Member {
 	t.Helper()
 	o, err := c.Observer(flags...)
-	Must(t, err)
+	testenv.Must(t, err)
 	KillOnCleanup(t, o)
 	StartReady(t, o)
 	return o

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // root is the root of the module, seen from a suite.
@@ -35,7 +36,7 @@ func Program(t *testing.T, path string) string {
 		return path
 	}
 	abs, err := filepath.Abs(filepath.Join(root, path))
-	Must(t, err)
+	testenv.Must(t, err)
 	if _, err := os.Stat(abs); err != nil {
 		t.Fatalf("%v: run 'make build peers released' first", err)
 	}
@@ -54,7 +55,7 @@ func Command(t *testing.T, path string, args ...string) *exec.Cmd {
 func Background(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	cmd.Stderr = t.Output()
-	Must(t, cmd.Start())
+	testenv.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
 }
 

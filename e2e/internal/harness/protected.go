@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // Protected is a cluster with a secret.
@@ -22,7 +23,7 @@ type Protected struct {
 func NewSecretFile(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "secret")
-	Must(t, os.WriteFile(file, []byte(secret.New()+"\n"), 0o600))
+	testenv.Must(t, os.WriteFile(file, []byte(secret.New()+"\n"), 0o600))
 	return file
 }
 

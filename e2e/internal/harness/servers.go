@@ -12,9 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // StartCluster runs a cluster of coordd processes until the test ends.
@@ -31,7 +33,7 @@ func StartSpec(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 	}
 	c := Plan(t, spec)
 	StartAll(t, c.Members...)
-	Must(t, c.EnableUsers(Context(t)))
+	testenv.Must(t, c.EnableUsers(Context(t)))
 	return c
 }
 
@@ -49,7 +51,7 @@ func Plan(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 	t.Helper()
 	spec.Program, spec.Size, spec.Dir = Program(t, cmp.Or(spec.Program, Coordd)), max(spec.Size, 1), t.TempDir()
 	c, err := cluster.Plan(spec)
-	Must(t, err)
+	testenv.Must(t, err)
 	for _, m := range c.Members {
 		KillOnCleanup(t, m)
 	}
@@ -70,18 +72,18 @@ func KillOnCleanup(t *testing.T, m *cluster.Member) {
 // StartReady starts a server, with additional flags for this start, and waits until it serves.
 func StartReady(t *testing.T, m *cluster.Member, flags ...string) {
 	t.Helper()
-	Must(t, m.Start(flags...))
-	Must(t, m.AwaitReady(Context(t)))
+	testenv.Must(t, m.Start(flags...))
+	testenv.Must(t, m.AwaitReady(Context(t)))
 }
 
 // StartAll is [StartReady] for members that need each other for a quorum.
 func StartAll(t *testing.T, members ...*cluster.Member) {
 	t.Helper()
 	for _, m := range members {
-		Must(t, m.Start())
+		testenv.Must(t, m.Start())
 	}
 	for _, m := range members {
-		Must(t, m.AwaitReady(Context(t)))
+		testenv.Must(t, m.AwaitReady(Context(t)))
 	}
 }
 
@@ -89,7 +91,7 @@ func StartAll(t *testing.T, members ...*cluster.Member) {
 func SplitLeader(t *testing.T, c *cluster.Cluster) (leader *cluster.Member, followers []*cluster.Member) {
 	t.Helper()
 	leader, err := c.Leader(Context(t), NewClient(t, c.Endpoints()...))
-	Must(t, err)
+	testenv.Must(t, err)
 	for _, m := range c.Members {
 		if m != leader {
 			followers = append(followers, m)
@@ -105,7 +107,7 @@ func StoreFile(m *cluster.Member) string { return filepath.Join(m.DataDir, "memb
 func LogOf(t *testing.T, m *cluster.Member) string {
 	t.Helper()
 	log, err := m.Output()
-	Must(t, err)
+	testenv.Must(t, err)
 	return log
 }
 
@@ -131,7 +133,7 @@ func ExpectExit(t *testing.T, m *cluster.Member, texts ...string) {
 // ExpectRefusal starts a server that must end and say why.
 func ExpectRefusal(t *testing.T, m *cluster.Member, texts ...string) {
 	t.Helper()
-	Must(t, m.Start())
+	testenv.Must(t, m.Start())
 	ExpectExit(t, m, texts...)
 }
 
@@ -187,7 +189,7 @@ func CheckChains(t *testing.T, c *cluster.Cluster, client *clientv3.Client) {
 				t.Fatal("the metrics have no coordd_chain_agreed_index")
 			}
 			index, err := strconv.ParseFloat(value[1], 64)
-			Must(t, err)
+			testenv.Must(t, err)
 			return uint64(index) >= applied
 		})
 	})

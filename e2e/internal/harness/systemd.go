@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // Systemd acts like systemd: it opens sockets, receives notifications and starts coordd.
@@ -25,9 +27,9 @@ type Systemd struct {
 func NewSystemd(t *testing.T) *Systemd {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "notify") // the path of a socket must be short
-	Must(t, err)
+	testenv.Must(t, err)
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
-	Must(t, err)
+	testenv.Must(t, err)
 	m := &Systemd{t: t, Notices: conn, received: make(chan string, 1000)}
 	var receiving sync.WaitGroup
 	receiving.Go(func() {
@@ -58,7 +60,7 @@ func (m *Systemd) Start(sockets []*os.File, names string, flags ...string) (proc
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log = new(bytes.Buffer)
 	cmd.Stdout, cmd.Stderr = log, log
-	Must(m.t, cmd.Start())
+	testenv.Must(m.t, cmd.Start())
 	m.t.Cleanup(func() {
 		cmd.Process.Kill()
 		_ = cmd.Wait() // it was killed

@@ -29,7 +29,7 @@ import (
 func Tool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := filepath.Abs("../../bin/kubernetes/bin/" + name)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	if _, err = os.Stat(path); err != nil {
 		path, err = exec.LookPath(name)
 	}
@@ -53,7 +53,7 @@ func Start(t *testing.T, ip string) *Server {
 	s.writeCredentials(t, dir, ip)
 	store := harness.StartSpec(t, cluster.Spec{Plain: true})
 	log, err := os.Create(dir + "/log")
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	defer log.Close()
 	cmd := exec.CommandContext(t.Context(), program, "--etcd-servers="+store.Endpoints()[0],
 		"--bind-address="+ip, "--secure-port="+port, "--advertise-address="+ip, "--endpoint-reconciler-type=none",
@@ -61,7 +61,7 @@ func Start(t *testing.T, ip string) *Server {
 		"--service-account-issuer="+s.url, "--service-account-key-file=api.crt", "--service-account-signing-key-file=api.key",
 		"--service-cluster-ip-range=198.51.100.0/24", "--disable-admission-plugins=ServiceAccount")
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, []string{}, log, log, local.Apart()
-	harness.Must(t, cmd.Start())
+	testenv.Must(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Wait() // it is killed
 		if text := harness.ReadFile(t, log.Name()); t.Failed() {
@@ -79,11 +79,11 @@ func Start(t *testing.T, ip string) *Server {
 
 func (s *Server) writeCredentials(t *testing.T, dir, ip string) {
 	ca, err := certs.NewCA("kubernetes", nil)
-	harness.Must(t, err)
+	testenv.Must(t, err)
 	pair, err := ca.Issue("api", func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.ParseIP(ip)} })
-	harness.Must(t, err)
-	harness.Must(t, certs.WriteCert(dir+"/ca.crt", ca.Cert))
-	harness.Must(t, certs.WritePair(dir+"/api.crt", dir+"/api.key", pair))
+	testenv.Must(t, err)
+	testenv.Must(t, certs.WriteCert(dir+"/ca.crt", ca.Cert))
+	testenv.Must(t, certs.WritePair(dir+"/api.crt", dir+"/api.key", pair))
 	harness.WriteFile(t, dir+"/tokens", []byte("admin,admin,1,system:masters\nlocksmith,locksmith,2\n"))
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
@@ -134,6 +134,6 @@ func (s *Server) object(t *testing.T, method, path, body string) (o Object) {
 	if err != nil || status >= http.StatusMultipleChoices && (method != http.MethodGet || status != http.StatusNotFound) {
 		t.Fatalf("%s %s: %v: %s", method, path, err, answer)
 	}
-	harness.Must(t, json.Unmarshal(answer, &o))
+	testenv.Must(t, json.Unmarshal(answer, &o))
 	return o
 }
