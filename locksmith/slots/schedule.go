@@ -127,6 +127,9 @@ func parseWindow(text string) (w window.Window, err error) {
 	if w.Length, err = input.Duration(parts[2]); err != nil {
 		return w, fmt.Errorf("length: %w", err)
 	}
+	if err := input.CheckZone(w.Zone); err != nil {
+		return w, err
+	}
 	return w, checkAlone(window.Config{Windows: []window.Window{w}})
 }
 
@@ -139,6 +142,9 @@ func parseBlackout(text string) (b window.Blackout, err error) {
 		return b, fmt.Errorf("%q would be only the reason: give each blackout by itself, and times before the time zone", parts[4])
 	}
 	b = window.Blackout{From: parts[1], To: parts[2], Zone: parts[3], Reason: parts[4]}
+	if err := input.CheckZone(b.Zone); err != nil {
+		return b, err
+	}
 	return b, checkAlone(window.Config{Blackouts: []window.Blackout{b}})
 }
 

@@ -26,6 +26,7 @@ func TestScheduleTexts(t *testing.T) {
 
 		"Sat 02:00 3h":                     "invalid policy: window \"Sat 02:00 3h\": write days if any, start, length and time zone",
 		"Sat 02:00 3h Local":               "zone: \"Local\" is not a time zone",
+		"02:00 3h EST":                     "America/New_York",
 		"Caturday 02:00 3h UTC":            "is not a day",
 		"25:00 3h UTC":                     "is not a time of day",
 		"02:00 3 UTC":                      "needs a unit",

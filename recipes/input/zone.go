@@ -31,6 +31,17 @@ func Zone(name string) (*time.Location, error) {
 	return zone, nil
 }
 
+// CheckZone returns an [*AmbiguousError] for a name that people use for a region, although the zone has no summer time.
+func CheckZone(name string) error {
+	switch name {
+	case "EST":
+		return ambiguous(name, "America/New_York", "Etc/GMT+5")
+	case "MST":
+		return ambiguous(name, "America/Denver", "America/Phoenix")
+	}
+	return nil
+}
+
 // zoneAt returns the zone that a name, an abbreviation or an offset means when the clocks show wall. No name means local.
 func zoneAt(name string, wall time.Time, local *time.Location) (*time.Location, error) {
 	if name == "" {

@@ -28,6 +28,10 @@ func (d *decoder) warnOfDoubts() {
 		case d.Origins[name] == "":
 		case nameSettings.MatchString(name):
 			doubt = input.CheckName(text)
+		case name == "windows", name == "blackouts":
+			doubt = checkZones(values[i])
+		case name == "triggers.sentinel_file" && strings.ContainsAny(text, "*,"):
+			doubt = fmt.Errorf("%q is the name of one file, not a pattern or a list", text)
 		case literalSettings.MatchString(name):
 			doubt = input.CheckLiteral(text)
 		case patternSettings.MatchString(name):
@@ -39,4 +43,14 @@ func (d *decoder) warnOfDoubts() {
 			d.Warnings = append(d.Warnings, fmt.Sprintf("%s: %s: %v", d.Origins[name], name, doubt))
 		}
 	}
+}
+
+// checkZones returns the first doubt about the time zones in a list of windows or blackouts.
+func checkZones(list reflect.Value) error {
+	for _, one := range list.Seq2() {
+		if err := input.CheckZone(one.FieldByName("Zone").String()); err != nil {
+			return fmt.Errorf("%w; the second applies", err)
+		}
+	}
+	return nil
 }

@@ -29,11 +29,13 @@ func TestOrdinarySpellings(t *testing.T) {
 // TestDoubtfulTexts: a name keeps its meaning, and a warning says what is wrong with it.
 func TestDoubtfulTexts(t *testing.T) {
 	for line, want := range map[string]string{
-		"LOCKSMITHD_GROUP=db  # databases":         `:1: machine.group: "db  # databases" has a comment`,
-		"LOCKSMITHD_GROUP=“db”":                    `machine.group: "“db”" has quotes`,
-		"LOCKSMITHD_REBOOT_COMMAND=kexec # fast":   "reboot.command: no shell reads it",
-		"LOCKSMITHD_ZONE=${RACK}":                  `machine.zone: "${RACK}" has a variable`,
-		"LOCKSMITHD_SENTINEL_FILE=/run/{{ name }}": `triggers.sentinel_file: "/run/{{ name }}" has a variable`,
+		"LOCKSMITHD_GROUP=db  # databases":                                                         `:1: machine.group: "db  # databases" has a comment`,
+		"LOCKSMITHD_GROUP=“db”":                                                                    `machine.group: "“db”" has quotes`,
+		"LOCKSMITHD_REBOOT_COMMAND=kexec # fast":                                                   "reboot.command: no shell reads it",
+		`LOCKSMITHD_WINDOWS=[{start: "02:00", length: 3h, zone: EST}]`:                             "America/New_York",
+		"LOCKSMITHD_SENTINEL_FILE=/run/reboot*":                                                    "not a pattern",
+		"LOCKSMITHD_ZONE=${RACK}":                                                                  `machine.zone: "${RACK}" has a variable`,
+		"LOCKSMITHD_SENTINEL_FILE=/run/{{ name }}":                                                 `triggers.sentinel_file: "/run/{{ name }}" has a variable`,
 		"LOCKSMITHD_BLOCKERS_PROMETHEUS_URL=http://p:1\nLOCKSMITHD_BLOCKERS_PROMETHEUS_ONLY=Node*": "can mean (Node*) or Node.*",
 	} {
 		l := load(t, Input{Root: tree(t, map[string]string{unitVariables: line})})
