@@ -120,7 +120,7 @@ func advise(err error) string {
 		{rpctypes.ErrDuplicateKey, "a transaction may change a key only once in each branch"},
 		{rpctypes.ErrTooManyOps, "split the transaction, or raise --max-txn-ops of the server"},
 		{rpctypes.ErrRequestTooLarge, "split the request, or raise --max-request-bytes of the server"},
-		{rpctypes.ErrNoSpace, "the store has reached its quota; free space with `coordctl del`, `coordctl compaction` and `coordctl defrag`, or raise --quota-backend-bytes of the server; then run `coordctl alarm disarm`"},
+		{rpctypes.ErrNoSpace, "the store has reached its quota; if `coordctl retention` is on, it says what the alarm waits for. Otherwise free space with `coordctl del`, `coordctl compaction` and `coordctl defrag`, or raise --quota-backend-bytes of the server; then run `coordctl alarm disarm`"},
 		{rpctypes.ErrUserEmpty, "the cluster requires a user; add --user NAME:PASSWORD"},
 		{rpctypes.ErrPermissionDenied, "no role of this user permits it; ask the cluster's administrator, or use another --user"},
 		{rpctypes.ErrAuthFailed, "check --user and --password"},

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -63,28 +64,39 @@ var errNoRetention = &advisedError{
 }
 
 func retentionResult(now *coordv1.RetentionResponse, err error) (result, error) {
-	return result{now, now, func(t *text) {
-		t.field("Seconds", now.GetSeconds())
-		t.quoted("Paused", now.GetPaused())
-		switch {
-		case now.GetSeconds() > 0:
-			t.linef("Retention: %s", input.FormatDuration(time.Duration(now.GetSeconds())*time.Second))
-		case len(now.GetMembers()) > 0:
-			t.line("Retention: off. The leader compacts by its own flags, if it has any.")
-		default:
-			t.line("Retention: off. The history grows until a client compacts it. To keep one day: coordctl retention 1d")
-		}
-		if now.GetPaused() != "" {
-			t.linef("Paused: %s", now.GetPaused())
-		}
-		for _, name := range slices.Sorted(maps.Keys(now.GetMembers())) {
-			m := now.GetMembers()[name]
-			flags := fmt.Sprintf("%s has --auto-compaction-mode %s --auto-compaction-retention %s", name, m.GetMode(), m.GetRetention())
-			t.quoted("Member", flags)
-			t.linef("Member %s", flags)
-		}
-		if now.GetSeconds() > 0 && len(now.GetMembers()) > 0 {
-			t.line("The longest of these settings counts.")
-		}
-	}}, ifUnimplemented(err, errNoRetention)
+	return result{now, now, func(t *text) { t.retention(now) }}, ifUnimplemented(err, errNoRetention)
+}
+
+func (t *text) retention(now *coordv1.RetentionResponse) {
+	t.field("Seconds", now.GetSeconds())
+	t.quoted("Paused", now.GetPaused())
+	t.names("Unanswered", now.GetUnanswered())
+	t.names("WithoutRoom", now.GetWithoutRoom())
+	switch {
+	case now.GetSeconds() > 0:
+		t.linef("Retention: %s", input.FormatDuration(time.Duration(now.GetSeconds())*time.Second))
+	case len(now.GetMembers()) > 0:
+		t.line("Retention: off. The leader compacts by its own flags, if it has any.")
+	default:
+		t.line("Retention: off. The history grows until a client compacts it. To keep one day: coordctl retention 1d")
+	}
+	if now.GetPaused() != "" {
+		t.linef("Paused: %s", now.GetPaused())
+	}
+	for _, name := range slices.Sorted(maps.Keys(now.GetMembers())) {
+		m := now.GetMembers()[name]
+		flags := fmt.Sprintf("%s has --auto-compaction-mode %s --auto-compaction-retention %s", name, m.GetMode(), m.GetRetention())
+		t.quoted("Member", flags)
+		t.linef("Member %s", flags)
+	}
+	if now.GetSeconds() > 0 && len(now.GetMembers()) > 0 {
+		t.line("The longest of these settings counts.")
+	}
+	for _, name := range now.GetUnanswered() {
+		t.linef("Member %s does not answer. If it has --auto-compaction-retention, that may count too.", name)
+	}
+	if names := now.GetWithoutRoom(); len(names) > 0 {
+		t.linef("NOSPACE ends when these members answer and have a tenth of their quota free: %s", strings.Join(names, ", "))
+		t.line("Start or remove those that are down. For more room, shorten the retention, delete keys, or raise --quota-backend-bytes.")
+	}
 }

@@ -74,7 +74,7 @@ func (s *session) warnIfFull(ctx context.Context) {
 	raised, err := recipes.Hedge(ctx, s.store, s.store.AlarmList)
 	isFull := func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_NOSPACE }
 	if err == nil && slices.ContainsFunc(raised.Alarms, isFull) {
-		fmt.Fprintln(s.cmd.ErrOrStderr(), "Warning: the store is full, so no reboot begins. Free space, then run: coordctl alarm disarm")
+		fmt.Fprintln(s.cmd.ErrOrStderr(), "Warning: the store is full, so no reboot begins. Free space, then, unless the cluster has a retention, run: coordctl alarm disarm")
 	}
 }
 

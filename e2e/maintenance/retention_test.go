@@ -48,6 +48,9 @@ func TestFullStoreRecoversByItself(t *testing.T) {
 		}
 		return full > 0 && errors.Is(put(), rpctypes.ErrNoSpace)
 	})
+	harness.Await(t, "coordctl retention does not say what the alarm waits for", func() bool {
+		return put() != nil && strings.Contains(harness.MustRun(t, harness.Coordctl, retentionCommand(c.Members[0])...), "NOSPACE ends when")
+	})
 	if got := harness.Get(t, client, "big", clientv3.WithRev(first)); string(got.Kvs[0].Value) != "first" {
 		t.Errorf("the full store has %q at revision %d", got.Kvs[0].Value, first)
 	}
@@ -89,6 +92,11 @@ func TestRetentionBesideTheLastRelease(t *testing.T) {
 	if err == nil || !strings.Contains(string(out), why) {
 		t.Errorf("a change of the retention: %v, %s; want %q", err, out, why)
 	}
+	old.Stop()
+	harness.Await(t, "coordctl retention does not name a member that is down", func() bool {
+		out, _ := harness.Command(t, harness.Coordctl, retentionCommand(c.Members[1])...).Output() // it may lack a leader
+		return strings.Contains(string(out), old.Name+" does not answer")
+	})
 	harness.Upgrade(t, old)
 	wantRetention(t, old, "Retention: 1 day\n")
 	harness.CheckChains(t, c, client)

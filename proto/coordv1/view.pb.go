@@ -2360,7 +2360,11 @@ type RetentionResponse struct {
 	// paused says why the retention compacts nothing now; empty if it does.
 	Paused string `protobuf:"bytes,2,opt,name=paused,proto3" json:"paused,omitempty"`
 	// members has the members that answer and run with --auto-compaction-retention, by name. The longest of all settings counts.
-	Members       map[string]*AutoCompaction `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Members map[string]*AutoCompaction `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// unanswered names the members that do not answer. Their last settings count as long as the leader remembers them.
+	Unanswered []string `protobuf:"bytes,4,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
+	// without_room names the members for which the end of the alarm NOSPACE waits.
+	WithoutRoom   []string `protobuf:"bytes,5,rep,name=without_room,json=withoutRoom,proto3" json:"without_room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2412,6 +2416,20 @@ func (x *RetentionResponse) GetPaused() string {
 func (x *RetentionResponse) GetMembers() map[string]*AutoCompaction {
 	if x != nil {
 		return x.Members
+	}
+	return nil
+}
+
+func (x *RetentionResponse) GetUnanswered() []string {
+	if x != nil {
+		return x.Unanswered
+	}
+	return nil
+}
+
+func (x *RetentionResponse) GetWithoutRoom() []string {
+	if x != nil {
+		return x.WithoutRoom
 	}
 	return nil
 }
@@ -2652,11 +2670,15 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x13SetRetentionRequest\x12\x1d\n" +
 	"\aseconds\x18\x01 \x01(\rH\x00R\aseconds\x88\x01\x01B\n" +
 	"\n" +
-	"\b_seconds\"\xdf\x01\n" +
+	"\b_seconds\"\xa2\x02\n" +
 	"\x11RetentionResponse\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\tR\x06paused\x12B\n" +
-	"\amembers\x18\x03 \x03(\v2(.coord.v1.RetentionResponse.MembersEntryR\amembers\x1aT\n" +
+	"\amembers\x18\x03 \x03(\v2(.coord.v1.RetentionResponse.MembersEntryR\amembers\x12\x1e\n" +
+	"\n" +
+	"unanswered\x18\x04 \x03(\tR\n" +
+	"unanswered\x12!\n" +
+	"\fwithout_room\x18\x05 \x03(\tR\vwithoutRoom\x1aT\n" +
 	"\fMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
 	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"B\n" +

@@ -1,7 +1,9 @@
 package coordapi
 
 import (
+	"cmp"
 	"context"
+	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,9 +49,15 @@ func (s *retentionServer) describe(seconds uint32) *coordv1.RetentionResponse {
 	if seconds > 0 {
 		response.Paused = s.WhyRetentionPaused()
 	}
-	for _, m := range s.Members().GetMembers() {
+	now := s.Members()
+	response.WithoutRoom = s.Quota.WithoutRoom(now)
+	for _, m := range now.GetMembers() {
+		name := cmp.Or(m.GetName(), strconv.FormatUint(m.GetId(), 16))
+		if !m.GetAnswered() {
+			response.Unanswered = append(response.Unanswered, name)
+		}
 		if flags := m.GetState().GetAutoCompaction(); flags != nil {
-			response.Members[m.GetName()] = flags
+			response.Members[name] = flags
 		}
 	}
 	return response

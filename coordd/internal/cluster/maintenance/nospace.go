@@ -19,8 +19,8 @@ import (
 const (
 	// roomDivisor says which part of its quota a member must have free. With less, the alarm would return at once.
 	roomDivisor = 10
-	// restFactor is how many times longer than a defragmentation the pause after it is.
-	restFactor = 10
+	// growthDivisor says by which part of the quota the file must grow until it is defragmented again.
+	growthDivisor = 100
 	// A failed defragmentation is repeated after a pause that doubles: it may have filled the disk.
 	minDefragmentBackoff = time.Minute
 	maxDefragmentBackoff = time.Hour
@@ -37,21 +37,23 @@ func (m *Member) endsByItself() []*pb.AlarmMember {
 	return slices.DeleteFunc(m.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE })
 }
 
-// MakeRoom defragments the store while it lacks room during the alarm: at first, and after each compaction. It returns when
-// ctx ends. defragment must first flush the store.
+// defragmented is the state of a store after a defragmentation.
+type defragmented struct{ compactRevision, bytes int64 }
+
+// MakeRoom defragments the store while it lacks room during the alarm: at first, after each compaction, and when the file has
+// grown. It returns when ctx ends. defragment must first flush the store.
 func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) error) {
-	const never = -2 // no compact revision
-	done, backoff := int64(never), minDefragmentBackoff
+	var last *defragmented
+	backoff := minDefragmentBackoff
 	q.Repeat(ctx, retentionInterval, func(ctx context.Context) {
 		if len(q.endsByItself()) == 0 {
-			done, backoff = never, minDefragmentBackoff
+			last, backoff = nil, minDefragmentBackoff
 			return
 		}
 		compacted := q.Store.CompactRevision()
-		if compacted == done || q.HasRoom() || q.Store.Corrupt(q.Node.Status().ID) || q.Store.AwaitCompaction(ctx, compacted) != nil {
+		if q.HasRoom() || !q.changedSince(last) || q.Store.Corrupt(q.Node.Status().ID) || q.Store.AwaitCompaction(ctx, compacted) != nil {
 			return
 		}
-		began := q.Now()
 		switch err := defragment(ctx); {
 		case ctx.Err() != nil:
 		case err != nil:
@@ -61,10 +63,15 @@ func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) e
 		default:
 			total, _ := q.Store.Size()
 			q.Logger.Info("defragmented the full store", "bytes", total, "quota_bytes", q.Bytes, "has_room", q.HasRoom())
-			done = compacted
-			q.Sleep(ctx, restFactor*q.Now().Sub(began))
+			last = &defragmented{compacted, total}
 		}
 	})
+}
+
+// changedSince reports whether another defragmentation may free space. The alarm may have ended and returned between two looks.
+func (q *Quota) changedSince(last *defragmented) bool {
+	total, _ := q.Store.Size()
+	return last == nil || q.Store.CompactRevision() != last.compactRevision || total > last.bytes+q.Bytes/growthDivisor
 }
 
 // DisarmNoSpace ends the alarm while this member is the leader, until ctx ends. members returns the state of all members.
@@ -93,7 +100,14 @@ func (m *Member) DisarmNoSpace(ctx context.Context, members func() *coordv1.Obse
 	})
 }
 
-// withoutRoom names the members that are not known to have room. One that lacks an alarm also lacks the writes before it.
+// WithoutRoom names the members for which the end of the alarm waits. One that lacks an alarm also lacks the writes before it.
+func (m *Member) WithoutRoom(now *coordv1.ObserveMembersResponse) []string {
+	if alarms := m.endsByItself(); len(alarms) > 0 {
+		return withoutRoom(now, alarms)
+	}
+	return nil
+}
+
 func withoutRoom(now *coordv1.ObserveMembersResponse, alarms []*pb.AlarmMember) (names []string) {
 	for _, m := range now.GetMembers() {
 		lacks := func(a *pb.AlarmMember) bool {

@@ -48,8 +48,8 @@ func TestNoSpaceEndsWhenAllHaveRoom(t *testing.T) {
 	}
 }
 
-// TestWhenAFullStoreIsDefragmented: only during the alarm and with a retention; then at first, after a failure, and when a
-// compaction is finished.
+// TestWhenAFullStoreIsDefragmented: only during the alarm and with a retention; then at first, after a failure, when a
+// compaction is finished, and when the file has grown.
 func TestWhenAFullStoreIsDefragmented(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)
@@ -82,5 +82,9 @@ func TestWhenAFullStoreIsDefragmented(t *testing.T) {
 			_, more = n.store.CompactStep(100)
 		}
 		expect(time.Hour, 3, "after a compaction")
+		if _, err := n.store.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		expect(time.Hour, 4, "after the file has grown")
 	})
 }
