@@ -19,7 +19,7 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 	maxDown := f.Int("max", slots.DefaultMax, "maximum number of machines down at once; 0 stops all reboots")
 	perZone := f.Int("per-zone", 0, "maximum number of machines down at once in one zone; 0: no limit")
 	zones := f.Int("zones", 0, "maximum number of zones with machines down at once; 0: no limit")
-	deadHolder := f.String("dead-holder", string(slots.Hold), "what happens to the slot of a machine that does not return: hold, release-after or release-if-absent")
+	deadHolder := f.String("dead-holder", string(slots.Hold), "what happens to the slot of a machine that does not return: hold, release-after, or release-if-absent, which frees only slots of agents")
 	deadAfter := f.Duration("dead-after", 0, "when release-after and release-if-absent release the slot, counted from the machine's last change of phase")
 	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
 	soak := f.Duration("soak", 0, "time between the last return of a stage and the start of the next stage")
