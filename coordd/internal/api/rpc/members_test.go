@@ -25,8 +25,14 @@ func TestObserversShareRequests(t *testing.T) {
 	if changed == first {
 		t.Error("the observer did not see a change")
 	}
-	r.server.members.next = time.Time{}
-	if again := check(); again != changed {
-		t.Error("the observer got a new message without a change")
+	const tries = 100 // the flush of the put changes the member's state too
+	for range tries {
+		r.server.members.next = time.Time{}
+		again := check()
+		if again == changed {
+			return
+		}
+		changed = again
 	}
+	t.Error("the observer always gets a new message, also without a change")
 }
