@@ -57,6 +57,9 @@ func printSchedule(w io.Writer, s *slots.Schedule) {
 	fmt.Fprintf(w, "Between machines:\t%v\n", time.Duration(s.PauseBetweenSeconds)*time.Second)
 	list("Windows:", s.Windows, "always")
 	list("Blackouts:", s.Blackouts, "none")
+	if past := s.PastBlackouts(time.Now()); len(past) > 0 {
+		list("Already over:", past, "")
+	}
 	if len(s.Windows)+len(s.Blackouts) > 0 {
 		fmt.Fprintf(w, "Now:\t%s\n", line.Printable(s.At(time.Now()).Why))
 	}

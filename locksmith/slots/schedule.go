@@ -68,6 +68,19 @@ func (s *Schedule) At(now time.Time) window.Verdict {
 	return open.At(now, time.Time{})
 }
 
+// PastBlackouts returns the blackouts that have ended.
+func (s *Schedule) PastBlackouts(now time.Time) []string {
+	return slices.DeleteFunc(slices.Clone(s.Blackouts), func(text string) bool {
+		b, err := parseBlackout(text)
+		if err != nil {
+			return true
+		}
+		b.From = "1970-01-01"
+		untilItsEnd, err := window.New(window.Config{Blackouts: []window.Blackout{b}}, "", time.UTC)
+		return err != nil || !untilItsEnd.At(now, time.Time{}).Open
+	})
+}
+
 // For returns when one machine may begin a reboot: within its own schedule and that of the group, and after its hold.
 func (s *Schedule) For(id string, own *window.Schedule, now time.Time) (*window.Schedule, error) {
 	var onHold []window.Blackout

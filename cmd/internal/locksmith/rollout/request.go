@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -45,6 +46,7 @@ func (q *Request) Check(now time.Time) error {
 	f.Add("reason", checkText(q.Reason))
 	f.Add("by", checkText(q.By))
 	f.Add("kernel", checkText(q.Kernel))
+	f.If(q.Kernel != "" && !kernelPattern.MatchString(q.Kernel), "kernel", "%.80q is not the beginning of what 'uname -r' prints, such as 6.12", q.Kernel)
 	f.If(slices.Contains(q.Names, ""), "machines", "a name is empty")
 	f.If(q.Unit != "" && !unitname.IsFull(unitname.Full(q.Unit)), "unit", "%.80q is not a name such as nginx.service", q.Unit)
 	f.If(q.Unit != "" && q.Kernel != "", "kernel", "a restart does not change the kernel")
@@ -188,3 +190,6 @@ func firstLabel(hostname string) string {
 	label, _, _ := strings.Cut(strings.ToLower(hostname), ".")
 	return label
 }
+
+// kernelPattern matches a kernel's release or its beginning. With 6.12.x or v6.12, every machine would reboot and fail.
+var kernelPattern = regexp.MustCompile(`^\d+(\.\d+)*([-+_~][\w.+~-]*\w\+?|\+|\.[a-wyz][\w.+~-]*)?$`)

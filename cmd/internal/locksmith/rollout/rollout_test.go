@@ -137,6 +137,8 @@ func TestSelection(t *testing.T) {
 		"may be any of":           {ErrInvalid, Request{Names: []string{"web-3"}}},
 		"run kernel 6.12 already": {ErrNothingToDo, Request{Names: []string{"web-2"}, Kernel: "6.12"}},
 		"unit: ":                  {ErrInvalid, Request{Unit: "a; reboot"}},
+		`"6.12.x" is not`:         {ErrInvalid, Request{Kernel: "6.12.x"}},
+		`"v6.12" is not`:          {ErrInvalid, Request{Kernel: "v6.12"}},
 		"does not change":         {ErrInvalid, Request{Unit: "nginx", Kernel: "6"}},
 		"reason: ":                {ErrInvalid, Request{Reason: "a\nb"}},
 		"at most 200":             {ErrInvalid, Request{Reason: strings.Repeat("a", 201)}},
