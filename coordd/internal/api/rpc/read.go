@@ -68,6 +68,8 @@ func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 	if err = c.readWithinBudget(reply, attempt); !errors.Is(err, grpcserver.ErrNoMemory) {
 		return response, err
 	}
+	var none R
+	response = none // nothing counts its memory while the call waits
 	clientID := s.ClientID(ctx)
 	if !s.Limits.Calls.Acquire(clientID, 1) {
 		return response, raftnode.ErrTooManyRequests
