@@ -22,6 +22,8 @@ type wire struct {
 	hpack  *hpack.Encoder
 	stream uint32 // the last one opened
 	window int    // bytes that the connection may still send
+
+	streamWindow int // of a new stream, by the server's settings
 }
 
 func dial(t testing.TB, address string) net.Conn {
@@ -42,7 +44,7 @@ func connect(t testing.TB, address string, settings ...http2.Setting) *wire {
 
 func begin(t testing.TB, conn net.Conn, settings ...http2.Setting) *wire {
 	t.Helper()
-	w := &wire{window: firstWindow, Conn: conn, Framer: http2.NewFramer(conn, conn)}
+	w := &wire{window: firstWindow, streamWindow: firstWindow, Conn: conn, Framer: http2.NewFramer(conn, conn)}
 	w.hpack = hpack.NewEncoder(&w.block)
 	w.AllowIllegalWrites, w.AllowIllegalReads = true, true
 	if _, err := io.WriteString(conn, http2.ClientPreface); err != nil {
@@ -98,7 +100,7 @@ const firstWindow = 65535
 
 // data sends data within the flow-control windows. No other goroutine may read from the connection.
 func (w *wire) data(stream uint32, end bool, data []byte) error {
-	window := firstWindow
+	window := w.streamWindow
 	for {
 		n := min(len(data), 16<<10)
 		for w.window < n || window < n {
@@ -107,6 +109,10 @@ func (w *wire) data(stream uint32, end bool, data []byte) error {
 				return err
 			}
 			switch f := frame.(type) {
+			case *http2.SettingsFrame:
+				if size, ok := f.Value(http2.SettingInitialWindowSize); ok {
+					window, w.streamWindow = window+int(size)-w.streamWindow, int(size)
+				}
 			case *http2.WindowUpdateFrame:
 				switch f.StreamID {
 				case 0:
