@@ -129,7 +129,7 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation, rollouts [
 		fmt.Fprintf(w, "To end its hold, run: locksmithctl --group '%s' unhold '%s'\n", group, line.Printable(m.Name()))
 	}
 	if m.Holder != nil && m.Holder.Failed != "" && m.Holder.Group == group {
-		fmt.Fprintf(w, "It keeps its slot until its health checks pass, or 'locksmithctl unlock %s'.\n", m.ID)
+		fmt.Fprintf(w, "It keeps its slot until its health checks and hooks pass, or 'locksmithctl unlock %s'.\n", m.ID)
 	}
 	if m.IsAbsent() {
 		fmt.Fprintf(w, "It stays listed until its agent returns, or 'locksmithctl --group %s forget %s'.\n", group, line.Printable(m.Name()))

@@ -302,6 +302,8 @@ func holder(r slots.Record, a *slots.Status) Machine {
 	m.Holder, m.Wanted, m.Down = &r, r.Reason, true
 	if r.Failed != "" && r.TakenBy == slots.TakenByRestart {
 		m.Why = append(m.Why, "not healthy after its restart: "+r.Failed)
+	} else if r.Failed != "" && NeverWentDown(&r) {
+		m.Why = append(m.Why, "it has not rebooted, but "+r.Failed)
 	} else if r.Failed != "" {
 		m.Why = append(m.Why, "not healthy after its reboot: "+r.Failed)
 	}
@@ -319,6 +321,9 @@ func holder(r slots.Record, a *slots.Status) Machine {
 	}
 	return m
 }
+
+// NeverWentDown reports whether the holder of a slot has not asked for its reboot. It can fail in undoing its drain.
+func NeverWentDown(r *slots.Record) bool { return r.Phase == slots.Held || r.Phase == slots.Draining }
 
 func waiting(r slots.Record, a *slots.Status, refused error) Machine {
 	m := of(r, Next)

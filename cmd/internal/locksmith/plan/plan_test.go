@@ -79,6 +79,13 @@ func TestInterruptedRestart(t *testing.T) {
 	}
 }
 
+func TestFailureWithoutAReboot(t *testing.T) {
+	m := holder(slots.Record{ID: "a", Phase: slots.Draining, Failed: "the drain cannot be undone"}, nil)
+	if want := "it has not rebooted, but the drain cannot be undone"; m.Why[0] != want {
+		t.Errorf("the plan says %q, want %q", m.Why, want)
+	}
+}
+
 // TestClones: machines that were cloned with their id are two machines.
 func TestClones(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {

@@ -93,6 +93,8 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 		action = cmp.Or(r.Reason, "restart")
 	}
 	switch limit := Duration(stuckAfter); {
+	case r.Failed != "" && action == "reboot" && plan.NeverWentDown(r):
+		p.Kind, p.Why, p.Since = KindFailed, "it has not rebooted, but "+r.Failed, r.PhaseSince
 	case r.Failed != "":
 		p.Kind, p.Why, p.Since = KindFailed, "it is not healthy after its "+action+": "+r.Failed, r.PhaseSince
 	case !now.After(p.Since):
