@@ -227,9 +227,7 @@ func TestD6DelayedEnqueueCannotFollowItsCleanUp(t *testing.T) {
 	if err := delayed(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if keys := f.queue(m); len(keys) != 0 {
-		t.Fatalf("the delayed enqueue left %v", keys)
-	}
+	f.awaitQueue(m, 0) // with a slow store, Lock returns before its clean-up has ended
 	// After the session's end the mark is gone too. Then the missing lease makes the creation fail.
 	if err := f.session.Close(); err != nil {
 		t.Fatal(err)
