@@ -125,6 +125,9 @@ func (r *readTxn) decode(kv *mvccpb.KeyValue, rev index.Revision, data []byte) {
 func (r *readTxn) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) {
 	data, e := r.find(rev, false)
 	if e == nil && !keysOnly {
+		if len(data) >= budgetPiece && !r.spend(len(data)) { // before the copy: thousands of calls may be about to make one
+			return
+		}
 		data = bytes.Clone(data)
 	}
 	r.decode(kv, rev, data)

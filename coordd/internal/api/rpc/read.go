@@ -80,17 +80,17 @@ func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 	return response, err
 }
 
-// readWithinBudget reads, and reserves memory for the response. A read of many keys reserves memory while it reads, and produces
+// readWithinBudget reads, and reserves memory for the response. It reserves memory while it reads. A read of many keys produces
 // an encoded response for a gRPC client.
 func (c *unaryCall) readWithinBudget(reply *grpcserver.Reply, read func(kvcore.ReadOptions) (proto.Message, error)) error {
 	var options kvcore.ReadOptions
 	reserved := 0
-	if r, ok := c.request.(*pb.RangeRequest); !ok || len(r.RangeEnd) > 0 && !r.CountOnly {
+	if r, ok := c.request.(*pb.RangeRequest); !ok || !r.CountOnly {
 		options.Budget = kvcore.NewBudget(func(bytes int) error {
 			reserved += bytes
 			return reply.Reserve(bytes)
 		})
-		if reply.Encodes() && c.server.Namespace == "" { // only decoded keys can lose the prefix
+		if isMany := !ok || len(r.RangeEnd) > 0; isMany && reply.Encodes() && c.server.Namespace == "" { // only decoded keys can lose the prefix
 			options.Buffer = grpcserver.Buffer
 		}
 	}
