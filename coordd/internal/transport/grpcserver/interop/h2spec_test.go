@@ -13,10 +13,14 @@ import (
 )
 
 // needsCall lists the cases in which the server must serve a call. h2spec sends GET, and gRPC refuses that at once and
-// without a body. The tests of coordd/internal/transport/grpcserver do the same with calls, for example TestRules.
+// without a body. It then resets the stream, and must ignore its late frames.
+// The tests of coordd/internal/transport/grpcserver do the same with calls, for example TestRules.
 var needsCall = []string{
 	"generic/2 Sends a WINDOW_UPDATE frame on half-closed (remote) stream",
 	"generic/2 Sends a PRIORITY frame on half-closed (remote) stream",
+	"http2/5.1 closed: Sends a DATA frame after sending RST_STREAM frame",
+	"http2/6.9 Sends a WINDOW_UPDATE frame with a flow control window increment of 0 on a stream",
+	"http2/8.1 Sends a second HEADERS frame without the END_STREAM flag",
 	"http2/5.1.2 Sends HEADERS frames that causes their advertised concurrent stream limit to be exceeded",
 	"http2/6.5.3 Sends multiple values of SETTINGS_INITIAL_WINDOW_SIZE",
 	"http2/6.9.1 Sends SETTINGS frame to set the initial window size to 1 and sends HEADERS frame",
