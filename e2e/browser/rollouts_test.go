@@ -139,7 +139,8 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	p.press("Cancel…")
 	p.fill("reason", "enough")
 	p.confirm("Cancel the rollout")
-	p.sees("app-2, app-4, app-5: the rollout ended before its")
+	p.sees("app-4, app-5: the rollout ended before its")
+	p.sees("its last attempt has failed") // app-2, whose retry never began
 	p.photograph("rollout-canceled")
 }
 
