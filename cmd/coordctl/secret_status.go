@@ -25,7 +25,8 @@ func secretStatusCommand(f *pflag.FlagSet) command {
 		long: `Show the fingerprints of the secrets that each member and observer uses, and the next step of a change of the secret
 or of the move of an open cluster.
 
-It exits with 1 while the next step is not safe: if the machines differ, a member does not answer, or a file cannot be used.
+It exits with 1 while the next step is not safe: if the machines differ, a member does not answer, a file cannot be used,
+or an observer of --lost can get a vote.
 Observers that are off or cut off are not listed: check that none is missing.
 
 A stolen machine may go on as an observer after 'member remove', until its secret is deleted. Name it with --lost.`,
