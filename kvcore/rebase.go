@@ -60,7 +60,7 @@ func Rebase(b backend.Backend, o Origin) error {
 	batch.Add(localRelease.versions()...)
 	batch.Delete(backend.Cluster, downgradeKey)
 	batch.Delete(backend.Meta, forcedKey) // it refers to the old log
-	batch.Delete(backend.Meta, agesKey)   // whoever restores a backup may want to read its history
+	batch.Delete(backend.Meta, agesKey)   // a restored cluster keeps its history for a full retention
 	batch.Put(backend.Meta, epochDueKey, words(o.Index))
 	batch.Put(backend.Meta, chainKey, encodeChain(position{o.Index, o.Term, chainBegin}, st.format))
 	complete := o.Index

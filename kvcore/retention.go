@@ -65,7 +65,7 @@ func (s *Store) AgeHistory(clock func() time.Time) (expired int64) {
 	defer s.mu.Unlock()
 	a, retention := &s.ages, s.current.cluster.retention
 	if retention == 0 {
-		if len(a.marks) > 0 { // a later retention counts anew
+		if len(a.marks) > 0 { // if a retention is set again, ages start at zero
 			s.queue(backend.Meta, agesKey, nil)
 		}
 		*a = ages{}

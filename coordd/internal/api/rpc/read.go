@@ -80,7 +80,7 @@ func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 	return response, err
 }
 
-// readWithinBudget reads, and reserves memory for the response. It reserves memory while it reads. A read of many keys produces
+// readWithinBudget reserves memory for the response while it reads. A read of many keys produces
 // an encoded response for a gRPC client.
 func (c *unaryCall) readWithinBudget(reply *grpcserver.Reply, read func(kvcore.ReadOptions) (proto.Message, error)) error {
 	var options kvcore.ReadOptions

@@ -29,8 +29,8 @@ func TimeOf(e *raftpb.Entry) int64 {
 	return header.TimeMillis
 }
 
-// Entries returns the entries after one index up to another, which this node must have applied. Of many, it returns only
-// the first ones. ok is false if the log no longer has them. Do not modify them.
+// Entries returns entries of the range (after, upTo], which this node must have applied. It stops at maxMessageBytes, but
+// returns at least one. ok is false if they are compacted or unreadable. Do not modify them.
 func (n *Node) Entries(after, upTo uint64) (entries []*raftpb.Entry, ok bool) {
 	n.lastRead.Store(new(n.cfg.Now()))
 	if n.replacingLog() {

@@ -111,8 +111,8 @@ func TestObserverKeepsItsLogOnlyForReaders(t *testing.T) {
 	}
 }
 
-// While the applier stands still, a member proposes a bounded amount, lets more wait, and refuses the rest. All that it has
-// accepted is applied in the end.
+// TestRequestsWaitForTheApplier stalls the applier. The member proposes requests up to one limit, queues them up to
+// another, and refuses the rest. It applies every accepted request afterwards.
 func TestRequestsWaitForTheApplier(t *testing.T) {
 	const size = 1 << 20
 	n := startFed(t, 1, newMachine(1), nil, func(c *raftnode.Config) {

@@ -29,7 +29,7 @@ var ErrCannotContinue = errors.New("backup: this member cannot continue where th
 type Feed struct {
 	Cluster uint64
 	Store   *kvcore.Store
-	// Entries returns applied entries, or the first ones of them, or false if the log no longer has them.
+	// Entries returns a prefix of the applied entries (after, upTo]. It returns false if they are compacted.
 	Entries func(after, upTo uint64) ([]*raftpb.Entry, bool)
 	// Snapshot returns a snapshot with everything that was applied before the call.
 	Snapshot func() (kvcore.Snapshot, error)
