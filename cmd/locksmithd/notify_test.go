@@ -64,13 +64,13 @@ func TestProcessRebootsWhileWebhookHangs(t *testing.T) {
 	endpoint, group := newGroup(t)
 	slot, err := group.Acquire(t.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByAgent})
 	if err == nil {
-		err = slot.Fail(t.Context(), "no network", time.Now())
+		err = slot.Fail(t.Context(), "the drain cannot be undone", time.Now())
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	webhook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), "m0: it is not healthy after its reboot: no network") {
+		if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), "m0: it has not rebooted, but the drain cannot be undone") {
 			t.Errorf("the message is %q", body)
 		}
 		if err := slots.UnlessEnded(slot.Release(t.Context())); err != nil {
