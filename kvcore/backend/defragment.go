@@ -30,6 +30,10 @@ const (
 	reserveBytes = 128 << 20
 )
 
+// errCopyIsLarger ends a defragmentation that has nothing to give back. Each step writes the last leaf anew, so a copy of
+// few large values has more free pages than a file that got them at once.
+var errCopyIsLarger = errors.New("the copy is larger than the store")
+
 // defragmentation is the state of a running Defragment. bolt.commit guards it.
 type defragmentation struct {
 	*bolt
@@ -51,6 +55,9 @@ func (b *bolt) Defragment(ctx context.Context, progress func(done, total int64))
 		complete, err := d.step(stepBytes)
 		if complete {
 			return err
+		}
+		if errors.Is(err, errCopyIsLarger) {
+			return d.abandon()
 		}
 		if err == nil {
 			progress(d.done, max(d.done, total))
@@ -146,8 +153,17 @@ func (d *defragmentation) write(changes []Change, bytes int) error {
 	})
 }
 
-// replace renames the copy over the file.
+// replace renames the copy over the file, unless that would enlarge the store.
 func (d *defragmentation) replace() (complete bool, err error) {
+	err = d.copy.db.View(func(tx *bbolt.Tx) error {
+		if total, _ := d.Size(); tx.Size() > total {
+			return errCopyIsLarger
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
 	if err := os.Rename(d.path+defragSuffix, d.path); err != nil {
 		return false, err
 	}

@@ -52,6 +52,27 @@ func TestDefragmentationFreesSpace(t *testing.T) {
 	}
 }
 
+// TestDefragmentationNeverEnlarges: otherwise it could bring a store beyond its quota.
+func TestDefragmentationNeverEnlarges(t *testing.T) {
+	b := mustOpen(t, filepath.Join(t.TempDir(), "db")).(*bolt)
+	defer mustClose(t, b)
+	fill := b.Begin(1, 1)
+	for i := range 4 {
+		fill.Put(Key, fmt.Append(nil, i), make([]byte, 800<<10))
+	}
+	mustCommit(t, b, fill)
+	before, _ := b.Size()
+	if err := b.Defragment(t.Context(), quiet); err != nil {
+		t.Fatal(err)
+	}
+	if after, _ := b.Size(); after > before {
+		t.Errorf("%d bytes after Defragment, %d before", after, before)
+	}
+	if _, err := os.Stat(b.path + defragSuffix); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("Stat of the copy: %v", err)
+	}
+}
+
 // TestCrashWhileDefragmenting: the process may end at any moment of a defragmentation. The
 // next start finds all commits, and removes the partial copy.
 func TestCrashWhileDefragmenting(t *testing.T) {
