@@ -3,7 +3,6 @@ package maintenance
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -73,18 +72,28 @@ type CompactionPolicy struct {
 // number of hours, for Revision a number of revisions. It returns nil for a retention of 0.
 func NewCompactionPolicy(mode, retention string) (*CompactionPolicy, error) {
 	flags := &coordv1.AutoCompaction{Mode: mode, Retention: retention}
-	n, err := strconv.ParseInt(retention, 10, 64)
-	bare := err == nil
-	switch {
-	case mode != Periodic && mode != Revision:
-		return nil, fmt.Errorf("mode %q: give %s or %s", mode, Periodic, Revision)
-	case bare && n == 0:
-		return nil, nil
-	case mode == Revision && (!bare || n < 0):
-		return nil, fmt.Errorf("retention %q: give the number of revisions to keep", retention)
-	case mode == Revision:
-		return &CompactionPolicy{keep: n, interval: revisionInterval, flags: flags}, nil
+	switch mode {
+	case Periodic:
+		return keepPeriod(flags)
+	case Revision:
+		return keepRevisions(flags)
 	}
+	return nil, fmt.Errorf("mode %q: give %s or %s", mode, Periodic, Revision)
+}
+
+func keepRevisions(flags *coordv1.AutoCompaction) (*CompactionPolicy, error) {
+	n, err := input.Count(flags.GetRetention())
+	if err != nil {
+		return nil, fmt.Errorf("retention: give the number of revisions to keep: %w", err)
+	}
+	if n == 0 {
+		return nil, nil
+	}
+	return &CompactionPolicy{keep: n, interval: revisionInterval, flags: flags}, nil
+}
+
+func keepPeriod(flags *coordv1.AutoCompaction) (*CompactionPolicy, error) {
+	retention := flags.GetRetention()
 	period, err := input.DurationIn(retention, time.Hour)
 	switch {
 	case err != nil:

@@ -28,6 +28,8 @@ func TestRetention(t *testing.T) {
 		{Periodic, "10m", time.Minute, false},
 		{Periodic, "5s", 500 * time.Millisecond, false},
 		{Revision, "1000", 5 * time.Minute, false},
+		{Revision, "10k", 5 * time.Minute, false},
+		{Revision, "1.000", 0, true},
 		{Periodic, "-1", 0, true},
 		{Periodic, "-5m", 0, true},
 		{Periodic, "1ns", 0, true},
