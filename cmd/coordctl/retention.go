@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -20,7 +22,8 @@ var retentionCommand = command{
 A shorter retention deletes history within moments, and that cannot be undone.
 
 Only the time counts in which members run with a retention, so the history that exists when you turn it on stays that long.
-If members have --auto-compaction-retention, the longest of all settings counts. 'coordctl compaction' works regardless.
+A longer --auto-compaction-retention of a member counts too, but only while that member runs. 'coordctl compaction' works
+regardless. Setting the retention and compacting need role root.
 
 With a retention, the alarm NOSPACE ends when every member has a tenth of its quota free, also if you have raised it by hand.`,
 	example: `  coordctl retention
@@ -64,7 +67,7 @@ var errNoRetention = &advisedError{
 }
 
 func retentionResult(now *coordv1.RetentionResponse, err error) (result, error) {
-	return result{now, now, func(t *text) { t.retention(now) }}, ifUnimplemented(err, errNoRetention)
+	return result{now, now, func(t *text) { t.retention(now) }}, rpctypes.Error(ifUnimplemented(err, errNoRetention))
 }
 
 func (t *text) retention(now *coordv1.RetentionResponse) {
@@ -93,10 +96,13 @@ func (t *text) retention(now *coordv1.RetentionResponse) {
 		t.line("The longest of these settings counts.")
 	}
 	for _, name := range now.GetUnanswered() {
-		t.linef("Member %s does not answer. If it has --auto-compaction-retention, that may count too.", name)
+		t.linef("Member %s does not answer. Do not rely on its --auto-compaction-retention, if it has one.", name)
 	}
 	if names := now.GetWithoutRoom(); len(names) > 0 {
 		t.linef("NOSPACE ends when these members answer and have a tenth of their quota free: %s", strings.Join(names, ", "))
-		t.line("Start or remove those that are down. For more room, shorten the retention, delete keys, or raise --quota-backend-bytes.")
+		t.line("For more room, shorten the retention, delete keys, or raise --quota-backend-bytes.")
+		if down := now.GetUnanswered(); len(down) > 0 {
+			t.linef("Start or remove these members: %s", strings.Join(down, ", "))
+		}
 	}
 }

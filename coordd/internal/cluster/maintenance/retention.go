@@ -71,7 +71,9 @@ func (r *Retention) compact(ctx context.Context) {
 	}
 }
 
-// keptByFlags returns the oldest revision that --auto-compaction-retention of any member keeps.
+// keptByFlags returns the oldest revision that --auto-compaction-retention of any member keeps. Only the stored retention
+// permits a compaction; flags can only withhold one. Those of a member that is down count if this leader has seen them, so
+// that a restart loses no history. Waiting for flags that it has not seen would let a lost member fill the store.
 func (r *Retention) keptByFlags() (revision int64) {
 	for _, m := range r.Members().GetMembers() {
 		if m.GetAnswered() {
