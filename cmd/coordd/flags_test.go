@@ -173,3 +173,15 @@ func TestWhichNewClustersGetARetention(t *testing.T) {
 		}
 	}
 }
+
+func TestQuotaWithoutItsUnit(t *testing.T) {
+	for quota, want := range map[string]bool{"8": true, "8000000000": false, "0": false, "-1": false} {
+		cfg, err := parse(t, nil, "--quota-backend-bytes="+quota)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := hasTinyQuota(&cfg); got != want {
+			t.Errorf("a warning for a quota of %s: %t, want %t", quota, got, want)
+		}
+	}
+}

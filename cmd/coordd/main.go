@@ -118,6 +118,9 @@ func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Wr
 		return err
 	}
 	warnUnused(logs, flags, unknown)
+	if hasTinyQuota(&cfg.Config) {
+		logs.Warn("--quota-backend-bytes is less than one request may have; for gigabytes, write 8GiB", "quota_bytes", cfg.QuotaBackendBytes)
+	}
 	if cfg.rebuild {
 		notify(logs.Logger, "STATUS=rebuilding from the other members")
 		if err := coordd.Rebuild(ctx, cfg.Config, logs.Logger); err != nil {
@@ -188,6 +191,11 @@ func setUsage(cmd *cobra.Command, sections []section) {
 		_, err := fmt.Fprintln(out, "\nAll other flags of etcd are accepted too, but have no effect. coordd refuses values that ask for something it does not support.")
 		return err
 	})
+}
+
+// hasTinyQuota reports whether the quota seems to lack its unit.
+func hasTinyQuota(cfg *coordd.Config) bool {
+	return cfg.QuotaBackendBytes > 0 && cfg.QuotaBackendBytes < int64(cfg.MaxRequestBytes)
 }
 
 // warnUnused names the settings that change nothing. unknown are variables that match no flag.
