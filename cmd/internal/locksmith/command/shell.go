@@ -13,8 +13,8 @@ import (
 // operators are arguments that no program is meant to get. ";" is missing, because find(1) needs it.
 var operators = []string{"|", "||", "|&", "&&", "2>&1"}
 
-// shellSyntax finds pipes, lists, redirections and substitutions in a line. It allows the & and ; of a URL.
-var shellSyntax = regexp.MustCompile("\\|\\|?|&&|[&;](\\s|$)|(^|\\s)[0-9]?[<>]+|\\$\\(|`")
+// shellSyntax finds pipes, lists, redirections, substitutions and quoted words in a line. It allows the & and ; of a URL.
+var shellSyntax = regexp.MustCompile("\\|\\|?|&&|[&;](\\s|$)|(^|\\s)([0-9]?[<>]+|[\"'])|\\$\\(|`")
 
 func errShell(operator string) error {
 	return fmt.Errorf(`%q needs a shell, and none reads the command: write it as [/bin/sh, -c, "a | b"]`, operator)

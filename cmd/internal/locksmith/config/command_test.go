@@ -43,6 +43,7 @@ func FuzzParseCommand(f *testing.F) {
 func TestSettingsRefusePipes(t *testing.T) {
 	for setting, value := range map[string]string{
 		"health.exec": `[[redis-cli, ping, "|", grep, PONG]]`, "blockers.commands": `[[a, "&&", b]]`, "triggers.sentinel_command": "a|b",
+		"reboot.command": `sh -c "systemctl reboot"`,
 	} {
 		_, err := Load(Input{Root: t.TempDir(), Flags: []Override{{setting, value, "--set"}}})
 		if err == nil || !strings.Contains(err.Error(), "needs a shell") {
