@@ -8,9 +8,6 @@ import (
 	"testing"
 )
 
-// notPromised is importable only because all layers share it. Its documentation says so.
-const notPromised = "recipes/input"
-
 // TestImportablePackagesAreListed checks that no package becomes promised API by accident: the list in ARCHITECTURE.md
 // must have exactly the packages that other modules can import.
 func TestImportablePackagesAreListed(t *testing.T) {
@@ -18,7 +15,7 @@ func TestImportablePackagesAreListed(t *testing.T) {
 	var importable []string
 	for _, p := range listPackages(t) {
 		path := strings.TrimPrefix(p.ImportPath, module)
-		if p.Name == "main" || path == notPromised || slices.Contains(strings.Split(path, "/"), "internal") {
+		if p.Name == "main" || slices.Contains(strings.Split(path, "/"), "internal") {
 			continue
 		}
 		importable = append(importable, path)

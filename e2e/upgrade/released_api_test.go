@@ -66,5 +66,5 @@ var shorten = strings.NewReplacer("- package github.com/coordd/coordd/", "", "- 
 func isOfProgramOrSuite(change string) bool {
 	dir := change[:strings.IndexAny(change+":", ".:")]
 	top, _, _ := strings.Cut(dir, "/")
-	return top == "cmd" || dir == "recipes/input" || top == "e2e" && dir != "e2e/cluster" && dir != "e2e/testenv"
+	return top == "cmd" || top == "e2e" && dir != "e2e/cluster" && dir != "e2e/testenv"
 }

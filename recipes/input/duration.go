@@ -98,7 +98,7 @@ func sumOfTerms(text, rest string) (time.Duration, error) {
 		case n == nil || unit == 0:
 			return 0, invalid(text, wantDuration)
 		case name == "M": // months for systemd
-			return 0, ambiguous(text, number+" minutes", number+" months")
+			return 0, minutesOrMonths(text, number)
 		}
 		if err := checkSeparator(text, number, name); err != nil {
 			return 0, err
@@ -148,9 +148,16 @@ func Retention(text string) (time.Duration, error) {
 	}
 	cleaned, _ := value(text, wantDuration) // Duration has checked it
 	if p := minutesPattern().FindStringSubmatch(cleaned); p != nil && d > 0 && (d < 30*time.Minute || d%(5*time.Minute) != 0) {
-		return 0, ambiguous(text, p[1]+" minutes", p[1]+" months")
+		return 0, minutesOrMonths(text, p[1])
 	}
 	return d, nil
+}
+
+func minutesOrMonths(text, number string) error {
+	if number == "1" {
+		return ambiguous(text, "1 minute", "1 month")
+	}
+	return ambiguous(text, number+" minutes", number+" months")
 }
 
 // FormatDuration returns a duration in words, such as "1 day 12 hours". [Duration] reads it back.

@@ -3,9 +3,6 @@
 //
 // A parser accepts what people ordinarily write. A text with two readings is an [*AmbiguousError]. Errors quote the text
 // and say what to write; the caller adds the name of the flag or field.
-//
-// The package is outside an internal directory only because several top-level directories share it. Its API is not
-// promised, and may change in any release.
 package input
 
 import (
