@@ -147,7 +147,7 @@ func parseWindow(text string) (w window.Window, err error) {
 }
 
 func parseBlackout(text string) (b window.Blackout, err error) {
-	parts, err := match(blackoutPattern, text, "FROM..TO, time zone and reason if any, such as '2026-12-20..2027-01-02 Europe/Berlin holidays'")
+	parts, err := match(blackoutPattern, text, "FROM..TO, time zone and an optional reason, such as '2026-12-20..2027-01-02 Europe/Berlin holidays'")
 	if err != nil {
 		return b, err
 	}
@@ -166,10 +166,13 @@ func match(pattern *regexp.Regexp, text, form string) ([]string, error) {
 		return nil, err
 	}
 	parts := pattern.FindStringSubmatch(strings.TrimSpace(text))
-	if parts == nil {
-		return nil, errors.New("write " + form)
+	if parts != nil {
+		return parts, nil
 	}
-	return parts, nil
+	if pattern.MatchString(strings.TrimSpace(text) + " UTC") {
+		return nil, errors.New("the time zone is missing: write " + form)
+	}
+	return nil, errors.New("write " + form)
 }
 
 // checkAlone returns the first mistake of one window or blackout, without its position in a list of settings.
