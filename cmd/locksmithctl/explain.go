@@ -72,6 +72,7 @@ var meanings = map[plan.Progress]string{
 var keptMeanings = map[string]string{
 	agent.Draining.String():   "has lost its slot; it finishes the running hook, then undoes its drain",
 	agent.GivingUp.String():   "has lost its slot, and undoes its drain",
+	agent.Gone.String():       "has lost its slot during its reboot",
 	agent.BackingOff.String(): "needs a reboot, and waits for reboot.back_off after its last attempt",
 }
 

@@ -25,7 +25,7 @@ func newPlanCommand(s *session) *cobra.Command {
 		Use:   "plan",
 		Short: "Show which machines are down, next or waiting, and why",
 		Long: `plan shows the machines of a group in the order in which they reboot, and what each waits for:
-  holds    has a slot; the phase follows in parentheses, or "restart" for that of a unit
+  holds    has a slot; in parentheses follows the phase, "failed", or "restart" for that of a unit
   next     gets the next slot
   waits    is in the queue
   blocked  needs a reboot, but a window, a hold or a blocker forbids it ("kept" in JSON)
@@ -116,6 +116,7 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 		}
 	}
 	printUnscheduled(w, p.Unscheduled)
+	printWithoutZone(w, p)
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
 	if count[plan.Missing] > 0 {
@@ -123,6 +124,23 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	}
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
 		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+	}
+}
+
+// printWithoutZone names the machines that a limit for zones cannot assign to their real one.
+func printWithoutZone(w io.Writer, p *plan.Plan) {
+	limitsZones := func(p slots.Policy) bool { return p.PerZone > 0 || p.Zones > 0 }
+	if !limitsZones(p.Policy) && !limitsZones(p.Cluster.Policy) {
+		return
+	}
+	var names []string
+	for _, m := range p.Machines {
+		if m.Zone == "" {
+			names = append(names, m.Name())
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(w, "Machines without machine.zone count as one further zone: %s\n", line.Printable(line.Few(names, ", ", maxNamesInCell)))
 	}
 }
 
@@ -145,6 +163,9 @@ func stateText(m plan.Machine) string {
 	}
 	if m.Undecided {
 		return "unknown"
+	}
+	if m.Holder != nil && m.Holder.Failed != "" && m.Holder.Home == "" {
+		return "holds (failed)"
 	}
 	if m.Standing == plan.Holds {
 		return "holds (" + phaseText(m) + ")"

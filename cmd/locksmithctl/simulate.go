@@ -49,7 +49,8 @@ With --count-missing, or such a policy, the machines that do not respond stay do
 			if len(machines) == 0 {
 				return &failure{text: "No agent of group " + s.groupName() + " responds.", hint: "To simulate without agents, use --fleet FILE."}
 			}
-			if !rules.Group.CountMissing {
+			if !rules.Group.CountMissing && len(absent) > 0 {
+				s.warn("this leaves out the machines that do not respond: %s", namesOf(absent))
 				absent = nil
 			}
 			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC().Truncate(time.Second), absent...)
@@ -82,12 +83,23 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 				known[a.ID], machines = true, append(machines, a.Record())
 			}
 		}
+		if holders := snapshot.Groups[s.groupName()].Holders; len(holders) > 0 {
+			s.warn("this assumes that all slots are free, but these machines hold one: %s", namesOf(holders))
+		}
 		for _, a := range snapshot.Absent(s.groupName()) {
 			absent = append(absent, a.Record())
 		}
 		return nil
 	})
 	return rules, machines, absent, err
+}
+
+func namesOf(machines []slots.Record) string {
+	var names []string
+	for _, m := range machines {
+		names = append(names, m.Name())
+	}
+	return line.Printable(line.Few(names, ", ", maxNamesInCell))
 }
 
 func printRollout(w io.Writer, r *plan.Rollout, machines int) {

@@ -97,13 +97,13 @@ func (s *Snapshot) census() *census {
 // groupOf returns the group whose agent runs on the machine of r, or "".
 func (c *census) groupOf(r *Record) string {
 	for _, a := range c.byID[r.ID] {
-		if mayBeSameHost(a.Hostname, r.Hostname) {
+		if MayBeSameHost(a.Hostname, r.Hostname) {
 			return a.Group
 		}
 	}
 	for _, name := range c.names {
 		for _, m := range c.groups[name].Machines {
-			if m.ID == r.ID && mayBeSameHost(m.Hostname, r.Hostname) {
+			if m.ID == r.ID && MayBeSameHost(m.Hostname, r.Hostname) {
 				return name
 			}
 		}
@@ -247,11 +247,11 @@ func (c *downCounts) add(r *Record) {
 
 // isSameMachine reports whether two records are of one machine, and not of a clone or of another group's machine with that id.
 func (r *Record) isSameMachine(other *Record) bool {
-	return r.ID == other.ID && cmp.Or(r.Home, r.Group) == cmp.Or(other.Home, other.Group) && mayBeSameHost(r.Hostname, other.Hostname)
+	return r.ID == other.ID && cmp.Or(r.Home, r.Group) == cmp.Or(other.Home, other.Group) && MayBeSameHost(r.Hostname, other.Hostname)
 }
 
-// mayBeSameHost is SameHost for records that need not have a host name.
-func mayBeSameHost(a, b string) bool { return a == "" || b == "" || SameHost(a, b) }
+// MayBeSameHost is [SameHost] for records that need not have a host name.
+func MayBeSameHost(a, b string) bool { return a == "" || b == "" || SameHost(a, b) }
 
 // IsAbsent reports whether a record of [Snapshot.Down] is that of a silent or missing machine, and not of a slot.
 func (r *Record) IsAbsent() bool { return r.Phase == Silent || r.Phase == Missing }

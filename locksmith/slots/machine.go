@@ -151,7 +151,7 @@ func (k *machineKeys) holds(m *Machine) bool {
 		return false
 	}
 	r, err := DecodeHolder(k.holder)
-	return err != nil || mayBeSameHost(r.Hostname, m.Hostname)
+	return err != nil || MayBeSameHost(r.Hostname, m.Hostname)
 }
 
 func (s *Scope) entryKey(m *Machine) string { return s.prefix + entries + m.path() }

@@ -208,7 +208,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	case !a.health.passing.IsZero(): // without the elapsed time, which would change at every check
 		a.waits(fmt.Sprintf("all checks pass; they must pass for %v", a.Settings.Health.StableFor))
 	case a.state == Failed: // likewise
-		a.waits("not healthy after the boot: " + a.health.failure)
+		a.waits(a.health.failure)
 	default:
 		a.waits(why)
 	}

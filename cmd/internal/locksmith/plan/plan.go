@@ -167,11 +167,9 @@ func newBuilder(g *slots.GroupView) *builder {
 	return b
 }
 
-func mayBeSameHost(a, b string) bool { return a == "" || b == "" || slots.SameHost(a, b) }
-
 // agentOf returns the status of a machine once, or nil if its agent does not respond. The machine may have been renamed.
 func (b *builder) agentOf(r slots.Record) *slots.Status {
-	hasName := func(a *slots.Status) bool { return mayBeSameHost(a.Hostname, r.Hostname) }
+	hasName := func(a *slots.Status) bool { return slots.MayBeSameHost(a.Hostname, r.Hostname) }
 	hasBoot := func(a *slots.Status) bool { return r.BootID != "" && a.BootID == r.BootID }
 	for _, fits := range []func(*slots.Status) bool{hasName, hasBoot} {
 		for _, a := range b.agents[r.ID] {
@@ -187,7 +185,7 @@ func (b *builder) agentOf(r slots.Record) *slots.Status {
 // add adds a machine, with what the list says about it.
 func (b *builder) add(m Machine) {
 	for _, e := range b.entries[m.ID] {
-		if mayBeSameHost(e.Hostname, m.Hostname) {
+		if slots.MayBeSameHost(e.Hostname, m.Hostname) {
 			m.Kernel, m.OS, m.KernelBefore, m.OSBefore, m.Rebooted = e.Kernel, e.OS, e.KernelBefore, e.OSBefore, e.Rebooted
 		}
 	}
@@ -208,7 +206,7 @@ func withoutRepeats(reasons []string) (kept []string) {
 // holding returns the machine of r if it is in the plan with a slot, or nil.
 func (b *builder) holding(r slots.Record) *Machine {
 	for i := 0; i < len(b.machines) && b.machines[i].Holder != nil; i++ {
-		if m := &b.machines[i]; m.ID == r.ID && mayBeSameHost(m.Hostname, r.Hostname) {
+		if m := &b.machines[i]; m.ID == r.ID && slots.MayBeSameHost(m.Hostname, r.Hostname) {
 			return m
 		}
 	}
@@ -242,7 +240,7 @@ func interruption(home *slots.GroupView, r *slots.Record) string {
 	}
 	remedy := ": run the restart there again or, " + r.HowToRelease()
 	for _, a := range home.Agents {
-		if a.ID != r.ID || !mayBeSameHost(a.Hostname, r.Hostname) {
+		if a.ID != r.ID || !slots.MayBeSameHost(a.Hostname, r.Hostname) {
 			continue
 		}
 		// An agent appends its count of soft reboots to the boot id. An older status may be left from the boot before the restart.
@@ -308,7 +306,7 @@ func holder(r slots.Record, a *slots.Status) Machine {
 		m.Why = append(m.Why, "not healthy after its reboot: "+r.Failed)
 	}
 	if a != nil {
-		if !mayBeSameHost(a.Hostname, r.Hostname) {
+		if !slots.MayBeSameHost(a.Hostname, r.Hostname) {
 			m.Hostname = a.Hostname
 		}
 		m.State = a.State
@@ -349,6 +347,9 @@ func alive(a slots.Status, standing Progress) Machine {
 	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
 	m.spent, m.Failed = a.Spent, a.State == "failed"
 	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed
+	if a.State == "gone" && standing == Kept { // the status outlasts the agent
+		m.Why = append(m.Why, "it has gone down for its reboot and is not back, but has no slot anymore")
+	}
 	return m
 }
 
