@@ -75,3 +75,14 @@ func TestForReload(t *testing.T) {
 		t.Errorf("group %q and zone %q, want new and own", m.Group, m.Zone)
 	}
 }
+
+func TestSelectorKeepsItsCommas(t *testing.T) {
+	const selector = "app in (a,b),tier=db"
+	c, err := Load(Input{Root: t.TempDir(), Flags: []Override{{"kubernetes.blocking_pods", selector, "--set"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := c.Config.Kubernetes.BlockingPods; len(got) != 1 || got[0] != selector {
+		t.Errorf("the selectors are %q, want only %q", got, selector)
+	}
+}

@@ -228,7 +228,7 @@ var wordLists = regexp.MustCompile(`^(store\.endpoints|health\.(units|tcp)|rollo
 // splitList returns the items of a list that is written as one text.
 func splitList(name, text string) []string {
 	switch {
-	case strings.HasSuffix(name, ".days"): // it has commas and spaces of its own
+	case strings.HasSuffix(name, ".days"), name == "kubernetes.blocking_pods": // an item has commas and spaces of its own
 		return []string{text}
 	case wordLists.MatchString(name):
 		return input.Words(text)
