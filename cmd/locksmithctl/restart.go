@@ -12,6 +12,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
@@ -31,9 +32,10 @@ func newRestartCommand(s *session) *cobra.Command {
 		Long: `restart waits for a slot, restarts the systemd unit UNIT on this machine, waits until the unit has
 been active for --stable-for, and releases the slot. Run it on all machines at once: they restart the
 unit one after another. A unit that is stopped is started. An alias stands for the unit's own name.
-lock-restart@NAME reads flags from /etc/locksmith/restart-NAME.env, with NAME exactly as it is after the @.
+Like lock-restart@UNIT, it takes --check and its other own flags from /etc/locksmith/restart.env and
+restart-UNIT.env, unless a flag or variable says otherwise.
 
-The machines share the slots of the group unit-<UNIT>, or of -group. A group has one slot unless
+The machines share the slots of a group such as unit-nginx.service, or of -group. A group has one slot unless
 set-max changes it. Instances of a template take turns too: the limit of unit-ceph-mon@.service is for
 all ceph-mon@HOST together.
 
@@ -60,6 +62,9 @@ Exit codes:
   systemctl start lock-restart@nginx`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := s.followUnitFiles(args[0]); err != nil {
+				return err
+			}
 			switch {
 			case c.Wait <= 0:
 				return fmt.Errorf("--wait %v must be above 0", c.Wait)
@@ -87,6 +92,17 @@ Exit codes:
 	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default auto for coordd and etcd, else none)")
 	f.BoolVar(&release, "release", false, "restart nothing; clean up after a killed restart of the unit")
 	return cmd
+}
+
+// followUnitFiles sets the flags of restart that lock-restart@ would have. Otherwise a restart by hand would free the slot of a
+// unit that still fails its check.
+func (s *session) followUnitFiles(unit string) error {
+	variables, err := config.RestartVariables("/", unit)
+	if err != nil {
+		s.warn("%v", err)
+	}
+	_, err = environment.Set(s.cmd.LocalNonPersistentFlags(), "LOCKSMITHCTL_", variables) // the others are for the store
+	return err
 }
 
 // restart restarts the unit of c, or cleans up after a killed restart.

@@ -225,6 +225,10 @@ func (r *restarts) testBesideReboots() {
 	m := r.Machines[2]
 	m.WriteFile("/run/x-says", "LOADING")
 	m.WriteFile("/etc/locksmith/restart-x.env", `LOCKSMITHCTL_CHECK=[/bin/sh, -c, "cat /run/x-says | grep -q READY"]`+"\n")
+	byHand := execute(r.T, m, "sh", "-c", "locksmithctl restart x --stable-for 0s --deadline 3s 2>&1; locksmithctl -group unit-x.service unlock")
+	if !strings.Contains(byHand, "Error restarting x.service") {
+		r.Errorf("a restart by hand has ignored the check of the unit: %s", byHand)
+	}
 	r.locksmithctl("lock", "twin")
 	r.begin(m)
 	r.awaitWaiting(m, "in group default, every slot is taken: by twin")

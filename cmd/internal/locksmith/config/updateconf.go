@@ -4,10 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 )
 
 type variable struct {
@@ -27,8 +31,26 @@ var updateConfs = []string{
 // not understand, and only its journal says so.
 const unitVariables = "/etc/locksmith/locksmith.env"
 
-// readVariables reads one of these files. A missing file counts as empty.
-func (d *decoder) readVariables(root, name string) []variable {
+// RestartVariables returns the variables of locksmithctl that lock-restart@ gets for a unit, as NAME=value. It reads the
+// files for both spellings of a service; that of name wins. With an error it returns what it could read.
+func RestartVariables(root, name string) ([]string, error) {
+	var d decoder
+	values := map[string]string{}
+	isWanted := func(name string) bool { return strings.HasPrefix(name, "LOCKSMITHCTL_") }
+	for _, suffix := range slices.Compact([]string{"", "-" + strings.TrimSuffix(name, ".service"), "-" + unitname.Full(name), "-" + name}) {
+		for _, v := range d.readVariables(root, "/etc/locksmith/restart"+suffix+".env", isWanted) {
+			values[v.name] = v.value
+		}
+	}
+	var variables []string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		variables = append(variables, name+"="+values[name])
+	}
+	return variables, errors.Join(d.errs...)
+}
+
+// readVariables reads a file of variables. A missing file counts as empty.
+func (d *decoder) readVariables(root, name string, isWanted func(name string) bool) []variable {
 	path := filepath.Join(root, name)
 	data, err := readBounded(path, maxFileBytes)
 	text := strings.TrimPrefix(string(data), "\ufeff")
@@ -42,14 +64,14 @@ func (d *decoder) readVariables(root, name string) []variable {
 	case strings.Contains(text, "\x00"):
 		d.fail(path, "it contains zero bytes: save it as UTF-8")
 	default:
-		return d.parseVariables(path, strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text))
+		return d.parseVariables(path, strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), isWanted)
 	}
 	return nil
 }
 
-// parseVariables finds our settings among NAME=value lines. It parses them like systemd's EnvironmentFile= (man
+// parseVariables finds the wanted variables among NAME=value lines. It parses them like systemd's EnvironmentFile= (man
 // systemd.exec), and "export NAME=value" like a shell. It reports each setting that would be lost.
-func (d *decoder) parseVariables(path, text string) (all []variable) {
+func (d *decoder) parseVariables(path, text string, isWanted func(name string) bool) (all []variable) {
 	for line := 1; text != ""; {
 		statement, _, _ := strings.Cut(text, "\n")
 		name, _, assigns := strings.Cut(statement, "=")
@@ -68,7 +90,7 @@ func (d *decoder) parseVariables(path, text string) (all []variable) {
 			if words := strings.Fields(name); len(words) == 1 || len(words) == 2 && words[0] == "export" {
 				name = words[len(words)-1]
 			}
-			if isOurs(name) {
+			if isWanted(name) {
 				all = append(all, variable{name, value, name + " in " + at(path, line)})
 				start = value
 			}

@@ -77,7 +77,7 @@ var settingsByVariable = func() map[string]string {
 // not set.
 func (d *decoder) variables(in *Input) (layers [][]variable) {
 	for _, name := range updateConfs {
-		layers = append(layers, d.readVariables(in.Root, name))
+		layers = append(layers, d.readVariables(in.Root, name, isOurs))
 	}
 	ofUnit := map[string]string{} // systemd puts these into the environment; the file gives a more exact origin
 	for _, v := range layers[len(layers)-1] {
