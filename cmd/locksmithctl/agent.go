@@ -220,11 +220,15 @@ func (s *session) warnIfEmpty() {
 		s.warnOfInstances()
 	}
 	isScript := use == keepsDefault && s.agent.Source == control.FromDefaults && !logging.IsTerminal(s.cmd.ErrOrStderr())
-	if use == ignoresGroup || isScript || unitname.IsGroup(s.groupName()) {
+	if use == ignoresGroup || isScript {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.cmd.Context(), emptyTimeout)
 	defer cancel()
+	if unitname.IsGroup(s.groupName()) {
+		s.warnIfUnused(ctx, use)
+		return
+	}
 	if has, err := s.group.HasMachines(ctx); has || err != nil {
 		return
 	}
@@ -236,6 +240,26 @@ func (s *session) warnIfEmpty() {
 		s.warn("group %s has no machines. These groups have: %s. Choose one with -group.", s.groupName(), line.Few(others, ", ", maxGroupsShown))
 	} else if use != keepsDefault {
 		s.warn("group %s has no machines: no agent uses the prefix %s of this store.", s.groupName(), s.prefix())
+	}
+}
+
+// warnIfUnused is warnIfEmpty for the group of a unit, which has no machines. A limit is rightly set before the first
+// restart, and a template's group has no history of its own.
+func (s *session) warnIfUnused(ctx context.Context, use groupUse) {
+	name := s.groupName()
+	full := unitname.Full(name)
+	if name == full && (use == keepsDefault || restart.TemplateOf(name) == name) {
+		return
+	}
+	const recent = 100
+	events, err := s.group.History(ctx, recent)
+	if err != nil || slices.ContainsFunc(events, func(e slots.Event) bool { return e.Kind == slots.Granted }) {
+		return
+	}
+	if name != full {
+		s.warn("no restart has used group %s. That of a service has its full name: %s", name, full)
+	} else {
+		s.warn("no restart has used group %s yet. Check the name of the unit.", name)
 	}
 }
 
