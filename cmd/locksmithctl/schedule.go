@@ -21,7 +21,7 @@ func scheduleFlags(f *pflag.FlagSet) (apply func(*slots.Schedule) (given bool)) 
 	blackouts := f.StringArray("blackout", nil, "when none may, such as '2026-12-20..2027-01-02 Europe/Berlin holidays'; repeat it for several; none: never")
 	var pause time.Duration
 	f.Func("pause-between", "`duration` after each return in which no machine goes down; 0: none", func(text string) (err error) {
-		pause, err = input.Duration(text)
+		pause, err = input.UnambiguousDuration(text)
 		return err
 	})
 	unlessNone := func(list []string) []string {

@@ -137,7 +137,7 @@ func parseWindow(text string) (w window.Window, err error) {
 		return w, err
 	}
 	w = window.Window{Start: parts[1], Zone: parts[3]}
-	if w.Length, err = input.Duration(parts[2]); err != nil {
+	if w.Length, err = input.UnambiguousDuration(parts[2]); err != nil {
 		return w, fmt.Errorf("length: %w", err)
 	}
 	if err := input.CheckZone(w.Zone); err != nil {

@@ -56,13 +56,22 @@ const wantDuration = "a duration such as 30s, 90m, 12h or 7d"
 // Duration reads a length of time that is not negative, such as 90s, 10 min, 1d12h, 1.5 hours or 1w, and what
 // [time.ParseDuration] reads. A day has 24 hours, a month 30 days and a year 365. Only 0 needs no unit.
 func Duration(text string) (time.Duration, error) {
+	if cleaned, err := value(text, wantDuration); err == nil && !strings.HasPrefix(cleaned, "-") {
+		if d, err := time.ParseDuration(cleaned); err == nil {
+			return d, nil
+		}
+	}
+	return UnambiguousDuration(text)
+}
+
+// UnambiguousDuration is [Duration] for settings that never had the syntax of [time.ParseDuration]. It refuses 1.000h and 86.400s,
+// whose point may separate thousands.
+func UnambiguousDuration(text string) (time.Duration, error) {
 	cleaned, err := value(text, wantDuration)
 	if err != nil {
 		return 0, err
 	}
-	if d, err := time.ParseDuration(cleaned); err == nil && !strings.HasPrefix(cleaned, "-") {
-		return d, nil
-	}
+	cleaned = strings.TrimPrefix(cleaned, "+")
 	if n := decimal(cleaned); n != nil {
 		if n.Sign() == 0 {
 			return 0, nil
@@ -139,10 +148,10 @@ func Seconds(text string) (int64, error) {
 	return int64(d / time.Second), err
 }
 
-// Retention is [Duration] for how long data are kept, where months are as likely as minutes. It refuses 6m and 36m.
+// Retention is [UnambiguousDuration] for how long data are kept, where months are as likely as minutes. It refuses 6m and 36m.
 // Half an hour or more in steps of five, such as 90m, is minutes.
 func Retention(text string) (time.Duration, error) {
-	d, err := Duration(text)
+	d, err := UnambiguousDuration(text)
 	if err != nil {
 		return 0, err
 	}

@@ -48,7 +48,7 @@ func TestFormatSize(t *testing.T) {
 var counts = examples{
 	"0": "0", "010": "10", "08": "8", "+3": "3", "10,000": "10000", "10_000": "10000", "10'000": "10000", "10k": "10000", "1,5k": "1500",
 	"1M": "1000000", "1e6": "1000000", "0x10": "16", "9223372036854775807": "9223372036854775807",
-	"10.000": "!10 or 10000", "1.5": "!whole number", "1,5": "!whole number", "1m": "!whole number", "-1": "!whole number",
+	"10.000": "!10 or 10000", "1.5": "!whole number", "1,5": "!whole number", "1,00": "!whole number", "1m": "!whole number", "-1": "!whole number",
 	"50%": "!whole number", "1.0001k": "!whole number", "9223372036854775808": "!too large",
 }
 
@@ -67,6 +67,7 @@ func TestDuration(t *testing.T) {
 	check(t, Seconds, examples{"60": "60", "5m": "300", "99999999999": "99999999999", "1.5": "!whole number of seconds", "5M": "!5 months"})
 	check(t, Retention, examples{
 		"6m": "!6 minutes or 6 months", "36m": "!36 months", "6min": "6m0s", "90m": "1h30m0s", "1h6m": "1h6m0s", "6mo": "4320h0m0s",
+		"1.000h": "!1h or 1000h", "86.400s": "!86.4s or 86400s", "0.125h": "7m30s",
 	})
 	check(t, func(text string) (time.Duration, error) { return DurationIn(text, time.Second) }, examples{
 		"60": "1m0s", "0.5": "500ms", "5m": "5m0s", "1,500": "!1500 or 1.5",

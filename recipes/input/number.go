@@ -75,7 +75,8 @@ func quantity(text, want string, factor func(unit string) int64) (*big.Rat, erro
 			return nil, err
 		}
 	}
-	if times == 1 && !n.IsInt() {
+	hasDecimalComma := strings.Contains(number, ",") && !groupedPattern().MatchString(number) // 1,00 is a mistyped 1,000
+	if times == 1 && (!n.IsInt() || hasDecimalComma) {
 		return nil, invalid(text, want)
 	}
 	return n.Mul(n, big.NewRat(times, 1)), nil

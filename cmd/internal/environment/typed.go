@@ -108,6 +108,9 @@ func (v *typedValue) setDuration(text string) error {
 	if err != nil {
 		return err
 	}
+	if _, err := input.Signed(text, input.UnambiguousDuration); err != nil {
+		v.warn(fmt.Errorf("it is read as %v, but %w", d, err))
+	}
 	return v.Value.Set(d.String())
 }
 

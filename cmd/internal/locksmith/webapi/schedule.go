@@ -18,7 +18,7 @@ type scheduleFields struct {
 }
 
 func (q *request) hold(ctx context.Context) (any, error) {
-	length, err := input.Duration(q.For)
+	length, err := input.UnambiguousDuration(q.For)
 	switch {
 	case q.Machine == "":
 		return nil, errNoMachine
@@ -44,7 +44,7 @@ func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
 	}
 	var pause time.Duration
 	if q.PauseBetween != nil {
-		if pause, err = input.Duration(*q.PauseBetween); err != nil {
+		if pause, err = input.UnambiguousDuration(*q.PauseBetween); err != nil {
 			return nil, invalid("pause_between: %v", err)
 		}
 	}
