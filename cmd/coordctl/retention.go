@@ -63,7 +63,7 @@ func parseRetention(text string) (seconds uint32, _ error) {
 
 var errNoRetention = &advisedError{
 	errors.New("this server has no retention"),
-	"etcd and earlier releases of coordd compact by their flag --auto-compaction-retention",
+	"etcd and earlier releases of coordd compact by their flag --auto-compaction-retention; during an upgrade, give --endpoints only upgraded members",
 }
 
 func retentionResult(now *coordv1.RetentionResponse, err error) (result, error) {
@@ -100,7 +100,8 @@ func (t *text) retention(now *coordv1.RetentionResponse) {
 	}
 	if names := now.GetWithoutRoom(); len(names) > 0 {
 		t.linef("NOSPACE ends when these members answer and have a tenth of their quota free: %s", strings.Join(names, ", "))
-		t.line("For more room, shorten the retention, delete keys, or raise --quota-backend-bytes.")
+		t.line("For more room, raise --quota-backend-bytes, or give up history: coordctl compaction REVISION")
+		t.line("Deleting keys frees space only after such a compaction.")
 		if down := now.GetUnanswered(); len(down) > 0 {
 			t.linef("Start or remove these members: %s", strings.Join(down, ", "))
 		}
