@@ -1,11 +1,14 @@
 package browser
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -80,6 +83,11 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 		t.Fatal(err)
 	}
 	p.sees("The cluster works. 1 member may fail")
+	recovers := hangDisk(t, other.PID())
+	request(harness.Context(t), t, asked.ClientURL, "/v3/kv/put", `{"key":"aw=="}`).Body.Close()
+	p.sees(other.Name + " applies no writes: check its disk. The cluster works, but")
+	recovers()
+	p.sees("The cluster works. 1 member may fail")
 	asked.Kill()
 	p.sees("This member does not answer. Trying again…")
 	p.sees("What you see is from")
@@ -93,6 +101,28 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	p.signInAgain() // the restart has ended the token
 	p.sees("Connected")
 	p.sees("The cluster works. 1 member may fail")
+}
+
+// hangDisk lets the syncs of a process wait until recovers is called.
+func hangDisk(t *testing.T, pid int) (recovers func()) {
+	strace := exec.CommandContext(t.Context(), testenv.NeedProgram(t, "strace"), "-f", "-p", strconv.Itoa(pid), "-o", os.DevNull,
+		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=600s")
+	messages, err := strace.StderrPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := strace.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if line, _ := bufio.NewReader(messages).ReadString('\n'); !strings.Contains(line, "attached") {
+		t.Fatalf("strace says %q", line)
+	}
+	return func() {
+		if err := strace.Process.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		_ = strace.Wait() // it reports the signal
+	}
 }
 
 // testSnapshot saves a snapshot as a user does, and lets coordctl check it.

@@ -492,7 +492,9 @@ type MemberState struct {
 	// auto_compaction is absent if the member has no --auto-compaction-retention.
 	AutoCompaction *AutoCompaction `protobuf:"bytes,19,opt,name=auto_compaction,json=autoCompaction,proto3" json:"auto_compaction,omitempty"`
 	// version is the release of coordd that the member runs. Earlier releases leave it empty.
-	Version       string `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
+	Version string `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
+	// stuck says that the member has applied no committed entry for three election timeouts, as when its disk hangs.
+	Stuck         bool `protobuf:"varint,20,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +660,13 @@ func (x *MemberState) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *MemberState) GetStuck() bool {
+	if x != nil {
+		return x.Stuck
+	}
+	return false
 }
 
 // SecretState is what a machine with --secret-file reports about it.
@@ -2524,7 +2533,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xdd\x06\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xf3\x06\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2545,7 +2554,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06secret\x18\x10 \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x12\x19\n" +
 	"\bhas_room\x18\x12 \x01(\bR\ahasRoom\x12A\n" +
 	"\x0fauto_compaction\x18\x13 \x01(\v2\x18.coord.v1.AutoCompactionR\x0eautoCompaction\x12\x18\n" +
-	"\aversion\x18\x11 \x01(\tR\aversion\x1a?\n" +
+	"\aversion\x18\x11 \x01(\tR\aversion\x12\x14\n" +
+	"\x05stuck\x18\x14 \x01(\bR\x05stuck\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +

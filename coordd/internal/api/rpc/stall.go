@@ -51,12 +51,15 @@ func (s *stall) check(now time.Time, timeout time.Duration) {
 // isLeaderless reports whether the member has stalled for lack of a leader. It does not wait for the next check to see one.
 func (s *stall) isLeaderless() bool { return s.leaderless.Load() && !s.node.ReachesLeader() }
 
+// isStuck is likewise for a member that applies nothing.
+func (s *stall) isStuck() bool { return s.stuck.Load() && s.node.Lag().Behind }
+
 // reason returns nil unless the member has stalled. After its errors, clients try another member.
 func (s *stall) reason() error {
 	switch {
 	case s.isLeaderless():
 		return raftnode.ErrNoLeader
-	case s.stuck.Load() && s.node.Lag().Behind:
+	case s.isStuck():
 		return errNotCaughtUp
 	}
 	return nil

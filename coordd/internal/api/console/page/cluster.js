@@ -48,7 +48,7 @@ function member({id, name, client_urls: urls = [], is_learner: learner = false, 
     size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: state?.version,
     revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
-    backup: state?.backup,
+    backup: state?.backup, stuck: state?.stuck ?? false,
   };
 }
 
@@ -136,14 +136,15 @@ function leaderOf(members) {
 function summary(members) {
   const voters = members.filter(({learner}) => !learner);
   const silent = members.filter(({answered}) => !answered);
-  const answering = voters.filter(({answered}) => answered).length;
+  const working = voters.filter(({answered, stuck}) => answered && !stuck).length;
   const needed = Math.floor(voters.length / 2) + 1;
-  const spare = answering - needed;
+  const spare = working - needed;
   const names = silent.map(({name}) => name).join(", ");
-  const missing = silent.length === 0 ? "" : `${names} ${silent.length === 1 ? "does" : "do"} not answer. `;
+  const hanging = members.filter(({stuck}) => stuck).map(({name}) => `${name} applies no writes: check its disk. `).join("");
+  const missing = hanging + (silent.length === 0 ? "" : `${names} ${silent.length === 1 ? "does" : "do"} not answer. `);
   if (spare < 0) {
     return el("div", {class: "summary bad"},
-      el("p", {}, `${missing}Nothing can be written until ${many(-spare, "more member")} answer${spare === -1 ? "s" : ""}.`), recovery(), otherMembers());
+      el("p", {}, `${missing}Nothing can be written until ${many(-spare, "more member")} ${hanging ? "work" : "answer"}${spare === -1 ? "s" : ""}.`), recovery(), otherMembers());
   }
   if (!leaderOf(members)) return el("p", {class: "summary warn"}, `${missing}The members elect a leader. Writes wait until then.`);
   const future = voters.length === 1 ? "This cluster has one member. If it fails, nothing works until it is back."
@@ -186,7 +187,7 @@ function alarms(members) {
 
 function row(m, cluster, leader, index) {
   const {members, asked} = cluster;
-  const name = el("th", {scope: "row"}, el("span", {class: m.answered ? "dot good" : "dot bad"}), el("bdi", {}, m.name),
+  const name = el("th", {scope: "row"}, el("span", {class: m.answered && !m.stuck ? "dot good" : "dot bad"}), el("bdi", {}, m.name),
     m.id === asked && el("span", {class: "tag", title: "The member that serves this page"}, "this page"),
     m.learner && el("span", {class: "tag"}, term("learner")), el("div", {class: "note"}, m.url));
   const buttons = rowActions(m, cluster, leader);

@@ -186,7 +186,8 @@ function judge() {
       : "This member cannot tell how things are."),
     why.code !== 16 && account));
   render(document.getElementById("status"), why ? el("span", {class: "bad"}, why.message, why.code !== 16 && " Trying again…")
-    : isLate ? el("span", {class: "warn"}, "Waiting for the member…") : isCurrent && el("span", {class: "good"}, "Connected"));
+    : isLate ? el("span", {class: "warn"}, "Waiting for the member…")
+      : cutOff ? el("span", {class: "warn"}, cutOff.message) : isCurrent && el("span", {class: "good"}, "Connected"));
   const signIn = document.getElementById("outage"); // its question covers the screen
   if (signIn) render(signIn, cutOff && el("div", {class: "summary bad"}, el("p", {}, cutOff.message, " Nobody can sign in here until it does."), account));
 }
