@@ -22,7 +22,7 @@ const (
 // memorySetup returns the workloads that compare memory. Each has a new cluster, and sends both systems the same number of
 // calls at the same rate, which etcd must be able to follow.
 func memorySetup(shrink int) setup {
-	one, keys := setup{members: 1}, 100_000/shrink
+	one := setup{members: 1}
 	large := calls{2, 2, putting(10, 1_000_000)}.atRate(max(230/shrink, 1), 30)
 	loads := []struct {
 		name    string
@@ -32,7 +32,7 @@ func memorySetup(shrink int) setup {
 	}{
 		{"idle", one, idle, 1},
 		{"leases, locks, watches", one, locksAndWatches(20_000/shrink, 1000), 0.8},
-		{"production puts", setup{members: 3, keys: keys, secure: true}, calls{300, 30, putting(keys, valueBytes)}.atRate(60_000/shrink, 3000), 0.6},
+		{"production puts", setup{members: 3, secure: true}, productionPuts(100_000/shrink, 60_000/shrink), 0.6},
 		{"like Kubernetes", one, likeKubernetes(2000/shrink, 10_000/shrink, 600), 0.25},
 		{"ten values of 1 MB", one, large, 0.15},
 	}
@@ -46,8 +46,7 @@ func memorySetup(shrink int) setup {
 			etcd: never, coordd: once, targets: []target{alone(peakMemory, limitMiB)},
 		})
 	}
-	const perTxn = 100
-	manyKeys := calls{20, 4, creating(perTxn)}.atRate(2_000_000/perTxn/shrink, 500)
+	manyKeys := calls{20, 4, creating}.atRate(2_000_000/keysPerTxn/shrink, 500)
 	fewKeys := calls{50, 5, putting(100, 1000)}.atRate(60_000/shrink, 5000)
 	compared = append(compared,
 		&workload{Name: "memory: 2,000,000 keys", measure: one.fresh(manyKeys), etcd: once, coordd: once, targets: []target{atMost(peakMemory, 0.2)}},
@@ -80,17 +79,25 @@ func thenSettle(load measure) measure {
 	}
 }
 
-// creating creates keys, so many in each transaction.
-func creating(perTxn int) caller {
+// productionPuts creates keys, and then overwrites random ones. The creation has a fixed rate too: the peak includes it.
+func productionPuts(keys, puts int) measure {
+	return func(t *experiment.T, s *system) result {
+		calls{3, 3, creating}.atRate(keys/keysPerTxn, 100).apart(t, s)
+		return calls{300, 30, putting(keys, valueBytes)}.atRate(puts, 3000)(t, s)
+	}
+}
+
+const keysPerTxn = 100
+
+// creating creates keysPerTxn keys in each call.
+func creating(t *experiment.T, client *clientv3.Client) func(int) {
 	value := string(value)
-	return func(t *experiment.T, client *clientv3.Client) func(int) {
-		return func(i int) {
-			puts := make([]clientv3.Op, perTxn)
-			for k := range puts {
-				puts[k] = clientv3.OpPut(string(keyAt(i*perTxn+k)), value)
-			}
-			must.Get(client.Txn(t).Then(puts...).Commit())
+	return func(i int) {
+		puts := make([]clientv3.Op, keysPerTxn)
+		for k := range puts {
+			puts[k] = clientv3.OpPut(string(keyAt(i*keysPerTxn+k)), value)
 		}
+		must.Get(client.Txn(t).Then(puts...).Commit())
 	}
 }
 
