@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -74,6 +73,7 @@ func (t *text) retention(now *coordv1.RetentionResponse) {
 	t.field("Seconds", now.GetSeconds())
 	t.quoted("Paused", now.GetPaused())
 	t.names("Unanswered", now.GetUnanswered())
+	t.names("Earlier", now.GetEarlier())
 	t.names("WithoutRoom", now.GetWithoutRoom())
 	switch {
 	case now.GetSeconds() > 0:
@@ -98,12 +98,22 @@ func (t *text) retention(now *coordv1.RetentionResponse) {
 	for _, name := range now.GetUnanswered() {
 		t.linef("Member %s does not answer. Do not rely on its --auto-compaction-retention, if it has one.", name)
 	}
-	if names := now.GetWithoutRoom(); len(names) > 0 {
-		t.linef("NOSPACE ends when these members answer and have a tenth of their quota free: %s", strings.Join(names, ", "))
-		t.line("For more room, raise --quota-backend-bytes, or give up history: coordctl compaction REVISION")
-		t.line("Deleting keys frees space only after such a compaction.")
-		if down := now.GetUnanswered(); len(down) > 0 {
-			t.linef("Start or remove these members: %s", strings.Join(down, ", "))
-		}
+	for _, name := range now.GetEarlier() {
+		t.linef("Member %s knows no retention. While it leads, its --auto-compaction-retention decides alone, if it has one.", name)
 	}
+	for _, name := range now.GetWithoutRoom() {
+		t.linef("NOSPACE ends when member %s %s", name, wayToRoom(now, name))
+	}
+}
+
+// wayToRoom says what the alarm NOSPACE needs of a member, and what to do.
+func wayToRoom(now *coordv1.RetentionResponse, name string) string {
+	switch {
+	case slices.Contains(now.GetUnanswered(), name):
+		return "answers. Start or remove it, or go on without it: coordctl alarm disarm"
+	case slices.Contains(now.GetEarlier(), name):
+		return "is upgraded. Or compact, defragment it, and run: coordctl alarm disarm"
+	}
+	return "has a tenth of its quota free. Raise --quota-backend-bytes, or give up history: coordctl compaction REVISION. " +
+		"Deleting keys frees space only after that."
 }

@@ -493,7 +493,7 @@ type MemberState struct {
 	AutoCompaction *AutoCompaction `protobuf:"bytes,19,opt,name=auto_compaction,json=autoCompaction,proto3" json:"auto_compaction,omitempty"`
 	// version is the release of coordd that the member runs. Earlier releases leave it empty.
 	Version string `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
-	// stuck says that the member has applied no committed entry for three election timeouts, as when its disk hangs.
+	// stuck says that the member's disk hangs, or that it has applied no committed entry for three election timeouts.
 	Stuck         bool `protobuf:"varint,20,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2370,10 +2370,12 @@ type RetentionResponse struct {
 	Paused string `protobuf:"bytes,2,opt,name=paused,proto3" json:"paused,omitempty"`
 	// members has the members that answer and run with --auto-compaction-retention, by name. The longest of all settings counts.
 	Members map[string]*AutoCompaction `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// unanswered names the members that do not answer. Their last settings count as long as the leader remembers them.
+	// unanswered names the members that do not answer. Their flags count only if the leader remembers them.
 	Unanswered []string `protobuf:"bytes,4,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
 	// without_room names the members for which the end of the alarm NOSPACE waits.
-	WithoutRoom   []string `protobuf:"bytes,5,rep,name=without_room,json=withoutRoom,proto3" json:"without_room,omitempty"`
+	WithoutRoom []string `protobuf:"bytes,5,rep,name=without_room,json=withoutRoom,proto3" json:"without_room,omitempty"`
+	// earlier names the members of an earlier release. They know neither the retention nor their room.
+	Earlier       []string `protobuf:"bytes,6,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2439,6 +2441,13 @@ func (x *RetentionResponse) GetUnanswered() []string {
 func (x *RetentionResponse) GetWithoutRoom() []string {
 	if x != nil {
 		return x.WithoutRoom
+	}
+	return nil
+}
+
+func (x *RetentionResponse) GetEarlier() []string {
+	if x != nil {
+		return x.Earlier
 	}
 	return nil
 }
@@ -2680,7 +2689,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x13SetRetentionRequest\x12\x1d\n" +
 	"\aseconds\x18\x01 \x01(\rH\x00R\aseconds\x88\x01\x01B\n" +
 	"\n" +
-	"\b_seconds\"\xa2\x02\n" +
+	"\b_seconds\"\xbc\x02\n" +
 	"\x11RetentionResponse\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\tR\x06paused\x12B\n" +
@@ -2688,7 +2697,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\n" +
 	"unanswered\x18\x04 \x03(\tR\n" +
 	"unanswered\x12!\n" +
-	"\fwithout_room\x18\x05 \x03(\tR\vwithoutRoom\x1aT\n" +
+	"\fwithout_room\x18\x05 \x03(\tR\vwithoutRoom\x12\x18\n" +
+	"\aearlier\x18\x06 \x03(\tR\aearlier\x1aT\n" +
 	"\fMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
 	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"B\n" +

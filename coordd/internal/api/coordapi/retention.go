@@ -55,6 +55,8 @@ func (s *retentionServer) describe(seconds uint32) *coordv1.RetentionResponse {
 		name := cmp.Or(m.GetName(), strconv.FormatUint(m.GetId(), 16))
 		if !m.GetAnswered() {
 			response.Unanswered = append(response.Unanswered, name)
+		} else if m.GetState().GetFormat() < rpc.RetentionFormat {
+			response.Earlier = append(response.Earlier, name)
 		}
 		if flags := m.GetState().GetAutoCompaction(); flags != nil {
 			response.Members[name] = flags

@@ -22,7 +22,7 @@ const (
 	LimitsFormat    = 2
 	PolicyFormat    = 2
 	reserveFormat   = 3
-	retentionFormat = 3
+	RetentionFormat = 3
 )
 
 // RequireFormat fails unless every member knows the format. A member of an earlier release stops at a command that it
@@ -69,16 +69,16 @@ func (s *Server) WhyNoRetention() string {
 		switch format, known := formats[m.GetId()]; {
 		case !known:
 			return "the release of member " + name + " is not known, because it does not answer: start or remove it"
-		case format < retentionFormat:
+		case format < RetentionFormat:
 			return "member " + name + " runs an earlier release: upgrade it"
 		}
 	}
-	if formats[anyObserver] >= retentionFormat {
+	if formats[anyObserver] >= RetentionFormat {
 		return ""
 	}
 	which := "an observer"
 	for _, o := range s.Members().GetObservers() {
-		if o.GetFormat() < retentionFormat {
+		if o.GetFormat() < RetentionFormat {
 			which = "observer " + o.GetName()
 		}
 	}
