@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -86,7 +87,15 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	recovers := hangDisk(t, other.PID())
 	request(harness.Context(t), t, asked.ClientURL, "/v3/kv/put", `{"key":"aw=="}`).Body.Close()
 	p.sees(other.Name + " applies no writes: check its disk. The cluster works, but")
+	client := harness.NewClient(t, asked.ClientURL)
+	harness.Put(t, client, "k", "")
+	secondRecovers := hangDisk(t, asked.PID()) // from now on nothing is committed, so this member does not lag
+	var writing sync.WaitGroup
+	writing.Go(func() { _, _ = client.Put(t.Context(), "k", "") }) // it times out, or succeeds after the recovery
+	p.sees("Nothing can be written until 1 more member works")
+	secondRecovers()
 	recovers()
+	writing.Wait()
 	p.sees("The cluster works. 1 member may fail")
 	asked.Kill()
 	p.sees("This member does not answer. Trying again…")

@@ -3,9 +3,20 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
+
+// HungWrite is how long a write to the log runs before the disk counts as hanging. Clients have given up by then.
+const HungWrite = 5 * time.Second
+
+// DiskHangs reports whether a write to the log has run for HungWrite. If most disks hang, nothing is committed, so no member
+// lags, and reads still succeed.
+func (n *Node) DiskHangs() bool {
+	began := n.writeBegan.Load()
+	return began != nil && n.cfg.Now().Sub(*began) >= HungWrite
+}
 
 // Alive checks that this member makes progress; it does not check other members. It returns after
 // the loop has run, the log writer has synced all earlier appends, and the loop has received the

@@ -78,6 +78,8 @@ func (n *Node) saveAppends(msgs []*raftpb.Message) error {
 
 func (n *Node) save(hs *raftpb.HardState, ents []*raftpb.Entry, sync bool) error {
 	begin := n.cfg.Now()
+	n.writeBegan.Store(&begin)
+	defer n.writeBegan.Store(nil)
 	if err := n.cfg.Log.Save(hs, ents, sync); err != nil {
 		return err
 	}

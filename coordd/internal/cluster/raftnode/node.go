@@ -130,6 +130,8 @@ type Node struct {
 
 	writer  logWriter
 	applier applier
+	// writeBegan is when the running write to the log began, or nil; written by logWriter.
+	writeBegan atomic.Pointer[time.Time]
 
 	wake      chan struct{}                 // pokes loop; capacity 1
 	flushNow  chan struct{}                 // pokes flusher; capacity 1

@@ -2,10 +2,12 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/cluster/roster"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -26,11 +28,14 @@ const (
 )
 
 // Unfit returns why this machine is not healthy although it answers.
-func (r *Replica) Unfit() []string {
-	if why := r.AwaitsVote(); why != "" {
-		return append([]string{why}, r.OtherClusters()...)
+func (r *Replica) Unfit() (reasons []string) {
+	if r.Node.DiskHangs() {
+		reasons = append(reasons, fmt.Sprintf("a write to its log has taken more than %v: check its disk", raftnode.HungWrite))
 	}
-	return r.OtherClusters()
+	if why := r.AwaitsVote(); why != "" {
+		reasons = append(reasons, why)
+	}
+	return append(reasons, r.OtherClusters()...)
 }
 
 // AwaitsVote returns why this machine is not healthy before it or another one has got a vote, or "".
