@@ -136,6 +136,9 @@ func parseWindow(text string) (w window.Window, err error) {
 	if err != nil {
 		return w, err
 	}
+	if strings.Count(parts[2], ":") == 1 {
+		return w, fmt.Errorf("%s looks like its end: after the start, write its length, such as 2h", parts[2])
+	}
 	w = window.Window{Start: parts[1], Zone: parts[3]}
 	if w.Length, err = input.UnambiguousDuration(parts[2]); err != nil {
 		return w, fmt.Errorf("length: %w", err)

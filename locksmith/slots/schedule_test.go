@@ -29,6 +29,7 @@ func TestScheduleTexts(t *testing.T) {
 		"02:00 3h EST":                     "America/New_York",
 		"Caturday 02:00 3h UTC":            "is not a day",
 		"25:00 3h UTC":                     "is not a time of day",
+		"02:00 04:00 UTC":                  "write its length",
 		"02:00 3 UTC":                      "needs a unit",
 		"02:00 200h UTC":                   "length: 200h0m0s must be",
 		"2026-12-20..2027-01-02":           "the time zone is missing: write FROM..TO, time zone",

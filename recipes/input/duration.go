@@ -93,7 +93,7 @@ func UnambiguousDuration(text string) (time.Duration, error) {
 // sumOfTerms adds the numbers and units in rest, which is text after cleaning.
 func sumOfTerms(text, rest string) (time.Duration, error) {
 	sum := new(big.Rat)
-	for rest != "" {
+	for afterYears := false; rest != ""; {
 		term := termPattern().FindStringSubmatch(rest)
 		if term == nil {
 			return 0, invalid(text, wantDuration)
@@ -106,14 +106,14 @@ func sumOfTerms(text, rest string) (time.Duration, error) {
 		switch {
 		case n == nil || unit == 0:
 			return 0, invalid(text, wantDuration)
-		case name == "M": // months for systemd
+		case name == "M", name == "m" && afterYears: // M is months for systemd
 			return 0, minutesOrMonths(text, number)
 		}
 		if err := checkSeparator(text, number, name); err != nil {
 			return 0, err
 		}
 		sum.Add(sum, n.Mul(n, big.NewRat(int64(unit), 1)))
-		rest = rest[len(term[0]):]
+		rest, afterYears = rest[len(term[0]):], unit == year
 	}
 	d, err := whole(text, sum)
 	return time.Duration(d), err
@@ -148,7 +148,7 @@ func Seconds(text string) (int64, error) {
 	return int64(d / time.Second), err
 }
 
-// Retention is [UnambiguousDuration] for how long data are kept, where months are as likely as minutes. It refuses 6m and 36m.
+// Retention is [UnambiguousDuration] for how long something is kept, where months are as likely as minutes. It refuses 6m and 36m.
 // Half an hour or more in steps of five, such as 90m, is minutes.
 func Retention(text string) (time.Duration, error) {
 	d, err := UnambiguousDuration(text)

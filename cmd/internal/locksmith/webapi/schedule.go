@@ -18,7 +18,7 @@ type scheduleFields struct {
 }
 
 func (q *request) hold(ctx context.Context) (any, error) {
-	length, err := input.UnambiguousDuration(q.For)
+	length, err := input.Retention(q.For)
 	switch {
 	case q.Machine == "":
 		return nil, errNoMachine
