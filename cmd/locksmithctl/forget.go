@@ -31,7 +31,7 @@ It refuses a machine whose agent is alive, and one that holds a slot: unlock tha
 		if err != nil {
 			return err
 		}
-		what := fmt.Sprintf("%s of group %s, last seen %s.\n", line.Printable(m.Name()), m.Group, m.Seen.Local().Format(time.DateTime))
+		what := fmt.Sprintf("%s of group %s, last seen %s or later.\n", line.Printable(m.Name()), m.Group, m.Seen.Local().Format(time.DateTime))
 		return s.did(nil, m, "Would forget "+what, "Forgot "+what)
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 	"time"
@@ -62,7 +63,7 @@ Exit codes:
   systemctl start lock-restart@nginx`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := s.followUnitFiles(args[0]); err != nil {
+			if err := s.followUnitFiles(args[0]); err != nil && !release {
 				return err
 			}
 			switch {
@@ -95,13 +96,20 @@ Exit codes:
 }
 
 // followUnitFiles sets the flags of restart that lock-restart@ would have. Otherwise a restart by hand would free the slot of a
-// unit that still fails its check.
+// unit that still fails its check. A mistake in the files may have been meant as the check, so it is an error.
 func (s *session) followUnitFiles(unit string) error {
 	variables, err := config.RestartVariables("/", unit)
-	if err != nil {
+	if errors.Is(err, fs.ErrPermission) { // this user can make only a dry run
 		s.warn("%v", err)
+	} else if err != nil {
+		return err
 	}
-	_, err = environment.Set(s.cmd.LocalNonPersistentFlags(), "LOCKSMITHCTL_", variables) // the others are for the store
+	for _, v := range variables {
+		if name, _, _ := strings.Cut(v, "="); environment.Flag(s.cmd.Flags(), variablePrefix, name) == nil {
+			return fmt.Errorf("/etc/locksmith/restart.env or restart-%s.env: %q is no setting: write lines such as LOCKSMITHCTL_CHECK=command", unit, name)
+		}
+	}
+	_, err = environment.Set(s.cmd.LocalNonPersistentFlags(), variablePrefix, variables) // the others are for the store
 	return err
 }
 

@@ -20,6 +20,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// variablePrefix begins the environment variable of each flag.
+const variablePrefix = "LOCKSMITHCTL_"
+
 func newRootCommand(environ []string) *cobra.Command {
 	s := &session{euid: os.Geteuid, stateDir: host.DefaultStateDir}
 	root := &cobra.Command{
@@ -60,7 +63,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
 			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // the flags of the line to complete override the environment, and are not read yet
 			}
-			unknown, err := environment.Set(cmd.Flags(), "LOCKSMITHCTL_", environ)
+			unknown, err := environment.Set(cmd.Flags(), variablePrefix, environ)
 			for _, name := range unknown {
 				fmt.Fprintf(cmd.ErrOrStderr(), "Warning: ignoring %s: locksmithctl has no such flag\n", name)
 			}

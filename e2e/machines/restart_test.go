@@ -223,6 +223,10 @@ func (r *restarts) testEndsOfWaiting() {
 func (r *restarts) testBesideReboots() {
 	r.Helper()
 	m := r.Machines[2]
+	m.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_CHECK: false\n")
+	if said := execute(r.T, m, "sh", "-c", "! locksmithctl restart x 2>&1"); !strings.Contains(said, "is no setting") {
+		r.Errorf("a restart with a mistyped check says: %s", said)
+	}
 	m.WriteFile("/run/x-says", "LOADING")
 	m.WriteFile("/etc/locksmith/restart-x.env", `LOCKSMITHCTL_CHECK=[/bin/sh, -c, "cat /run/x-says | grep -q READY"]`+"\n")
 	byHand := execute(r.T, m, "sh", "-c", "locksmithctl restart x --stable-for 0s --deadline 3s 2>&1; locksmithctl -group unit-x.service unlock")

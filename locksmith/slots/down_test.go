@@ -196,7 +196,7 @@ func testCanaryOutsideQueue(t *testing.T, g *Group) {
 			}
 		}
 	}
-	waits("canary of stage 0 comes before stage 1, and waits: the window is closed")
+	waits("canary of stage 0 comes before stage 1, and is not done: the window is closed")
 	canary.crash()
 	waits("does not respond")
 	canary = boot(t, g, Status{ID: "canary", Undecided: true})

@@ -259,7 +259,7 @@ func (t *Turns) refusesStage(want *Record) error {
 		if e.IsAbsent() {
 			why = ", and does not respond: repair it, or forget it"
 		} else if e.Phase == "" && e.Note != "" {
-			why = ", and waits: " + e.Note
+			why = ", and is not done: " + e.Note
 		}
 		return refuse(RefusedStage, "%s of stage %d comes before stage %d%s", e.Name(), e.Stage, want.Stage, why)
 	}

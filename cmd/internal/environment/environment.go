@@ -18,11 +18,10 @@ import (
 func Set(flags *pflag.FlagSet, prefix string, environ []string) (unknown []string, err error) {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
-		key, ours := strings.CutPrefix(name, prefix)
-		if !ours {
+		if !strings.HasPrefix(name, prefix) {
 			continue
 		}
-		f := flags.Lookup(strings.ToLower(strings.ReplaceAll(key, "_", "-")))
+		f := Flag(flags, prefix, name)
 		if f == nil {
 			unknown = append(unknown, name)
 			continue
@@ -35,6 +34,15 @@ func Set(flags *pflag.FlagSet, prefix string, environ []string) (unknown []strin
 		}
 	}
 	return unknown, nil
+}
+
+// Flag returns the flag that [Set] sets from a variable, or nil.
+func Flag(flags *pflag.FlagSet, prefix, variable string) *pflag.Flag {
+	key, ours := strings.CutPrefix(variable, prefix)
+	if !ours {
+		return nil
+	}
+	return flags.Lookup(strings.ToLower(strings.ReplaceAll(key, "_", "-")))
 }
 
 // AddAliases accepts the flag names of the project's other programs, on the command line and in the environment, and

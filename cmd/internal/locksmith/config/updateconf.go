@@ -36,7 +36,7 @@ const unitVariables = "/etc/locksmith/locksmith.env"
 func RestartVariables(root, name string) ([]string, error) {
 	var d decoder
 	values := map[string]string{}
-	isWanted := func(name string) bool { return strings.HasPrefix(name, "LOCKSMITHCTL_") }
+	isWanted := func(name string) bool { return strings.HasPrefix(strings.ToUpper(name), "LOCKSMITHCTL_") }
 	for _, suffix := range slices.Compact([]string{"", "-" + strings.TrimSuffix(name, ".service"), "-" + unitname.Full(name), "-" + name}) {
 		for _, v := range d.readVariables(root, "/etc/locksmith/restart"+suffix+".env", isWanted) {
 			values[v.name] = v.value
@@ -94,6 +94,8 @@ func (d *decoder) parseVariables(path, text string, isWanted func(name string) b
 				all = append(all, variable{name, value, name + " in " + at(path, line)})
 				start = value
 			}
+		} else if isWanted(start) { // a name without a value, or a line in another syntax
+			all = append(all, variable{name: start, origin: at(path, line)})
 		}
 		if lost, below := mentioned(start); lost != "" {
 			d.fail(at(path, line+below), "%s: not set here: write %[1]s=value on a separate line, and close the quotes before it", lost)

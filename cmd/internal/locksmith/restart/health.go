@@ -2,6 +2,7 @@ package restart
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -47,6 +48,9 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 		select {
 		case <-tick:
 		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return why
+			}
 			return fmt.Errorf("%w, within %v", why, c.Deadline)
 		}
 	}
