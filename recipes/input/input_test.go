@@ -241,3 +241,16 @@ func FuzzNamesAndLists(f *testing.F) {
 		}
 	})
 }
+
+// TestWidePatternErrsTowardsMatching: an alert that such a pattern missed would not block a reboot.
+func TestWidePatternErrsTowardsMatching(t *testing.T) {
+	for text, want := range map[string]bool{`{severity="critical"}`: true, "severity=critical": true, "a, diskfull": true, "Disk": false} {
+		p, err := WidePattern(text)
+		if err != nil || p.MatchString("DiskFull") != want {
+			t.Errorf("%s gives %v, %v; want a match of DiskFull: %t", text, p, err, want)
+		}
+	}
+	if CheckPattern("severity=critical") == nil {
+		t.Error("a label selector causes no warning")
+	}
+}

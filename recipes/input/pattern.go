@@ -1,6 +1,7 @@
 package input
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,17 +19,24 @@ var (
 func Pattern(text string) (*regexp.Regexp, error) { return anyOf(text, itemsOf(text)) }
 
 // WidePattern is [Pattern] for where it is safer to match too much. It also matches what [CheckPattern] names as the second
-// reading.
+// reading, names in any case, and all names if the text is a label selector.
 func WidePattern(text string) (*regexp.Regexp, error) {
+	if isSelector(text) {
+		text = ".*"
+	}
 	items := itemsOf(text)
 	for _, item := range itemsOf(text) {
 		items = append(items, secondReading(item))
 	}
-	return anyOf(text, items)
+	return anyOf("(?i)"+text, items)
 }
 
 // CheckPattern returns an [*AmbiguousError] if a space in a pattern may separate names, or a star may be that of a shell.
+// It returns another error for a label selector.
 func CheckPattern(text string) error {
+	if isSelector(text) {
+		return fmt.Errorf("%.60q looks like a label selector, but only names are compared: write some, such as DiskFull|NodeDown", text)
+	}
 	for _, item := range itemsOf(text) {
 		if second := secondReading(item); second != item {
 			return ambiguous(item, "("+item+")", second)
@@ -36,6 +44,8 @@ func CheckPattern(text string) error {
 	}
 	return nil
 }
+
+func isSelector(text string) bool { return strings.Contains(text, "=") }
 
 func secondReading(item string) string {
 	return strings.Join(strings.Fields(globPattern().ReplaceAllString(item, "$1.*")), "|")

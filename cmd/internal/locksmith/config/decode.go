@@ -143,6 +143,8 @@ func (d *decoder) value(name string, n *yaml.Node, v reflect.Value) {
 	switch {
 	case v.Kind() == reflect.Struct:
 		err = d.block(name, n, v)
+	case isNull(n) && v.Kind() == reflect.Bool:
+		err = errors.New("it has no value; write true or false")
 	case isNull(n): // ambiguous: a list might be meant to be empty
 		err = errors.New(`it has no value; write [] for an empty list and "" for an empty text`)
 	case v.Kind() == reflect.Slice:
