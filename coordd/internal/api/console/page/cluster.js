@@ -5,7 +5,7 @@ import {label, toArray} from "./bytes.js";
 import {compact} from "./compact.js";
 import {ask, download, say} from "./dialog.js";
 import {button, cell, el, render, svg, table} from "./dom.js";
-import {count, digits, duration, many, size} from "./format.js";
+import {clock, count, digits, duration, many, size} from "./format.js";
 import {addMember, promote, removeMember, replaceMember} from "./members.js";
 import {otherMembers, recovery} from "./outage.js";
 import {begin, listen} from "./state.js";
@@ -99,6 +99,7 @@ function view(cluster, loads) {
   const newest = (name) => loads.at(-1)?.[name] ?? 0;
   const most = (name) => Math.max(0, ...loads.map((load) => load[name]));
   const points = (name) => loads.map((load) => ({at: load.at, value: load[name]}));
+  const watched = `since ${clock(new Date(loads[0]?.at ?? cluster.at))}`; // the page knows nothing of the time before
   return [
     summary(members),
     versions([...members.filter(({known}) => known), ...observers]),
@@ -108,9 +109,9 @@ function view(cluster, loads) {
     backup(members),
     members.flatMap(({name, unprotected}) => unprotected.map((why) => el("p", {class: "summary warn"}, el("strong", {}, `${name} is not protected. `), why))),
     el("div", {class: "charts"},
-      chart("Requests per second", digits(newest("requests")), `at most ${digits(most("requests"))} in the last minutes`, points("requests")),
-      chart(term("latency", "Latency"), `${digits(newest("latency"))} ms`, `at most ${digits(most("latency"))} ms in the last minutes`, points("latency")),
-      chart(term("elections", "Elections"), count(loads.reduce((sum, load) => sum + load.elections, 0)), "in the last minutes", points("elections"))),
+      chart("Requests per second", digits(newest("requests")), `at most ${digits(most("requests"))} ${watched}`, points("requests")),
+      chart(term("latency", "Latency"), `${digits(newest("latency"))} ms`, `at most ${digits(most("latency"))} ms ${watched}`, points("latency")),
+      chart(term("elections", "Elections"), count(loads.reduce((sum, load) => sum + load.elections, 0)), watched, points("elections"))),
     table("members cards", ["Member", term("leader", "Leader"), term("term", "Term"), term("index", "Index"), term("lag", "Lag"),
       term("size", "Size"), term("version", "Version"), term("alarm", "Alarms"), ""], members.map((m) => row(m, cluster, leader, index))),
     observers.length > 0 && observerTable(observers, index),
