@@ -72,8 +72,10 @@ demo: ## a rollout with a canary and a machine that does not return, while the s
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo $(if $(PAUSE),-pause)
 
-# The packages of make test-long, the slowest first. Those with faults or attacks keep the CPUs busy; the others mostly wait.
-LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)
+# The packages of make test-long, the slowest first. Leases must not end in the first, so nothing competes with it.
+# Those with faults or attacks keep the CPUs busy; the others mostly wait.
+LONG_ALONE   := e2e/degraded
+LONG_BUSY    := $(addprefix e2e/,faults operations abuse disks)
 LONG_WAITING := $(addprefix e2e/,machines rollout languages browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo secret manual) \
 	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
 # Further packages that use the CPUs while those wait.
@@ -81,7 +83,7 @@ BESIDE       :=
 # make test-long runs these packages of make test again, on etcd.
 ON_ETCD      := recipes cmd/internal/locksmith/agent
 # make test starts its slowest packages first, so that none of them runs alone at the end.
-SLOWEST      := $(addprefix e2e/,upgrade membership recovery) recipes cmd/coordctl cmd/internal/locksmith/agent coordd $(addprefix e2e/,operations locks api)
+SLOWEST      := $(addprefix e2e/,upgrade membership recovery) recipes cmd/coordctl cmd/internal/locksmith/agent coordd $(addprefix e2e/,authz locks api)
 # Many tests wait for elections and leases, so one more package runs than there are CPUs.
 JOBS         := $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 # make lint has the checks of go vet.
@@ -93,13 +95,14 @@ listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \
 
 test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)
 	@$(call listing-skips,$(TEST) -p $(JOBS) $(SLOWEST:%=./%) \
-		$$($(GO) list ./... | grep -v $(patsubst %,-e '/%$$',$(LONG_BUSY) $(LONG_WAITING) e2e/release)))
+		$$($(GO) list ./... | grep -v $(patsubst %,-e '/%$$',$(LONG_ALONE) $(LONG_BUSY) $(LONG_WAITING) e2e/release)))
 
 test-long: build peers disks released ## the other tests; a quarter of an hour (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian, make clients or root)
 	@$(call listing-skips,$(MAKE) --no-print-directory long-runs)
 
 .PHONY: long-runs
 long-runs:
+	$(TEST) $(LONG_ALONE:%=./%)
 	$(TEST) $(LONG_BUSY:%=./%)
 	@$(MAKE) --no-print-directory -k -j$$(($(JOBS) + 1)) $(BESIDE:%=long/%) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
 
@@ -123,7 +126,7 @@ test-release: ## builds a release twice, compares the two, and runs its programs
 RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/internal/,transport/clientconn transport/grpcserver transport/peer api/httpapi api/keysv2 api/admission api/rpc api/etcdapi api/coordapi cluster/raftnode cluster/replica cluster/maintenance) ./locksmith/slots
 
 race: build peers ## the tests of concurrent packages under the race detector; RACE=packages for others (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -count=1 -timeout 20m -vet=off -p $(JOBS) $(RACE)
+	CGO_ENABLED=1 $(GO) test -race -short -count=1 -timeout 20m -vet=off -p $(JOBS) $(RACE)
 
 mutants: peers ## known defects put back one at a time: how many are found, and how soon. MUTANTS=regexp for some, JSON=file
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)

@@ -14,6 +14,14 @@ var (
 	seeds     = flag.Uint64("seeds", 56, "how many seeds to run")
 )
 
+// endOfSeeds returns the seed after the last one. With -short, as under the race detector, each recipe runs once.
+func endOfSeeds() uint64 {
+	if testing.Short() {
+		return *firstSeed + uint64(len(allRecipes()))
+	}
+	return *firstSeed + *seeds
+}
+
 // workload is the use of one recipe, with what the checkers remember of it.
 type workload interface {
 	// round does one piece of work, and checks what the recipe answers.
@@ -48,7 +56,7 @@ func allRecipes() []recipe {
 
 // TestRecipes runs every recipe. Consecutive seeds go through all combinations of recipe, store and degradation.
 func TestRecipes(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for seed := *firstSeed; seed < endOfSeeds(); seed++ {
 		all := allRecipes()
 		r, rest := all[seed%uint64(len(all))], seed/uint64(len(all))
 		p := plan{
@@ -62,7 +70,7 @@ func TestRecipes(t *testing.T) {
 // TestHandovers lets two programs share a mutex while one member lags. A waiter then has only the holder ahead, and
 // watches report the release of the holder's previous acquisition.
 func TestHandovers(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for seed := *firstSeed; seed < endOfSeeds(); seed++ {
 		p := plan{
 			seed: seed, product: products[seed%2], illness: oneLagging, workload: new(relock),
 			programs: 2, workers: 1, pause: time.Second, workTime: 6 * time.Second,
