@@ -21,8 +21,8 @@ var retentionCommand = command{
 A shorter retention deletes history within moments, and that cannot be undone.
 
 Only the time counts in which members run with a retention, so the history that exists when you turn it on stays that long.
-A longer --auto-compaction-retention of a member counts too, but only while that member runs. 'coordctl compaction' works
-regardless. Setting the retention and compacting need role root.
+A longer --auto-compaction-retention of a member counts too; while that member is down, only if the leader remembers it.
+'coordctl compaction' works regardless. Setting the retention and compacting need role root.
 
 With a retention, the alarm NOSPACE ends when every member has a tenth of its quota free, also if you have raised it by hand.`,
 	example: `  coordctl retention
@@ -96,7 +96,7 @@ func (t *text) retention(now *coordv1.RetentionResponse) {
 		t.line("The longest of these settings counts.")
 	}
 	for _, name := range now.GetUnanswered() {
-		t.linef("Member %s does not answer. Do not rely on its --auto-compaction-retention, if it has one.", name)
+		t.linef("Member %s does not answer. If the leader remembers a longer --auto-compaction-retention of it, that counts until it is removed.", name)
 	}
 	for _, name := range now.GetEarlier() {
 		t.linef("Member %s knows no retention. While it leads, its --auto-compaction-retention decides alone, if it has one.", name)
@@ -115,5 +115,5 @@ func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 		return "is upgraded. Or compact, defragment it, and run: coordctl alarm disarm"
 	}
 	return "has a tenth of its quota free. Raise --quota-backend-bytes, or give up history: coordctl compaction REVISION. " +
-		"Deleting keys frees space only after that."
+		"Delete unneeded keys before that: deleting alone frees nothing."
 }

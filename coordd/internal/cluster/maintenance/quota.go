@@ -75,7 +75,7 @@ func (q *Quota) Raise(ctx context.Context) bool {
 	total, inUse := q.Store.Size()
 	advice := "compact, defragment, then disarm the alarm NOSPACE"
 	if q.Store.Retention() > 0 {
-		advice = "delete keys, shorten 'coordctl retention' or compact; the alarm NOSPACE then ends by itself"
+		advice = "compact, or raise the quota; 'coordctl retention' says what the alarm NOSPACE waits for"
 	}
 	q.Logger.Warn("the store has reached its quota: "+advice,
 		"bytes", total, "in_use_bytes", inUse, "quota_bytes", q.Bytes)
