@@ -26,7 +26,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Reboots of group {{ $labels.group }} have been paused for an hour
-          action: locksmithctl --group {{ $labels.group }} plan shows who paused it and why. The circuit breaker also pauses groups. To continue, run 'locksmithctl resume'.
+          action: locksmithctl --group {{ $labels.group }} plan shows who paused it and why. The circuit breaker also pauses groups. To continue, run 'locksmithctl --group {{ $labels.group }} resume'.
       - alert: RebootSlotHeldForLong
         expr: time() - (min by (group) (locksmith_slots_oldest_timestamp_seconds > 0)) > 2 * 3600
         labels: {severity: warning}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -58,9 +59,13 @@ plan.`,
 		if !cluster {
 			s.noteClusterPause(ctx)
 		}
+		defer s.notePausedUnits(ctx) // last, because it reads the whole fleet
 		was := t.Standing
 		if was.Pause == nil && was.Failures == 0 {
 			return s.say(was, "%s is not paused.\n", name)
+		}
+		if was.Pause == nil {
+			name += ", which is not paused: this only resets its count of failed returns"
 		}
 		return s.did(what.Resume(ctx, operator(), time.Now()), was, "Would resume "+name+".\n", "Resumed "+name+".\n")
 	})
@@ -74,6 +79,13 @@ func (s *session) noteClusterPause(ctx context.Context) {
 	if p := t.Standing.Pause; err == nil && p != nil { // the group can be resumed without this note
 		fmt.Fprintf(s.cmd.ErrOrStderr(), "The cluster remains paused by %s: %s\nTo end that, run: locksmithctl resume --cluster\n",
 			line.Printable(p.By), line.Printable(p.Reason))
+	}
+}
+
+// notePausedUnits is likewise for the groups of restarts. Without an answer it says nothing.
+func (s *session) notePausedUnits(ctx context.Context) {
+	if p, err := plan.Read(ctx, s.group); err == nil {
+		printPausedUnits(s.cmd.ErrOrStderr(), p)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -103,6 +104,7 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 				line.Printable(p.By), p.Since.Local().Format(time.DateTime), line.Printable(p.Reason))
 		}
 	}
+	printPausedUnits(w, p)
 	if len(p.Outdated) > 0 {
 		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
 			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
@@ -124,6 +126,13 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	}
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
 		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+	}
+}
+
+func printPausedUnits(w io.Writer, p *plan.Plan) {
+	for _, group := range slices.Sorted(maps.Keys(p.PausedUnits)) {
+		fmt.Fprintf(w, "Restarts in group %[1]s are PAUSED by %[2]s. To end that, run: locksmithctl --group '%[1]s' resume\n",
+			line.Printable(group), line.Printable(p.PausedUnits[group].By))
 	}
 }
 

@@ -48,6 +48,7 @@ If the restart fails, the unit does not stay active, or --check does not pass wi
 machine keeps its slot and all others wait. Repair the unit and run restart on this machine again, or
 release the slot:
   locksmithctl -group unit-nginx.service unlock
+After three failures in a row, the circuit breaker pauses that group. Give it to resume, too.
 
 An interrupted restart releases its slot if it was still waiting. Later it keeps the slot, because the
 state of the unit is unknown. --release cleans up after a killed restart; lock-restart@.service runs

@@ -108,9 +108,9 @@ func printRollout(w io.Writer, r *plan.Rollout, machines int) {
 	for _, s := range r.Steps {
 		peak = max(peak, s.Down)
 		goes, back := line.Few(s.Goes, " ", maxNamesInCell), line.Few(s.Back, " ", maxNamesInCell)
-		fmt.Fprintf(w, "%v\t%d\t%s\t%s\n", s.After, s.Down, dash(goes), dash(back))
+		fmt.Fprintf(w, "%v\t%d\t%s\t%s\n", s.After.Round(time.Second), s.Down, dash(goes), dash(back))
 	}
-	fmt.Fprintf(w, "\n%d of %d machines reboot in %v, at most %d down at once.\n", machines-len(r.Never), machines, r.Took, peak)
+	fmt.Fprintf(w, "\n%d of %d machines reboot in %v, at most %d down at once.\n", machines-len(r.Never), machines, r.Took.Round(time.Second), peak)
 	for _, m := range r.Never {
 		fmt.Fprintf(w, "%s never reboots: %s\n", m.Name(), strings.Join(m.Why, "; "))
 	}

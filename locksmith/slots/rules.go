@@ -65,6 +65,9 @@ func (r *Rules) refusesPaused(want *Record) error {
 	what, pause := "the cluster", r.ClusterStanding.Pause
 	if pause == nil {
 		what, pause = "the group", r.Standing.Pause
+		if want.isRestart() { // it has two groups
+			what = "group " + want.Group
+		}
 	}
 	if pause == nil && want.Home != "" {
 		what, pause = "group "+want.Home, r.home(want).Standing.Pause

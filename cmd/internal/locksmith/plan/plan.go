@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -83,6 +84,8 @@ type Plan struct {
 	Unscheduled []string `json:"unscheduled,omitempty"`
 	// Closed says why the windows and blackouts of the group forbid reboots now, and until when.
 	Closed string `json:"closed,omitempty"`
+	// PausedUnits has the pauses of the groups in which restarts take turns, by the name of the group.
+	PausedUnits map[string]*slots.Pause `json:"paused_units,omitempty"`
 }
 
 // Digest returns the same value for plans that differ only in their revision.
@@ -106,6 +109,7 @@ func Read(ctx context.Context, g *slots.Group) (*Plan, error) {
 // back, those that do not respond, and the others. It is empty for a group that the store does not know.
 func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p := &Plan{Group: group, Cluster: s.Terms, Machines: []Machine{}, Damaged: s.Damaged, Revision: s.Revision}
+	p.PausedUnits = pausedUnits(s, group)
 	g := s.Groups[group]
 	if g == nil {
 		return p
@@ -138,6 +142,20 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	}
 	p.addSchedule(g, now)
 	return p
+}
+
+// pausedUnits returns the pauses of all groups of units but one. They have no machines, so no other plan would show them.
+func pausedUnits(s *slots.Snapshot, except string) map[string]*slots.Pause {
+	pauses := map[string]*slots.Pause{}
+	for name, g := range s.Groups {
+		if name != except && unitname.IsGroup(name) && g.Standing.Pause != nil {
+			pauses[name] = g.Standing.Pause
+		}
+	}
+	if len(pauses) == 0 {
+		return nil // as in a plan that was decoded
+	}
+	return pauses
 }
 
 // builder collects the machines of a plan, each once.

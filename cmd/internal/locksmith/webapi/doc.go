@@ -120,7 +120,8 @@
 //	{"windows":["Sat 02:00 3h UTC"], "blackouts":["2026-12-20..2027-01-02 UTC holidays"], "pause_between_seconds":600, "holds":[…]}
 //
 // A plan has it as "schedule". "closed" says why its windows and blackouts forbid reboots now, and "unscheduled" names the
-// agents of an earlier release, which ignore it. A machine has its "hold".
+// agents of an earlier release, which ignore it. A machine has its "hold". "paused_units" has the pauses of the groups of
+// restarts, by group.
 //
 // # Rollouts
 //
