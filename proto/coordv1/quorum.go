@@ -48,6 +48,8 @@ func (m *MemberView) whyUnhealthy(term, index uint64) string {
 	switch s := m.GetState().GetStatus(); {
 	case !m.GetAnswered():
 		return cmp.Or(m.GetError(), "does not answer")
+	case m.GetState().GetStuck():
+		return "applies no writes: check its disk"
 	case s == nil: // an old release tells no more
 	case s.GetLeader() == 0:
 		return "has no leader"

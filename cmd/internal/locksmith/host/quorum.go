@@ -16,6 +16,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // statusTimeout limits the request to one member, because the client keeps asking a member
@@ -60,7 +61,7 @@ func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string, 
 	return why, nil
 }
 
-// viewOf asks all members at once for their status.
+// viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.
 func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, timeout time.Duration) *coordv1.ObserveMembersResponse {
 	view := &coordv1.ObserveMembersResponse{}
 	var asking sync.WaitGroup
@@ -76,7 +77,38 @@ func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, timeo
 		})
 	}
 	asking.Wait()
+	var committed uint64
+	for _, one := range view.Members {
+		committed = max(committed, one.GetState().GetStatus().GetRaftIndex())
+	}
+	for i, one := range view.Members {
+		if one.IsLearner || !one.Answered || one.State.Status.RaftAppliedIndex >= committed {
+			continue
+		}
+		asking.Go(func() {
+			if !applies(ctx, store, all[i], committed, timeout) {
+				one.Answered, one.Error = false, fmt.Sprintf("has not applied the latest writes in %v: check its disk and network", timeout)
+			}
+		})
+	}
+	asking.Wait()
 	return view
+}
+
+// applies reports whether a member reaches an index in time. One whose disk hangs still answers, and lacks only a few entries
+// of a quiet store. Those include the slot that this machine has just taken.
+func applies(ctx context.Context, store *clientv3.Client, m *pb.Member, index uint64, timeout time.Duration) bool {
+	const interval = 100 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		if s, err := statusOf(ctx, store, m, timeout); err == nil && s.RaftAppliedIndex >= index {
+			return true
+		}
+		if !retry.Sleep(ctx, interval) {
+			return false
+		}
+	}
 }
 
 // statusOf requests the status of a member, at one of its URLs after another.

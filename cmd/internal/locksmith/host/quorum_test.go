@@ -8,8 +8,10 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -103,6 +105,34 @@ func TestQuorumReasons(t *testing.T) {
 }
 
 // TestQuorumWithoutAStore: New must not silently omit a configured check.
+// lateMembers answers for three members, whose URL is their ID. Member 3 applies the last entry at a time.
+type lateMembers struct {
+	clientv3.Maintenance
+	appliesAt time.Time
+}
+
+func (l lateMembers) Status(_ context.Context, url string) (*clientv3.StatusResponse, error) {
+	id, err := strconv.ParseUint(url, 10, 64)
+	status := &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: 1, RaftIndex: 8, RaftAppliedIndex: 8}
+	if id == 3 && time.Now().Before(l.appliesAt) {
+		status.RaftAppliedIndex = 7
+	}
+	return status, err
+}
+
+// TestMemberMustApplyWhatIsCommitted: one whose disk hangs answers, and in a quiet store it lacks only one entry.
+func TestMemberMustApplyWhatIsCommitted(t *testing.T) {
+	all := []*pb.Member{{ID: 1, ClientURLs: []string{"1"}}, {ID: 2, ClientURLs: []string{"2"}}, {ID: 3, ClientURLs: []string{"3"}}}
+	for delay, mayStop := range map[time.Duration]bool{time.Second: true, time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &clientv3.Client{Maintenance: lateMembers{appliesAt: time.Now().Add(delay)}}
+			if why := viewOf(t.Context(), store, all, statusTimeout).WhyNotStop(1); (why == nil) != mayStop {
+				t.Errorf("beside a member that applies after %v, the reasons are %q", delay, why)
+			}
+		})
+	}
+}
+
 func TestQuorumWithoutAStore(t *testing.T) {
 	for _, member := range []string{config.MemberAuto, config.MemberNone} {
 		if _, err := New(&config.Config{Blockers: config.Blockers{Quorum: true}, Machine: config.Machine{StoreMember: member}}, nil, "", silent()); err == nil || !strings.Contains(err.Error(), "no store") {
