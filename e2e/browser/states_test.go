@@ -108,7 +108,10 @@ func TestMemberInTrouble(t *testing.T) {
 	live.awaitOld()
 	locks.visit("#/cluster/")
 	locks.sees("Nothing can be written until 1 more member answers.")
-	locks.awaitCurrent()
+	locks.await(`document.getElementById("status").innerText.includes("majority") && !document.querySelector("[data-old], #age *")`)
+	late := openTab(t, c.Members[0].ClientURL, "#/locks/") // the member cannot tell how old its locks are
+	late.sees("This member cannot tell how things are.")
+	late.sees("Nothing is known about this")
 	c.Members[1].Signal(syscall.SIGCONT)
 	live.awaitCurrent()
 }

@@ -18,7 +18,7 @@ const lateMillis = 2000; // after which a question without an answer shows
 let stream; // of the screen: {path, alone, heard, version, problem}
 let cutOff; // why the last probe has failed
 let isLate = false; // a probe has no answer yet
-let confirmed; // when the screen was last known to be current
+let confirmed; // when the screen was last known to be current: it had data, and then the member reached a majority
 let scope; // of the address that is shown: {ended, pieces, draw}
 
 const isRefused = (problem) => problem?.code === 7;
@@ -65,7 +65,7 @@ export function listen({path, request = {}, receive, needs, speaks, alone}) {
     const isNew = !own.heard || own.problem;
     Object.assign(own, {heard: true, problem: null, version: receive(answer) ?? own.version});
     if (isNew) findMembers();
-    if (isNew && cutOff) checkMember();
+    if (isNew) checkMember();
     if (isNew) redraw();
     else judge();
     refresh();
@@ -137,7 +137,8 @@ function refresh() {
 function view(value, problem, needs, content) {
   if (isRefused(problem)) return refused(needs?.() ?? problem.message);
   if (problem && !isPassing(problem)) return el("p", {class: "problem", role: "alert"}, problem.message);
-  if (value !== undefined) return content(value);
+  const isOfUnknownAge = cutOff && !confirmed;
+  if (value !== undefined && !isOfUnknownAge) return content(value);
   return el("p", {class: "note"}, trouble() ? "Nothing is known about this until the member answers." : "Loading…");
 }
 
@@ -172,12 +173,14 @@ function trouble() {
   return [...scope.pieces].map(({problem}) => problem).find(isPassing);
 }
 
+const isFollowing = () => stream?.heard && !stream.problem && !trouble();
+
 // judge shows around the screen whether it is current.
 function judge() {
   const why = trouble();
   const main = document.getElementById("main");
-  const isCurrent = !why && !isLate && stream?.heard && !stream.problem;
-  if (isCurrent) confirmed = new Date();
+  const isCurrent = isFollowing() && !isLate;
+  if (isCurrent && stream.alone) confirmed = new Date();
   main.toggleAttribute("data-old", Boolean(why));
   if (why) fade(main);
   const account = [cutOff && diagnosis(cutOff.status), otherMembers()];
@@ -187,7 +190,7 @@ function judge() {
     why.code !== 16 && account));
   render(document.getElementById("status"), why ? el("span", {class: "bad"}, why.message, why.code !== 16 && " Trying again…")
     : isLate ? el("span", {class: "warn"}, "Waiting for the member…")
-      : cutOff ? el("span", {class: "warn"}, cutOff.message) : isCurrent && el("span", {class: "good"}, "Connected"));
+      : cutOff ? el("span", {class: "warn"}, cutOff.message) : isCurrent && confirmed && el("span", {class: "good"}, "Connected"));
   const signIn = document.getElementById("outage"); // its question covers the screen
   if (signIn) render(signIn, cutOff && el("div", {class: "summary bad"}, el("p", {}, cutOff.message, " Nobody can sign in here until it does."), account));
 }
@@ -199,11 +202,13 @@ export async function checkMember() {
     isLate = true;
     judge();
   }, lateMillis);
+  const asked = new Date();
   const status = await survey();
   clearTimeout(timer);
   isLate = false;
   cutOff = status.state === "ready" ? null
     : Object.assign(new Refusal(14, status.state === "alone" ? "This member does not reach a majority." : "This member does not answer."), {status});
+  if (isFollowing()) confirmed = asked;
   redraw(); // also because times on the screen have grown
   refresh();
 }
