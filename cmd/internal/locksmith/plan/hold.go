@@ -97,7 +97,9 @@ func holdWarnings(s *slots.Snapshot, group string, h *slots.MachineHold) (warnin
 		if m.Hostname != h.Hostname {
 			warnings = append(warnings, m.Name()+" has the same machine id, so it is on hold too")
 		}
-		if m.Holder != nil {
+		if m.Holder != nil && m.Holder.Home != "" {
+			warnings = append(warnings, m.Name()+" holds a slot for a restart, and keeps it")
+		} else if m.Holder != nil {
 			warnings = append(warnings, m.Name()+" holds a slot ("+string(m.Phase)+"): only an agent that has not asked for the reboot yet gives it up")
 		}
 		if slices.ContainsFunc(machines, func(other Machine) bool { return other.Stage > m.Stage }) {

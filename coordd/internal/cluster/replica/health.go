@@ -30,7 +30,7 @@ const (
 // Unfit returns why this machine is not healthy although it answers.
 func (r *Replica) Unfit() (reasons []string) {
 	if r.Node.DiskHangs() {
-		reasons = append(reasons, fmt.Sprintf("a write to its log has taken more than %v: check its disk", raftnode.HungWrite))
+		reasons = append(reasons, fmt.Sprintf("a write to the log of %s has taken more than %v: check its disk", r.Name, raftnode.HungWrite))
 	}
 	if why := r.AwaitsVote(); why != "" {
 		reasons = append(reasons, why)
