@@ -254,3 +254,11 @@ func TestWidePatternErrsTowardsMatching(t *testing.T) {
 		t.Error("a label selector causes no warning")
 	}
 }
+
+func TestUnknownTZIsNotTakenAsUTC(t *testing.T) {
+	for tz, isUTC := range map[string]bool{"": true, "UTC": true, "UTC0": true, "EST5": false, "CET-1CEST,M3.5.0": false, "Europe/Berln": false} {
+		if err := checkTZ(tz, time.UTC); (err == nil) != isUTC {
+			t.Errorf("TZ=%s, read as UTC: %v", tz, err)
+		}
+	}
+}

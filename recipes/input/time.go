@@ -3,6 +3,7 @@ package input
 import (
 	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -151,6 +152,11 @@ func moment(text string, now time.Time, dir direction, want string) (time.Time, 
 
 // resolve returns the moment that a stamp means.
 func (s *stamp) resolve(now time.Time, dir direction) (time.Time, error) {
+	if s.zone == "" && now.Location() == time.Local {
+		if err := checkTZ(os.Getenv("TZ"), time.Local); err != nil {
+			return time.Time{}, err
+		}
+	}
 	zone, err := zoneAt(s.zone, s.dayOf(now), now.Location())
 	if err != nil {
 		return time.Time{}, err

@@ -1,6 +1,7 @@
 package input
 
 import (
+	"fmt"
 	"slices"
 	"sort"
 	"strings"
@@ -40,6 +41,18 @@ func CheckZone(name string) error {
 		return ambiguous(name, "America/Denver", "America/Phoenix")
 	}
 	return nil
+}
+
+// utcPattern matches the values of TZ that mean UTC.
+var utcPattern = lazyRegexp(`^:?(?:|UTC|[A-Za-z]+[+-]?0+)$`)
+
+// checkTZ fails if Go has replaced the zone of the variable TZ with UTC. It does so in silence for a mistyped name, and for a
+// rule such as EST5, which date(1) follows.
+func checkTZ(tz string, local *time.Location) error {
+	if local.String() != "UTC" || utcPattern().MatchString(tz) {
+		return nil
+	}
+	return fmt.Errorf("TZ is %.60q, which names no known time zone: add one to the time, such as Europe/Berlin or -05:00", tz)
 }
 
 // zoneAt returns the zone that a name, an abbreviation or an offset means when the clocks show wall. No name means local.
