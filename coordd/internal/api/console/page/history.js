@@ -22,6 +22,7 @@ const scope = ({prefix, key}) => key ? {key} : within(prefix);
 export function slider(at, address, signal) {
   const last = newestRevision();
   const shown = at.revision || last;
+  const isKnown = at.revision > 0 || last > 1; // the page has seen no revision before its first read
   const move = (revision) => go(address({revision: revision >= last ? 0 : revision}));
   const step = (find) => async () => {
     try {
@@ -52,7 +53,8 @@ export function slider(at, address, signal) {
     el("button", {type: "button", onclick: step(before), title: "The state before the last change", "aria-label": "Earlier change"}, "‹"),
     el("input", {type: "range", min: first, max: Math.max(last, shown), value: shown, oninput: drag, "aria-label": "Revision"}),
     el("button", {type: "button", onclick: step(next), disabled: !at.revision, title: "The state after the next change", "aria-label": "Later change"}, "›"),
-    el("span", {class: "moment"}, at.revision ? "As it was at " : "Now, ", term("revision"), ` ${count(shown)}`, at.revision > 0 && dates.get(shown)),
+    el("span", {class: "moment"}, at.revision ? "As it was at " : "Now", isKnown && [!at.revision && ", ", term("revision"), ` ${count(shown)}`],
+      at.revision > 0 && dates.get(shown)),
     at.revision > 0 && el("a", {href: address({revision: 0, other: 0})}, "Back to now"));
 }
 
