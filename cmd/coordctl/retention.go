@@ -114,6 +114,6 @@ func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 	case slices.Contains(now.GetEarlier(), name):
 		return "is upgraded. Or compact, defragment it, and run: coordctl alarm disarm"
 	}
-	return "has a tenth of its quota free. It defragments by itself after each compaction. If that is not enough, raise " +
+	return "has a tenth of its quota free. It defragments by itself; another coordctl defrag can gain some MB. If that is not enough, raise " +
 		"--quota-backend-bytes, or delete unneeded keys and then give up history: coordctl compaction REVISION"
 }
