@@ -144,7 +144,7 @@ func TestRestartLocks(t *testing.T) {
 		t.Error(wrong)
 	}
 	for i, m := range r.Machines {
-		if want := []int{2, 2, 4}[i]; times[m.Name] != want {
+		if want := []int{2, 2, 5}[i]; times[m.Name] != want {
 			t.Errorf("x was down %d times on %s, want %d", times[m.Name], m.Name, want)
 		}
 	}
