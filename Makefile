@@ -78,8 +78,6 @@ LONG_ALONE   := e2e/degraded
 LONG_BUSY    := $(addprefix e2e/,faults operations abuse disks)
 LONG_WAITING := $(addprefix e2e/,machines rollout languages browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo secret manual) \
 	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
-# Further packages that use the CPUs while those wait.
-BESIDE       :=
 # make test-long runs these packages of make test again, on etcd.
 ON_ETCD      := recipes cmd/internal/locksmith/agent
 # make test starts its slowest packages first, so that none of them runs alone at the end.
@@ -97,14 +95,14 @@ test: build peers disks released ## the tests of each change; under ten minutes 
 	@$(call listing-skips,$(TEST) -p $(JOBS) $(SLOWEST:%=./%) \
 		$$($(GO) list ./... | grep -v $(patsubst %,-e '/%$$',$(LONG_ALONE) $(LONG_BUSY) $(LONG_WAITING) e2e/release)))
 
-test-long: build peers disks released ## the other tests; a quarter of an hour (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian, make clients or root)
+test-long: build peers disks released ## the other tests; half an hour (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian, make clients or root)
 	@$(call listing-skips,$(MAKE) --no-print-directory long-runs)
 
 .PHONY: long-runs
 long-runs:
 	$(TEST) $(LONG_ALONE:%=./%)
 	$(TEST) $(LONG_BUSY:%=./%)
-	@$(MAKE) --no-print-directory -k -j$$(($(JOBS) + 1)) $(BESIDE:%=long/%) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
+	@$(MAKE) --no-print-directory -k -j$$(($(JOBS) + 1)) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
 
 # One target for each package, because some are modules of their own. Tests that run make must not get our flags.
 long/%:
