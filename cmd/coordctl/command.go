@@ -179,7 +179,11 @@ func cleanNames(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return badArguments("argument %d: %w", i+1, err)
 		}
-		if err := input.CheckLiteral(clean); err != nil {
+		name := clean
+		if first == "user" {
+			name, _, _ = strings.Cut(clean, ":") // a warning must not show the password
+		}
+		if err := input.CheckLiteral(name); err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: argument %d: %v\n", i+1, err)
 		}
 		args[i] = clean
