@@ -93,7 +93,7 @@ func UnambiguousDuration(text string) (time.Duration, error) {
 // sumOfTerms adds the numbers and units in rest, which is text after cleaning.
 func sumOfTerms(text, rest string) (time.Duration, error) {
 	sum := new(big.Rat)
-	for afterYears := false; rest != ""; {
+	for before := time.Duration(0); rest != ""; {
 		term := termPattern().FindStringSubmatch(rest)
 		if term == nil {
 			return 0, invalid(text, wantDuration)
@@ -106,14 +106,16 @@ func sumOfTerms(text, rest string) (time.Duration, error) {
 		switch {
 		case n == nil || unit == 0:
 			return 0, invalid(text, wantDuration)
-		case name == "M", name == "m" && afterYears: // M is months for systemd
+		case name == "M": // months for systemd
 			return 0, minutesOrMonths(text, number)
+		case name == "m" && before == year, before == time.Minute && unit >= day: // as in 1y6m and 1m15d
+			return 0, fmt.Errorf("%.60q: m is minutes; write mo for months, and larger units first", text)
 		}
 		if err := checkSeparator(text, number, name); err != nil {
 			return 0, err
 		}
 		sum.Add(sum, n.Mul(n, big.NewRat(int64(unit), 1)))
-		rest, afterYears = rest[len(term[0]):], unit == year
+		rest, before = rest[len(term[0]):], unit
 	}
 	d, err := whole(text, sum)
 	return time.Duration(d), err

@@ -67,7 +67,7 @@ func TestDuration(t *testing.T) {
 	check(t, Seconds, examples{"60": "60", "5m": "300", "99999999999": "99999999999", "1.5": "!whole number of seconds", "5M": "!5 months"})
 	check(t, Retention, examples{
 		"6m": "!6 minutes or 6 months", "36m": "!36 months", "6min": "6m0s", "90m": "1h30m0s", "1h6m": "1h6m0s", "6mo": "4320h0m0s",
-		"1.000h": "!1h or 1000h", "86.400s": "!86.4s or 86400s", "0.125h": "7m30s", "1y6m": "!6 minutes or 6 months",
+		"1.000h": "!1h or 1000h", "86.400s": "!86.4s or 86400s", "0.125h": "7m30s", "1y6m": "!mo for months", "1m15d": "!mo for months",
 	})
 	check(t, func(text string) (time.Duration, error) { return DurationIn(text, time.Second) }, examples{
 		"60": "1m0s", "0.5": "500ms", "5m": "5m0s", "1,500": "!1500 or 1.5",
