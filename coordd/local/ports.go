@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"syscall"
 )
 
@@ -55,8 +54,18 @@ func holdPort(port int) (ok bool, err error) {
 	return false, errors.Join(err, syscall.Close(s))
 }
 
-// isFree reports whether a server could listen on a port.
+// isFree reports whether a server could listen on a port. No child may start meanwhile: until its exec it would have a copy
+// of the socket, and keep the port from the server.
 func isFree(port int) bool {
-	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
-	return err == nil && l.Close() == nil
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	s, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return false
+	}
+	err = syscall.SetsockoptInt(s, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) // as servers do
+	if err == nil {
+		err = syscall.Bind(s, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}})
+	}
+	return errors.Join(err, syscall.Close(s)) == nil
 }

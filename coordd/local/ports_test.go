@@ -1,12 +1,14 @@
 package local
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"slices"
+	"sync"
 	"testing"
 )
 
@@ -63,5 +65,32 @@ func TestTakePorts(t *testing.T) {
 	defer l.Close()
 	if isFree(one[0]) {
 		t.Error("isFree reports true for a port on which a server listens")
+	}
+}
+
+// TestTakenPortsAreFreeWhileChildrenStart: a child has copies of all sockets until its exec.
+func TestTakenPortsAreFreeWhileChildrenStart(t *testing.T) {
+	ctx, stop := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer stop()
+	starting.Go(func() {
+		for ctx.Err() == nil {
+			if err := exec.Command("true").Run(); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	for range 300 {
+		ports, err := TakePorts(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", ports[0]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Close()
 	}
 }
