@@ -97,7 +97,7 @@ func (d *decoder) parseVariables(path, text string, isWanted func(name string) b
 		} else if isWanted(start) { // a name without a value, or a line in another syntax
 			all = append(all, variable{name: start, origin: at(path, line)})
 		}
-		if lost, below := mentioned(start); lost != "" {
+		if lost, below := mentioned(start); isWanted(lost) {
 			d.fail(at(path, line+below), "%s: not set here: write %[1]s=value on a separate line, and close the quotes before it", lost)
 		}
 		line += strings.Count(statement, "\n") + 1

@@ -14,7 +14,7 @@ func TestRestartVariables(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"restart.env":            "LOCKSMITHCTL_WAIT=2h\nLOCKSMITHCTL_CHECK=all\nOTHER=1\n",
+		"restart.env":            "LOCKSMITHCTL_WAIT=2h\nLOCKSMITHCTL_CHECK=all\nLOCKSMITHD_GROUP=db\n",
 		"restart-web.env":        "# its own\nLOCKSMITHCTL_CHECK='curl -f x'\n",
 		"restart-db.service.env": "LOCKSMITHCTL_CHECK=\n",
 	} {
