@@ -31,7 +31,7 @@ tests:
           - exp_labels: {group: ill, severity: warning}
             exp_annotations:
               summary: Reboots of group ill have been paused for an hour
-              action: locksmithctl --group ill plan shows who paused it and why. The circuit breaker also pauses groups. To continue, run 'locksmithctl resume'.
+              action: locksmithctl --group ill plan shows who paused it and why. The circuit breaker also pauses groups. To continue, run 'locksmithctl --group ill resume'.
       - {alertname: RebootSlotHeldForLong, eval_time: 2h}
       - alertname: RebootSlotHeldForLong
         eval_time: 3h
