@@ -33,7 +33,7 @@ locksmithctl --credentials web-7 status
 addresses 10.0.0.7
 example CLUSTER 'coordd --name o1'
 await 'coordctl --endpoints 10.0.0.7:2379 put through observer'
-await 'coordctl endpoint status --cluster | has 10.0.0.7' # a member's list of observers is up to a second old
+await 'coordctl endpoint status --cluster -w table | has 10.0.0.7' # a member's list of observers is up to a second old
 example CLUSTER 'coordctl member keep' m4=o1 | has 'o1 has no vote'
 example SECRET 'coordctl secret new -'
 await 'coordctl secret status | has "move the new line"'
