@@ -20,6 +20,12 @@ const (
 	slackTime = 250 * time.Millisecond
 	minSlack  = 1 << 20
 	maxSlack  = 24 << 20
+	// A collection takes time for the part of the heap that has pointers, which is mostly the index. The collector should
+	// scan at most scanRate bytes per second, as far as maxScanSlack allows. The first cheapScan bytes of a collection do
+	// not count: a member with few keys stays small.
+	scanRate     = 8 << 20
+	maxScanSlack = 64 << 20
+	cheapScan    = 2 << 20
 	// minPercent is the least slack in percent of the live heap, because each collection must mark all of that.
 	minPercent = 60
 
@@ -39,16 +45,18 @@ const (
 type heapState struct {
 	at        time.Time
 	allocated int64 // since the start
+	scannable int64 // the part of the heap that has pointers, with the garbage since the last collection
 	live      int64 // at the last collection, with stacks and global variables
 }
 
 func readHeap() heapState {
 	samples := []metrics.Sample{
-		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"},
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/heap:bytes"},
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"},
 	}
 	metrics.Read(samples)
-	h := heapState{at: time.Now(), allocated: int64(samples[0].Value.Uint64())}
-	for _, s := range samples[1:] {
+	h := heapState{at: time.Now(), allocated: int64(samples[0].Value.Uint64()), scannable: int64(samples[1].Value.Uint64())}
+	for _, s := range samples[2:] {
 		h.live += int64(s.Value.Uint64())
 	}
 	return h
@@ -59,9 +67,15 @@ func allocationRate(before, now heapState) float64 {
 	return float64(now.allocated-before.allocated) / now.at.Sub(before.at).Seconds()
 }
 
-// gcPercent returns the value of GOGC for a live heap and an allocation rate.
-func gcPercent(live int64, rate float64) int {
-	slack := min(max(rate*slackTime.Seconds(), minSlack), maxSlack)
+// wantedSlack returns the slack in bytes for an allocation rate, and the live bytes that have pointers.
+func wantedSlack(rate float64, scannable int64) float64 {
+	forTime := min(rate*slackTime.Seconds(), maxSlack)
+	forScans := min(rate*float64(scannable-cheapScan)/scanRate, maxScanSlack)
+	return max(forTime, forScans, minSlack)
+}
+
+// gcPercent returns the value of GOGC for a live heap and its slack.
+func gcPercent(live int64, slack float64) int {
 	const minHeap = 4 << 20 // the runtime takes the percentage of at least so much
 	const step = 20         // each change stops the world
 	return max(int(100*slack/float64(max(live, minHeap)))/step*step, minPercent)
@@ -108,6 +122,7 @@ type collector struct {
 func (c *collector) run(ctx context.Context) {
 	var load loadMeter
 	var rate float64
+	var scannable, least int64 // the least values in the last loadInterval and in this one: they have the least garbage
 	rateFrom := readHeap()
 	loadFrom := rateFrom.at
 	for {
@@ -115,8 +130,10 @@ func (c *collector) run(ctx context.Context) {
 		if now.at.Sub(rateFrom.at) >= 2*slackTime {
 			rate, rateFrom = allocationRate(rateFrom, now), now
 		}
-		c.adjust(now, rate)
+		c.adjust(now, wantedSlack(rate, scannable))
+		least = min(least, now.scannable)
 		if now.at.Sub(loadFrom) >= loadInterval {
+			scannable, least = least, now.scannable
 			if loadFrom = now.at; load.ended(now.allocated) {
 				runtime.GC() // pools keep their buffers for one collection
 				debug.FreeOSMemory()
@@ -132,8 +149,8 @@ func (c *collector) run(ctx context.Context) {
 	}
 }
 
-func (c *collector) adjust(now heapState, rate float64) {
-	if percent := gcPercent(now.live, rate); percent != c.percent && os.Getenv("GOGC") == "" {
+func (c *collector) adjust(now heapState, slack float64) {
+	if percent := gcPercent(now.live, slack); percent != c.percent && os.Getenv("GOGC") == "" {
 		c.percent = percent
 		debug.SetGCPercent(percent)
 	}

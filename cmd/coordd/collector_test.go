@@ -11,13 +11,18 @@ import (
 const mib = 1 << 20
 
 func TestSlackFollowsTheLoad(t *testing.T) {
-	for name, c := range map[string]struct{ live, rate, least, most int64 }{
-		"idle":       {2 * mib, 0, 0, 2 * mib},
-		"small load": {8 * mib, 40 * mib, 8 * mib, 10 * mib},
-		"heavy load": {8 * mib, 4000 * mib, 20 * mib, 24 * mib},
-		"many keys":  {1000 * mib, 4000 * mib, 500 * mib, 700 * mib},
+	for name, c := range map[string]struct{ live, scannable, rate, least, most int64 }{
+		"idle":       {2 * mib, mib, 0, 0, 2 * mib},
+		"small load": {8 * mib, 3 * mib, 40 * mib, 8 * mib, 10 * mib},
+		"many keys":  {1000 * mib, 500 * mib, 4000 * mib, 500 * mib, 700 * mib},
+
+		"large values":        {8 * mib, mib, 4000 * mib, 20 * mib, 24 * mib},
+		"idle index":          {25 * mib, 7 * mib, mib, 0, 15 * mib},
+		"index under load":    {25 * mib, 7 * mib, 90 * mib, 50 * mib, 60 * mib},
+		"index at full speed": {25 * mib, 7 * mib, 4000 * mib, 56 * mib, 64 * mib},
 	} {
-		if slack := c.live * int64(gcPercent(c.live, float64(c.rate))) / 100; slack < c.least || slack > c.most {
+		percent := gcPercent(c.live, wantedSlack(float64(c.rate), c.scannable))
+		if slack := c.live * int64(percent) / 100; slack < c.least || slack > c.most {
 			t.Errorf("%s: %d bytes of slack, want %d to %d", name, slack, c.least, c.most)
 		}
 	}
