@@ -242,12 +242,21 @@ const sharedPages = 1024
 // inParallel lets all CPUs verify the n parts of a bucket.
 func (v *verifier) inParallel(n int, verify func(part *verifier, i int) error) error {
 	parts := make([]verifier, n)
+	windows := make(chan []byte, runtime.GOMAXPROCS(0)) // one per CPU: with large values, each takes megabytes
+	for range cap(windows) {
+		windows <- nil
+	}
 	var g errgroup.Group
-	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range parts {
-		parts[i] = *v
-		parts[i].isPart, parts[i].found, parts[i].window = true, verifyResult{}, nil
-		g.Go(func() error { return verify(&parts[i], i) })
+		part := &parts[i]
+		*part = *v
+		part.isPart, part.found, part.window = true, verifyResult{}, <-windows
+		g.Go(func() error {
+			err := verify(part, i)
+			windows <- part.window[:0]
+			part.window = nil
+			return err
+		})
 	}
 	err := g.Wait()
 	for _, part := range parts {

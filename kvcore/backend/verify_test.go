@@ -203,3 +203,25 @@ func TestFreePagesAreListed(t *testing.T) {
 	}
 	mustClose(t, b)
 }
+
+// BenchmarkVerifyLargeValues shows the memory of a start: a few pages per CPU, not the file.
+func BenchmarkVerifyLargeValues(b *testing.B) {
+	path := filepath.Join(b.TempDir(), "db")
+	store, err := OpenBolt(path)
+	if err != nil {
+		b.Fatal(err)
+	}
+	batch := store.Begin(1, 1)
+	for i := range uint64(100) {
+		batch.Put(Key, revisionKey(nil, i), make([]byte, 1<<20))
+	}
+	if err := errors.Join(store.Commit(batch), store.Close()); err != nil {
+		b.Fatal(err)
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := verifyFile(path, verifyResult.compare); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
