@@ -19,7 +19,7 @@ import (
 // Tree is a file system.
 type Tree struct {
 	Root     *Node
-	Volatile bool // new files keep nothing for a power loss, so they need less memory
+	Volatile bool // new files and names keep nothing for a power loss, so they need less memory
 
 	nodes    uint64   // how many there ever were
 	unsynced []change // oldest first
@@ -95,7 +95,9 @@ func (t *Tree) change(c change) {
 	for at, node := range c {
 		setName(at.Dir.names, at.Name, node)
 	}
-	t.unsynced = append(t.unsynced, c)
+	if !t.Volatile { // otherwise a removed file would stay in memory
+		t.unsynced = append(t.unsynced, c)
+	}
 }
 
 func (c change) makeDurable() {

@@ -3,9 +3,11 @@ package memfs
 import (
 	"bytes"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 )
 
 // model is a simple model of a file.
@@ -171,4 +173,20 @@ func TestSyncOfRenamedAcrossDirectories(t *testing.T) {
 	if from.names["x"] != nil || to.names["x"] != n {
 		t.Errorf("after the power cut, directory from has %v and to has %v; want x in to", from.names, to.names)
 	}
+}
+
+// An observer without a disk receives its copy as a file. That must be gone when the copy is loaded.
+func TestVolatileTreeForgetsRemovedFile(t *testing.T) {
+	tree := New()
+	tree.Volatile = true
+	at := Link{Dir: tree.Root, Name: "file"}
+	file := weak.Make(tree.Create(at, false))
+	tree.Sync(tree.Root)
+	if err := tree.Remove(at); err != nil {
+		t.Fatal(err)
+	}
+	if runtime.GC(); file.Value() != nil {
+		t.Error("the removed file is still in memory")
+	}
+	runtime.KeepAlive(tree)
 }
