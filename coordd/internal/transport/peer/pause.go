@@ -16,6 +16,9 @@ import (
 const (
 	// feedPause is the time between two heartbeats for an idle observer.
 	feedPause = time.Second
+	// pauseGrain makes the pauses of many observers end together, at its multiples on the clock: waking up costs a source
+	// more than a heartbeat. A pause gets only shorter by that.
+	pauseGrain = feedPause / 5
 	// maxPausingDistance is the largest distance of a source that pauses. In a circle of observers, the distance grows by
 	// one with each heartbeat, and must reach maxDistance soon.
 	maxPausingDistance = 2
@@ -52,7 +55,7 @@ func (p *pace) next(wanted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.paused = wanted && p.pause > p.interval; p.paused {
-		p.timer.Reset(p.pause)
+		p.timer.Reset(time.Until(time.Now().Add(p.pause).Truncate(pauseGrain)))
 	} else {
 		p.timer.Reset(p.interval)
 	}

@@ -205,3 +205,30 @@ func TestDistantSourceDoesNotPause(t *testing.T) {
 		}
 	})
 }
+
+// Whenever observers have connected, their source wakes up only a few times a second, and never later than it has announced.
+func TestPausesEndTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const observers, apart = 100, feedPause / 101
+		ends := make(chan time.Time, observers)
+		for range observers {
+			time.Sleep(apart)
+			p, began := newPace(tick, true), time.Now()
+			p.next(true)
+			go func() {
+				end := <-p.timer.C
+				if took := end.Sub(began); took > feedPause || took < tellEvery {
+					t.Errorf("a pause took %v", took)
+				}
+				ends <- end
+			}()
+		}
+		wakeUps := map[int64]bool{}
+		for range observers {
+			wakeUps[(<-ends).UnixNano()] = true
+		}
+		if len(wakeUps) > 5 {
+			t.Errorf("the source wakes up %d times for %d observers", len(wakeUps), observers)
+		}
+	})
+}

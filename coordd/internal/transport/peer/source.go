@@ -143,7 +143,7 @@ type upstream struct {
 }
 
 // tellEvery is the shortest time between two descriptions of the observers. The answer after each pause has one.
-const tellEvery = feedPause * 9 / 10
+const tellEvery = feedPause - pauseGrain
 
 // Send implements messageStream. One goroutine calls it, at least for each heartbeat of the source.
 func (f *upstream) Send(b *coordpb.MessageBatch) error {
