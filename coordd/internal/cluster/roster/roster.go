@@ -136,7 +136,7 @@ func (r Roster) Bar(policy *coordv1.VoterPolicy, word string) (entry string, err
 			return r.Entry(id), r.checkDistinct(id)
 		}
 	}
-	return "", fmt.Errorf("%w %q; `coordctl member plan` shows them", ErrNoMachine, word)
+	return "", fmt.Errorf("%w %q; `coordctl endpoint status --cluster -w table` shows them", ErrNoMachine, word)
 }
 
 // checkDistinct fails if the entry for a machine would bar another one too. Observers from one disk image have such IDs.
