@@ -58,7 +58,8 @@ func TestOthersAreReplacedWhileMemberIsDown(t *testing.T) {
 // client without a user must neither compact nor get a snapshot.
 func TestAuthIsEnabledWhileMemberHangs(t *testing.T) {
 	t.Parallel()
-	c := harness.StartSpec(t, cluster.Spec{Size: 3, Plain: true})
+	// A member that loses its leader, or cannot catch up in 5 s plus two election timeouts, sends its old state on purpose.
+	c := harness.StartSpec(t, cluster.Spec{Size: 3, Plain: true, Flags: []string{"--election-timeout", "10000"}})
 	leader, followers := harness.SplitLeader(t, c)
 	lagging := followers[0]
 	nobody := harness.NewClient(t, lagging.ClientURL)

@@ -113,6 +113,11 @@ func (d Dialer) Dial(url string) (*Conn, error) {
 	c.out.WriteString(http2.ClientPreface)
 	c.framer.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: receiveWindow})
 	c.framer.WriteWindowUpdate(0, receiveWindow)
+	// A member closes silent connections after a second if many are waiting, and Next may come later than that.
+	if _, err := c.out.WriteTo(c.conn); err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("wire: %w", err)
+	}
 	return c, nil
 }
 

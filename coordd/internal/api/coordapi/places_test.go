@@ -87,12 +87,20 @@ func (p *placesSeen) await(want ...string) {
 
 func (r *harness) session(t *testing.T) *recipes.Session {
 	t.Helper()
-	s, err := recipes.NewSession(t.Context(), r.Client, &recipes.SessionOptions{TTLSeconds: 60})
+	s, err := recipes.NewSession(t.Context(), r.Client, &recipes.SessionOptions{TTLSeconds: 600})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
 	return s
+}
+
+// enableAuthAfter detaches a session, whose keys stay, and enables authentication. Otherwise the session's watches would be
+// refused again and again, and etcd's client (3.7.5) hangs in Close if a refusal arrives at that moment.
+func (r *harness) enableAuthAfter(t *testing.T, s *recipes.Session) {
+	t.Helper()
+	s.Detach()
+	r.EnableAuth(t)
 }
 
 // TestObservePlaces checks that the first message has contenders of all kinds, and later ones only changes.
@@ -150,7 +158,7 @@ func TestObservePlacesPermissions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.EnableAuth(t)
+	r.enableAuthAfter(t, s)
 	root, alice := r.WithAlice(t)
 	if _, err := r.observePlaces(t, t.Context()).stream.Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty) {
 		t.Errorf("Observe without a user returned %v", err)
@@ -181,7 +189,7 @@ func TestPlacesBehindAPlainKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Put(t, "/coordd/locks/blocked/q/w/0123456789abcdef0123456789abcdef", recipes.Holder{Host: "h", BothLayouts: true}.String())
-	r.EnableAuth(t)
+	r.enableAuthAfter(t, s)
 	root, _ := r.WithAlice(t)
 	if _, err := r.Client.RoleGrantPermission(root, "role", "/coordd/", "/coordd0", clientv3.PermissionType(clientv3.PermRead)); err != nil {
 		t.Fatal(err)
