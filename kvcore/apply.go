@@ -16,7 +16,7 @@ import (
 )
 
 // Result is the outcome of one request: a response, or an error if the request had no
-// effect. The response header contains only the revision.
+// effect. The response header contains only the revision. See also Options.EagerBytes.
 type Result struct {
 	Response proto.Message
 	Err      error
@@ -32,6 +32,7 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 		s.current.times.advance(s.millis, s.current.revision+1)
 	}
 	results := make([]Result, len(reqs))
+	s.reads.left = s.options.EagerBytes
 	for i, req := range reqs {
 		if s.atLastRevision() {
 			break
@@ -40,7 +41,7 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 		if response, err := s.applyRequest(req); err != nil {
 			results[i].Err = err
 		} else {
-			results[i].Response = response
+			results[i].Response = s.endReads(response)
 		}
 		s.repayDeleted()
 	}
@@ -164,16 +165,16 @@ func (s *Store) put(r *pb.PutRequest) *pb.PutResponse {
 	s.counts.PutBytes.Add(uint64(len(r.Key) + len(r.Value)))
 	kv := mvccpb.KeyValue{Key: r.Key, Value: r.Value, Lease: r.Lease}
 	reply := s.reply()
-	if r.PrevKv || r.IgnoreValue || r.IgnoreLease {
+	if r.PrevKv {
+		readInto(s, &reply.response.PrevKv, func(before *readTxn) *mvccpb.KeyValue { return before.get(r.Key, before.revision) })
+	}
+	if r.IgnoreValue || r.IgnoreLease {
 		before := s.get(r.Key)
 		if r.IgnoreValue {
 			kv.Value = before.GetValue()
 		}
 		if r.IgnoreLease {
 			kv.Lease = before.GetLease()
-		}
-		if r.PrevKv {
-			reply.response.PrevKv = before
 		}
 	}
 	k := s.tree.Put(r.Key, len(kv.Value), s.txn)
@@ -214,13 +215,12 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 
 func (s *Store) deleteRange(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	s.counts.Deletes.Add(1)
-	before := s.newReadTxn()
-	found := slices.Collect(before.index.Ascend(r.Key, r.RangeEnd, before.revision))
+	keys := func(v *view) []index.Key { return slices.Collect(v.index.Ascend(r.Key, r.RangeEnd, v.revision)) }
+	found := keys(s.currentView())
 	response := &pb.DeleteRangeResponse{Deleted: int64(len(found))}
 	if r.PrevKv && len(found) > 0 {
-		response.PrevKvs = before.loadAll(found, false)
+		readInto(s, &response.PrevKvs, func(before *readTxn) []*mvccpb.KeyValue { return before.loadAll(keys(before.view), false) })
 	}
-	assertIntact(before.close())
 	for _, k := range found {
 		s.delete(k.Key)
 	}

@@ -14,8 +14,12 @@ type ReadOptions struct {
 	Buffer func(size int) *[]byte
 }
 
-// budgetPiece is how many bytes a Budget collects before it reports them.
-const budgetPiece = 256 << 10
+const (
+	// budgetPiece is how many bytes a Budget collects before it reports them.
+	budgetPiece = 256 << 10
+	// valuePiece replaces budgetPiece when values are copied: thousands of calls may be about to do that.
+	valuePiece = 64 << 10
+)
 
 // Budget counts the memory that the reads of one request use. It is not safe for concurrent use.
 type Budget struct {
@@ -24,20 +28,29 @@ type Budget struct {
 }
 
 // NewBudget returns a budget that reports to take how many bytes a response needs, including
-// its encoding: one call for about every 256 KiB. If take returns an error, the read ends with it.
+// its encoding: one call for about every 64 to 256 KiB. If take returns an error, the read ends with it.
 func NewBudget(take func(bytes int) error) *Budget { return &Budget{take: take} }
 
 // Spend reports memory that a request is about to use.
-func (b *Budget) Spend(bytes int) error {
+func (b *Budget) Spend(bytes int) error { return b.spend(bytes, budgetPiece) }
+
+func (b *Budget) spend(bytes, piece int) error {
 	if b == nil {
 		return nil
 	}
-	if b.spent += bytes; b.spent < budgetPiece {
+	if b.spent += bytes; b.spent < piece {
 		return nil
 	}
 	spent := b.spent
 	b.spent = 0
 	return b.take(spent)
+}
+
+// restart forgets what is not reported yet.
+func (b *Budget) restart() {
+	if b != nil {
+		b.spent = 0
+	}
 }
 
 // Estimated bytes in memory of an index.Key, and of a found record besides its content.

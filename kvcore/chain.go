@@ -9,6 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/kvcore/backend"
@@ -103,13 +104,10 @@ func (s *Store) extendChain(first effects, results []Result) {
 			c = c.and(inputRefusal, uint64(i), refusal(r.Err), 0)
 			continue
 		}
-		switch response := r.Response.(type) {
-		case *pb.PutResponse:
-			c = c.andRead(response.PrevKv)
-		case *pb.DeleteRangeResponse:
-			c = c.andRead(response.PrevKvs...)
-		case *pb.TxnResponse:
-			c = c.andTxn(response)
+		if pending, ok := r.Response.(*Pending); ok {
+			pending.inspect(func(response proto.Message) { c = c.andResponse(response) })
+		} else {
+			c = c.andResponse(r.Response)
 		}
 	}
 	p.chain = c
@@ -135,6 +133,19 @@ func bit(b bool) uint64 {
 		return 1
 	}
 	return 0
+}
+
+// andResponse adds what a request has read.
+func (c chain) andResponse(response proto.Message) chain {
+	switch r := response.(type) {
+	case *pb.PutResponse:
+		return c.andRead(r.PrevKv)
+	case *pb.DeleteRangeResponse:
+		return c.andRead(r.PrevKvs...)
+	case *pb.TxnResponse:
+		return c.andTxn(r)
+	}
+	return c
 }
 
 // andTxn adds which branch a transaction took, and what it read.

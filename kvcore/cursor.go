@@ -144,6 +144,13 @@ func (c *Cursor) CompactRevision() int64 {
 // compaction has overtaken, if it lags by more than the Options allow. The events are shared
 // with other cursors: do not modify them.
 func (c *Cursor) Next(maxBytes int) (events []*mvccpb.Event, more bool, err error) {
+	return c.NextWithin(maxBytes, nil)
+}
+
+// NextWithin is Next with a budget for the events that it must copy from the backend. After an error of the budget, the cursor
+// has not advanced.
+func (c *Cursor) NextWithin(maxBytes int, budget *Budget) (events []*mvccpb.Event, more bool, err error) {
+	budget.restart()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
@@ -159,7 +166,7 @@ func (c *Cursor) Next(maxBytes int) (events []*mvccpb.Event, more bool, err erro
 			Cursor:  c,
 			from:    max(c.next, wake),
 			budget:  maxBytes,
-			readTxn: readTxn{view: v, store: c.store, mayWait: c.mayWait},
+			readTxn: readTxn{view: v, store: c.store, mayWait: c.mayWait, options: ReadOptions{Budget: budget}},
 		}
 		sc.run()
 		switch err := sc.close(); {
@@ -276,13 +283,16 @@ func (sc *scan) scanBackend() {
 func (sc *scan) add(rev index.Revision, tombstone bool, data []byte, e *entry) {
 	var event *mvccpb.Event
 	if e == nil {
+		if !sc.spendOnValues(len(data)) {
+			return
+		}
 		event = sc.newEvent(rev, tombstone, bytes.Clone(data))
 	} else if event = e.event.Load(); event == nil {
 		event = sc.newEvent(rev, tombstone, data)
 		e.event.Store(event)
 	}
 	if sc.prevKV && rev.Main > sc.compact {
-		if prev := sc.get(event.Kv.Key, rev.Main-1); prev != nil {
+		if prev := sc.get(event.Kv.Key, rev.Main-1); prev != nil && sc.spendOnValues(len(prev.Key)+len(prev.Value)) {
 			event = &mvccpb.Event{Type: event.Type, Kv: event.Kv, PrevKv: prev}
 			sc.budget -= len(prev.Key) + len(prev.Value)
 		}

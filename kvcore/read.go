@@ -26,6 +26,7 @@ type readTxn struct {
 	store   *Store // nil for the writer, which no compaction can overtake
 	options ReadOptions
 	mayWait func() // called before the backend is read; nil: not needed
+	borrows bool   // load copies no values: they are valid only until close
 
 	reader *backend.Reader
 	stale  error // errStale if reader may lack data of the view
@@ -121,13 +122,13 @@ func (r *readTxn) decode(kv *mvccpb.KeyValue, rev index.Revision, data []byte) {
 	}
 }
 
-// load decodes the record at rev into kv. The bytes in kv stay valid after close.
+// load decodes the record at rev into kv. The bytes in kv stay valid after close, unless r borrows them.
 func (r *readTxn) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) {
 	data, e := r.find(rev, false)
-	if e == nil && !keysOnly {
-		if len(data) >= budgetPiece && !r.spend(len(data)) { // before the copy: thousands of calls may be about to make one
-			return
-		}
+	if !keysOnly && len(data) >= valuePiece && !r.spendOnValues(len(data)) { // before the copy
+		return
+	}
+	if e == nil && !keysOnly && !r.borrows {
 		data = bytes.Clone(data)
 	}
 	r.decode(kv, rev, data)
@@ -151,6 +152,11 @@ func (r *readTxn) get(key []byte, at int64) (kv *mvccpb.KeyValue) {
 // spend reports whether the budget allows more bytes.
 func (r *readTxn) spend(bytes int) bool { return r.err == nil && r.ok(r.options.Budget.Spend(bytes)) }
 
+// spendOnValues is spend for copies of values.
+func (r *readTxn) spendOnValues(bytes int) bool {
+	return r.err == nil && r.ok(r.options.Budget.spend(bytes, valuePiece))
+}
+
 // loadAll loads the record of each key.
 func (r *readTxn) loadAll(keys []index.Key, keysOnly bool) []*mvccpb.KeyValue {
 	if !r.spend(len(keys) * recordBytes) {
@@ -161,7 +167,7 @@ func (r *readTxn) loadAll(keys []index.Key, keysOnly bool) []*mvccpb.KeyValue {
 	for i, k := range keys {
 		loaded[i] = &kvs[i]
 		r.load(loaded[i], k.Modified, keysOnly)
-		if !r.spend(2 * (len(kvs[i].Key) + len(kvs[i].Value))) {
+		if !r.spendOnValues(2 * (len(kvs[i].Key) + len(kvs[i].Value))) {
 			return nil
 		}
 	}

@@ -45,6 +45,9 @@ type Options struct {
 	// SpareBytes limits the memory of the part of that history which no cursor has still to
 	// read. 0: no other limit than those above.
 	SpareBytes int
+	// EagerBytes limits the memory for what the requests of one entry read: ranges in transactions, and previous values.
+	// Beyond it, Apply returns a [Pending] for each large response. 0: no limit.
+	EagerBytes int
 
 	// IgnoreAlarms applies requests that an alarm would refuse. It is for entries of a log
 	// whose writer had other rules.
@@ -90,8 +93,9 @@ type Store struct {
 	txn         index.Revision // revision of the next change
 	headroom    []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
 	arena       arena
-	left        int              // requests of the entry without a response, including the current one
-	replies     []putReply       // preallocated for them
+	left        int        // requests of the entry without a response, including the current one
+	replies     []putReply // preallocated for them
+	reads       entryReads
 	millis      int64            // see SetTime; owned by the writer
 	author      author           // of the current request
 	deletedLoan bool             // the current request has deleted a key that has a loan
@@ -146,6 +150,9 @@ func Open(b backend.Backend, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{options: o, leases: lease.NewTable(), watchers: registry{keys: map[string][]*Cursor{}}}
+	if o.EagerBytes > 0 {
+		s.reads.budget = NewBudget(s.reads.take)
+	}
 	s.view.Store(&view{changed: make(chan struct{})})
 	s.adopt(st, b)
 	for _, c := range st.outdated {

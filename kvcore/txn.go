@@ -159,9 +159,10 @@ func (s *Store) execute(t *pb.TxnRequest, response *pb.TxnResponse) {
 	for i, op := range branch(t, response) {
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			r := s.newReadTxn()
-			response.Responses[i] = s.rangeOp(context.Background(), r, op.RequestRange)
-			assertIntact(r.close())
+			s.counts.Ranges.Add(1)
+			found := &pb.ResponseOp_ResponseRange{}
+			response.Responses[i] = &pb.ResponseOp{Response: found}
+			readInto(s, &found.ResponseRange, func(r *readTxn) *pb.RangeResponse { return r.rangeKeys(context.Background(), op.RequestRange) })
 		case *pb.RequestOp_RequestPut:
 			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: s.put(op.RequestPut)}}
 		case *pb.RequestOp_RequestDeleteRange:
