@@ -4,8 +4,8 @@ package raftnode
 type Memory struct {
 	Cache       int // applied entries; older ones are read from the write-ahead log
 	ObserverLog int // applied entries of an observer, while another observer or a backup follows it
-	Waiting     int // requests that wait to be proposed; more are refused
-	Uncommitted int // a leader's log beyond the commit index; more requests wait
+	Waiting     int // requests that wait to be proposed; more are refused, unless they are small
+	Uncommitted int // a leader's log beyond the commit index, plus an entry per proposer; more requests wait
 	Inflight    int // entries that one follower has not acknowledged
 	Unflushed   int // applied state; beyond it, the applier waits for a flush
 }

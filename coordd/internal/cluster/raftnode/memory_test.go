@@ -132,6 +132,9 @@ func TestRequestsWaitForTheApplier(t *testing.T) {
 		n.WriteLog()
 		n.Loop()
 	}
+	if refused := n.RefusedProposals(); refused != 1 {
+		t.Errorf("%d refusals are counted, want 1", refused)
+	}
 	n.work()
 	for i, begun := range accepted {
 		if len(begun) == 0 || (<-begun).Err != nil {

@@ -223,7 +223,7 @@ func newNode(cfg Config) (*Node, error) {
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxMessageBytes,
 		MaxCommittedSizePerReady:  maxApplyBytes,
-		MaxUncommittedEntriesSize: uint64(cfg.Memory.Uncommitted),
+		MaxUncommittedEntriesSize: uint64(cfg.Memory.Uncommitted + proposers*maxMessageBytes), // each exceeds its share by an entry
 		MaxInflightMsgs:           maxInflightMessages,
 		MaxInflightBytes:          uint64(max(cfg.Memory.Inflight, maxMessageBytes)),
 		CheckQuorum:               true,

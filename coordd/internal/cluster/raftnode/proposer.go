@@ -14,11 +14,17 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// maxWaiting bounds the requests that wait to be proposed.
-const maxWaiting = 64 << 10
+const (
+	// maxWaiting bounds the requests that wait to be proposed.
+	maxWaiting = 64 << 10
+	// smallCommand is the size up to which a request may wait although larger ones have taken all memory. So values do not
+	// keep out leases and locks.
+	smallCommand = 512
+)
 
 // batch is a group of requests that share one raft entry.
 type batch struct {
@@ -40,7 +46,8 @@ type proposals struct {
 
 	mu            sync.Mutex
 	waiting       []*request // bound: maxWaiting
-	waitingBytes  int        // bound: maxBytes
+	waitingBytes  int        // see hasRoom
+	refused       uint64     // since the start
 	sequence      uint64     // number of the last batch
 	proposed      map[uint64]*batch
 	proposedBytes int // see proposeWaiting
@@ -63,10 +70,14 @@ func randomNumber() uint64 {
 // context's error, or the state machine's error. After ErrTimeout, ErrLeaderChanged, ErrStopped and
 // the context's error, the request may still be applied.
 func (n *Node) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
-	return n.ProposeTimed(ctx, req, new(Timings))
+	response, err := n.ProposeTimed(ctx, req, new(Timings))
+	if pending, ok := response.(*kvcore.Pending); ok {
+		return pending.Load(kvcore.ReadOptions{})
+	}
+	return response, err
 }
 
-// ProposeTimed is Propose, and adds the times of the request to times.
+// ProposeTimed is Propose, and adds the times of the request to times. The response may be a [kvcore.Pending].
 func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Timings) (proto.Message, error) {
 	c := n.newRequest(ctx, req)
 	if err := n.enqueue(c); err != nil {
@@ -83,7 +94,7 @@ func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Timin
 	}
 }
 
-// ProposeThen is Propose without waiting. If ctx ends, the waiter gets the error within a tick. If ProposeThen
+// ProposeThen is ProposeTimed without waiting. If ctx ends, the waiter gets the error within a tick. If ProposeThen
 // fails, the waiter gets no call.
 func (n *Node) ProposeThen(ctx context.Context, req proto.Message, w Waiter) error {
 	return n.enqueue(&request{ctx: ctx, req: req, since: n.cfg.Now(), waiter: w})
@@ -108,12 +119,25 @@ func (p *proposals) add(c *request) error {
 		return p.closed
 	case len(c.command()) > maxCommandBytes:
 		return fmt.Errorf("%w: %d bytes", ErrTooLarge, len(c.command()))
-	case len(p.waiting) >= maxWaiting || p.waitingBytes+len(c.command()) > max(p.maxBytes, len(c.command())):
+	case !p.hasRoom(len(c.command())):
+		p.refused++
 		return ErrTooManyRequests
 	}
 	p.waiting = append(p.waiting, c)
 	p.waitingBytes += len(c.command())
 	return nil
+}
+
+// hasRoom reports whether a command of that size may wait. The caller holds mu.
+func (p *proposals) hasRoom(size int) bool {
+	return len(p.waiting) < maxWaiting && (size <= smallCommand || len(p.waiting) == 0 || p.waitingBytes+size <= p.maxBytes)
+}
+
+// RefusedProposals returns how many proposals were refused because too many were waiting.
+func (n *Node) RefusedProposals() uint64 {
+	n.proposals.mu.Lock()
+	defer n.proposals.mu.Unlock()
+	return n.proposals.refused
 }
 
 func (p *proposals) count() int {

@@ -99,3 +99,17 @@ func TestProposalWithinAReceivedStoreEnds(t *testing.T) {
 		t.Error("the request still waits for its entry")
 	}
 }
+
+// A lease can be granted while large values take all memory for waiting requests.
+func TestSmallRequestPassesFullQueue(t *testing.T) {
+	const memory = 1 << 20
+	p := newProposals(memory)
+	for _, step := range []struct {
+		size int
+		want error
+	}{{2 * memory, nil}, {smallCommand + 1, ErrTooManyRequests}, {smallCommand, nil}} {
+		if err := p.add(&request{ctx: t.Context(), encoded: make([]byte, headerBytes+step.size)}); !errors.Is(err, step.want) {
+			t.Errorf("a command of %d bytes got %v, want %v", step.size, err, step.want)
+		}
+	}
+}
