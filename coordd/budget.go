@@ -11,6 +11,9 @@ import (
 // MinMemoryLimit is the lowest Config.MemoryLimit.
 const MinMemoryLimit = 32 << 20
 
+// eagerBytes is enough for the writes of one entry to read a value of the largest usual size: see kvcore.Options.
+const eagerBytes = 5 << 20
+
 // budget has the bounds of a member's buffers, in bytes.
 type budget struct {
 	raft  raftnode.Memory
@@ -18,7 +21,7 @@ type budget struct {
 
 	unfinished int // requests that clients have sent only in part
 	unsent     int // responses that clients have not read
-	json       int // responses that are being sent as JSON
+	json       int // large JSON requests of one API, and as much for the answers to its reads and to its writes
 }
 
 // budget divides MemoryLimit among the buffers. None gets more than without a limit. The index of the keys and
@@ -37,6 +40,7 @@ func (c *Config) budget() budget {
 	raft.ObserverLog = share(raft.ObserverLog, 16)
 	raft.Unflushed = share(raft.Unflushed, 16) // a flush copies it
 	store.RecentBytes = share(store.RecentBytes, 8)
+	store.EagerBytes = eagerBytes
 	return budget{
 		raft: raft, store: store,
 		unfinished: max(share(unfinishedBytes, 8), 2*c.MaxRequestBytes),

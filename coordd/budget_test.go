@@ -11,7 +11,7 @@ func TestBuffersFitTheMemoryLimit(t *testing.T) {
 	for _, cfg.MemoryLimit = range []int64{MinMemoryLimit, 128 << 20, 1 << 30} {
 		b := cfg.budget()
 		all := b.raft.Cache + b.raft.ObserverLog + b.raft.Waiting + b.raft.Uncommitted + b.raft.Inflight + b.raft.Unflushed +
-			b.store.RecentBytes + b.unfinished + b.unsent + b.json
+			b.store.RecentBytes + b.unfinished + b.unsent + 3*b.json
 		if err := cfg.Validate(); err != nil || int64(all) > cfg.MemoryLimit {
 			t.Errorf("with a limit of %d bytes: buffers of %d bytes, error %v", cfg.MemoryLimit, all, err)
 		}

@@ -18,7 +18,7 @@ import (
 //	unread responses        unsentBytes                            the same
 //	login tokens            auth.MaxTokens                         stays logged in: the first user loses tokens
 //	reads and writes        rpc's gate, adapts to the load         gets half of an equal share
-//	unfinished requests     unfinishedBytes                        is served: the client that has stalled longest is disconnected
+//	unfinished requests     unfinishedBytes                        is served after 2 s: clients that have stalled are disconnected
 //	connections             --max-connections                      has half of them, from another address
 //	password checks         rpc's passwords                        takes turns with the first one
 //

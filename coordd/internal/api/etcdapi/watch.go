@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
@@ -36,6 +37,7 @@ func (s *Services) Watch(stream pb.Watch_WatchServer) error {
 	ws := newWatchStream(ctx, s.Server, stream.Send)
 	reply := grpcserver.ReplyOf(ctx)
 	ws.user, ws.client, ws.mayWait = s.ClientID(ctx), rpc.ConnOf(ctx), reply.MayWait
+	ws.reply, ws.budget = reply, kvcore.NewBudget(reply.Reserve)
 	ws.notify = reply.NewTask(func() {
 		if ctx.Err() != nil {
 			return
@@ -71,6 +73,8 @@ type watchStream struct {
 	client  *clientconn.Address // nil: unknown
 	mayWait func()              // lets the connection's other streams continue while this one waits; all watchers share it
 	notify  func()              // lets serveReady be called: something is ready, or the stream has failed; must not block
+	reply   *grpcserver.Reply   // has the memory for events; nil: they are not counted
+	budget  *kvcore.Budget      // reserves it
 
 	serving   sync.Mutex // guards all below
 	failed    error      // error that ends the stream
@@ -208,7 +212,10 @@ func (ws *watchStream) serveReady() error {
 // serve sends the next events of the watcher's cursor. The watcher stays ready until it has caught up. After that,
 // its cursor calls markReady.
 func (ws *watchStream) serve(w *watcher) error {
-	events, more, err := w.cursor.Next(batchBytes)
+	if ws.reply != nil {
+		defer ws.reply.Release()
+	}
+	events, more, err := ws.next(w)
 	if errors.Is(err, kvcore.ErrCompacted) {
 		canceled := &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: w.cursor.CompactRevision()}
 		canceled.Header = ws.Header(0) // as in etcd, without a revision
@@ -238,6 +245,20 @@ func (ws *watchStream) serve(w *watcher) error {
 		return ws.send(&pb.WatchResponse{Header: ws.Header(reached), WatchId: w.id})
 	}
 	return nil
+}
+
+// next returns the next events of a watcher. If there is no memory for old values, it waits before it reads them: one
+// revision can have any size.
+func (ws *watchStream) next(w *watcher) (events []*mvccpb.Event, more bool, err error) {
+	read := func() (err error) {
+		events, more, err = w.cursor.NextWithin(batchBytes, ws.budget)
+		return err
+	}
+	if err = read(); errors.Is(err, grpcserver.ErrNoMemory) {
+		ws.mayWait()
+		err = ws.reply.InTurn(ws.ctx, read)
+	}
+	return events, more, err
 }
 
 // cancelForbidden cancels watchers that their user may not have after a change of users, roles or permissions.

@@ -18,10 +18,10 @@ import (
 const fieldBytes = 16 << 10
 
 // serveConsole serves the console's page, and the two routes that only the page uses. They need no user.
-func serveConsole(mux *routes.Mux, cfg Config, jsonBytes int) {
+func serveConsole(mux *routes.Mux, cfg Config, limits jsonLimits) {
 	mux.Handle("GET "+console.Path, console.New())
 	mux.HandleFunc("GET "+console.Path+"status", (&healthHandler{Config: cfg}).consoleStatus)
-	mux.Handle("POST "+console.Path+"parse", boundJSON(jsonBytes, boundBody(http.HandlerFunc(parseField), fieldBytes, fieldBytes), cfg.ClientID))
+	mux.Handle("POST "+console.Path+"parse", limits.bound(boundBody(http.HandlerFunc(parseField), fieldBytes, fieldBytes)))
 	mux.HandleFunc("/{$}", console.RedirectBrowsers)
 }
 

@@ -38,7 +38,7 @@ func (s *shortStream) RecvMsg(any) error {
 }
 
 func newAgreeable() http.Handler {
-	return boundJSON(JSONBytes, newGateway(agreeable{}, testRequestBytes, testParts), func(context.Context) string { return "" })
+	return testLimits(JSONBytes).bound(newGateway(agreeable{}, testRequestBytes, testParts))
 }
 
 func TestUnknownFieldsAreNamed(t *testing.T) {

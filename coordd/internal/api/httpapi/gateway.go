@@ -12,6 +12,7 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	gw "go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -34,13 +35,13 @@ const bodyFactor = 2
 // JSON object per line.
 func newGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int) http.Handler {
 	marshaler := &runtime.HTTPBodyMarshaler{
-		Marshaler: &runtime.JSONPb{
+		Marshaler: strictStreams{&runtime.JSONPb{
 			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-		},
+		}},
 	}
 	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler),
-		runtime.WithForwardResponseOption(prepare), runtime.WithStreamErrorHandler(streamError))
+		runtime.WithForwardResponseOption(prepare), runtime.WithErrorHandler(writeError), runtime.WithStreamErrorHandler(streamError))
 	ctx := context.Background() // registrations last as long as the mux
 	err := errors.Join(
 		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(conn)),
@@ -61,11 +62,25 @@ func newGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int) ht
 
 // prepare is called before each message is converted to JSON, and with nil at the start of a stream.
 func prepare(_ context.Context, w http.ResponseWriter, m proto.Message) error {
-	if m == nil {
-		return nil
+	if m != nil {
+		w.Header().Set("Grpc-Metadata-Content-Type", "application/grpc") // etcd's gateway passes on this header of gRPC
 	}
-	w.Header().Set("Grpc-Metadata-Content-Type", "application/grpc") // etcd's gateway passes on this header of gRPC
-	return Reserve(w, proto.Size(m))
+	return reserveMessage(w, m)
+}
+
+// writeError answers with an error.
+func writeError(ctx context.Context, mux *runtime.ServeMux, out runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
+	runtime.DefaultHTTPErrorHandler(ctx, mux, out, w, r, ownError(err))
+}
+
+// ownError removes the text that the gateway puts around an error of prepare.
+func ownError(err error) error {
+	for _, own := range []error{rpctypes.ErrGRPCRequestTooManyRequests, errAnswerLost} {
+		if errors.Is(err, own) {
+			return own
+		}
+	}
+	return err
 }
 
 // routeServices serves the methods of a proto package at <base><service>/<method>, like etcd's generated gateway.

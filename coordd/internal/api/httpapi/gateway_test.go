@@ -34,7 +34,7 @@ const (
 )
 
 func newEcho() http.Handler {
-	return boundJSON(JSONBytes, newGateway(echo{}, testRequestBytes, testParts), func(context.Context) string { return "" })
+	return testLimits(JSONBytes).bound(newGateway(echo{}, testRequestBytes, testParts))
 }
 
 func ask(h http.Handler, path string, body io.Reader, header ...string) *httptest.ResponseRecorder {

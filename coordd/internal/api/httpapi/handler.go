@@ -69,19 +69,22 @@ func NewHandler(cfg Config) http.Handler {
 		writeJSON(w, http.StatusOK, "application/json", append([]string{}, cfg.PeerURLs()...)) // not null
 	}))
 	serveHealth(mux, cfg)
-	jsonBytes := cmp.Or(cfg.JSONBytes, JSONBytes)
-	gateway := boundJSON(jsonBytes, newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)), cfg.ClientID)
+	limits := jsonLimits{
+		memory: cmp.Or(cfg.JSONBytes, JSONBytes), maxBody: bodyFactor * cfg.MaxRequestBytes,
+		refused: &cfg.RefusedForMemory, clientIDOf: cfg.ClientID,
+	}
+	gateway := limits.bound(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)))
 	mux.Handle("/v3/", gateway)
 	mux.Handle("/v3beta/", gateway)
 	mux.Handle("/coord.v1/", boundUnacked(gateway))
 	if cfg.KeysV2 != nil {
-		mux.Handle("/v2/", boundJSON(jsonBytes, cfg.KeysV2, cfg.ClientID))
+		mux.Handle("/v2/", limits.bound(cfg.KeysV2))
 	}
 	if cfg.EnableConsole {
-		serveConsole(mux, cfg, jsonBytes)
+		serveConsole(mux, cfg, limits)
 	}
 	if cfg.Reboots != nil {
-		mux.Handle("/locksmith/", boundJSON(jsonBytes, boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ClientID))
+		mux.Handle("/locksmith/", limits.bound(boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody)))
 	}
 	if cfg.EnablePprof {
 		mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves the named profiles

@@ -18,18 +18,6 @@ import (
 )
 
 const (
-	// countedJSON is the minimum size of a message that counts for JSONBytes, before its
-	// conversion to JSON.
-	countedJSON = 64 << 10
-	// JSONBytes bounds the total size of counted messages that are being sent as JSON. A
-	// message beyond it is rejected, because a waiting one would need as much memory.
-	JSONBytes = 128 << 20
-	// slowJSON is how long a client may take to read a message, plus a second for each
-	// jsonRate bytes.
-	slowJSON = 30 * time.Second
-	jsonRate = 256 << 10
-	// bodyTimeout is the maximum time for a client to send a request's body, or one message of a stream.
-	bodyTimeout = 30 * time.Second
 	// JSONCalls and JSONCallsOfUser bound the concurrent calls.
 	JSONCalls = 16_384
 	// JSONCallsOfUser is the same bound for one user.
@@ -40,31 +28,6 @@ const (
 	// scrapeTimeout is how long a client may take to read them.
 	scrapeTimeout = 30 * time.Second
 )
-
-// jsonResponse is the answer to one call. It reserves memory for a message until the message is
-// written.
-type jsonResponse struct {
-	http.ResponseWriter
-	budget   *clientconn.ClientLimiter[string]
-	clientID string
-	taken    int
-}
-
-func (a *jsonResponse) Unwrap() http.ResponseWriter { return a.ResponseWriter }
-
-// FlushError is called after each message of a stream.
-func (a *jsonResponse) FlushError() error {
-	control := http.NewResponseController(a.ResponseWriter)
-	err := control.Flush()
-	_ = control.SetWriteDeadline(time.Time{}) // until the next message
-	a.release()
-	return err
-}
-
-func (a *jsonResponse) release() {
-	a.budget.Release(a.clientID, a.taken)
-	a.taken = 0
-}
 
 // boundCalls passes a request to next, with the name of its client, unless that has too many concurrent ones.
 func boundCalls(each, all int, clientIDOf func(context.Context) string, next func(http.ResponseWriter, *http.Request, string)) http.Handler {
@@ -89,54 +52,6 @@ func boundScrapes(next http.Handler, clientIDOf func(context.Context) string) ht
 		next.ServeHTTP(w, r)
 		_ = control.SetWriteDeadline(time.Time{}) // the connection may serve other requests
 	})
-}
-
-// boundJSON limits the calls of an API, the time for their bodies, and the memory of their answers: see Reserve.
-func boundJSON(maxBytes int, next http.Handler, clientIDOf func(context.Context) string) http.Handler {
-	budget := &clientconn.ClientLimiter[string]{Total: maxBytes}
-	return boundCalls(JSONCallsOfUser, JSONCalls, clientIDOf, func(w http.ResponseWriter, r *http.Request, clientID string) {
-		if r.ContentLength != 0 && !isStream(r) {
-			// Change a copy. net/http needs its own body to let a client that still sends read a refusal.
-			r = r.WithContext(r.Context())
-			control := http.NewResponseController(w)
-			_ = control.SetReadDeadline(time.Now().Add(bodyTimeout)) // fails only if there is no connection, as in tests
-			r.Body = &timedBody{r.Body, control}
-		}
-		response := &jsonResponse{ResponseWriter: w, budget: budget, clientID: cmp.Or(clientID, "local")}
-		defer response.release()
-		next.ServeHTTP(response, r)
-	})
-}
-
-// timedBody is a body with a read deadline. At its end, it removes the deadline from the
-// connection.
-type timedBody struct {
-	io.ReadCloser
-	control *http.ResponseController
-}
-
-func (t *timedBody) Read(p []byte) (int, error) {
-	n, err := t.ReadCloser.Read(p)
-	if errors.Is(err, io.EOF) {
-		_ = t.control.SetReadDeadline(time.Time{})
-	}
-	return n, err
-}
-
-// Reserve reserves memory for a message of this size until it is written, and limits how long the client may take to
-// read it. w comes from the handler of /v2/ or from a gateway.
-func Reserve(w http.ResponseWriter, size int) error {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(slowJSON + time.Duration(size/jsonRate)*time.Second))
-	if size < countedJSON {
-		return nil
-	}
-	response := w.(*jsonResponse)
-	take := min(size, response.budget.Total) // a larger message is allowed if it is the only one
-	if !response.budget.Acquire(response.clientID, take) {
-		return rpctypes.ErrGRPCRequestTooManyRequests
-	}
-	response.taken += take
-	return nil
 }
 
 // writeStatus answers with a gRPC error, as the gateway does.

@@ -2,10 +2,12 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"time"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -13,10 +15,13 @@ import (
 
 // isStream reports whether the body of a request is a stream of messages that may last for ever. Over HTTP/1 it is not:
 // the answer begins after the body.
-func isStream(r *http.Request) bool {
+func isStream(r *http.Request) bool { return r.ProtoMajor >= 2 && takesMessages(r) }
+
+// takesMessages reports whether the handler acts on each message of the body when it arrives.
+func takesMessages(r *http.Request) bool {
 	switch r.URL.Path {
 	case "/v3/watch", "/v3beta/watch", "/v3/lease/keepalive", "/v3beta/lease/keepalive":
-		return r.ProtoMajor >= 2
+		return true
 	}
 	return false
 }
@@ -38,6 +43,25 @@ func streamError(ctx context.Context, err error) *status.Status {
 		return cause
 	}
 	return status.Convert(err)
+}
+
+// strictStreams is a marshaler that ends a stream at a message that it cannot decode. The gateway would keep the stream open
+// and ignore all later messages.
+type strictStreams struct{ runtime.Marshaler }
+
+func (m strictStreams) NewDecoder(r io.Reader) runtime.Decoder {
+	decoder := m.Marshaler.NewDecoder(r)
+	body, ok := r.(*streamBody)
+	if !ok {
+		return decoder
+	}
+	return runtime.DecoderFunc(func(into any) error {
+		err := decoder.Decode(into)
+		if err != nil && !errors.Is(err, io.EOF) {
+			body.fail(status.Errorf(codes.InvalidArgument, "coordd: invalid message in the stream: %v", err))
+		}
+		return err
+	})
 }
 
 // streamBody is a body of JSON objects. It only finds where each one ends: the decoder notices invalid JSON.

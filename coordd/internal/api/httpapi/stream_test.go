@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -62,7 +61,7 @@ func openDuplex(t *testing.T, path string) *duplex {
 	s := grpcserver.New(grpcserver.Config{Logger: slog.New(slog.DiscardHandler), MaxUnsent: 1 << 20})
 	pb.RegisterLeaseServer(s, answering{})
 	pb.RegisterWatchServer(s, answering{})
-	h := boundJSON(JSONBytes, newGateway(s.InProcess(nil, nil), testRequestBytes, testParts), func(context.Context) string { return "" })
+	h := testLimits(JSONBytes).bound(newGateway(s.InProcess(nil, nil), testRequestBytes, testParts))
 	from, to := io.Pipe()
 	d := &duplex{ResponseRecorder: httptest.NewRecorder(), body: to}
 	d.deadline = time.AfterFunc(1000*time.Hour, func() { to.CloseWithError(os.ErrDeadlineExceeded) })
@@ -107,6 +106,8 @@ func TestMessageBeyondALimitEndsItsStream(t *testing.T) {
 		"white space":      {strings.Repeat(" ", 2*testRequestBytes+1), "request is too large"},
 		"many objects":     {`{"x":[` + strings.Repeat("{},", testParts), "too many objects"},
 		"an endless array": {`[` + strings.Repeat("{},", testParts+1), "too many objects"},
+		"not JSON":         {`nonsense`, "invalid message"},
+		"a wrong field":    {`{"create_request":{"key":"!!"}}`, "invalid message"},
 		"slow":             {`{"x":`, "incomplete after 30s"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

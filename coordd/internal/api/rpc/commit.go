@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -34,6 +35,9 @@ func (s *Server) replicate(o *operation) (response proto.Message, err error) {
 			return nil, err
 		}
 		response, err = s.Node.ProposeTimed(o.ctx, command, TimesOf(o.ctx))
+		if pending, ok := response.(*kvcore.Pending); ok {
+			return load(o.ctx, o.request, pending)
+		}
 		if !s.isOutdated(o, err) {
 			return response, err
 		}

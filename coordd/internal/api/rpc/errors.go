@@ -37,6 +37,7 @@ var wireErrors = []struct{ inside, wire error }{
 	{kvcore.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{kvcore.ErrTooManyLimits, status.Error(codes.ResourceExhausted, "coordd: 10000 prefixes have a limit already; end some of them")},
 	{kvcore.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
+	{kvcore.ErrResponseLost, status.Error(codes.Internal, "coordd: the request has succeeded, but its large answer was compacted before it could be sent")},
 	{kvcore.ErrClosed, rpctypes.ErrGRPCStopped},
 
 	{kvcore.ErrMemberExists, rpctypes.ErrGRPCMemberExist},

@@ -138,7 +138,10 @@ func (c *fastCall) Answer(r kvcore.Result, times *raftnode.Timings) {
 func (c *fastCall) Flush() { c.client.Flush() }
 
 func (c *fastCall) proceedAfter() {
+	pending, isPending := c.outcome.Response.(*kvcore.Pending)
 	switch r := c.outcome; {
+	case isPending:
+		c.answerLarge(pending)
 	case r.Err == nil && r.Response == nil: // a read index
 		c.op.current = true
 		c.proceed()
@@ -152,6 +155,19 @@ func (c *fastCall) proceedAfter() {
 	}
 }
 
+// answerLarge answers a write that has read much, in a goroutine.
+func (c *fastCall) answerLarge(pending *kvcore.Pending) {
+	c.client.Run(func(ctx context.Context) (any, error) {
+		response, err := load(scope{call: &c.unaryCall}.in(ctx), c.request, pending)
+		if err == nil {
+			c.server.fill(response.(HeaderResponse).GetHeader())
+		}
+		err = WireError(err)
+		c.end(ctx, err)
+		return response, err
+	})
+}
+
 // read reads one key.
 func (c *fastCall) read() {
 	s := c.server
@@ -160,10 +176,11 @@ func (c *fastCall) read() {
 		c.wait()
 		return
 	}
-	response, err := s.ReadRange(c.client, c.request.(*pb.RangeRequest), kvcore.ReadOptions{})
-	if err == nil {
-		err = reserve(&c.client.Reply, response, 0)
-	}
+	var response *pb.RangeResponse
+	err := c.readWithinBudget(&c.client.Reply, func(options kvcore.ReadOptions) (_ proto.Message, err error) {
+		response, err = s.ReadRange(c.client, c.request.(*pb.RangeRequest), options)
+		return response, err
+	})
 	s.cold.note(began, time.Now())
 	switch {
 	case errors.Is(err, grpcserver.ErrNoMemory):

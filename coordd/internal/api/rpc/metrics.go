@@ -98,6 +98,7 @@ func (s collector) collectLoad(out samples) {
 	reads, writes, refusedBehind := s.Admission.Stats()
 	const refused = `Total number of key-value requests refused with "too many requests".`
 	out.counter("coordd_requests_refused_total", refused, refusedBehind, "reason", "apply behind")
+	out.counter("coordd_requests_refused_total", refused, s.RefusedForMemory.Load()+s.Node.RefusedProposals(), "reason", "memory")
 	for kind, g := range map[string]admission.Stats{"reads": reads, "writes": writes} {
 		out.counter("coordd_requests_refused_total", refused, g.Refused, "reason", kind)
 		out.gauge("coordd_requests_under_way", "Number of key-value requests in flight.", float64(g.InFlight), "kind", kind)

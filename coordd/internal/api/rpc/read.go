@@ -49,8 +49,7 @@ func (s *Server) ReadRange(ctx context.Context, r *pb.RangeRequest, options kvco
 
 // Query is Server.Read for a response that may be large. That reserves memory until the client has received it. If no
 // memory is free, because clients have not read earlier responses, the call waits for memory and then reads again. A
-// waiting call holds no permit of the limiter, but counts toward its user's share. Reads in a transaction that writes are not
-// bounded: they run when the log is applied.
+// waiting call holds no permit of the limiter, but counts toward its user's share.
 func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, serializable bool, read func(kvcore.ReadOptions) (R, error)) (response R, err error) {
 	attempt := func(options kvcore.ReadOptions) (proto.Message, error) {
 		err := s.Read(ctx, r, serializable, func() (err error) {
@@ -78,6 +77,25 @@ func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 	c.Release(false)
 	err = reply.InTurn(ctx, func() error { return c.readWithinBudget(reply, attempt) })
 	return response, err
+}
+
+// load completes the response to a write, as Query does for a read. The write has succeeded, so no limit may refuse the call
+// now: it keeps its permit while it waits for memory.
+func load(ctx context.Context, r proto.Message, pending *kvcore.Pending) (proto.Message, error) {
+	c := scopeOf(ctx).call
+	if c == nil || c.request != r {
+		return pending.Load(kvcore.ReadOptions{})
+	}
+	reply := grpcserver.ReplyOf(ctx)
+	attempt := func() error { return c.readWithinBudget(reply, pending.Load) }
+	err := attempt()
+	if errors.Is(err, grpcserver.ErrNoMemory) {
+		err = reply.InTurn(ctx, attempt)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return pending.Message, nil
 }
 
 // readWithinBudget reserves memory for the response while it reads. A read of many keys produces

@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
@@ -124,6 +125,8 @@ type Server struct {
 	Stopping  context.Context // ends when Stop begins
 	// CheckEncoded may refuse a request before it is decoded into a message. A service sets it before Start.
 	CheckEncoded func(request []byte, into any) error
+	// RefusedForMemory counts the requests that were refused because the buffers for uploads or for JSON were full.
+	RefusedForMemory atomic.Uint64
 
 	methods      map[string]*method // by full name; immutable
 	clients      clientVersions
@@ -154,6 +157,10 @@ func New(cfg Config) *Server {
 	c := cfg.Connections
 	c.Unary, c.Stream, c.Check, c.ClientID = s.unary, s.stream, s.checkParts, s.ClientID
 	c.MaxRequestBytes, c.MaxHeaderBytes, c.Logger = cfg.MaxRequestBytes+overheadBytes, headerBytes, cfg.Logger
+	c.Overloaded = func() error {
+		s.RefusedForMemory.Add(1)
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
 	s.GRPC = grpcserver.New(c)
 	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
 	return s

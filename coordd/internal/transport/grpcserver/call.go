@@ -172,7 +172,11 @@ func (call *Call) receive(data []byte, ended bool) {
 	}
 	part := len(data)
 	if len(call.body) > 0 || !ended {
-		call.body = append(call.body, data...)
+		if !call.countBuffer(part) {
+			call.refuse(http.StatusOK, call.server.Overloaded())
+			return
+		}
+		call.body = appendPart(call.body, data)
 		data = call.body
 	}
 	message, rest, err := call.next(data)
@@ -233,7 +237,7 @@ func (call *Call) next(data []byte) (message, rest []byte, err error) {
 func (call *Call) serve(message []byte) {
 	s, owned := call.server, len(call.body) > 0
 	if owned {
-		call.collect(nil, 0)
+		defer call.collect(nil, 0) // the request counts while a fast handler copies it
 	}
 	if call.method.unary != nil { // a stream counts each message when its handler receives it
 		s.Received.Add(uint64(len(message)))

@@ -218,23 +218,18 @@ func TestResetCallsCount(t *testing.T) {
 	}
 	for id := uint32(9); ; id += 2 { // the server notices a moment later that the handlers have returned
 		a := w.unary(id, &grpc_testing.SimpleRequest{})
-		select {
-		case <-began:
-			release <- struct{}{}
-			if got := w.finish(a).status(); got != "0" {
-				t.Errorf("after the handlers had returned, a call ended with status %s, want 0", got)
-			}
-			return
-		default:
-		}
-		w.WritePing(false, [8]byte{})
 		seen := len(w.pongs)
-		w.await("a refusal or a ping", func() bool { return a.done() || len(w.pongs) > seen })
-		if !a.done() {
-			<-began
-			release <- struct{}{}
-			return
+		w.WritePing(false, [8]byte{}) // a refusal arrives before the answer to this
+		w.await("the answer to a ping", func() bool { return len(w.pongs) > seen })
+		if a.done() {
+			continue
 		}
+		<-began
+		release <- struct{}{}
+		if got := w.finish(a).status(); got != "0" {
+			t.Errorf("after the handlers had returned, a call ended with status %s, want 0", got)
+		}
+		return
 	}
 }
 

@@ -50,7 +50,7 @@ func (p inProcess) begin(ctx context.Context, name string) (baseStream, error) {
 }
 
 func (p inProcess) end(h baseStream) {
-	h.release()
+	h.Release()
 	p.server.end(nil)
 }
 
@@ -101,7 +101,7 @@ func (p inProcess) NewStream(caller context.Context, desc *grpc.StreamDesc, name
 	if err != nil {
 		return nil, err
 	}
-	server := &serverEnd{baseStream: h, requests: make(chan any), responses: make(chan any), closed: make(chan struct{})}
+	server := &serverEnd{baseStream: h, requests: make(chan any), responses: make(chan outbound), closed: make(chan struct{})}
 	var end context.CancelCauseFunc
 	server.ctx, end = context.WithCancelCause(h.ctx)
 	go func() {
@@ -121,6 +121,7 @@ type clientEnd struct {
 	caller    context.Context
 	sendsOne  bool // SendMsg returns no io.EOF, because generated code gets the error from RecvMsg
 	closeOnce sync.Once
+	forwarded func() // releases the memory of the last message; nil: it has none
 }
 
 func (c *clientEnd) Context() context.Context     { return c.server.ctx }
@@ -144,10 +145,20 @@ func (c *clientEnd) SendMsg(m any) error {
 	return io.EOF // RecvMsg returns the reason
 }
 
+// RecvMsg counts the memory of a message until the next RecvMsg: by then, the caller has forwarded the message.
 func (c *clientEnd) RecvMsg(into any) error {
+	if c.forwarded != nil {
+		c.forwarded()
+		c.forwarded = nil
+	}
 	select {
 	case m := <-c.server.responses:
-		share(into, m)
+		if m.memory != nil {
+			release := sync.OnceFunc(m.memory.release)
+			stop := context.AfterFunc(c.server.ctx, release)
+			c.forwarded = func() { stop(); release() }
+		}
+		share(into, m.message)
 		return nil
 	case <-c.server.ctx.Done():
 		if err := c.caller.Err(); err != nil {
@@ -161,18 +172,24 @@ func (c *clientEnd) RecvMsg(into any) error {
 // returned; its cause is io.EOF or the handler's error.
 type serverEnd struct {
 	baseStream
-	requests, responses chan any
-	closed              chan struct{} // closed when the client has sent its last message
+	requests  chan any
+	responses chan outbound
+	closed    chan struct{} // closed when the client has sent its last message
 }
 
-// SendMsg counts the memory of a message until the next SendMsg: by then, the caller has forwarded the message.
+// outbound is a response with its memory, which the receiver releases.
+type outbound struct {
+	message any
+	memory  *reservation // nil: not counted
+}
+
 func (s *serverEnd) SendMsg(m any) error {
-	s.release()
 	if err := s.take(s.ctx, proto.Size(m.(proto.Message))); err != nil {
 		return statusError(err)
 	}
 	select {
-	case s.responses <- m:
+	case s.responses <- outbound{m, s.reserved}:
+		s.reserved = nil
 		return nil
 	case <-s.ctx.Done():
 		return statusError(s.ctx.Err())

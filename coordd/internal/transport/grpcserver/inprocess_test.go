@@ -146,3 +146,33 @@ func TestInProcessCancel(t *testing.T) {
 		close(release)
 	})
 }
+
+// A watch may be silent for hours after a large event. It must not keep the memory of all clients meanwhile.
+func TestInProcessStreamReleasesItsLastMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 20
+		s, c := inside(t, scripted{output: func(_ *grpc_testing.StreamingOutputCallRequest, s grpc.ServerStreamingServer[grpc_testing.StreamingOutputCallResponse]) error {
+			err := s.Send(&grpc_testing.StreamingOutputCallResponse{Payload: payload(size)})
+			<-s.Context().Done()
+			return err
+		}})
+		for name, next := range map[string]func(recv, cancel func()){
+			"waits for more": func(recv, _ func()) { go recv() },
+			"leaves":         func(_, cancel func()) { cancel() },
+		} {
+			ctx, cancel := context.WithCancel(t.Context())
+			stream, err := c.StreamingOutputCall(ctx, &grpc_testing.StreamingOutputCallRequest{})
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			if synctest.Wait(); err != nil || s.Unsent() < size {
+				t.Fatalf("%d bytes count while the message is forwarded; error %v", s.Unsent(), err)
+			}
+			next(func() { _, _ = stream.Recv() }, cancel)
+			if synctest.Wait(); s.Unsent() != 0 {
+				t.Errorf("%d bytes count for a caller that %s", s.Unsent(), name)
+			}
+			cancel()
+		}
+	})
+}

@@ -52,6 +52,7 @@ type reservation struct {
 	conn     *conn  // nil for a call in this process
 	clientID string // "" for requests, and for small responses that share a write
 	bytes    int
+	sending  bool // set when sending begins; only then can the client be too slow
 	since    time.Time
 	written  int64 // bytes written to the connection before
 	at       *list.Element
@@ -99,7 +100,23 @@ func (r *memoryBudget) prepare(to *conn, clientID string) *reservation {
 func (h *reservation) force(bytes int) *reservation {
 	h.budget.mu.Lock()
 	defer h.budget.mu.Unlock()
+	h.sending = true
 	return h.grow(bytes)
+}
+
+// beginSending counts at least the size of a message, even beyond the bound. The client's time to read it starts now: it is
+// not to blame for an earlier wait.
+func (h *reservation) beginSending(size int) *reservation {
+	r := h.budget
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h.at == nil && !r.admits(h.clientID, size) { // the answer to a write cannot wait, but it needs memory too
+		r.disconnectSlow()
+	}
+	h.grow(max(size-h.bytes, 0))
+	h.sending, h.since, h.written = true, time.Now(), h.conn.written.Load()
+	r.all.MoveToBack(h.at)
+	return h
 }
 
 // grow counts more bytes. The caller holds budget.mu.
@@ -178,7 +195,7 @@ func (r *memoryBudget) disconnectSlow() {
 			break // the rest is newer
 		}
 		late := age >= readTimeout+time.Duration(h.bytes/readRate)*time.Second
-		if h.conn != nil && (late || h.conn.written.Load()-h.written < int64(age.Seconds()*readRate)) {
+		if h.sending && (late || h.conn.written.Load()-h.written < int64(age.Seconds()*readRate)) {
 			h.conn.disconnect()
 		}
 	}

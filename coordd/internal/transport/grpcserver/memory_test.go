@@ -16,40 +16,86 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// upload is a call whose request is sent in parts.
+type upload struct {
+	*wire
+	rest []byte
+}
+
+// uploadBytes is the size of an upload. Two of them fit into the memory of uploadConfig, but three do not.
+const uploadBytes = 380_000
+
+func uploadConfig() Config {
+	cfg := testConfig()
+	cfg.MaxPartialRequests = 1 << 20
+	return cfg
+}
+
+// beginUpload sends all of a request but its end, unless the server answers before that.
+func beginUpload(w *wire) upload {
+	const part = 10_000
+	begun(w)
+	u, a := upload{w, message(&grpc_testing.SimpleRequest{Payload: payload(uploadBytes)})}, w.responseFrames[1]
+	for len(u.rest) > part {
+		if w.await("a larger window", func() bool { return min(w.window, a.window) >= part || a.done() }); a.done() {
+			break
+		}
+		w.WriteData(1, false, u.rest[:part])
+		u.rest, w.window, a.window = u.rest[part:], w.window-part, a.window-part
+	}
+	synctest.Wait()
+	return u
+}
+
+// end sends the rest, and returns the status of the call.
+func (u upload) end() string {
+	u.WriteData(1, true, u.rest)
+	return u.finish(u.responseFrames[1]).status()
+}
+
 // TestUnfinishedRequests checks that the server disconnects the client that has stalled longest when unfinished
 // requests exceed the limit. It must still serve the others.
 func TestUnfinishedRequests(t *testing.T) {
-	cfg := testConfig()
-	cfg.MaxPartialRequests = 1 << 20
-	s, address := listen(t, cfg, echo{})
-	const part = 400_000
-	request := message(&grpc_testing.SimpleRequest{Payload: payload(part + 100)})
-	begin := func() *wire {
-		w := dial(t, address)
-		begun(w)
-		for sent := 0; sent < part; sent += 10_000 {
-			w.await("a larger window", func() bool { return min(w.window, w.responseFrames[1].window) >= 10_000 })
-			w.WriteData(1, false, request[sent:sent+10_000])
-			w.window, w.responseFrames[1].window = w.window-10_000, w.responseFrames[1].window-10_000
+	synctest.Test(t, func(t *testing.T) {
+		s, l := listenInMemory(t, uploadConfig(), echo{})
+		stalled := beginUpload(l.wire(t))
+		time.Sleep(stallTime)
+		second, third := beginUpload(l.wire(t)), beginUpload(l.wire(t))
+		for stalled.read() == nil {
 		}
-		return w
-	}
-	stalled := begin()
-	for s.PartialRequestBytes() < part { // ensures that this client is the first
-		runtime.Gosched()
-	}
-	second, third := begin(), begin()
-	for stalled.read() == nil {
-	}
-	for _, w := range []*wire{second, third} {
-		w.WriteData(1, true, request[part:])
-		if got := w.finish(w.responseFrames[1]).status(); got != "0" {
-			t.Errorf("a call of another client ended with status %s, want 0", got)
+		for _, u := range []upload{second, third} {
+			if got := u.end(); got != "0" {
+				t.Errorf("a call of another client ended with status %s, want 0", got)
+			}
 		}
-	}
-	for s.PartialRequestBytes() > 0 {
-		runtime.Gosched()
-	}
+		if synctest.Wait(); s.PartialRequestBytes() != 0 {
+			t.Errorf("%d bytes are still counted", s.PartialRequestBytes())
+		}
+	})
+}
+
+// TestBurstOfUploads checks that a call for which there is no memory is refused, and that no connection ends for it.
+func TestBurstOfUploads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, l := listenInMemory(t, uploadConfig(), echo{})
+		begun(l.wire(t)) // has stalled, but its end would free little
+		time.Sleep(stallTime)
+		first, second, third := beginUpload(l.wire(t)), beginUpload(l.wire(t)), beginUpload(l.wire(t))
+		if got := third.finish(third.responseFrames[1]).status(); got != "8" {
+			t.Errorf("the call without memory ended with status %s, want 8", got)
+		}
+		if got := third.finish(third.unary(3, &grpc_testing.SimpleRequest{})).status(); got != "0" {
+			t.Errorf("the next call on its connection ended with status %s, want 0", got)
+		}
+		for _, u := range []upload{first, second} {
+			if got := u.end(); got != "0" {
+				t.Errorf("an earlier call ended with status %s, want 0", got)
+			}
+		}
+		if synctest.Wait(); s.PartialRequestBytes() != callBytes {
+			t.Errorf("%d bytes are counted, want only the stalled call", s.PartialRequestBytes())
+		}
+	})
 }
 
 // TestMessagesThatWait checks that messages count while they wait for their handler, even empty ones.
@@ -223,6 +269,83 @@ func TestLongDownload(t *testing.T) {
 			t.Errorf("the download ended with status %q", got)
 		}
 	})
+}
+
+// download starts a call, and reads its response at a rate in bytes per second. The channel gets its status.
+func download(w *wire, method string, request []byte, rate int) <-chan string {
+	w.await("the server's settings", func() bool { return w.initial > firstWindowBytes }) // later, it only reads
+	w.WriteWindowUpdate(0, 1<<30)
+	a := w.open(1, false, fieldsOfCall(method)...)
+	w.WriteWindowUpdate(1, 1<<30)
+	w.WriteData(1, true, request)
+	synctest.Wait()
+	done := make(chan string, 1)
+	go func() {
+		for w.lazy = true; !a.done() && w.read() == nil; {
+			time.Sleep(time.Second * frameBytes / time.Duration(rate))
+		}
+		done <- a.status()
+	}()
+	return done
+}
+
+// TestOnlyHarmfulClientsAreDisconnected checks clients that take longer than readTimeout, but keep nobody from memory by
+// their own fault.
+func TestOnlyHarmfulClientsAreDisconnected(t *testing.T) {
+	const bound = 8 << 20
+	type call struct {
+		method     string
+		size, rate int
+	}
+	for name, calls := range map[string][]call{
+		"slow but alone":                   {{"UnaryCall", bound + 1, readRate * 3 / 4}},
+		"waiting for an earlier call":      {{"UnaryCall", bound - 1<<20, 2 * readRate}, {"UnaryCall", bound / 2, 8 * readRate}},
+		"larger than what it has reserved": {{"StreamingOutputCall", bound, 2 * readRate}, {"UnaryCall", bound / 2, 8 * readRate}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := testConfig()
+			cfg.MaxUnsent = bound
+			_, l := listenInMemory(t, cfg, scripted{unary: large, output: func(_ *grpc_testing.StreamingOutputCallRequest, s grpc.ServerStreamingServer[grpc_testing.StreamingOutputCallResponse]) error {
+				return errors.Join(ReplyOf(s.Context()).Reserve(smallBytes), s.Send(&grpc_testing.StreamingOutputCallResponse{Payload: payload(bound)}))
+			}})
+			var ends []<-chan string
+			for _, c := range calls {
+				ends = append(ends, download(l.wire(t), c.method, message(&grpc_testing.SimpleRequest{ResponseSize: int32(c.size)}), c.rate))
+			}
+			for i, end := range ends {
+				if got := <-end; got != "0" {
+					t.Errorf("%s: call %d ended with status %q, want 0", name, i, got)
+				}
+			}
+		})
+	}
+}
+
+// TestPartlyReservedMessages checks that a message counts in full, and that a small reservation does not let it pass the bound.
+func TestPartlyReservedMessages(t *testing.T) {
+	const size, streams = 1 << 20, 6
+	for reserved, sent := range map[int]int{size * 3 / 4: 1, smallBytes: streams} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := testConfig()
+			cfg.MaxUnsent = 2 * size
+			s, l := listenInMemory(t, cfg, scripted{output: func(_ *grpc_testing.StreamingOutputCallRequest, s grpc.ServerStreamingServer[grpc_testing.StreamingOutputCallResponse]) error {
+				if err := ReplyOf(s.Context()).Reserve(reserved); err != nil {
+					return err
+				}
+				time.Sleep(time.Second) // until all have reserved
+				return s.Send(&grpc_testing.StreamingOutputCallResponse{Payload: payload(size)})
+			}})
+			for range sent {
+				w := l.wire(t)
+				w.open(1, false, fieldsOfCall("StreamingOutputCall")...)
+				w.WriteData(1, true, prefixed(0, nil))
+			}
+			time.Sleep(2 * time.Second)
+			if got := s.Unsent(); got < size || got > cfg.MaxUnsent*3/2 {
+				t.Errorf("%d streams that reserved %d bytes each count %d, want 1 to 3 MiB", sent, reserved, got)
+			}
+		})
+	}
 }
 
 // TestStreamsShareMemory checks that only as many streams send large messages as the released memory allows.

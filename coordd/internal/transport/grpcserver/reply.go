@@ -94,11 +94,12 @@ func (m *Reply) memory() *reservation {
 	return m.server.responses.prepare(m.call.conn, m.client)
 }
 
-// take waits for memory for a message of a stream. Small messages need none.
+// take waits for memory for a message of a stream. Small messages need none, nor do those for which most is reserved.
 func (m *Reply) take(ctx context.Context, bytes int) error {
-	if bytes < smallBytes || m.reserved != nil {
+	if bytes < smallBytes || m.reserved != nil && m.reserved.bytes >= bytes/2 {
 		return nil
 	}
+	m.Release()
 	r, h := m.server.responses, m.memory()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,13 +110,14 @@ func (m *Reply) take(ctx context.Context, bytes int) error {
 	return err
 }
 
-func (m *Reply) release() {
+// Release ends a reservation. Only a stream needs it: that may send no message after all, or a small one.
+func (m *Reply) Release() {
 	m.reserved.release()
 	m.reserved = nil
 }
 
-// Reserve counts memory for a part of the response to a unary call, until the client has the response. It does not
-// wait: if there is no memory, it returns ErrNoMemory.
+// Reserve counts memory for a part of the next response, until the client has that. It does not wait:
+// if there is no memory, it returns ErrNoMemory.
 func (m *Reply) Reserve(bytes int) error {
 	r, h := m.server.responses, m.memory()
 	r.mu.Lock()
@@ -131,7 +133,7 @@ func (m *Reply) Reserve(bytes int) error {
 // exceed the bound. The turn ends when the memory is within the bound again. Only one call per connection competes with
 // other connections, and only one of a client with other clients, so that many calls do not delay the others.
 func (m *Reply) InTurn(ctx context.Context, respond func() error) error {
-	m.release()
+	m.Release()
 	r, clientID := m.server.responses, m.memory().clientID
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -46,7 +46,7 @@ func (call *Call) respondNow(response proto.Message, err error) bool {
 		err = call.queueMessage(response, size)
 	}
 	call.end(http.StatusOK, err)
-	call.release()
+	call.Release()
 	return true
 }
 
@@ -88,7 +88,7 @@ func encodingError(err error) error {
 
 // respondSlowly sends the response as fast as the client reads, until the deadline.
 func (call *Call) respondSlowly(response proto.Message) {
-	defer call.release()
+	defer call.Release()
 	ctx, cancel := call.withDeadline(call)
 	defer cancel()
 	call.endAndFlush(call.send(ctx, response))
@@ -122,9 +122,7 @@ func (call *Call) send(ctx context.Context, m proto.Message) error {
 	if err != nil {
 		return encodingError(err)
 	}
-	if call.reserved == nil {
-		call.reserved = call.memory().force(size)
-	}
+	call.reserved = call.memory().beginSending(size)
 	call.server.Sent.Add(uint64(size))
 	return call.write(ctx, head, list)
 }

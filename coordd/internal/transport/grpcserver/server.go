@@ -24,6 +24,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 )
 
 // Config configures a Server. Logger and the limits in bytes are required.
@@ -34,6 +38,8 @@ type Config struct {
 	ClientID func(context.Context) string         // returns the name of the client that makes a call; nil: all have one
 	HTTP     http.Handler                         // serves requests that are not gRPC calls; nil: refuse them. Set it before Serve
 	Unknown  func(method string) error            // returns the error for a method that is not registered; nil: Unimplemented
+	// Overloaded returns the error for a request that MaxPartialRequests has no room for. nil: ResourceExhausted.
+	Overloaded func() error
 
 	MaxRequestBytes    int    // limit for one message
 	MaxHeaderBytes     uint32 // limit for the headers of one request
@@ -56,7 +62,8 @@ type Server struct {
 	services            []string
 	methods             map[string]*method // by full name
 	responses, requests *memoryBudget
-	window              int // of a stream, in bytes
+	window              int                   // of a stream, in bytes
+	disconnections      clientconn.LogLimiter // of the log
 
 	mu        sync.Mutex // guards all below
 	stopped   bool
@@ -67,6 +74,9 @@ type Server struct {
 
 // New returns a server without services. Register all services before Serve and InProcess.
 func New(cfg Config) *Server {
+	if cfg.Overloaded == nil {
+		cfg.Overloaded = func() error { return status.Error(codes.ResourceExhausted, "grpc: no memory for the request") }
+	}
 	return &Server{
 		Config:    cfg,
 		methods:   map[string]*method{},

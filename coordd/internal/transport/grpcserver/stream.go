@@ -95,7 +95,7 @@ func (st *stream) receive(data []byte, ended bool) {
 	}
 	known := len(call.body) // bytes of data whose window the client already has back
 	if known > 0 {
-		data = append(call.body, data...)
+		data = appendPart(call.body, data)
 	}
 	for {
 		message, rest, err := call.next(data)
@@ -210,7 +210,7 @@ func (st *stream) SendMsg(m any) error {
 		if err = call.take(st.ctx, size); err == nil {
 			err = call.send(st.ctx, message)
 		}
-		call.release()
+		call.Release()
 	}
 	if err != nil {
 		return statusError(err)
