@@ -165,7 +165,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is overloaded and refuses requests"
-          action: Reduce the load, or use a faster disk or CPU.
+          action: Reduce the load, or use a faster disk or CPU. For the reason "memory", raise the memory limit.
       - alert: CoorddSlowRequests
         expr: rate(coordd_slow_requests_total[5m]) > 0
         for: 15m
