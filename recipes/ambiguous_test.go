@@ -323,6 +323,35 @@ func TestAttachedSessionsHaveEtcdsLayoutOnly(t *testing.T) {
 	}
 }
 
+// A waiter of etcd's lock service may learn of its loss while it reads the queue. Its error must say so.
+func TestAttachedWaiterLosesItsPlaceDuringARead(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	name, lease := f.ownName(), openSession(t, f.client, 60).Lease()
+	attached := AttachSession(t.Context(), f.client, lease)
+	defer attached.Close()
+	held := f.lock(f.inBoth(f.session, name, true))
+	reading := make(chan struct{})
+	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+		if isEnqueue(req) || len(req.Success) == 0 || req.Success[0].GetRequestRange().GetRangeEnd() == nil {
+			return send(ctx)
+		}
+		close(reading)
+		<-ctx.Done()
+		return status.FromContextError(ctx.Err()).Err()
+	})
+	waiting := f.lockLater(t.Context(), f.inBoth(attached, name, true))
+	f.awaitKeys(name+"/", 2)
+	f.unlock(held)
+	<-reading
+	if _, err := f.client.Revoke(t.Context(), lease); err != nil {
+		t.Fatal(err)
+	}
+	if err := (<-waiting).err; !errors.Is(err, ErrLost) {
+		t.Errorf("Lock returned %v, want ErrLost", err)
+	}
+}
+
 // Permanent errors must not be retried until ctx ends.
 func TestTooLargeIsNotRetried(t *testing.T) {
 	f := newFixture(t)

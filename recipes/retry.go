@@ -40,7 +40,11 @@ const (
 // safe to repeat.
 func (s *Session) retry(ctx context.Context, op func(context.Context) error) error {
 	if s.attached {
-		return op(ctx)
+		err := op(ctx)
+		if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+			return context.Cause(ctx) // such as the loss of the entry
+		}
+		return err
 	}
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := s.try(ctx, op)
