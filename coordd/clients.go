@@ -66,7 +66,7 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 	c.http = httpapi.NewServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), r.Logger)
 	c.probes = httpapi.NewServer(httpapi.ProbesOnly(handler), r.Logger)
 	if len(cfg.ListenClientHTTPURLs) == 0 {
-		c.rpc.GRPC.HTTP = c.http.Handler
+		c.rpc.GRPC.HTTP, c.rpc.GRPC.IsStream = c.http.Handler, httpapi.IsStream
 	}
 	for _, l := range p.clients {
 		c.splitters = append(c.splitters, p.serve(l, p.security.client, limiter, c.rpc.GRPC.Serve, c.http.Serve))

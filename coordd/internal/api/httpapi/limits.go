@@ -70,7 +70,7 @@ func boundBody(next http.Handler, limit int64, maxParts int) http.Handler {
 		if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
 			r.URL.Path = "/v3/" + rest
 		}
-		if isStream(r) {
+		if IsStream(r) {
 			serveStream(next, w, r, limit, maxParts)
 			return
 		}

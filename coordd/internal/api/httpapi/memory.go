@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -43,7 +44,7 @@ var (
 // jsonLimits are the limits of each API that speaks JSON.
 type jsonLimits struct {
 	memory     int                          // JSONBytes, or less
-	maxBody    int                          // how much of a body without a declared size is counted
+	maxBody    int                          // the largest body that a handler accepts
 	refused    *atomic.Uint64               // counts the calls for which there is no memory
 	clientIDOf func(context.Context) string // rpc.Server.ClientID
 }
@@ -53,7 +54,7 @@ func (l jsonLimits) bound(next http.Handler) http.Handler {
 	bodies, reads, writes := l.newBudget(), l.newBudget(), l.newBudget()
 	return boundCalls(JSONCallsOfUser, JSONCalls, l.clientIDOf, func(w http.ResponseWriter, r *http.Request, clientID string) {
 		clientID = cmp.Or(clientID, "local")
-		if r.ContentLength != 0 && !isStream(r) { // a stream has no deadline, and is read message by message
+		if r.ContentLength != 0 && !IsStream(r) { // a stream has no deadline, and is read message by message
 			// Change a copy. net/http needs its own body to let a client that still sends read a refusal.
 			r = r.WithContext(r.Context())
 			control := http.NewResponseController(w)
@@ -62,6 +63,7 @@ func (l jsonLimits) bound(next http.Handler) http.Handler {
 			body := share{budget: bodies, clientID: clientID}
 			defer body.release()
 			if !l.countBody(r, &body) {
+				body.release()
 				l.refused.Add(1)
 				_, _ = io.CopyN(io.Discard, r.Body, int64(max(l.memory, l.maxBody))) // many clients read no answer before they have sent everything
 				writeStatus(w, http.StatusTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests)
@@ -81,21 +83,33 @@ func (l jsonLimits) newBudget() *clientconn.ClientLimiter[string] {
 	return &clientconn.ClientLimiter[string]{Total: l.memory}
 }
 
-// countBody takes the memory for a body, and reports whether there is some. If the client has declared no size, it reads
-// the body ahead.
+// countBody takes the memory for a body, and reports whether there is some.
 func (l jsonLimits) countBody(r *http.Request, memory *share) bool {
-	if r.ContentLength > 0 || takesMessages(r) {
-		return r.ContentLength < countedJSON || memory.take(int(min(r.ContentLength, int64(l.memory))))
+	switch {
+	case r.ContentLength >= countedJSON && !memory.take(int(min(r.ContentLength, int64(l.memory)))):
+		return false
+	case takesMessages(r), r.ContentLength > int64(l.maxBody): // the handler needs no complete body
+		return true
+	case r.ContentLength > 0 && r.ProtoMajor < 2:
+		return true
 	}
+	return l.readAhead(r, memory)
+}
+
+// readAhead reads a body before its handler does, which would call it invalid if memory ran out halfway. That can happen if
+// the client has declared no size, and over HTTP/2. It reports whether there is memory for all of it.
+func (l jsonLimits) readAhead(r *http.Request, memory *share) bool {
 	var pieces net.Buffers
 	for range l.maxBody/countedJSON + 1 {
 		piece, err := io.ReadAll(io.LimitReader(r.Body, countedJSON))
+		if errors.Is(err, grpcserver.ErrBodyRefused) {
+			return false
+		}
 		pieces = append(pieces, piece)
 		if err != nil || len(piece) < countedJSON { // the next read gets the error again
 			break
 		}
-		if !memory.take(countedJSON) {
-			memory.release()
+		if r.ContentLength < 0 && !memory.take(countedJSON) {
 			return false
 		}
 	}

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 
+	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
@@ -62,6 +64,20 @@ func TestLargeBodiesAreBounded(t *testing.T) {
 		}
 		if n := limits.refused.Load(); n != 3 {
 			t.Errorf("declared %t: %d refusals are counted, want 3", declared, n)
+		}
+	}
+}
+
+// If the server has no memory for the rest of a body, the client must learn that it may try again.
+func TestBodyThatTheServerRefuses(t *testing.T) {
+	for _, length := range []int64{-1, 10_000, largeJSON} {
+		limits := testLimits(largeJSON)
+		h := limits.bound(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Errorf("length %d: the handler ran", length) }))
+		body := io.MultiReader(strings.NewReader(`{"key":`), iotest.ErrReader(grpcserver.ErrBodyRefused))
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v3/kv/put", body)
+		r.ProtoMajor, r.ContentLength = 2, length
+		if h.ServeHTTP(w, r); w.Code != http.StatusTooManyRequests || limits.refused.Load() != 1 {
+			t.Errorf("length %d: status %d and %d counted refusals, want 429 and 1", length, w.Code, limits.refused.Load())
 		}
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// isStream reports whether the body of a request is a stream of messages that may last for ever. Over HTTP/1 it is not:
+// IsStream reports whether the body of a request is a stream of messages that may last for ever. Over HTTP/1 it is not:
 // the answer begins after the body.
-func isStream(r *http.Request) bool { return r.ProtoMajor >= 2 && takesMessages(r) }
+func IsStream(r *http.Request) bool { return r.ProtoMajor >= 2 && takesMessages(r) }
 
 // takesMessages reports whether the handler acts on each message of the body when it arrives.
 func takesMessages(r *http.Request) bool {

@@ -2,8 +2,11 @@ package grpcserver
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -28,6 +31,7 @@ func isPlainHTTP(fields []hpack.HeaderField) bool {
 func (call *Call) serveHTTP(fields []hpack.HeaderField) {
 	call.stream = newStream(call)
 	request, err := newRequest(call, fields)
+	call.stream.refusable = err != nil || call.server.IsStream == nil || !call.server.IsStream(request)
 	// The context has nothing of the connection: a handler gets the caller's identity from the request.
 	call.run(context.Background(), func(ctx context.Context) {
 		call.stream.setContext(ctx)
@@ -68,6 +72,25 @@ func newRequest(call *Call, fields []hpack.HeaderField) (r *http.Request, err er
 	}
 	r.URL, err = url.ParseRequestURI(r.RequestURI)
 	return r, err
+}
+
+// ErrBodyRefused is the error of an HTTP request's body that arrives faster than its handler reads, while MaxPartialRequests
+// has no room for it.
+var ErrBodyRefused = errors.New("grpcserver: no memory for the body of the request")
+
+// receiveBody handles a part of an HTTP request's body. ended marks the last part. Only the reader calls it.
+func (st *stream) receiveBody(data []byte, ended bool) {
+	if st.refusable && !st.call.countWaiting(len(data)) {
+		st.broken = true
+		st.interrupt(ErrBodyRefused)
+		return
+	}
+	if len(data) > 0 {
+		st.add(inbound{bytes.Clone(data), len(data)})
+	}
+	if ended {
+		st.interrupt(io.EOF)
+	}
 }
 
 // requestBody is the body of an HTTP request.

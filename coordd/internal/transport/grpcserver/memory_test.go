@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"runtime"
 	"strings"
 	"testing"
@@ -94,6 +95,54 @@ func TestBurstOfUploads(t *testing.T) {
 		}
 		if synctest.Wait(); s.PartialRequestBytes() != callBytes {
 			t.Errorf("%d bytes are counted, want only the stalled call", s.PartialRequestBytes())
+		}
+	})
+}
+
+// TestBurstOfHTTPUploads checks that a body fails if its handler lags and there is no memory, and that no connection ends for
+// it. The body of a stream does not fail.
+func TestBurstOfHTTPUploads(t *testing.T) {
+	const parts, part = 10, 10_000 // the memory has room for seven such bodies and a stream
+	synctest.Test(t, func(t *testing.T) {
+		cfg, proceed := uploadConfig(), make(chan struct{})
+		cfg.IsStream = func(r *http.Request) bool { return r.URL.Path == "/stream" }
+		cfg.HTTP = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			<-proceed
+			switch n, err := io.Copy(io.Discard, r.Body); {
+			case errors.Is(err, ErrBodyRefused):
+				w.WriteHeader(http.StatusTooManyRequests)
+			case err != nil || n != parts*part:
+				t.Errorf("the handler read %d bytes: %v", n, err)
+			}
+		})
+		s, l := listenInMemory(t, cfg, echo{})
+		post := func(path string) *wire {
+			w := l.wire(t)
+			w.await("the server's windows", func() bool { return w.window > firstWindowBytes })
+			w.open(1, false, field(":method", "POST"), field(":scheme", "http"), field(":path", path))
+			for i := range parts {
+				w.WriteData(1, i == parts-1, make([]byte, part))
+			}
+			synctest.Wait()
+			return w
+		}
+		var clients []*wire
+		for range 20 {
+			clients = append(clients, post("/"))
+		}
+		clients = append(clients, post("/stream"))
+		close(proceed)
+		for i, w := range clients {
+			want := "429"
+			if i < 7 || i == 20 {
+				want = "200"
+			}
+			if got := w.finish(w.responseFrames[1]).header.Get(":status"); got != want {
+				t.Errorf("request %d got status %s, want %s", i, got, want)
+			}
+		}
+		if synctest.Wait(); s.PartialRequestBytes() != 0 {
+			t.Errorf("%d bytes are still counted", s.PartialRequestBytes())
 		}
 	})
 }

@@ -48,14 +48,26 @@ func (call *Call) countBuffer(more int) bool {
 	if call.ended { // at its deadline
 		return false
 	}
-	if call.request == nil {
-		call.request = c.server.requests.prepare(c, "")
-	}
-	if !call.request.tryGrow(size - call.building) {
+	if !call.tryCount(size - call.building) {
 		return false
 	}
 	call.building = size
 	return true
+}
+
+// countWaiting counts a part of an HTTP body that will wait for its handler. It returns false if the body must be refused.
+func (call *Call) countWaiting(bytes int) bool {
+	call.conn.mu.Lock()
+	defer call.conn.mu.Unlock()
+	return bytes == 0 || call.waiting+bytes < largeRequest || !call.ended && call.tryCount(bytes)
+}
+
+// tryCount counts more bytes of the call's request, if there is room. The caller holds conn.mu.
+func (call *Call) tryCount(bytes int) bool {
+	if call.request == nil {
+		call.request = call.conn.server.requests.prepare(call.conn, "")
+	}
+	return call.request.tryGrow(bytes)
 }
 
 // tryGrow counts more bytes of a request. It refuses them beyond three quarters of the bound, so that a burst of uploads does
@@ -77,7 +89,7 @@ func (h *reservation) tryGrow(bytes int) bool {
 }
 
 // resize sets the memory of an incomplete request, or of messages that a handler has not received. Above the bound, it
-// disconnects the client whose request has waited longest. Unary calls are refused before that: see tryGrow.
+// disconnects the client whose request has waited longest. Unary calls and HTTP bodies are refused before that: see tryGrow.
 func (h *reservation) resize(bytes int) {
 	r := h.budget
 	r.mu.Lock()
@@ -89,7 +101,7 @@ func (h *reservation) resize(bytes int) {
 	oldest.disconnect()
 	if _, ok := oldest.server.disconnections.Allow(time.Now(), time.Second); ok {
 		oldest.server.Logger.Warn("no memory for more unfinished requests; disconnected the client that has sent for longest",
-			"client", oldest.nc.RemoteAddr(), "limit-bytes", r.bound)
+			"client", oldest.nc.RemoteAddr().String(), "limit-bytes", r.bound)
 	}
 }
 

@@ -40,6 +40,8 @@ type Config struct {
 	Unknown  func(method string) error            // returns the error for a method that is not registered; nil: Unimplemented
 	// Overloaded returns the error for a request that MaxPartialRequests has no room for. nil: ResourceExhausted.
 	Overloaded func() error
+	// IsStream reports whether the body of an HTTP request must not fail with ErrBodyRefused. nil: any may. Set it with HTTP.
+	IsStream func(*http.Request) bool
 
 	MaxRequestBytes    int    // limit for one message
 	MaxHeaderBytes     uint32 // limit for the headers of one request
@@ -127,7 +129,7 @@ func (s *Server) serve(nc net.Conn) {
 	}
 	defer s.end(c)
 	if err := c.run(); err != nil && !errors.Is(err, net.ErrClosed) {
-		s.Logger.Debug("gRPC connection ended", "client", nc.RemoteAddr(), "error", err)
+		s.Logger.Debug("gRPC connection ended", "client", nc.RemoteAddr().String(), "error", err)
 	}
 }
 

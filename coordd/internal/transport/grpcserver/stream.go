@@ -20,7 +20,10 @@ const smallBytes = 4 << 10
 // stream is the server's end of a call whose handler sends or receives several messages.
 type stream struct {
 	baseStream
-	broken bool // the client has sent invalid data; owned by the reader
+
+	// Owned by the reader.
+	broken    bool // data were invalid or refused, so the rest is of no use
+	refusable bool // see ErrBodyRefused
 
 	// call.conn.mu guards all below.
 	messages []inbound // complete, but not yet received by the handler
@@ -81,17 +84,12 @@ func (st *stream) fail(err error) {
 // receive handles a part of the client's messages. ended marks the last part. Only the reader calls it.
 func (st *stream) receive(data []byte, ended bool) {
 	call := st.call
-	if call.method == nil { // the body of an HTTP request has no messages
-		if len(data) > 0 {
-			st.add(inbound{bytes.Clone(data), len(data)})
-		}
-		if ended {
-			st.interrupt(io.EOF)
-		}
+	if st.broken {
 		return
 	}
-	if st.broken {
-		return // the start of the next message is unknown
+	if call.method == nil {
+		st.receiveBody(data, ended)
+		return
 	}
 	known := len(call.body) // bytes of data whose window the client already has back
 	if known > 0 {
