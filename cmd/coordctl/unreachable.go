@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/environment"
 )
 
-const noLeaderAdvice = "the cluster has no leader: most of its members are down or cannot reach each other; `coordctl member list --consistency s` lists them, and `coordctl member plan` says who is missing, or has another secret"
+const noLeaderAdvice = "the server reaches no leader: it is cut off, or most members are down or cannot reach each other; `coordctl member list --consistency s` lists them, and `coordctl member plan` says who is missing, or has another secret"
 
 const adviceTimeout = 500 * time.Millisecond // to ask a server for its leader
 
