@@ -96,6 +96,8 @@ func (t *text) plan(r *coordv1.PlanResponse) {
 		state := "can get a vote"
 		if slices.Contains(r.GetPlan().GetUnreachable(), o.GetId()) {
 			state = "the voters do not reach " + strings.Join(o.GetPeerUrls(), ",")
+		} else if slices.Contains(r.GetPlan().GetQuotaTooSmall(), o.GetId()) {
+			state = "gets no vote: the store needs a larger --quota-backend-bytes"
 		}
 		t.row(label(r, o.GetId(), o.GetName()), "observer", state, o.GetZone())
 	}

@@ -229,7 +229,9 @@ type Observer struct {
 	// secret is absent if the observer has none.
 	Secret *SecretState `protobuf:"bytes,11,opt,name=secret,proto3" json:"secret,omitempty"`
 	// version is as in MemberState.
-	Version       string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
+	Version string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
+	// quota_bytes is the quota that it would have as a member; negative: none. Earlier releases leave it 0.
+	QuotaBytes    int64 `protobuf:"varint,13,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -346,6 +348,13 @@ func (x *Observer) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *Observer) GetQuotaBytes() int64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -1472,7 +1481,9 @@ type VoterPlan struct {
 	// unknown_slots has the holders of reboot slots that may be members, but do not say which.
 	UnknownSlots []string `protobuf:"bytes,4,rep,name=unknown_slots,json=unknownSlots,proto3" json:"unknown_slots,omitempty"`
 	// unreachable has the IDs of the observers that were passed over, because the voters do not reach their peer port.
-	Unreachable   []uint64 `protobuf:"varint,5,rep,packed,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Unreachable []uint64 `protobuf:"varint,5,rep,packed,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// quota_too_small has the IDs of the observers that get no vote, because they would raise the alarm NOSPACE.
+	QuotaTooSmall []uint64 `protobuf:"varint,6,rep,packed,name=quota_too_small,json=quotaTooSmall,proto3" json:"quota_too_small,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1538,6 +1549,13 @@ func (x *VoterPlan) GetUnknownSlots() []string {
 func (x *VoterPlan) GetUnreachable() []uint64 {
 	if x != nil {
 		return x.Unreachable
+	}
+	return nil
+}
+
+func (x *VoterPlan) GetQuotaTooSmall() []uint64 {
+	if x != nil {
+		return x.QuotaTooSmall
 	}
 	return nil
 }
@@ -2516,7 +2534,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
 	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
-	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xd1\x02\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xf2\x02\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2531,7 +2549,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06barred\x18\n" +
 	" \x01(\bR\x06barred\x12-\n" +
 	"\x06secret\x18\v \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x12\x18\n" +
-	"\aversion\x18\f \x01(\tR\aversion\"\xcf\x01\n" +
+	"\aversion\x18\f \x01(\tR\aversion\x12\x1f\n" +
+	"\vquota_bytes\x18\r \x01(\x03R\n" +
+	"quotaBytes\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2623,13 +2643,14 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\aat_risk\x18\x04 \x01(\tR\x06atRisk\x12%\n" +
 	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\x12\x1a\n" +
 	"\brecovery\x18\x06 \x03(\tR\brecovery\x12=\n" +
-	"\x10barred_observers\x18\a \x03(\v2\x12.coord.v1.ObserverR\x0fbarredObservers\"\xb1\x01\n" +
+	"\x10barred_observers\x18\a \x03(\v2\x12.coord.v1.ObserverR\x0fbarredObservers\"\xd9\x01\n" +
 	"\tVoterPlan\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x121\n" +
 	"\amembers\x18\x03 \x03(\v2\x17.coord.v1.PlannedMemberR\amembers\x12#\n" +
 	"\runknown_slots\x18\x04 \x03(\tR\funknownSlots\x12 \n" +
-	"\vunreachable\x18\x05 \x03(\x04R\vunreachable\"\xf3\x01\n" +
+	"\vunreachable\x18\x05 \x03(\x04R\vunreachable\x12&\n" +
+	"\x0fquota_too_small\x18\x06 \x03(\x04R\rquotaTooSmall\"\xf3\x01\n" +
 	"\rPlannedMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +

@@ -46,7 +46,8 @@ type Machine struct {
 	Erased bool
 	// Leaving says that an operator takes the machine out of service.
 	Leaving bool
-	// Barred says that the machine must not get a vote: it was started with --observe, or an operator has added the learner.
+	// Barred says that the machine must not get a vote: it was started with --observe, its quota is too small, or an operator
+	// has added the learner.
 	Barred bool
 	// Unreachable says that the voters could not call this observer when they last tried. It is the last choice.
 	Unreachable bool

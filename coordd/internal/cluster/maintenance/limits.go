@@ -33,7 +33,7 @@ type recentWrites struct {
 // too. The decision does not depend on what other prefixes take. Only the member that gets a write can make it. The members
 // compact at different times, so their histories differ.
 func (q *Quota) CheckHistory(req proto.Message) error {
-	if q.ofMembers() < 0 {
+	if q.AsMember() < 0 {
 		return nil
 	}
 	charges := map[*coordpb.Limit]int64{} // they count only if the whole request is admitted
@@ -65,7 +65,7 @@ func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 // of an eighth, as much history, and these shares together fill at most five sixths of it.
 func (q *Quota) history(limit *coordpb.Limit) (bytes, maxHistory int64) {
 	bytes, prefixes := q.Store.ChargedHistory(limit.Prefix)
-	return bytes, min(limit.Bytes, q.ofMembers()) + q.ofMembers()/6/int64(max(prefixes, 1))
+	return bytes, min(limit.Bytes, q.AsMember()) + q.AsMember()/6/int64(max(prefixes, 1))
 }
 
 func (r *recentWrites) of(limit *coordpb.Limit) (bytes int64) {
@@ -118,7 +118,7 @@ func (q *Quota) fullestLimit() (fullest float64) {
 		if f.Limit.Bytes > 0 {
 			fullest = max(fullest, float64(f.Bytes)/float64(f.Limit.Bytes))
 		}
-		if f.Limit.Bytes > 0 && q.ofMembers() > 0 {
+		if f.Limit.Bytes > 0 && q.AsMember() > 0 {
 			history, maxHistory := q.history(f.Limit)
 			fullest = max(fullest, float64(history)/float64(maxHistory))
 		}

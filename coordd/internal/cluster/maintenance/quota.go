@@ -36,8 +36,9 @@ type Quota struct {
 // that an observer passes on. It does that itself, and takes its own quota for theirs.
 func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
 
-// ofMembers returns the quota that the history of prefixes and the reserve are parts of; negative: none.
-func (q *Quota) ofMembers() int64 { return cmp.Or(q.observed, q.Bytes) }
+// AsMember returns the quota that this machine has or would have as a member; negative: none. The history of prefixes and
+// the reserve are parts of it.
+func (q *Quota) AsMember() int64 { return cmp.Or(q.observed, q.Bytes) }
 
 // Allows reports whether the store has space for a request. Requests that take no space
 // always pass. If it returns false, call Raise.
@@ -48,10 +49,10 @@ func (q *Quota) Allows(req proto.Message) bool {
 
 // ReserveBytes returns how much history all users together may write from the reserve.
 func (q *Quota) ReserveBytes() int64 {
-	if q.ofMembers() < 0 { // other members may have a quota
+	if q.AsMember() < 0 { // other members may have a quota
 		return DefaultQuotaBytes / reserveDivisor
 	}
-	return max(q.ofMembers()/reserveDivisor, minReserveBytes)
+	return max(q.AsMember()/reserveDivisor, minReserveBytes)
 }
 
 // allows reports whether this many more bytes fit. Data that are not flushed yet first fill free

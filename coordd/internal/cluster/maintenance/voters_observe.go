@@ -29,9 +29,10 @@ type clusterView struct {
 	candidates int64                        // observers that could replace a lost voter
 
 	// For the plan.
-	members      []*coordv1.PlannedMember
-	unknownSlots []string
-	unreachable  []uint64
+	members       []*coordv1.PlannedMember
+	unknownSlots  []string
+	unreachable   []uint64
+	quotaTooSmall []uint64
 }
 
 func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clusterView, error) {
@@ -63,6 +64,9 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 			ID: id, Zone: o.GetZone(), StableFor: v.contacts.StableFor(id), Rebooting: seen.rebooting[id],
 			Barred: roster.Barred(policy, id, o.GetName()), Unreachable: v.contacts.Unreachable(id),
 		}
+		if v.isTooSmall(o.GetQuotaBytes()) {
+			one.Barred, seen.quotaTooSmall = true, append(seen.quotaTooSmall, id)
+		}
 		seen.Machines = append(seen.Machines, one)
 		if one.Unreachable {
 			seen.unreachable = append(seen.unreachable, id)
@@ -93,6 +97,14 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 	return seen, nil
 }
 
+// isTooSmall reports whether a member with this quota would have no room for the store, and so stop the writes of all.
+// A quota like the leader's is never too small: a full cluster must still replace its voters.
+func (v *Voters) isTooSmall(quota int64) bool {
+	_, inUse := v.Store.Size()
+	isSmaller := quota > 0 && (quota < v.QuotaBytes || v.QuotaBytes < 0)
+	return isSmaller && inUse+quota/roomDivisor >= quota
+}
+
 // findRebooting finds the machine of each reboot slot. A slot that fits several machines counts for none: in a fleet with
 // one host name, no voter could be replaced while any machine reboots.
 func (s *clusterView) findRebooting(holders []RebootHolder) {
@@ -120,7 +132,9 @@ func (s *clusterView) learner(id uint64) *coordpb.Member {
 
 // plan describes a step in the words of 'coordctl member', and the state that it is for.
 func (s *clusterView) plan(step autopilot.Step) *coordv1.VoterPlan {
-	plan := &coordv1.VoterPlan{Reason: step.Why, Members: s.members, UnknownSlots: s.unknownSlots, Unreachable: s.unreachable}
+	plan := &coordv1.VoterPlan{
+		Reason: step.Why, Members: s.members, UnknownSlots: s.unknownSlots, Unreachable: s.unreachable, QuotaTooSmall: s.quotaTooSmall,
+	}
 	if step.Do != autopilot.None {
 		plan.Step = fmt.Sprintf(string(step.Do), s.roster.Label(step.ID))
 	}

@@ -339,6 +339,33 @@ func TestUnreachableCandidates(t *testing.T) {
 	f.want("when one firewall is open", "a j z")
 }
 
+// TestQuotaOfCandidates: a vote for a machine without room would stop all writes.
+func TestQuotaOfCandidates(t *testing.T) {
+	const small, large = 100, 1 << 30
+	for _, c := range []struct {
+		what             string
+		leader, observer int64
+		want             string
+	}{
+		{"a quota below the store", large, small, "a b c"},
+		{"the same, and the leader has none", -1, small, "a b c"},
+		{"a smaller quota with room", 2 * large, large, "a b d"},
+		{"a full cluster", small, small, "a b d"},
+		{"no quota", large, -1, "a b d"},
+		{"an earlier release", large, 0, "a b d"},
+	} {
+		f := newFleet(t, "d")
+		f.QuotaBytes, f.observers[0].QuotaBytes = c.leader, c.observer
+		f.keep(&coordv1.KeepRequest{Voters: new(uint32(3)), WaitSeconds: new(uint32(10))})
+		f.silent['c'] = true
+		f.pass(time.Minute)
+		f.want(c.what, c.want)
+		if named := len(f.Plan().GetQuotaTooSmall()) > 0; named != (c.want == "a b c") || f.candidates.Load() != 0 {
+			t.Errorf("%s: there are %d candidates, and the plan is %v", c.what, f.candidates.Load(), f.Plan())
+		}
+	}
+}
+
 // TestSlotOfRepeatedName: the slot of an observer with the name of a lost voter does not keep that voter. One with its ID does.
 func TestSlotOfRepeatedName(t *testing.T) {
 	for holder, want := range map[string]string{"c": "a b d", "63": "a b c"} {
