@@ -112,10 +112,10 @@ func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 	case slices.Contains(now.GetUnanswered(), name):
 		return "answers. Start or remove it, or go on without it: coordctl alarm disarm"
 	case slices.Contains(now.GetEarlier(), name):
-		return "is upgraded. Or compact, defragment it, and run: coordctl alarm disarm"
+		return "is upgraded and has a tenth of its quota free. Or make room on it by hand, and run: coordctl alarm disarm"
 	case now.GetPaused() != "":
 		return "has a tenth of its quota free. End the pause first: the retention frees nothing during it"
 	}
 	return "has a tenth of its quota free. It defragments by itself; another coordctl defrag can gain some MB. If that is not enough, raise " +
-		"--quota-backend-bytes, or delete unneeded keys and then give up history: coordctl compaction REVISION"
+		"--quota-backend-bytes, replace it by a machine with more, or delete unneeded keys and then give up history: coordctl compaction REVISION"
 }
