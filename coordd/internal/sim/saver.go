@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -45,12 +46,19 @@ func newSaver(w *world) *saver {
 			excused := errors.Is(err, errSaverPower) || errors.Is(err, errSourceGone) || errors.Is(err, backup.ErrCannotContinue)
 			w.require(err == nil || excused, "the backup fails: %v", err)
 			s.disk.Crash(s.random.Uint64())
-			if ranges, _ := s.dir.List(); s.saved != nil && (len(ranges) == 0 || ranges[len(ranges)-1].LastRevision < s.saved.GetRevision()) {
+			if ranges, _ := s.dir.List(); s.saved != nil && (len(ranges) == 0 || furthest(ranges).LastRevision < s.saved.GetRevision()) {
 				w.violate("the backup had saved revision %d, but has only %v", s.saved.GetRevision(), ranges)
 			}
 		}
 	})
 	return s
+}
+
+// furthest returns the range with the highest revision. It need not be listed last: that order follows clocks, which may be wrong.
+func furthest(ranges []backup.Range) backup.Range {
+	return slices.MaxFunc(ranges, func(a, b backup.Range) int {
+		return cmp.Or(cmp.Compare(a.LastRevision, b.LastRevision), cmp.Compare(a.Series, b.Series))
+	})
 }
 
 // follow records some files from a machine that has applied everything, as one has after a read index. It
@@ -127,8 +135,8 @@ func (s *saver) checkEnd() {
 	ranges, problems, err := s.dir.Verify(backend.RestoreMemory)
 	w.require(err == nil && len(problems) == 0, "the backup: %v", errors.Join(append(problems, err)...))
 	newest := s.dir
-	if last := ranges[len(ranges)-1].Series; last != ranges[0].Series { // no member could prove one history, so a person chooses
-		newest = backup.Dir{FS: s.disk, Path: s.dir.Path + "/" + last}
+	if ranges[len(ranges)-1].Series != ranges[0].Series { // no member could prove one history, so a person chooses
+		newest = backup.Dir{FS: s.disk, Path: s.dir.Path + "/" + furthest(ranges).Series}
 	}
 	s.checkRevision(newest, 0)
 	for range 2 {
