@@ -342,6 +342,7 @@ func TestUnreachableCandidates(t *testing.T) {
 // TestQuotaOfCandidates: a vote for a machine without room would stop all writes.
 func TestQuotaOfCandidates(t *testing.T) {
 	const small, large = 100, 1 << 30
+	_, inUse := newFleet(t).store.Size()
 	for _, c := range []struct {
 		what             string
 		leader, observer int64
@@ -349,6 +350,7 @@ func TestQuotaOfCandidates(t *testing.T) {
 	}{
 		{"a quota below the store", large, small, "a b c"},
 		{"the same, and the leader has none", -1, small, "a b c"},
+		{"a quota that the store nearly fills", large, inUse + inUse/20, "a b c"},
 		{"a smaller quota with room", 2 * large, large, "a b d"},
 		{"a full cluster", small, small, "a b d"},
 		{"no quota", large, -1, "a b d"},
