@@ -116,7 +116,7 @@ func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 	case now.GetPaused() != "":
 		return "has a tenth of its quota free. End the pause first: the retention frees nothing during it"
 	}
-	return "has a tenth of its quota free. By itself, it frees history that is older than the retention, and defragments; another " +
-		"coordctl defrag can gain some MB. If that is too late or too little, raise --quota-backend-bytes, " +
+	return "has a tenth of its quota free. By itself, it frees history that neither the retention nor a member's flag keeps, and " +
+		"defragments; another coordctl defrag can gain some MB. If that is too late or too little, raise --quota-backend-bytes, " +
 		"or delete unneeded keys and then give up history: coordctl compaction REVISION"
 }
