@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
@@ -81,6 +80,12 @@ func awaitConf(t *testing.T, m *member, voters ...uint64) {
 	t.Fatalf("member %d has voters %v, want %v", m.id, got, voters)
 }
 
+// writePause is the time between the puts of write. A follower that lags by more than ten entries needs another snapshot.
+const writePause = time.Millisecond
+
+// awaitWrite returns at the moment at which write begins a put. Without a wait, the fake clock would not reach it.
+func awaitWrite() { time.Sleep(2 * writePause) }
+
 // write puts keys at a member until the test stops it, and counts them. Errors with an unknown
 // outcome are not failures.
 func write(t *testing.T, m *member, prefix string) (stop func() (acknowledged int)) {
@@ -89,7 +94,7 @@ func write(t *testing.T, m *member, prefix string) (stop func() (acknowledged in
 	var running sync.WaitGroup
 	running.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
-			time.Sleep(time.Millisecond) // a follower that lags by more than ten entries needs another snapshot
+			time.Sleep(writePause)
 			_, err := put(ctx, m, fmt.Sprintf("%s%d", prefix, i))
 			switch {
 			case err == nil:
@@ -109,8 +114,7 @@ func write(t *testing.T, m *member, prefix string) (stop func() (acknowledged in
 
 // A removed member may be switched off after the acknowledgement. A restart must not need its vote.
 func TestChangeIsDurableWhenAcknowledged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := newNetwork(t, 1)
+	withNetwork(t, 1, func(t *testing.T, n *network) {
 		m := n.leader()
 		flush := make(chan struct{})
 		m.machine.mu.Lock()
@@ -137,173 +141,184 @@ func TestChangeIsDurableWhenAcknowledged(t *testing.T) {
 // TestMemberComesAndGoes: a member is added as a learner and promoted, and another one is removed.
 // Followers get the requests while others write.
 func TestMemberComesAndGoes(t *testing.T) {
-	n := newNetwork(t, 3)
-	leader := n.leader()
-	follower, other := n.members[leader.id%3+1], n.members[(leader.id+1)%3+1]
-	stop := write(t, leader, "w")
-	defer stop()
-	mustChange(t, follower, addMember(4, true))
-	joined := n.join(4)
-	if err := retry(t, func() error { return joined.node.ReadIndex(t.Context()) }); err != nil {
-		t.Fatal(err)
-	}
-	if !joined.node.Status().Learner {
-		t.Error("the new member is not a learner")
-	}
-	mustChange(t, follower, &pb.MemberPromoteRequest{ID: 4})
-	awaitConf(t, joined, 1, 2, 3, 4)
-	if joined.node.Status().Learner {
-		t.Error("the promoted member is still a learner")
-	}
-	mustChange(t, follower, &pb.MemberRemoveRequest{ID: other.id})
-	n.stop(other)
-	if count := stop(); count == 0 {
-		t.Error("no put succeeded during the membership changes")
-	}
-	want := leader.machine.state().keys
-	for _, m := range []*member{leader, follower, joined} {
-		if err := m.node.ReadIndex(t.Context()); err != nil {
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		leader := n.leader()
+		follower, other := n.members[leader.id%3+1], n.members[(leader.id+1)%3+1]
+		stop := write(t, leader, "w")
+		defer stop()
+		awaitWrite()
+		mustChange(t, follower, addMember(4, true))
+		joined := n.join(4)
+		if err := retry(t, func() error { return joined.node.ReadIndex(t.Context()) }); err != nil {
 			t.Fatal(err)
 		}
-		// The interrupted put may be applied later.
-		if got := m.machine.state().keys; len(got) < len(want) || !slices.Equal(got[:len(want)], want) {
-			t.Errorf("member %d has %d keys, the leader had %d", m.id, len(got), len(want))
+		if !joined.node.Status().Learner {
+			t.Error("the new member is not a learner")
 		}
-	}
+		awaitWrite()
+		mustChange(t, follower, &pb.MemberPromoteRequest{ID: 4})
+		awaitConf(t, joined, 1, 2, 3, 4)
+		if joined.node.Status().Learner {
+			t.Error("the promoted member is still a learner")
+		}
+		awaitWrite()
+		mustChange(t, follower, &pb.MemberRemoveRequest{ID: other.id})
+		n.stop(other)
+		if count := stop(); count == 0 {
+			t.Error("no put succeeded during the membership changes")
+		}
+		want := leader.machine.state().keys
+		for _, m := range []*member{leader, follower, joined} {
+			if err := m.node.ReadIndex(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			// The interrupted put may be applied later.
+			if got := m.machine.state().keys; len(got) < len(want) || !slices.Equal(got[:len(want)], want) {
+				t.Errorf("member %d has %d keys, the leader had %d", m.id, len(got), len(want))
+			}
+		}
+	})
 }
 
 // Many members request changes at once. Raft drops most of them while one is in progress, but each
 // one must succeed once.
 func TestChangesAtOnce(t *testing.T) {
-	n := newNetwork(t, 3)
-	n.leader()
-	var asking sync.WaitGroup
-	for id := uint64(10); id < 16; id++ {
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		n.leader()
+		var asking sync.WaitGroup
+		for id := uint64(10); id < 16; id++ {
+			for _, m := range n.members {
+				asking.Go(func() {
+					_, err := m.node.ProposeConfChange(t.Context(), addMember(id, true))
+					if err != nil && !errors.Is(err, errRefused) {
+						t.Errorf("add %d at member %d: %v", id, m.id, err)
+					}
+				})
+			}
+		}
+		asking.Wait()
 		for _, m := range n.members {
-			asking.Go(func() {
-				_, err := m.node.ProposeConfChange(t.Context(), addMember(id, true))
-				if err != nil && !errors.Is(err, errRefused) {
-					t.Errorf("add %d at member %d: %v", id, m.id, err)
-				}
-			})
+			if err := m.node.ReadIndex(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got := m.machine.ConfState().GetLearners(); len(got) != 6 {
+				t.Errorf("member %d has learners %v, want six", m.id, got)
+			}
 		}
-	}
-	asking.Wait()
-	for _, m := range n.members {
-		if err := m.node.ReadIndex(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if got := m.machine.ConfState().GetLearners(); len(got) != 6 {
-			t.Errorf("member %d has learners %v, want six", m.id, got)
-		}
-	}
+	})
 }
 
 func TestRefusedChangeHasNoEffect(t *testing.T) {
-	n := newNetwork(t, 1)
-	m := n.leader()
-	if _, err := m.node.ProposeConfChange(t.Context(), &pb.MemberRemoveRequest{ID: 1}); !errors.Is(err, errRefused) {
-		t.Errorf("removing the last voter: %v, want the error of the state machine", err)
-	}
-	if _, err := m.node.ProposeConfChange(t.Context(), &pb.PutRequest{}); err == nil {
-		t.Error("ProposeConfChange accepts a put")
-	}
-	mustPut(t, m, "after")
+	withNetwork(t, 1, func(t *testing.T, n *network) {
+		m := n.leader()
+		if _, err := m.node.ProposeConfChange(t.Context(), &pb.MemberRemoveRequest{ID: 1}); !errors.Is(err, errRefused) {
+			t.Errorf("removing the last voter: %v, want the error of the state machine", err)
+		}
+		if _, err := m.node.ProposeConfChange(t.Context(), &pb.PutRequest{}); err == nil {
+			t.Error("ProposeConfChange accepts a put")
+		}
+		mustPut(t, m, "after")
+	})
 }
 
 // A leader removes itself: the others elect a new leader and lose no data.
 func TestLeaderRemovesItself(t *testing.T) {
-	n := newNetwork(t, 3)
-	old := n.leader()
-	mustPut(t, old, "before")
-	mustChange(t, old, &pb.MemberRemoveRequest{ID: old.id})
-	next := n.leader(old.id)
-	n.stop(old)
-	mustPut(t, next, "after")
-	if keys := next.machine.state().keys; !slices.Equal(keys, []string{"before", "after"}) {
-		t.Errorf("the new leader has keys %q, want before and after", keys)
-	}
-	if voters := next.machine.ConfState().GetVoters(); slices.Contains(voters, old.id) || len(voters) != 2 {
-		t.Errorf("voters %v, want two without %d", voters, old.id)
-	}
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		old := n.leader()
+		mustPut(t, old, "before")
+		mustChange(t, old, &pb.MemberRemoveRequest{ID: old.id})
+		next := n.leader(old.id)
+		n.stop(old)
+		mustPut(t, next, "after")
+		if keys := next.machine.state().keys; !slices.Equal(keys, []string{"before", "after"}) {
+			t.Errorf("the new leader has keys %q, want before and after", keys)
+		}
+		if voters := next.machine.ConfState().GetVoters(); slices.Contains(voters, old.id) || len(voters) != 2 {
+			t.Errorf("voters %v, want two without %d", voters, old.id)
+		}
+	})
 }
 
 // A member was disconnected while it was removed. After it reconnects, it does not disturb the
 // others, and can neither read nor write.
 func TestMemberRemovedWhileCutOff(t *testing.T) {
-	t.Parallel()
-	n := newNetwork(t, 3)
-	leader := n.leader()
-	gone := n.members[leader.id%3+1]
-	n.setCut(gone.id, true)
-	mustChange(t, leader, &pb.MemberRemoveRequest{ID: gone.id})
-	term := leader.node.Status().Term
-	n.setCut(gone.id, false)
-	if _, err := put(t.Context(), gone, "never"); err == nil {
-		t.Error("a put at a removed member succeeded")
-	}
-	if now := leader.node.Status(); now.Term != term || !now.IsLeader() {
-		t.Errorf("term %d and leader %d after the removed member reconnected, want %d and %d", now.Term, now.Leader, term, leader.id)
-	}
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		leader := n.leader()
+		gone := n.members[leader.id%3+1]
+		n.setCut(gone.id, true)
+		mustChange(t, leader, &pb.MemberRemoveRequest{ID: gone.id})
+		term := leader.node.Status().Term
+		n.setCut(gone.id, false)
+		if _, err := put(t.Context(), gone, "never"); err == nil {
+			t.Error("a put at a removed member succeeded")
+		}
+		if now := leader.node.Status(); now.Term != term || !now.IsLeader() {
+			t.Errorf("term %d and leader %d after the removed member reconnected, want %d and %d", now.Term, now.Leader, term, leader.id)
+		}
+	})
 }
 
 // A membership change survives a crash together with the entries before it.
 func TestChangesAreReplayed(t *testing.T) {
-	n := newNetwork(t, 1)
-	m := n.leader()
-	for round := range uint64(4) {
-		mustPut(t, m, fmt.Sprint(round))
-		mustChange(t, m, addMember(10+round, true))
-		n.stop(m)
-		m.machine.crash()
-		m.fs.Crash(round)
-		n.start(m)
-		if err := m.node.ReadIndex(t.Context()); err != nil {
-			t.Fatal(err)
+	withNetwork(t, 1, func(t *testing.T, n *network) {
+		m := n.leader()
+		for round := range uint64(4) {
+			mustPut(t, m, fmt.Sprint(round))
+			mustChange(t, m, addMember(10+round, true))
+			n.stop(m)
+			m.machine.crash()
+			m.fs.Crash(round)
+			n.start(m)
+			if err := m.node.ReadIndex(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got := m.machine.ConfState().GetLearners(); len(got) != int(round)+1 {
+				t.Fatalf("learners %v after %d were added", got, round+1)
+			}
 		}
-		if got := m.machine.ConfState().GetLearners(); len(got) != int(round)+1 {
-			t.Fatalf("learners %v after %d were added", got, round+1)
-		}
-	}
+	})
 }
 
 func TestLeadershipMoves(t *testing.T) {
-	n := newNetwork(t, 3)
-	for range 5 {
-		old := n.leader()
-		to := n.members[old.id%3+1]
-		asked := n.members[(old.id+1)%3+1] // neither the old nor the new leader
-		stop := write(t, old, fmt.Sprint(old.node.Status().Term, "/"))
-		if err := asked.node.TransferLeader(t.Context(), to.id); err != nil {
-			t.Fatal(err)
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		for range 5 {
+			old := n.leader()
+			to := n.members[old.id%3+1]
+			asked := n.members[(old.id+1)%3+1] // neither the old nor the new leader
+			stop := write(t, old, fmt.Sprint(old.node.Status().Term, "/"))
+			awaitWrite()
+			if err := asked.node.TransferLeader(t.Context(), to.id); err != nil {
+				t.Fatal(err)
+			}
+			if now := n.leader(); now != to {
+				t.Fatalf("member %d leads after the transfer, want %d", now.id, to.id)
+			}
+			stop()
 		}
-		if now := n.leader(); now != to {
-			t.Fatalf("member %d leads after the transfer, want %d", now.id, to.id)
+		leader := n.leader()
+		if err := leader.node.TransferLeader(t.Context(), leader.id); err != nil {
+			t.Errorf("moving leadership to the leader: %v", err)
 		}
-		stop()
-	}
-	leader := n.leader()
-	if err := leader.node.TransferLeader(t.Context(), leader.id); err != nil {
-		t.Errorf("moving leadership to the leader: %v", err)
-	}
-	n.setCut(leader.id%3+1, true)
-	if err := leader.node.TransferLeader(t.Context(), leader.id%3+1); !errors.Is(err, raftnode.ErrTransferFailed) {
-		t.Errorf("moving leadership to a disconnected member: %v, want ErrTransferFailed", err)
-	}
-	mustPut(t, leader, "after")
+		n.setCut(leader.id%3+1, true)
+		if err := leader.node.TransferLeader(t.Context(), leader.id%3+1); !errors.Is(err, raftnode.ErrTransferFailed) {
+			t.Errorf("moving leadership to a disconnected member: %v, want ErrTransferFailed", err)
+		}
+		mustPut(t, leader, "after")
+	})
 }
 
 func TestOnlyTheLeaderHasProgress(t *testing.T) {
-	n := newNetwork(t, 3)
-	leader := n.leader()
-	mustPut(t, leader, "k")
-	all, err := leader.node.Progress(t.Context())
-	if err != nil || len(all) != 3 || all[leader.id].Match < 3 {
-		t.Errorf("progress %v, %v: want three members and the leader at its last entry", all, err)
-	}
-	if _, err := n.members[leader.id%3+1].node.Progress(t.Context()); !errors.Is(err, raftnode.ErrNotLeader) {
-		t.Errorf("progress at a follower: %v, want ErrNotLeader", err)
-	}
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		leader := n.leader()
+		mustPut(t, leader, "k")
+		all, err := leader.node.Progress(t.Context())
+		if err != nil || len(all) != 3 || all[leader.id].Match < 3 {
+			t.Errorf("progress %v, %v: want three members and the leader at its last entry", all, err)
+		}
+		if _, err := n.members[leader.id%3+1].node.Progress(t.Context()); !errors.Is(err, raftnode.ErrNotLeader) {
+			t.Errorf("progress at a follower: %v, want ErrNotLeader", err)
+		}
+	})
 }
 
 // A snapshot brings its configuration at once. An older change that is applied after it could turn

@@ -8,7 +8,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
@@ -145,8 +147,16 @@ type network struct {
 
 	installing func() // if set, called before a snapshot is installed
 
+	readings atomic.Int64 // of the clock
+
 	mu  sync.Mutex
 	cut map[uint64]bool
+}
+
+// withNetwork runs a test on a new cluster with a fake clock. Time advances only while all goroutines are blocked, so
+// a slow machine causes no timeout and no election.
+func withNetwork(t *testing.T, size int, test func(*testing.T, *network)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newNetwork(t, size)) })
 }
 
 func newNetwork(t *testing.T, size int) *network {
@@ -168,6 +178,9 @@ func newNetwork(t *testing.T, size int) *network {
 	})
 	return n
 }
+
+// now is the members' clock. Each reading adds a nanosecond, because work takes no time on the fake clock.
+func (n *network) now() time.Time { return time.Now().Add(time.Duration(n.readings.Add(1))) }
 
 // noCache returns bounds with which a node reads all applied entries from its disk.
 func noCache() raftnode.Memory {
@@ -217,7 +230,7 @@ func (n *network) start(m *member) {
 	node, err := raftnode.Start(raftnode.Config{
 		ID: m.id, Tick: 10 * time.Millisecond, ElectionTicks: 10, PreVote: true,
 		RequestTimeout: time.Second, CatchUpBytes: 1 << 20, CatchUpEntries: 10,
-		CompactLimit: 1000, Now: time.Now, Memory: noCache(),
+		CompactLimit: 1000, Now: n.now, Memory: noCache(),
 		Log: log, Recovered: recovered, StateMachine: m.machine, Transport: link{n, m.id},
 		InstallSnapshot: func(meta *raftpb.SnapshotMetadata) error { return n.install(m, meta) },
 		Fatal:           func(err error) { m.fatal <- err },
@@ -357,26 +370,27 @@ func mustPut(t *testing.T, m *member, key string) int64 {
 
 // A member rejects a snapshot without new entries, or from an old leader.
 func TestSnapshotsThatAreNotWanted(t *testing.T) {
-	n := newNetwork(t, 3)
-	leader := n.leader()
-	mustPut(t, leader, "a")
-	follower := n.members[leader.id%3+1]
-	if err := follower.node.ReadIndex(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	status := follower.node.Status()
-	for name, m := range map[string]*raftpb.Message{
-		"nothing new": snapshotOf(status.Term, status.Committed, leader.id, follower.id),
-		"old term":    snapshotOf(status.Term-1, status.Committed+100, leader.id, follower.id),
-	} {
-		if wanted, err := follower.node.StepSnapshot(m); wanted || err != nil {
-			t.Errorf("StepSnapshot, %s: wanted %t, %v; want false", name, wanted, err)
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		leader := n.leader()
+		mustPut(t, leader, "a")
+		follower := n.members[leader.id%3+1]
+		if err := follower.node.ReadIndex(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-	}
-	follower.node.Stop()
-	if wanted, err := follower.node.StepSnapshot(snapshotOf(status.Term, status.Committed+100, leader.id, follower.id)); !wanted || !errors.Is(err, raftnode.ErrStopped) {
-		t.Errorf("StepSnapshot after Stop: wanted %t, %v; want true, ErrStopped", wanted, err)
-	}
+		status := follower.node.Status()
+		for name, m := range map[string]*raftpb.Message{
+			"nothing new": snapshotOf(status.Term, status.Committed, leader.id, follower.id),
+			"old term":    snapshotOf(status.Term-1, status.Committed+100, leader.id, follower.id),
+		} {
+			if wanted, err := follower.node.StepSnapshot(m); wanted || err != nil {
+				t.Errorf("StepSnapshot, %s: wanted %t, %v; want false", name, wanted, err)
+			}
+		}
+		follower.node.Stop()
+		if wanted, err := follower.node.StepSnapshot(snapshotOf(status.Term, status.Committed+100, leader.id, follower.id)); !wanted || !errors.Is(err, raftnode.ErrStopped) {
+			t.Errorf("StepSnapshot after Stop: wanted %t, %v; want true, ErrStopped", wanted, err)
+		}
+	})
 }
 
 func snapshotOf(term, index, from, to uint64) *raftpb.Message {

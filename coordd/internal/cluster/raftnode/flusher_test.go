@@ -14,58 +14,60 @@ import (
 // A flush puts everything that was acknowledged before it into the
 // backend.
 func TestFlushHoldsWhatWasApplied(t *testing.T) {
-	n := newNetwork(t, 1)
-	m := n.leader()
-	for i := range 20 {
-		key := fmt.Sprint(i)
-		mustPut(t, m, key)
-		if err := m.node.AwaitFlush(t.Context()); err != nil {
-			t.Fatal(err)
+	withNetwork(t, 1, func(t *testing.T, n *network) {
+		m := n.leader()
+		for i := range 20 {
+			key := fmt.Sprint(i)
+			mustPut(t, m, key)
+			if err := m.node.AwaitFlush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			m.machine.mu.Lock()
+			flushed := slices.Clone(m.machine.flushed.keys)
+			m.machine.mu.Unlock()
+			if !slices.Contains(flushed, key) {
+				t.Fatalf("key %s was acknowledged before the flush, which has only %v", key, flushed)
+			}
 		}
-		m.machine.mu.Lock()
-		flushed := slices.Clone(m.machine.flushed.keys)
-		m.machine.mu.Unlock()
-		if !slices.Contains(flushed, key) {
-			t.Fatalf("key %s was acknowledged before the flush, which has only %v", key, flushed)
-		}
-	}
+	})
 }
 
 // A compaction removes records without a new entry. So each AwaitFlush must flush.
 func TestEachWaitFlushes(t *testing.T) {
-	n := newNetwork(t, 1)
-	m := n.leader()
-	for range 3 {
-		m.machine.mu.Lock()
-		before := m.machine.flushes
-		m.machine.mu.Unlock()
-		if err := m.node.AwaitFlush(t.Context()); err != nil {
-			t.Fatal(err)
+	withNetwork(t, 1, func(t *testing.T, n *network) {
+		m := n.leader()
+		for range 3 {
+			m.machine.mu.Lock()
+			before := m.machine.flushes
+			m.machine.mu.Unlock()
+			if err := m.node.AwaitFlush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			m.machine.mu.Lock()
+			after := m.machine.flushes
+			m.machine.mu.Unlock()
+			if after == before {
+				t.Fatal("AwaitFlush returned without a flush")
+			}
 		}
-		m.machine.mu.Lock()
-		after := m.machine.flushes
-		m.machine.mu.Unlock()
-		if after == before {
-			t.Fatal("AwaitFlush returned without a flush")
-		}
-	}
+	})
 }
 
 // A compaction continues without writes.
 func TestCompactionGoesOn(t *testing.T) {
-	t.Parallel()
-	n := newNetwork(t, 1)
-	m := n.leader()
-	compacted := make(chan struct{})
-	m.machine.mu.Lock()
-	m.machine.obsolete, m.machine.compacted = 5000, compacted
-	m.machine.mu.Unlock()
-	mustPut(t, m, "a")
-	select {
-	case <-compacted:
-	case <-time.After(20 * time.Second):
-		t.Error("the compaction did not end within 20 seconds")
-	}
+	withNetwork(t, 1, func(t *testing.T, n *network) {
+		m := n.leader()
+		compacted := make(chan struct{})
+		m.machine.mu.Lock()
+		m.machine.obsolete, m.machine.compacted = 5000, compacted
+		m.machine.mu.Unlock()
+		mustPut(t, m, "a")
+		select {
+		case <-compacted:
+		case <-time.After(20 * time.Second):
+			t.Error("the compaction did not end within 20 seconds")
+		}
+	})
 }
 
 // A flush that has begun can still write the removals of a step. The step waits for the next flush, which has nothing to write.
@@ -82,16 +84,17 @@ func TestCompactionGoesOnAfterAnIdleFlush(t *testing.T) {
 }
 
 func TestAwaitFlushEndsWithTheNode(t *testing.T) {
-	n := newNetwork(t, 1)
-	m := n.leader()
-	mustPut(t, m, "a")
-	over, end := context.WithCancel(t.Context())
-	end()
-	node := m.node
-	n.stop(m)
-	for _, ctx := range []context.Context{t.Context(), over} {
-		if err := node.AwaitFlush(ctx); err != nil && !errors.Is(err, raftnode.ErrStopped) && !errors.Is(err, context.Canceled) {
-			t.Errorf("AwaitFlush of a stopped node: %v", err)
+	withNetwork(t, 1, func(t *testing.T, n *network) {
+		m := n.leader()
+		mustPut(t, m, "a")
+		over, end := context.WithCancel(t.Context())
+		end()
+		node := m.node
+		n.stop(m)
+		for _, ctx := range []context.Context{t.Context(), over} {
+			if err := node.AwaitFlush(ctx); err != nil && !errors.Is(err, raftnode.ErrStopped) && !errors.Is(err, context.Canceled) {
+				t.Errorf("AwaitFlush of a stopped node: %v", err)
+			}
 		}
-	}
+	})
 }

@@ -55,28 +55,28 @@ func TestOldEntriesComeFromTheDisk(t *testing.T) {
 
 // A leader that has just started has the entries for a follower too.
 func TestFollowerNeedsNoSnapshotFromARestartedLeader(t *testing.T) {
-	t.Parallel()
-	n := newNetwork(t, 3)
-	n.installing = func() { t.Error("a member got a snapshot") }
-	leader := n.leader()
-	behind := n.members[leader.id%3+1]
-	n.stop(behind)
-	mustPut(t, leader, "a")
-	for _, m := range n.members {
-		if m != behind {
-			n.stop(m)
-			if _, err := m.machine.Flush(); err != nil {
-				t.Fatal(err)
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		n.installing = func() { t.Error("a member got a snapshot") }
+		leader := n.leader()
+		behind := n.members[leader.id%3+1]
+		n.stop(behind)
+		mustPut(t, leader, "a")
+		for _, m := range n.members {
+			if m != behind {
+				n.stop(m)
+				if _, err := m.machine.Flush(); err != nil {
+					t.Fatal(err)
+				}
+				n.start(m)
 			}
-			n.start(m)
 		}
-	}
-	n.start(behind)
-	for deadline := time.Now().Add(time.Minute); len(behind.machine.state().keys) == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the follower does not catch up")
+		n.start(behind)
+		for deadline := time.Now().Add(time.Minute); len(behind.machine.state().keys) == 0; time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal("the follower does not catch up")
+			}
 		}
-	}
+	})
 }
 
 // An observer has its log only in memory. It keeps it while somebody follows it, and a while longer.

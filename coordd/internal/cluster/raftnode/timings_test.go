@@ -10,38 +10,39 @@ import (
 )
 
 func TestTimesSayWhereARequestWas(t *testing.T) {
-	t.Parallel()
-	n := newNetwork(t, 3)
-	leader := n.leader()
-	times, put := new(raftnode.Timings), &pb.PutRequest{Key: []byte("k")}
-	if _, err := leader.node.ProposeTimed(t.Context(), put, times); err != nil {
-		t.Fatal(err)
-	}
-	if times.Queue <= 0 || times.Replicate <= 0 || times.Apply <= 0 || times.ReadIndex != 0 || times.Unsettled != 0 {
-		t.Errorf("wrong times of a put: %+v", *times)
-	}
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		leader := n.leader()
+		times, put := new(raftnode.Timings), &pb.PutRequest{Key: []byte("k")}
+		if _, err := leader.node.ProposeTimed(t.Context(), put, times); err != nil {
+			t.Fatal(err)
+		}
+		if times.Queue <= 0 || times.Replicate <= 0 || times.Apply <= 0 || times.ReadIndex != 0 || times.Unsettled != 0 {
+			t.Errorf("wrong times of a put: %+v", *times)
+		}
 
-	n.setCut(leader.id, true)
-	times = new(raftnode.Timings)
-	if _, err := leader.node.ProposeTimed(t.Context(), put, times); err == nil {
-		t.Fatal("a put at a disconnected leader succeeded")
-	}
-	if times.Apply != 0 || times.Queue+times.Replicate <= 0 {
-		t.Errorf("wrong times of a put that was never applied: %+v", *times)
-	}
-	if got := counter(t, leader.node, "etcd_server_proposals_failed_total"); got != 1 {
-		t.Errorf("%v proposals failed, want 1", got)
-	}
+		n.setCut(leader.id, true)
+		times = new(raftnode.Timings)
+		if _, err := leader.node.ProposeTimed(t.Context(), put, times); err == nil {
+			t.Fatal("a put at a disconnected leader succeeded")
+		}
+		if times.Apply != 0 || times.Queue+times.Replicate <= 0 {
+			t.Errorf("wrong times of a put that was never applied: %+v", *times)
+		}
+		if got := counter(t, leader.node, "etcd_server_proposals_failed_total"); got != 1 {
+			t.Errorf("%v proposals failed, want 1", got)
+		}
+	})
 }
 
 func TestElectionsAreCounted(t *testing.T) {
-	n := newNetwork(t, 3)
-	old := n.leader()
-	n.setCut(old.id, true)
-	next := n.leader(old.id)
-	if got := next.node.Status().LeaderChanges; got < 2 {
-		t.Errorf("%v leader changes counted, want at least 2", got)
-	}
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		old := n.leader()
+		n.setCut(old.id, true)
+		next := n.leader(old.id)
+		if got := next.node.Status().LeaderChanges; got < 2 {
+			t.Errorf("%v leader changes counted, want at least 2", got)
+		}
+	})
 }
 
 // counter reads one of the node's metrics.
