@@ -48,7 +48,7 @@ func (c *Config) forReplica(data *storage.Storage, p *ports, fail func(error)) r
 		},
 		ElectionTimeout: c.ElectionTimeout,
 		Quota:           &maintenance.Quota{Bytes: c.quotaBytes()},
-		Voters:          &maintenance.Voters{Slots: c.RebootSlots, Joins: c.joins(), QuotaBytes: c.quotaBytes()},
+		Voters:          &maintenance.Voters{Slots: c.RebootSlots, Joins: c.joins()},
 		Comparer:        &maintenance.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
 		ClientURLs: c.advertised(p.clientURLs), Zone: c.Zone, Version: cmp.Or(c.Version, "unknown"), VoteOnlyIfListed: c.VoteOnlyIfListed,

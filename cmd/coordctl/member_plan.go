@@ -94,10 +94,11 @@ func (t *text) plan(r *coordv1.PlanResponse) {
 	}
 	for _, o := range r.GetCandidates() {
 		state := "can get a vote"
-		if slices.Contains(r.GetPlan().GetUnreachable(), o.GetId()) {
-			state = "the voters do not reach " + strings.Join(o.GetPeerUrls(), ",")
-		} else if slices.Contains(r.GetPlan().GetQuotaTooSmall(), o.GetId()) {
+		// The quota comes first: the voters do not call such an observer, so "unreachable" may be out of date.
+		if slices.Contains(r.GetPlan().GetQuotaTooSmall(), o.GetId()) {
 			state = "gets no vote: the store needs a larger --quota-backend-bytes"
+		} else if slices.Contains(r.GetPlan().GetUnreachable(), o.GetId()) {
+			state = "the voters do not reach " + strings.Join(o.GetPeerUrls(), ",")
 		}
 		t.row(label(r, o.GetId(), o.GetName()), "observer", state, o.GetZone())
 	}

@@ -27,8 +27,6 @@ type Voters struct {
 	Reach func(ctx context.Context, observer *coordpb.Member) error
 	Slots RebootSlots
 	Joins bool // this member runs with --join
-	// QuotaBytes is the quota of this member; negative: none.
-	QuotaBytes int64
 	// Add, Promote and Remove change the members.
 	Add             func(ctx context.Context, learner *coordpb.Member) error
 	Promote, Remove func(ctx context.Context, member uint64) error

@@ -64,7 +64,7 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 			ID: id, Zone: o.GetZone(), StableFor: v.contacts.StableFor(id), Rebooting: seen.rebooting[id],
 			Barred: roster.Barred(policy, id, o.GetName()), Unreachable: v.contacts.Unreachable(id),
 		}
-		if v.isTooSmall(o.GetQuotaBytes()) {
+		if v.isTooSmall(o.GetQuotaBytes(), view.GetMembers()) {
 			one.Barred, seen.quotaTooSmall = true, append(seen.quotaTooSmall, id)
 		}
 		seen.Machines = append(seen.Machines, one)
@@ -98,11 +98,14 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 }
 
 // isTooSmall reports whether a member with this quota would have no room for the store, and so stop the writes of all.
-// A quota like the leader's is never too small: a full cluster must still replace its voters.
-func (v *Voters) isTooSmall(quota int64) bool {
+// A quota is not too small if a member that answers has no more: a full cluster must still replace its voters.
+func (v *Voters) isTooSmall(quota int64, members []*coordv1.MemberView) bool {
+	hasNoMore := func(m *coordv1.MemberView) bool {
+		other := m.GetState().GetStatus().GetDbSizeQuota()
+		return other > 0 && other <= quota
+	}
 	_, inUse := v.Store.Size()
-	isSmaller := quota > 0 && (quota < v.QuotaBytes || v.QuotaBytes < 0)
-	return isSmaller && inUse+quota/roomDivisor >= quota
+	return quota > 0 && inUse+quota/roomDivisor >= quota && !slices.ContainsFunc(members, hasNoMore)
 }
 
 // findRebooting finds the machine of each reboot slot. A slot that fits several machines counts for none: in a fleet with

@@ -33,6 +33,7 @@ type fleet struct {
 	behind     map[uint64]bool
 	firewalled map[uint64]bool   // observers that nobody can call
 	counts     *coordv1.Contacts // that the other members know
+	quotas     map[uint64]int64  // of members
 	refuse     error             // of the next changes
 }
 
@@ -104,7 +105,7 @@ func (f *fleet) view() *coordv1.ObserveMembersResponse {
 	for _, m := range f.store.Members() {
 		one := &coordv1.MemberView{Id: m.Id, Name: m.Name, Answered: !f.silent[m.Id]}
 		if one.Answered {
-			one.State = &coordv1.MemberState{Contacts: f.counts}
+			one.State = &coordv1.MemberState{Contacts: f.counts, Status: &pb.StatusResponse{DbSizeQuota: f.quotas[m.Id]}}
 		}
 		view.Members = append(view.Members, one)
 	}
@@ -344,20 +345,22 @@ func TestQuotaOfCandidates(t *testing.T) {
 	const small, large = 100, 1 << 30
 	_, inUse := newFleet(t).store.Size()
 	for _, c := range []struct {
-		what             string
-		leader, observer int64
-		want             string
+		what                       string
+		leader, follower, observer int64
+		want                       string
 	}{
-		{"a quota below the store", large, small, "a b c"},
-		{"the same, and the leader has none", -1, small, "a b c"},
-		{"a quota that the store nearly fills", large, inUse + inUse/20, "a b c"},
-		{"a smaller quota with room", 2 * large, large, "a b d"},
-		{"a full cluster", small, small, "a b d"},
-		{"no quota", large, -1, "a b d"},
-		{"an earlier release", large, 0, "a b d"},
+		{"a quota below the store", large, large, small, "a b c"},
+		{"the same, and the members have none", -1, -1, small, "a b c"},
+		{"a quota that the store nearly fills", large, large, inUse + inUse/20, "a b c"},
+		{"a smaller quota with room", 2 * large, 2 * large, large, "a b d"},
+		{"a full cluster", small, small, small, "a b d"},
+		{"a full follower", large, small, small, "a b d"},
+		{"no quota", large, large, -1, "a b d"},
+		{"an earlier release", large, large, 0, "a b d"},
 	} {
 		f := newFleet(t, "d")
-		f.QuotaBytes, f.observers[0].QuotaBytes = c.leader, c.observer
+		f.quotas = map[uint64]int64{'a': c.leader, 'b': c.follower, 'c': small} // c does not answer, so it does not count
+		f.observers[0].QuotaBytes = c.observer
 		f.keep(&coordv1.KeepRequest{Voters: new(uint32(3)), WaitSeconds: new(uint32(10))})
 		f.silent['c'] = true
 		f.pass(time.Minute)
