@@ -41,17 +41,21 @@ func (m *Member) endsByItself() []*pb.AlarmMember {
 type defragmented struct{ compactRevision, bytes int64 }
 
 // MakeRoom defragments the store while it lacks room during the alarm: at first, after each compaction, and when the file has
-// grown. It returns when ctx ends. defragment must first flush the store.
+// grown. It also does so once after [Quota.AcceptFile]. It returns when ctx ends. defragment must first flush the store.
 func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) error) {
 	var last *defragmented
 	backoff := minDefragmentBackoff
 	q.Repeat(ctx, retentionInterval, func(ctx context.Context) {
-		if len(q.endsByItself()) == 0 {
+		oversized := q.oversized.Load()
+		if !oversized && len(q.endsByItself()) == 0 {
 			last, backoff = nil, minDefragmentBackoff
 			return
 		}
+		if !oversized && (q.HasRoom() || !q.changedSince(last)) {
+			return
+		}
 		compacted := q.Store.CompactRevision()
-		if q.HasRoom() || !q.changedSince(last) || q.Store.Corrupt(q.Node.Status().ID) || q.Store.AwaitCompaction(ctx, compacted) != nil {
+		if q.Store.Corrupt(q.Node.Status().ID) || q.Store.AwaitCompaction(ctx, compacted) != nil {
 			return
 		}
 		switch err := defragment(ctx); {
@@ -61,6 +65,7 @@ func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) e
 			q.Sleep(ctx, backoff)
 			backoff = min(2*backoff, maxDefragmentBackoff)
 		default:
+			q.oversized.Store(false)
 			total, _ := q.Store.Size()
 			q.Logger.Info("defragmented the full store", "bytes", total, "quota_bytes", q.Bytes, "has_room", q.HasRoom())
 			last = &defragmented{compacted, total}

@@ -88,3 +88,29 @@ func TestWhenAFullStoreIsDefragmented(t *testing.T) {
 		expect(time.Hour, 4, "after the file has grown")
 	})
 }
+
+// TestOversizedFileIsDefragmentedOnce needs neither an alarm nor a retention. Data in use still count meanwhile.
+func TestOversizedFileIsDefragmentedOnce(t *testing.T) {
+	for quota, want := range map[int64]int64{1000: 2, 1 << 20: 0, -1: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			q, n := newQuota(t, quota)
+			put := &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 1000)}
+			n.mustApply(t, put)
+			q.AcceptFile()
+			if allows := q.Allows(put); allows != (want == 0) {
+				t.Errorf("a quota of %d allows a second put: %t", quota, allows)
+			}
+			var calls atomic.Int64
+			fail := failures(1, backend.ErrNoRoom)
+			start(t, func(ctx context.Context) {
+				q.MakeRoom(ctx, func(ctx context.Context) error {
+					calls.Add(1)
+					return fail(ctx)
+				})
+			})
+			if time.Sleep(24 * time.Hour); calls.Load() != want {
+				t.Errorf("a quota of %d: %d defragmentations, want %d; the first one fails", quota, calls.Load(), want)
+			}
+		})
+	}
+}

@@ -3,6 +3,7 @@ package maintenance
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/kvcore"
@@ -28,13 +29,18 @@ type Quota struct {
 	Member
 	Bytes int64 // negative: no limit
 
-	observed int64 // on an observer, its quota before Observe
-	recent   recentWrites
+	observed  int64       // on an observer, its quota before Observe
+	oversized atomic.Bool // set by AcceptFile, until MakeRoom has defragmented the store
+	recent    recentWrites
 }
 
 // Observe makes this the quota of an observer. The members check their stores, but they do not check the history of the writes
 // that an observer passes on. It does that itself, and takes its own quota for theirs.
 func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
+
+// AcceptFile accepts the file that the store has now. It may have grown while this machine was an observer, without a quota.
+// If it lacks room, MakeRoom defragments it, and until then its free pages do not count.
+func (q *Quota) AcceptFile() { q.oversized.Store(!q.HasRoom()) }
 
 // AsMember returns the quota that this machine has or would have as a member; negative: none. The history of prefixes and
 // the reserve are parts of it.
@@ -61,7 +67,11 @@ func (q *Quota) allows(bytes int64) bool {
 	if q.Bytes < 0 {
 		return true
 	}
+	oversized := q.oversized.Load() // before the size, so that the size is that of the new file if it is false
 	total, inUse := q.Store.Size()
+	if oversized {
+		total = inUse
+	}
 	growth := max(0, int64(q.Store.Unflushed())-(total-inUse))
 	return total+growth+bytes < q.Bytes
 }

@@ -21,6 +21,8 @@ func (r *Replica) connectTasks() {
 	r.Quota.Member, r.Voters.Member, r.Comparer.Member = self, self, self
 	if r.Observes() {
 		r.Quota.Observe()
+	} else if r.Joins() {
+		r.Quota.AcceptFile()
 	}
 	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
 	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }
