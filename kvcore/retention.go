@@ -27,6 +27,9 @@ func (s *Store) setRetention(seconds uint32) *coordv1.RetentionResponse {
 	var value []byte
 	if seconds > 0 {
 		value = words(int64(seconds))
+	} else { // if a retention is set again, ages start at zero
+		s.ages = ages{}
+		s.queue(backend.Meta, agesKey, nil)
 	}
 	s.queue(backend.Cluster, retentionKey, value)
 	s.nextCluster().retention = time.Duration(seconds) * time.Second
@@ -65,10 +68,6 @@ func (s *Store) AgeHistory(clock func() time.Time) (expired int64) {
 	defer s.mu.Unlock()
 	a, retention := &s.ages, s.current.cluster.retention
 	if retention == 0 {
-		if len(a.marks) > 0 { // if a retention is set again, ages start at zero
-			s.queue(backend.Meta, agesKey, nil)
-		}
-		*a = ages{}
 		return 0
 	}
 	now, step := clock(), retention/marksPerRetention

@@ -146,14 +146,23 @@ func TestRetentionOfABackup(t *testing.T) {
 
 // TestRetentionCountsAnewAfterOff: the history that exists when a retention is turned on stays that long.
 func TestRetentionCountsAnewAfterOff(t *testing.T) {
-	s := newAgingStore(100)
-	s.put()
-	s.after(0)
-	s.after(99 * time.Second)
-	s.apply(&coordv1.SetRetentionRequest{})
-	s.after(time.Hour)
-	s.apply(&coordv1.SetRetentionRequest{Seconds: new(uint32(100))})
-	if first, early := s.after(0), s.after(99*time.Second); first != 0 || early != 0 {
-		t.Errorf("revisions %d and %d have expired, want none", first, early)
+	for name, whileOff := range map[string]func(*agingStore){
+		"an hour":  func(s *agingStore) { s.after(time.Hour) },
+		"a moment": func(*agingStore) {},
+		"a restart": func(s *agingStore) {
+			must.Get(s.Flush())
+			s.restart(s.clock)
+		},
+	} {
+		s := newAgingStore(100)
+		s.put()
+		s.after(0)
+		s.after(99 * time.Second)
+		s.apply(&coordv1.SetRetentionRequest{})
+		whileOff(s)
+		s.apply(&coordv1.SetRetentionRequest{Seconds: new(uint32(100))})
+		if first, early := s.after(0), s.after(99*time.Second); first != 0 || early != 0 {
+			t.Errorf("off for %s: revisions %d and %d have expired, want none", name, first, early)
+		}
 	}
 }
