@@ -76,7 +76,7 @@ func UnambiguousDuration(text string) (time.Duration, error) {
 		if n.Sign() == 0 {
 			return 0, nil
 		}
-		return 0, fmt.Errorf("%.60q needs a unit, such as %[2]ss, %[2]sm, %[2]sh or %[2]sd", text, cleaned)
+		return 0, fmt.Errorf("%.60q needs a unit, such as %[2]ss, %[2]smin, %[2]sh or %[2]sd", text, cleaned)
 	}
 	if p := stopwatchPattern().FindStringSubmatch(cleaned); p != nil {
 		if p[3] == "" {

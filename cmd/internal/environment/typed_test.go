@@ -26,7 +26,7 @@ func TestTypedValues(t *testing.T) {
 		{"any", "quota-bytes", "1,500GB", "1500GB or 1.5GB: write one of these"},
 		{"any", "ttl", "5 min", "300"},
 		{"any", "wait", "1d12h", "36h0m0s"},
-		{"any", "wait", "5", "needs a unit, such as 5s, 5m, 5h or 5d"},
+		{"any", "wait", "5", "needs a unit, such as 5s, 5min, 5h or 5d"},
 		{"any", "endpoints", "a:1 b:2, c:3  # all", "[a:1,b:2,c:3]"},
 		{"any", "zone", `["rack 1", "rack 2"]`, "[rack 1,rack 2]"},
 		{"any", "zone", " , ", "the list has no items"},
