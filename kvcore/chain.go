@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -93,6 +94,9 @@ func (s *Store) extendChain(first effects, results []Result) {
 		c = c.and(inputRecord, uint64(e.rev.Main), uint64(e.rev.Sub)<<1|bit(e.tombstone), xxhash.Sum64(e.data))
 	}
 	for _, changed := range s.pending[first.change:] {
+		if changed.Bucket == backend.Meta && bytes.Equal(changed.Key, agesKey) { // each member has its own
+			continue
+		}
 		c = c.and(inputChange, uint64(changed.Bucket)<<1|bit(changed.Value == nil), xxhash.Sum64(changed.Key), xxhash.Sum64(chainedValue(changed)))
 	}
 	if !slices.Equal(first.loans, s.current.loans) {

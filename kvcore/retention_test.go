@@ -166,3 +166,17 @@ func TestRetentionCountsAnewAfterOff(t *testing.T) {
 		}
 	}
 }
+
+// TestChainOfARetention: all members of format 3 must compute this chain, whatever ages they have.
+func TestChainOfARetention(t *testing.T) {
+	s := newAgingStore(100)
+	s.put()
+	s.after(0)
+	s.apply(&coordv1.SetRetentionRequest{})
+	s.apply(&coordv1.SetRetentionRequest{Seconds: new(uint32(100))})
+	index, _ := s.Applied()
+	const want uint64 = 0x92419294a9b12996
+	if got := must.Get(s.LinkAt(index)).Chain; got != want {
+		t.Errorf("the chain is %#x, want %#x", got, want)
+	}
+}
