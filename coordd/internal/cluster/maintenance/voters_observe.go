@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -53,6 +54,7 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 		Voters: int(policy.GetVoters()), Wait: time.Duration(policy.GetWaitSeconds()) * time.Second, Paused: policy.GetPaused(),
 	}
 	seen.findRebooting(holders)
+	smallest := v.smallestQuota(view, policy)
 	var running []string // peer URLs of observers
 	for _, o := range view.GetObservers() {
 		id := o.GetId()
@@ -64,7 +66,7 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 			ID: id, Zone: o.GetZone(), StableFor: v.contacts.StableFor(id), Rebooting: seen.rebooting[id],
 			Barred: roster.Barred(policy, id, o.GetName()), Unreachable: v.contacts.Unreachable(id),
 		}
-		if v.isTooSmall(o.GetQuotaBytes(), view.GetMembers()) {
+		if v.isTooSmall(o.GetQuotaBytes(), smallest) {
 			one.Barred, seen.quotaTooSmall = true, append(seen.quotaTooSmall, id)
 		}
 		seen.Machines = append(seen.Machines, one)
@@ -97,15 +99,23 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 	return seen, nil
 }
 
-// isTooSmall reports whether a member with this quota would have no room for the store, and so stop the writes of all.
-// A quota is not too small if a member that answers has no more: a full cluster must still replace its voters.
-func (v *Voters) isTooSmall(quota int64, members []*coordv1.MemberView) bool {
-	hasNoMore := func(m *coordv1.MemberView) bool {
-		other := m.GetState().GetStatus().GetDbSizeQuota()
-		return other > 0 && other <= quota
+// smallestQuota returns the smallest quota of the leader and of the members that answer and stay.
+func (v *Voters) smallestQuota(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolicy) int64 {
+	smallest := int64(math.MaxInt64)
+	for _, m := range view.GetMembers() {
+		counts := m.GetId() == v.Node.Status().ID || !roster.Barred(policy, m.GetId(), m.GetName())
+		if quota := m.GetState().GetStatus().GetDbSizeQuota(); counts && quota > 0 {
+			smallest = min(smallest, quota)
+		}
 	}
+	return smallest
+}
+
+// isTooSmall reports whether a member with this quota would have no room for the store, and so stop the writes of all.
+// The smallest quota of the members is never too small: a full cluster must still replace its voters.
+func (v *Voters) isTooSmall(quota, smallest int64) bool {
 	_, inUse := v.Store.Size()
-	return quota > 0 && inUse+quota/roomDivisor >= quota && !slices.ContainsFunc(members, hasNoMore)
+	return quota > 0 && quota < smallest && inUse+quota/roomDivisor >= quota
 }
 
 // findRebooting finds the machine of each reboot slot. A slot that fits several machines counts for none: in a fleet with

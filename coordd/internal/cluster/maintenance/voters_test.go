@@ -371,6 +371,17 @@ func TestQuotaOfCandidates(t *testing.T) {
 	}
 }
 
+// TestQuotaOfALeavingVoter: a voter that is retired for its small quota gets no successor with the same quota.
+func TestQuotaOfALeavingVoter(t *testing.T) {
+	const small, large = 100, 1 << 30
+	f := newFleet(t, "d", "e")
+	f.quotas = map[uint64]int64{'a': large, 'b': large, 'c': small}
+	f.observers[0].QuotaBytes, f.observers[1].QuotaBytes = small, large
+	f.keep(&coordv1.KeepRequest{Voters: new(uint32(3)), Bar: []string{"c"}})
+	f.pass(time.Minute)
+	f.want("after c was retired", "a b e")
+}
+
 // TestSlotOfRepeatedName: the slot of an observer with the name of a lost voter does not keep that voter. One with its ID does.
 func TestSlotOfRepeatedName(t *testing.T) {
 	for holder, want := range map[string]string{"c": "a b d", "63": "a b c"} {
