@@ -46,7 +46,7 @@ func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) e
 	var last *defragmented
 	backoff := minDefragmentBackoff
 	q.Repeat(ctx, retentionInterval, func(ctx context.Context) {
-		oversized := q.oversized.Load()
+		oversized := q.accepted.Load() > 0
 		if !oversized && len(q.endsByItself()) == 0 {
 			last, backoff = nil, minDefragmentBackoff
 			return
@@ -65,7 +65,7 @@ func (q *Quota) MakeRoom(ctx context.Context, defragment func(context.Context) e
 			q.Sleep(ctx, backoff)
 			backoff = min(2*backoff, maxDefragmentBackoff)
 		default:
-			q.oversized.Store(false)
+			q.accepted.Store(0)
 			total, _ := q.Store.Size()
 			q.Logger.Info("defragmented the full store", "bytes", total, "quota_bytes", q.Bytes, "has_room", q.HasRoom())
 			last = &defragmented{compacted, total}

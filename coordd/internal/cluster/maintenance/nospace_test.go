@@ -2,6 +2,7 @@ package maintenance
 
 import (
 	"context"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -96,6 +99,7 @@ func TestOversizedFileIsDefragmentedOnce(t *testing.T) {
 			q, n := newQuota(t, quota)
 			put := &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 1000)}
 			n.mustApply(t, put)
+			must.Get(n.store.Flush())
 			q.AcceptFile()
 			if allows := q.Allows(put); allows != (want == 0) {
 				t.Errorf("a quota of %d allows a second put: %t", quota, allows)
@@ -112,5 +116,34 @@ func TestOversizedFileIsDefragmentedOnce(t *testing.T) {
 				t.Errorf("a quota of %d: %d defragmentations, want %d; the first one fails", quota, calls.Load(), want)
 			}
 		})
+	}
+}
+
+// TestAcceptedFileMustNotGrow: the quota still protects the disk while a defragmentation fails.
+func TestAcceptedFileMustNotGrow(t *testing.T) {
+	q, n := newQuota(t, 1<<20)
+	n.store = must.Get(kvcore.Open(must.Get(backend.OpenBolt(filepath.Join(t.TempDir(), "db"))), kvcore.Defaults()))
+	defer n.store.Close()
+	q.Member = n.member()
+	small := &pb.PutRequest{Key: []byte("a")}
+	leaveFreePages := func(bytes int) {
+		n.mustApply(t, &pb.PutRequest{Key: small.Key, Value: make([]byte, bytes)})
+		must.Get(n.store.Flush())
+		n.mustApply(t, small)
+		n.mustApply(t, &pb.CompactionRequest{Revision: n.store.Revision()})
+		for more := true; more; {
+			_, more = n.store.CompactStep(100)
+		}
+		must.Get(n.store.Flush())
+	}
+	leaveFreePages(2 << 20)
+	if q.Allows(small) {
+		t.Fatal("a file beyond the quota allows a put")
+	}
+	if q.AcceptFile(); !q.Allows(small) {
+		t.Error("the free pages of an accepted file count")
+	}
+	if leaveFreePages(4 << 20); q.Allows(small) {
+		t.Error("an accepted file may grow")
 	}
 }

@@ -29,9 +29,9 @@ type Quota struct {
 	Member
 	Bytes int64 // negative: no limit
 
-	observed  int64       // on an observer, its quota before Observe
-	oversized atomic.Bool // set by AcceptFile, until MakeRoom has defragmented the store
-	recent    recentWrites
+	observed int64        // on an observer, its quota before Observe
+	accepted atomic.Int64 // size of the file that AcceptFile found without room; 0 once MakeRoom has defragmented it
+	recent   recentWrites
 }
 
 // Observe makes this the quota of an observer. The members check their stores, but they do not check the history of the writes
@@ -39,8 +39,13 @@ type Quota struct {
 func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
 
 // AcceptFile accepts the file that the store has now. It may have grown while this machine was an observer, without a quota.
-// If it lacks room, MakeRoom defragments it, and until then its free pages do not count.
-func (q *Quota) AcceptFile() { q.oversized.Store(!q.HasRoom()) }
+// If it lacks room, MakeRoom defragments it, and until then its free pages do not count, unless the file grows.
+func (q *Quota) AcceptFile() {
+	if !q.HasRoom() {
+		total, _ := q.Store.Size()
+		q.accepted.Store(total)
+	}
+}
 
 // AsMember returns the quota that this machine has or would have as a member; negative: none. The history of prefixes and
 // the reserve are parts of it.
@@ -67,9 +72,9 @@ func (q *Quota) allows(bytes int64) bool {
 	if q.Bytes < 0 {
 		return true
 	}
-	oversized := q.oversized.Load() // before the size, so that the size is that of the new file if it is false
+	accepted := q.accepted.Load() // first: if MakeRoom has cleared it, the size must be that of the new file
 	total, inUse := q.Store.Size()
-	if oversized {
+	if total <= accepted {
 		total = inUse
 	}
 	growth := max(0, int64(q.Store.Unflushed())-(total-inUse))
