@@ -50,7 +50,7 @@ func (s *Server) followSwitch(cfg *Config) error {
 		return nil
 	case allUseTLS(s.storage.Store.Members()):
 		return s.markProtected(cfg)
-	case cfg.onlySecret() && len(s.storage.Store.Members()) > 0:
+	case cfg.onlySecret() && len(s.storage.Store.Members()) > 1: // a sole member, as after a restore, has nobody to call
 		s.log.Warn("the members have peer URLs without TLS, and this machine talks only to those with the secret; to move a running cluster, give --allow-plain too")
 	}
 	s.running.Go(func() { s.awaitSwitch(cfg) })

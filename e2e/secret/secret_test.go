@@ -161,3 +161,19 @@ func TestBackupRestoresUnderAnotherSecret(t *testing.T) {
 		t.Errorf("the restored member has %q", got)
 	}
 }
+
+// TestRestoreNeedsNoAllowPlain: a restore without URLs records a member without TLS, which needs no plain connection.
+func TestRestoreNeedsNoAllowPlain(t *testing.T) {
+	t.Parallel()
+	file, backup := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "backup.db")
+	harness.MustRun(t, coordctl, "secret", "new", file)
+	m := harness.StartSpec(t, cluster.Spec{SecretFile: file, Join: 1}).Members[0]
+	harness.MustRun(t, coordctl, "--secret-file", file, "--endpoints", m.ClientURL, "snapshot", "save", backup)
+	m.Stop()
+	harness.RemoveAll(t, m.DataDir)
+	harness.MustRun(t, coordctl, "snapshot", "restore", backup, "--data-dir", m.DataDir)
+	harness.StartReady(t, m)
+	if log := harness.LogOf(t, m); strings.Contains(log, "give --allow-plain") {
+		t.Errorf("the restored member advises --allow-plain:\n%s", log)
+	}
+}
