@@ -55,7 +55,8 @@ The first use turns users on. After a failure, run the same command again.
   --prefix /shop/   reading and writing the keys that begin with /shop/
   --locks           all locks, elections and queues. 'coordctl lock NAME' and 'elect NAME' also need --prefix NAME/
 
-A new role reboots limits the prefixes that it writes, so that no machine can fill the store: see 'coordctl limit'.
+A new role reboots limits the two prefixes that it writes to 100 MB each, so that no machine can fill a store with the
+default quota. With a smaller quota, lower each to a sixteenth of it: see 'coordctl limit'.
 
 Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
 --credentials.`,

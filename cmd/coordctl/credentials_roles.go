@@ -30,7 +30,7 @@ const (
 	recipesPrefix = "/coordd/"
 	startSlots    = recipes.DefaultSemaphorePrefix + "/starting/" // of 50-start-slot.conf
 
-	// maxBytesOfMachines limits each prefix that machines write, so that none of them can fill the store.
+	// maxBytesOfMachines limits each prefix that machines write, so that none of them can fill a store with the default quota.
 	maxBytesOfMachines = 100_000_000
 )
 
@@ -216,6 +216,7 @@ func limitUnlessLimited(r request, prefix string) error {
 	if _, err := space.Limit(r.ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))}); err != nil {
 		return err
 	}
-	r.notef("Limited %s to %s. Its history has a limit too, which 'coordctl retention' keeps free.", prefix, humanBytes(maxBytesOfMachines))
+	r.notef("Limited %s to %s; lower that if the quota is below 2 GiB. Its history has a limit too, which 'coordctl retention' keeps free.",
+		prefix, humanBytes(maxBytesOfMachines))
 	return nil
 }
