@@ -27,16 +27,20 @@ func startMember(t *testing.T, others ...uint64) (url string) {
 // startAfter is startMember for a member that has applied some requests.
 func startAfter(t *testing.T, requests []proto.Message, others ...uint64) (url string) {
 	t.Helper()
+	timeout := time.Minute
+	if len(others) > 0 { // there is no leader, so reads must time out
+		timeout = 100 * time.Millisecond
+	}
 	m := membertest.Start(t, membertest.Config{
 		Self: &coordpb.Member{Id: self}, Others: others, Tick: 10 * time.Millisecond,
-		Change: func(c *rpc.Config) { c.RequestTimeout = 100 * time.Millisecond },
+		Change: func(c *rpc.Config) { c.RequestTimeout = timeout },
 	})
 	for _, r := range requests {
 		if _, err := m.Node.Propose(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	server := httptest.NewServer(NewHandler(Config{Server: m.Server, MaxLag: 100 * time.Millisecond, AwaitsVote: func() string { return "" }}))
+	server := httptest.NewServer(NewHandler(Config{Server: m.Server, MaxLag: timeout, AwaitsVote: func() string { return "" }}))
 	t.Cleanup(server.Close)
 	return server.URL
 }
