@@ -30,7 +30,7 @@ func (j *eventLog) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan, n
 		silent[id] = !m.GetAnswers() && !m.GetIsLearner() && (j.silent[id] || m.GetSilentSeconds() >= quietSeconds)
 		switch {
 		case silent[id] && !j.silent[id]:
-			then := fmt.Sprintf("another machine gets its vote after %v of silence", time.Duration(policy.GetWaitSeconds())*time.Second)
+			then := fmt.Sprintf("another machine, if one is fit, gets its vote after %v of silence", time.Duration(policy.GetWaitSeconds())*time.Second)
 			if m.GetRebooting() {
 				then = "it keeps its vote, because its machine has a reboot slot"
 			}
