@@ -157,7 +157,8 @@ func (o *role) ensure(r request) error {
 	}
 	for _, prefix := range o.limited {
 		if err := r.timed(func(r request) error { return limitUnlessLimited(r, prefix) }); err != nil {
-			r.notef("Warning: %s has no limit, so a machine can fill the store. When all members answer, run: coordctl limit %[1]s --bytes %d", prefix, maxBytesOfMachines)
+			r.notef("Warning: %s has no limit, so a machine can fill the store. When all members answer, run this, "+
+				"with fewer bytes if the quota is below 2 GiB: coordctl limit %[1]s --bytes %d", prefix, maxBytesOfMachines)
 		}
 	}
 	for _, p := range missing {
