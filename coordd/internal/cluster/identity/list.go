@@ -47,12 +47,16 @@ func logsOf(members []*coordpb.Member) (logs []uint64) {
 	return logs
 }
 
+// Serves reports whether a machine of the cluster has a leader, or may have one: an earlier release does not tell.
+func (s ProbeResults) Serves(cluster uint64) bool {
+	return slices.ContainsFunc(s.of(cluster), func(a Response) bool { return a.GetMachine() == nil || a.GetMachine().GetHasLeader() })
+}
+
 // Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one
 // that was restored after the observer's copy began: the epoch is the time of the restore. An observer without a copy has nothing
 // to keep, and follows any.
 func (s ProbeResults) Successor(self *coordpb.Machine) (cluster uint64) {
-	serves := func(a Response) bool { return a.GetMachine() == nil || a.GetMachine().GetHasLeader() }
-	if slices.ContainsFunc(s.of(self.GetClusterId()), serves) {
+	if s.Serves(self.GetClusterId()) {
 		return 0
 	}
 	for _, a := range s.Responses {

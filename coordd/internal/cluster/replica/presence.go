@@ -45,6 +45,7 @@ type Presence struct {
 
 	// Announce owns these.
 	round, lonely int  // lonely counts the rounds since this machine had a leader
+	stranded      int  // rounds in which this machine had no data, and no other one a leader
 	left          bool // the directory is that of another cluster or machine now
 }
 
@@ -153,9 +154,7 @@ func (p *Presence) search(ctx context.Context, mayFollow bool) {
 		p.fail(p.Follow(cluster))
 		return
 	}
-	if self.GetApplied() == 0 && p.lonely == roundsBeforeFollowing {
-		p.Logger.Warn(noCopy)
-	}
+	p.warnWithoutCopy(self.GetApplied() == 0 && !probed.Serves(self.GetClusterId()))
 	p.report(probed.OtherClusters(self))
 	for _, m := range probed.Running(self, members) {
 		if !p.Observes() && p.links.ActiveSince(m.GetId()).IsZero() && !member.ShareURL(member.ByID(members, m.GetId()).GetPeerUrls(), m.GetPeerUrls()) {
@@ -163,6 +162,18 @@ func (p *Presence) search(ctx context.Context, mayFollow bool) {
 		}
 	}
 	p.links.AskIfRemoved(ctx, p.KnownURLs())
+}
+
+// warnWithoutCopy logs noCopy once it has been true for some rounds. This machine knows no leader while its first copy
+// arrives, so only the answers of others count.
+func (p *Presence) warnWithoutCopy(isStranded bool) {
+	if !isStranded {
+		p.stranded = 0
+		return
+	}
+	if p.stranded++; p.stranded == roundsBeforeFollowing {
+		p.Logger.Warn(noCopy)
+	}
 }
 
 // report sets what OtherClusters returns, and logs a change.
