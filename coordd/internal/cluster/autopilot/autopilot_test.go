@@ -130,3 +130,19 @@ func TestHistories(t *testing.T) {
 		}
 	}
 }
+
+// TestReasonsAgreeWithWhoAnswers: 'coordctl member plan' prints the reason above the state of each member.
+func TestReasonsAgreeWithWhoAnswers(t *testing.T) {
+	for list, want := range map[string]string{
+		"a:leader b:voter c:voter,silent=1h":                      "a voter is lost",
+		"a:leader b:voter c:voter,silent=1h d:observer":           "a voter that is lost",
+		"a:leader b:voter c:voter,silent=1h,steady=5s":            "has answered for less than a minute",
+		"a:leader b:voter c:voter,silent=1h d:learner,behind":     "the learner is catching up",
+		"a:leader b:voter c:voter,silent=1h d:learner,silent=20s": "the learner does not answer",
+	} {
+		state := autopilot.State{Settings: autopilot.Settings{Voters: 3, Wait: wait}, Machines: machines(t, list)}
+		if why := autopilot.Next(state).Why; !strings.Contains(why, want) {
+			t.Errorf("%s: the reason is %q, want %q", list, why, want)
+		}
+	}
+}

@@ -18,6 +18,9 @@ const (
 // WhyTransfer is the reason of each [TransferLeadership].
 const WhyTransfer = "the machine of the leader reboots or leaves"
 
+// returnedVoter describes a voter that answers, but whose silence is not forgotten yet: see stabilizationTime.
+const returnedVoter = "a voter that was silent too long and has answered for less than a minute since"
+
 // Next returns the next step towards the wanted voters, or [None] with the reason to wait.
 func Next(s State) Step {
 	c := count(s)
@@ -61,8 +64,10 @@ func (c *planner) fill() Step {
 	switch {
 	case out.Leaving:
 		why = "it replaces a voter that leaves"
-	case c.gone(out):
+	case lost:
 		why = "it replaces a voter that is lost"
+	case c.gone(out):
+		why = "it replaces " + returnedVoter
 	case missing:
 		why = "a voter is missing"
 	case in != nil && c.votes[out.Zone]-c.votes[in.Zone] >= 2:
@@ -90,6 +95,8 @@ func (c *planner) fill() Step {
 		return Step{Why: "a vote moves only when all voters have answered for some time"}
 	case in.Role == Observer:
 		return Step{Admit, in.ID, why}
+	case in.StableFor == 0:
+		return Step{Why: "the learner does not answer"}
 	case !in.Current || in.StableFor < minStableTime:
 		return Step{Why: "the learner is catching up"}
 	case odd && lost:
@@ -103,10 +110,13 @@ func (c *planner) fill() Step {
 // whyNoCandidate describes a cluster that needs another voter, and has no candidate.
 func (c *planner) whyNoCandidate(out *Machine) string {
 	need := "there are fewer voters than wanted"
-	if out.Leaving {
+	switch {
+	case out.Leaving:
 		need = "a voter should leave"
-	} else if c.gone(out) {
+	case c.lost(out):
 		need = "a voter is lost"
+	case c.gone(out):
+		need = "there is " + returnedVoter
 	}
 	if slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Role == Observer && !m.Barred }) {
 		return need + "; an observer can get a vote when it has answered for a while, and holds no reboot slot"
