@@ -26,8 +26,12 @@ const (
 	maxDefragmentBackoff = time.Hour
 )
 
-// HasRoom reports whether so much of the quota is free that the alarm NOSPACE may end.
-func (q *Quota) HasRoom() bool { return q.allows(q.Bytes / roomDivisor) }
+// HasRoom reports whether so much of the quota is free that the alarm NOSPACE may end. Free pages always count here: a
+// defragmentation may not release all of them.
+func (q *Quota) HasRoom() bool {
+	total, inUse := q.Store.Size()
+	return q.fits(q.Bytes/roomDivisor, total, inUse)
+}
 
 // endsByItself returns the NOSPACE alarms, if the cluster has a retention.
 func (m *Member) endsByItself() []*pb.AlarmMember {

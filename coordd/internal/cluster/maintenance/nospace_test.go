@@ -143,6 +143,9 @@ func TestAcceptedFileMustNotGrow(t *testing.T) {
 	if q.AcceptFile(); !q.Allows(small) {
 		t.Error("the free pages of an accepted file count")
 	}
+	if q.HasRoom() {
+		t.Error("an accepted file ends the alarm before it is defragmented")
+	}
 	if leaveFreePages(4 << 20); q.Allows(small) {
 		t.Error("an accepted file may grow")
 	}

@@ -39,7 +39,7 @@ type Quota struct {
 func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
 
 // AcceptFile accepts the file that the store has now. It may have grown while this machine was an observer, without a quota.
-// If it lacks room, MakeRoom defragments it, and until then its free pages do not count, unless the file grows.
+// If it lacks room, MakeRoom defragments it, and until then its free pages refuse no write, unless the file grows.
 func (q *Quota) AcceptFile() {
 	if !q.HasRoom() {
 		total, _ := q.Store.Size()
@@ -66,16 +66,20 @@ func (q *Quota) ReserveBytes() int64 {
 	return max(q.AsMember()/reserveDivisor, minReserveBytes)
 }
 
-// allows reports whether this many more bytes fit. Data that are not flushed yet first fill free
-// pages.
+// allows reports whether this many more bytes may be written.
 func (q *Quota) allows(bytes int64) bool {
-	if q.Bytes < 0 {
-		return true
-	}
 	accepted := q.accepted.Load() // first: if MakeRoom has cleared it, the size must be that of the new file
 	total, inUse := q.Store.Size()
 	if total <= accepted {
 		total = inUse
+	}
+	return q.fits(bytes, total, inUse)
+}
+
+// fits reports whether a file of this size has space for more bytes. Data that are not flushed yet first fill free pages.
+func (q *Quota) fits(bytes, total, inUse int64) bool {
+	if q.Bytes < 0 {
+		return true
 	}
 	growth := max(0, int64(q.Store.Unflushed())-(total-inUse))
 	return total+growth+bytes < q.Bytes
