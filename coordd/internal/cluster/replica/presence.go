@@ -46,6 +46,7 @@ type Presence struct {
 	// Announce owns these.
 	round, lonely int  // lonely counts the rounds since this machine had a leader
 	stranded      int  // rounds in which this machine had no data, and no other one a leader
+	suspected     int  // the round after the last one in which this member found another cluster
 	left          bool // the directory is that of another cluster or machine now
 }
 
@@ -103,7 +104,7 @@ func (p *Presence) Announce(ctx context.Context) {
 		p.fail(p.BecomeNewMachine())
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
-		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil).OtherClusters(self))
+		p.reportIfRepeated(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil).OtherClusters(self))
 	}
 	if p.left {
 		return
@@ -173,6 +174,17 @@ func (p *Presence) warnWithoutCopy(isStranded bool) {
 	}
 	if p.stranded++; p.stranded == roundsBeforeFollowing {
 		p.Logger.Warn(noCopy)
+	}
+}
+
+// reportIfRepeated is report, but a member must find other clusters in two rounds in a row. One that was frozen and
+// replaced still believes in its leader, so its own cluster looks like another. It knows better a round later.
+func (p *Presence) reportIfRepeated(others []string) {
+	if len(others) == 0 || p.Observes() || p.suspected == p.round {
+		p.report(others)
+	}
+	if len(others) > 0 {
+		p.suspected = p.round + 1
 	}
 }
 
