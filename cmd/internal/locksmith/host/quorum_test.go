@@ -91,20 +91,15 @@ func TestQuorumReasons(t *testing.T) {
 		"an alarm, reported by each":    {members: []member{well(1), with(well(2), full), with(well(3), full)}, local: []uint64{1}, want: []string{"the store has an alarm", "the store says: memberID:2 alarm:NOSPACE "}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := map[uint64]bool{}
-			for _, id := range c.local {
-				local[id] = true
-			}
 			view := &coordv1.ObserveMembersResponse{}
 			for _, m := range c.members {
 				view.Members = append(view.Members, m.view())
 			}
-			expect(t, quorumReasons(view, local), c.want...)
+			expect(t, quorumReasons(observation{view: view, local: c.local}), c.want...)
 		})
 	}
 }
 
-// TestQuorumWithoutAStore: New must not silently omit a configured check.
 // lateMembers answers for three members, whose URL is their ID. Member 3 applies the last entry at a time.
 type lateMembers struct {
 	clientv3.Maintenance
@@ -133,6 +128,7 @@ func TestMemberMustApplyWhatIsCommitted(t *testing.T) {
 	}
 }
 
+// TestQuorumWithoutAStore: New must not silently omit a configured check.
 func TestQuorumWithoutAStore(t *testing.T) {
 	for _, member := range []string{config.MemberAuto, config.MemberNone} {
 		if _, err := New(&config.Config{Blockers: config.Blockers{Quorum: true}, Machine: config.Machine{StoreMember: member}}, nil, "", silent()); err == nil || !strings.Contains(err.Error(), "no store") {
@@ -141,8 +137,7 @@ func TestQuorumWithoutAStore(t *testing.T) {
 	}
 }
 
-// TestQuorum uses clusters of real processes, which fail one after another.
-// A member may be healthy, and only this machine cannot connect to it.
+// TestStatusNamesAnUntrustedCertificate: a member may be healthy, and only this machine cannot connect to it.
 func TestStatusNamesAnUntrustedCertificate(t *testing.T) {
 	server := httptest.NewUnstartedServer(nil)
 	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
@@ -163,6 +158,7 @@ func TestStatusNamesAnUntrustedCertificate(t *testing.T) {
 	t.Errorf("the error is %q, want the URL and the cause", err)
 }
 
+// TestQuorum uses clusters of real processes, which fail one after another.
 func TestQuorum(t *testing.T) {
 	for _, program := range []string{"bin/coordd", "e2e/peers/bin/etcd"} {
 		t.Run(filepath.Base(program), func(t *testing.T) {
@@ -187,13 +183,13 @@ func testQuorum(t *testing.T, program string) {
 	t.Cleanup(func() { client.Close() })
 	ask := func(member string) []string {
 		t.Helper()
-		return blocks(t, config.Blockers{Quorum: true, Timeout: 2 * time.Second}, sources{Store: client, Member: member})
+		return blocks(t, config.Blockers{Quorum: true}, sources{Store: client, Member: member})
 	}
-	// await repeats the check until the reasons begin with want. Members need a moment to find each other.
+	// await repeats a short check until the reasons begin with want. Members need a moment to find each other.
 	await := func(member string, want ...string) {
 		t.Helper()
 		for {
-			got := ask(member)
+			got := blocks(t, config.Blockers{Quorum: true, Timeout: 2 * time.Second}, sources{Store: client, Member: member})
 			if slices.EqualFunc(got, want, strings.HasPrefix) {
 				return
 			}

@@ -1,0 +1,145 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+)
+
+// raftState is what a scripted member answers.
+type raftState struct {
+	term, leader uint64
+	isSilent     bool
+}
+
+// scene is the state of the members 1, 2, … from a time on.
+type scene struct {
+	from    time.Duration
+	members []raftState
+}
+
+// scriptedStore plays scenes. The URL of a member is its ID.
+type scriptedStore struct {
+	clientv3.Cluster
+	clientv3.Maintenance
+	start  time.Time
+	scenes []scene
+}
+
+func newScriptedStore(scenes []scene) *clientv3.Client {
+	s := &scriptedStore{start: time.Now(), scenes: scenes}
+	return &clientv3.Client{Cluster: s, Maintenance: s}
+}
+
+func (s *scriptedStore) members() (members []raftState) {
+	for _, scene := range s.scenes {
+		if time.Since(s.start) >= scene.from {
+			members = scene.members
+		}
+	}
+	return members
+}
+
+// MemberList needs a member with a leader, as a linearizable request does.
+func (s *scriptedStore) MemberList(ctx context.Context, _ ...clientv3.OpOption) (*clientv3.MemberListResponse, error) {
+	if !slices.ContainsFunc(s.members(), func(m raftState) bool { return m.leader != 0 }) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	list := &clientv3.MemberListResponse{}
+	for i := range s.members() {
+		list.Members = append(list.Members, &pb.Member{ID: uint64(i + 1), Name: fmt.Sprint("n", i+1), ClientURLs: []string{strconv.Itoa(i + 1)}})
+	}
+	return list, nil
+}
+
+func (s *scriptedStore) Status(ctx context.Context, url string) (*clientv3.StatusResponse, error) {
+	id, err := strconv.ParseUint(url, 10, 64)
+	if err != nil {
+		return nil, err
+	}
+	m := s.members()[id-1]
+	if m.isSilent {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: m.leader, RaftTerm: m.term}, nil
+}
+
+// TestQuorumOutlastsAnElection: the leader moves away when its machine takes a slot, just as the agent checks the quorum.
+// An objection would cost that machine its slot and a back-off.
+func TestQuorumOutlastsAnElection(t *testing.T) {
+	var (
+		before     = raftState{term: 2, leader: 1}
+		leaderless = raftState{term: 3}
+		after      = raftState{term: 3, leader: 2}
+		silent     = raftState{isSilent: true}
+	)
+	at := func(from time.Duration, members ...raftState) scene { return scene{from, members} }
+	const oneLeft = "without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2"
+	const twoLeft = "without this machine only 2 of 4 members of the store would be healthy; a quorum needs 3"
+	for name, c := range map[string]struct {
+		scenes []scene
+		want   []string
+	}{
+		"no leader for a moment": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after)},
+		},
+		"two terms for a moment": {
+			scenes: []scene{at(0, after, before, before), at(time.Second, after, after, after)},
+		},
+		"beside a dead member": {
+			scenes: []scene{at(0, after, after, before, leaderless, silent), at(time.Second, after, after, after, after, silent)},
+		},
+		"a member stays without a leader": {
+			scenes: []scene{at(0, after, after, leaderless), at(2*statusTimeout, after, after, after)},
+			want:   []string{oneLeft, "n3: has no leader"},
+		},
+		"members are healthy, but never together": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, leaderless, after)},
+			want:   []string{oneLeft, "n2: has no leader"},
+		},
+		"a member dies meanwhile": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, silent, after)},
+			want:   []string{oneLeft, "n2: no answer in 5s from 2"},
+		},
+		"a voter is added meanwhile": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after, silent)},
+			want:   []string{twoLeft, "n4: no answer in 5s from 4"},
+		},
+		"the quorum is lost meanwhile": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, leaderless, silent, leaderless)},
+			want:   []string{oneLeft, "n3: has no leader"},
+		},
+	} {
+		t.Run(name+"/reboot", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var want []string
+				for _, why := range c.want {
+					want = append(want, "quorum: "+why)
+				}
+				expect(t, blocks(t, config.Blockers{Quorum: true}, sources{Store: newScriptedStore(c.scenes), Member: "n1"}), want...)
+			})
+		})
+		t.Run(name+"/restart", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				why, err := WhyNotRestart(ctx, newScriptedStore(c.scenes), "n1", true)
+				if err != nil {
+					t.Fatal(err)
+				}
+				expect(t, why, c.want...)
+			})
+		})
+	}
+}

@@ -1,0 +1,151 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// statusTimeout limits the request to one member, because the client keeps asking a member
+// that is gone.
+const statusTimeout = 5 * time.Second
+
+// observation is the state of the store's members at one time.
+type observation struct {
+	view  *coordv1.ObserveMembersResponse // nil if local is empty
+	local []uint64                        // the members that go down with this machine
+}
+
+func (o observation) whyNotStop() []string { return o.view.WhyNotStop(o.local...) }
+
+func (o observation) voters() []*coordv1.MemberView {
+	return slices.DeleteFunc(slices.Clone(o.view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
+}
+
+// showsElection reports whether a voter that answers has no leader, or is in another term than the others.
+func (o observation) showsElection() bool {
+	terms := map[uint64]bool{}
+	for _, m := range o.voters() {
+		if !m.GetAnswered() {
+			continue
+		}
+		status := m.GetState().GetStatus()
+		if status.GetLeader() == 0 {
+			return true
+		}
+		terms[status.GetRaftTerm()] = true
+	}
+	return len(terms) > 1
+}
+
+// observe asks the members of the store for their state. setting is as for [Member].
+//
+// Healthy members look unhealthy during an election, and coordd starts one as soon as the leader's machine takes a slot. So
+// while the local members must not stop and an election shows, observe starts over, for at most timeout. It never combines
+// answers of two attempts.
+func observe(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
+	const interval = 250 * time.Millisecond
+	o, err := observeOnce(ctx, store, setting, timeout)
+	if err != nil {
+		return observation{}, err
+	}
+	deadline := time.Now().Add(timeout)
+	for o.whyNotStop() != nil && o.showsElection() && time.Now().Before(deadline) && retry.Sleep(ctx, interval) {
+		next, err := observeOnce(ctx, store, setting, timeout)
+		if err != nil || ctx.Err() != nil {
+			break // o forbids the stop too, and names the members at fault
+		}
+		o = next
+	}
+	return o, nil
+}
+
+func observeOnce(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
+	all, local, err := membersHere(ctx, store, setting)
+	if err != nil || len(local) == 0 {
+		return observation{}, err
+	}
+	return observation{view: viewOf(ctx, store, all, timeout), local: slices.Collect(maps.Keys(local))}, nil
+}
+
+// viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.
+func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, timeout time.Duration) *coordv1.ObserveMembersResponse {
+	view := &coordv1.ObserveMembersResponse{}
+	var asking sync.WaitGroup
+	for _, m := range all {
+		one := &coordv1.MemberView{Id: m.ID, Name: m.Name, IsLearner: m.IsLearner}
+		view.Members = append(view.Members, one)
+		asking.Go(func() {
+			if s, err := statusOf(ctx, store, m, timeout); err != nil {
+				one.Error = err.Error()
+			} else {
+				one.Answered, one.State = true, &coordv1.MemberState{Status: s}
+			}
+		})
+	}
+	asking.Wait()
+	var committed uint64
+	for _, one := range view.Members {
+		committed = max(committed, one.GetState().GetStatus().GetRaftIndex())
+	}
+	for i, one := range view.Members {
+		if one.IsLearner || !one.Answered || one.State.Status.RaftAppliedIndex >= committed {
+			continue
+		}
+		asking.Go(func() {
+			if !applies(ctx, store, all[i], committed, timeout) {
+				one.Answered, one.Error = false, fmt.Sprintf("has not applied the latest writes in %v: check its disk and network", timeout)
+			}
+		})
+	}
+	asking.Wait()
+	return view
+}
+
+// applies reports whether a member reaches an index in time. One whose disk hangs still answers, and lacks only a few entries
+// of a quiet store. Those include the slot that this machine has just taken.
+func applies(ctx context.Context, store *clientv3.Client, m *pb.Member, index uint64, timeout time.Duration) bool {
+	const interval = 100 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		if s, err := statusOf(ctx, store, m, timeout); err == nil && s.RaftAppliedIndex >= index {
+			return true
+		}
+		if !retry.Sleep(ctx, interval) {
+			return false
+		}
+	}
+}
+
+// statusOf requests the status of a member, at one of its URLs after another.
+func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, timeout time.Duration) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := errors.New("it has no client URL")
+	for _, url := range m.ClientURLs {
+		var s *clientv3.StatusResponse
+		s, err = store.Status(ctx, url)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			cause := strings.TrimPrefix(err.Error(), context.DeadlineExceeded.Error()) // of a connection that failed
+			return nil, fmt.Errorf("no answer in %v from %s%s", timeout, url, cause)
+		case err == nil && s.Header.GetMemberId() != m.ID:
+			err = fmt.Errorf("%s belongs to another member, %x", url, s.Header.GetMemberId())
+		case err == nil:
+			return (*pb.StatusResponse)(s), nil
+		}
+	}
+	return nil, err
+}
