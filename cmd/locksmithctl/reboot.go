@@ -153,7 +153,7 @@ func (r *reboot) checkQuorum(ctx context.Context) error {
 	if r.agent.Source == control.FromDefaults || !r.agent.Quorum {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	ctx, cancel := context.WithTimeout(ctx, host.QuorumTimeout)
 	defer cancel()
 	why, err := host.WhyNotRestart(ctx, r.store, r.agent.Machine.StoreMember, false)
 	if err != nil {
@@ -165,9 +165,6 @@ func (r *reboot) checkQuorum(ctx context.Context) error {
 	return &failure{text: "Error rebooting: " + line.Printable(strings.Join(why, "; ")),
 		hint: "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"}
 }
-
-// quorumTimeout leaves time for members that do not answer.
-const quorumTimeout = 30 * time.Second
 
 // releaseUnused releases the slot that was taken for a reboot that did not happen, even if the
 // command was interrupted. A slot that the machine had before is kept. releaseUnused returns

@@ -21,11 +21,21 @@ type raftState struct {
 	isSilent     bool
 }
 
+// Members around an election that member 2 wins.
+var (
+	before     = raftState{term: 2, leader: 1}
+	leaderless = raftState{term: 3}
+	after      = raftState{term: 3, leader: 2}
+	dead       = raftState{isSilent: true}
+)
+
 // scene is the state of the members 1, 2, … from a time on.
 type scene struct {
 	from    time.Duration
 	members []raftState
 }
+
+func at(from time.Duration, members ...raftState) scene { return scene{from, members} }
 
 // scriptedStore plays scenes. The URL of a member is its ID.
 type scriptedStore struct {
@@ -78,13 +88,6 @@ func (s *scriptedStore) Status(ctx context.Context, url string) (*clientv3.Statu
 // TestQuorumOutlastsAnElection: the leader moves away when its machine takes a slot, just as the agent checks the quorum.
 // An objection would cost that machine its slot and a back-off.
 func TestQuorumOutlastsAnElection(t *testing.T) {
-	var (
-		before     = raftState{term: 2, leader: 1}
-		leaderless = raftState{term: 3}
-		after      = raftState{term: 3, leader: 2}
-		silent     = raftState{isSilent: true}
-	)
-	at := func(from time.Duration, members ...raftState) scene { return scene{from, members} }
 	const oneLeft = "without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2"
 	const twoLeft = "without this machine only 2 of 4 members of the store would be healthy; a quorum needs 3"
 	for name, c := range map[string]struct {
@@ -98,7 +101,7 @@ func TestQuorumOutlastsAnElection(t *testing.T) {
 			scenes: []scene{at(0, after, before, before), at(time.Second, after, after, after)},
 		},
 		"beside a dead member": {
-			scenes: []scene{at(0, after, after, before, leaderless, silent), at(time.Second, after, after, after, after, silent)},
+			scenes: []scene{at(0, after, after, before, leaderless, dead), at(time.Second, after, after, after, after, dead)},
 		},
 		"a member stays without a leader": {
 			scenes: []scene{at(0, after, after, leaderless), at(2*statusTimeout, after, after, after)},
@@ -109,16 +112,12 @@ func TestQuorumOutlastsAnElection(t *testing.T) {
 			want:   []string{oneLeft, "n2: has no leader"},
 		},
 		"a member dies meanwhile": {
-			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, silent, after)},
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, dead, after)},
 			want:   []string{oneLeft, "n2: no answer in 5s from 2"},
 		},
 		"a voter is added meanwhile": {
-			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after, silent)},
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after, dead)},
 			want:   []string{twoLeft, "n4: no answer in 5s from 4"},
-		},
-		"the quorum is lost meanwhile": {
-			scenes: []scene{at(0, after, after, leaderless), at(time.Second, leaderless, silent, leaderless)},
-			want:   []string{oneLeft, "n3: has no leader"},
 		},
 	} {
 		t.Run(name+"/reboot", func(t *testing.T) {
@@ -132,7 +131,7 @@ func TestQuorumOutlastsAnElection(t *testing.T) {
 		})
 		t.Run(name+"/restart", func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				ctx, cancel := context.WithTimeout(t.Context(), QuorumTimeout)
 				defer cancel()
 				why, err := WhyNotRestart(ctx, newScriptedStore(c.scenes), "n1", true)
 				if err != nil {
@@ -142,4 +141,23 @@ func TestQuorumOutlastsAnElection(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestQuorumIsLostDuringAnElection: the reason is the latest one, not that of the first attempt.
+func TestQuorumIsLostDuringAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newScriptedStore([]scene{at(0, after, after, leaderless), at(time.Second, leaderless, dead, leaderless)})
+		expect(t, blocks(t, config.Blockers{Quorum: true}, sources{Store: store, Member: "n1"}),
+			"quorum: no answer, so it blocks: list the members of the store: context deadline exceeded")
+	})
+}
+
+// TestQuorumWithoutTimeForASecondAttempt: members that the blocker's timeout cuts off are not called silent.
+func TestQuorumWithoutTimeForASecondAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newScriptedStore([]scene{at(0, after, leaderless, dead), at(time.Second, after, dead, dead)})
+		expect(t, blocks(t, config.Blockers{Quorum: true, Timeout: 4 * time.Second}, sources{Store: store, Member: "n1"}),
+			"quorum: without this machine only 0 of 3 members of the store would be healthy; a quorum needs 2",
+			"quorum: n2: has no leader", "quorum: n3: no answer in 2s from 3")
+	})
 }

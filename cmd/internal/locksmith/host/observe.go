@@ -51,9 +51,9 @@ func (o observation) showsElection() bool {
 
 // observe asks the members of the store for their state. setting is as for [Member].
 //
-// Healthy members look unhealthy during an election, and coordd starts one as soon as the leader's machine takes a slot. So
-// while the local members must not stop and an election shows, observe starts over, for at most timeout. It never combines
-// answers of two attempts.
+// Healthy members look unhealthy during an election, and coordd starts one when the leader's machine holds a slot. So observe
+// starts over while the local members must not stop and an election shows. The last attempt begins timeout after the first
+// has ended. The result never combines answers of two attempts.
 func observe(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
 	const interval = 250 * time.Millisecond
 	o, err := observeOnce(ctx, store, setting, timeout)
@@ -63,8 +63,11 @@ func observe(ctx context.Context, store *clientv3.Client, setting string, timeou
 	deadline := time.Now().Add(timeout)
 	for o.whyNotStop() != nil && o.showsElection() && time.Now().Before(deadline) && retry.Sleep(ctx, interval) {
 		next, err := observeOnce(ctx, store, setting, timeout)
-		if err != nil || ctx.Err() != nil {
-			break // o forbids the stop too, and names the members at fault
+		if err != nil {
+			return observation{}, err
+		}
+		if ctx.Err() != nil {
+			break // next would blame members that had no time to answer
 		}
 		o = next
 	}

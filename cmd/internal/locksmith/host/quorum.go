@@ -22,6 +22,9 @@ func (h *Host) askQuorum(ctx context.Context) ([]string, error) {
 	return quorumReasons(o), nil
 }
 
+// QuorumTimeout is enough time for [WhyNotRestart] during an election, with members that do not answer.
+const QuorumTimeout = 6 * statusTimeout
+
 // WhyNotRestart returns why the member of the store on this machine must not restart now, or nil. setting is as for [Member].
 //
 // The rule is that of the quorum blocker. One or two voters lose their quorum whenever one stops, and waiting does not

@@ -157,7 +157,7 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 
 // WhyBlocked returns why the unit must not stop now, or "". An error is such a reason.
 func (c *Config) WhyBlocked(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, pollInterval)
+	ctx, cancel := context.WithTimeout(ctx, host.QuorumTimeout)
 	defer cancel()
 	others, err := c.otherInstances(ctx)
 	if err != nil {
