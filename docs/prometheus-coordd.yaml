@@ -72,7 +72,7 @@ groups:
           summary: The leader {{ $labels.instance }} sends heartbeats too late; the others may elect another leader
           action: Give the machine more CPU.
       - alert: CoorddWritesWait
-        expr: etcd_server_proposals_pending > 100 or rate(etcd_server_proposals_failed_total[15m]) > 0
+        expr: etcd_server_proposals_pending > 100 or rate(etcd_server_proposals_failed_total[3m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -141,3 +141,16 @@ tests:
             exp_annotations:
               summary: Nothing compacts the history, and the store of fast is half full, or will be full within a day
               action: coordctl retention shows how long history is kept, and sets it. If you turn it on, the first compaction comes after that time.
+  # A transfer of the leadership fails a write, which its client repeats. An alert would block the reboots that caused the transfer.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_proposals_failed_total{instance="once"}', values: '0 0 1x20'}
+      - {series: 'etcd_server_proposals_failed_total{instance="always"}', values: '0+1x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CoorddWritesWait
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: always}
+            exp_annotations:
+              summary: Writes on always wait or fail
+              action: Check that there is a leader, and look at the disks and the network.
