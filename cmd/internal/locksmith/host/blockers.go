@@ -21,11 +21,13 @@ const (
 	maxReason  = 500 // bytes
 )
 
-// Blocks asks all blockers at once what forbids a reboot now. A blocker that fails or exceeds its
+// Blocks asks all blockers what forbids a reboot now. A blocker that fails or exceeds its
 // timeout forbids it too. Logged-in users who only delay a reboot are not a blocker.
+//
+// The blockers run at once, except for the quorum: it comes last, because a member may fail while the others run.
 func (h *Host) Blocks(ctx context.Context) []Reason {
 	c := &h.Settings.Blockers
-	var all probes
+	var all, last probes
 	if c.Inhibitors {
 		all.add("inhibitor", h.askInhibitors)
 	}
@@ -48,12 +50,13 @@ func (h *Host) Blocks(ctx context.Context) []Reason {
 		all.add("kubernetes", h.node().askBlockers)
 	}
 	if c.Quorum {
-		all.add("quorum", h.askQuorum)
+		last.add("quorum", h.askQuorum)
 	}
 	if h.Settings.Reboot.Method == config.MethodSoftReboot && h.StateDir == "" {
 		all.add("soft-reboot", h.askSoftReboots)
 	}
-	return all.reasons(ctx, c.Timeout)
+	reasons := all.reasons(ctx, c.Timeout)
+	return append(reasons, last.reasons(ctx, c.Timeout)...)
 }
 
 func (all probes) reasons(ctx context.Context, timeout time.Duration) (reasons []Reason) {

@@ -25,12 +25,18 @@ const statusTimeout = 5 * time.Second
 type observation struct {
 	view  *coordv1.ObserveMembersResponse // nil if local is empty
 	local []uint64                        // the members that go down with this machine
+	// isStale says that the round has waited for a silent member, so the other answers are old.
+	isStale bool
 }
 
 func (o observation) whyNotStop() []string { return o.view.WhyNotStop(o.local...) }
 
 func (o observation) voters() []*coordv1.MemberView {
 	return slices.DeleteFunc(slices.Clone(o.view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
+}
+
+func (o observation) silent() []*coordv1.MemberView {
+	return slices.DeleteFunc(slices.Clone(o.view.GetMembers()), (*coordv1.MemberView).GetAnswered)
 }
 
 // showsElection reports whether a voter that answers has no leader, or is in another term than the others.
@@ -49,37 +55,59 @@ func (o observation) showsElection() bool {
 	return len(terms) > 1
 }
 
-// observe asks the members of the store for their state. setting is as for [Member].
+// observe asks the members of the store for their state. setting is as for [Member]. It asks again in two cases:
 //
-// Healthy members look unhealthy during an election, and coordd starts one when the leader's machine holds a slot. So observe
-// starts over while the local members must not stop and an election shows. The last attempt begins timeout after the first
-// has ended. The result never combines answers of two attempts.
+//   - The local members must not stop, but an election shows. Healthy members look unhealthy then, and coordd starts one when
+//     the leader's machine holds a slot. The election has timeout to end, counted from the end of the first round.
+//   - They may stop, but the round has waited for a silent member. Another one may have failed meanwhile.
+//
+// A member that was silent once stays so, and is not asked again. All other answers are those of the last round.
 func observe(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
 	const interval = 250 * time.Millisecond
-	o, err := observeOnce(ctx, store, setting, timeout)
-	if err != nil {
-		return observation{}, err
-	}
-	deadline := time.Now().Add(timeout)
-	for o.whyNotStop() != nil && o.showsElection() && time.Now().Before(deadline) && retry.Sleep(ctx, interval) {
-		next, err := observeOnce(ctx, store, setting, timeout)
+	var silent []*coordv1.MemberView
+	var electionDeadline time.Time
+	for {
+		o, err := observeOnce(ctx, store, setting, silent, timeout)
 		if err != nil {
 			return observation{}, err
 		}
-		if ctx.Err() != nil {
-			break // next would blame members that had no time to answer
+		if electionDeadline.IsZero() {
+			electionDeadline = time.Now().Add(timeout)
 		}
-		o = next
+		mayStop := o.whyNotStop() == nil
+		isElecting := !mayStop && o.showsElection() && time.Now().Before(electionDeadline)
+		mustConfirm := mayStop && o.isStale
+		if !isElecting && !mustConfirm {
+			return o, nil
+		}
+		silent = o.silent()
+		if !retry.Sleep(ctx, interval) {
+			return observation{}, fmt.Errorf("ask the members of the store again: %w", context.Cause(ctx))
+		}
 	}
-	return o, nil
 }
 
-func observeOnce(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
+// observeOnce lists the members, and asks those that are not in silent.
+func observeOnce(ctx context.Context, store *clientv3.Client, setting string, silent []*coordv1.MemberView, timeout time.Duration) (observation, error) {
 	all, local, err := membersHere(ctx, store, setting)
 	if err != nil || len(local) == 0 {
 		return observation{}, err
 	}
-	return observation{view: viewOf(ctx, store, all, timeout), local: slices.Collect(maps.Keys(local))}, nil
+	var ask []*pb.Member
+	var skipped []*coordv1.MemberView
+	for _, m := range all {
+		// A learner that was promoted meanwhile is asked again, so that it counts as a voter.
+		isSame := func(s *coordv1.MemberView) bool { return s.Id == m.ID && s.IsLearner == m.IsLearner }
+		if i := slices.IndexFunc(silent, isSame); i >= 0 {
+			skipped = append(skipped, silent[i])
+		} else {
+			ask = append(ask, m)
+		}
+	}
+	o := observation{view: viewOf(ctx, store, ask, timeout), local: slices.Collect(maps.Keys(local))}
+	o.isStale = len(o.silent()) > 0
+	o.view.Members = append(o.view.Members, skipped...)
+	return o, nil
 }
 
 // viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.

@@ -22,7 +22,7 @@ func (h *Host) askQuorum(ctx context.Context) ([]string, error) {
 	return quorumReasons(o), nil
 }
 
-// QuorumTimeout is enough time for [WhyNotRestart] during an election, with members that do not answer.
+// QuorumTimeout leaves [WhyNotRestart] time for an election and for members that do not answer.
 const QuorumTimeout = 6 * statusTimeout
 
 // WhyNotRestart returns why the member of the store on this machine must not restart now, or nil. setting is as for [Member].

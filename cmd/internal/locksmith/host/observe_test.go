@@ -2,7 +2,9 @@ package host
 
 import (
 	"context"
-	"fmt"
+	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -19,6 +21,7 @@ import (
 type raftState struct {
 	term, leader uint64
 	isSilent     bool
+	isLearner    bool
 }
 
 // Members around an election that member 2 wins.
@@ -66,8 +69,9 @@ func (s *scriptedStore) MemberList(ctx context.Context, _ ...clientv3.OpOption) 
 		return nil, ctx.Err()
 	}
 	list := &clientv3.MemberListResponse{}
-	for i := range s.members() {
-		list.Members = append(list.Members, &pb.Member{ID: uint64(i + 1), Name: fmt.Sprint("n", i+1), ClientURLs: []string{strconv.Itoa(i + 1)}})
+	for i, m := range s.members() {
+		url := strconv.Itoa(i + 1)
+		list.Members = append(list.Members, &pb.Member{ID: uint64(i + 1), Name: "n" + url, ClientURLs: []string{url}, IsLearner: m.isLearner})
 	}
 	return list, nil
 }
@@ -85,9 +89,9 @@ func (s *scriptedStore) Status(ctx context.Context, url string) (*clientv3.Statu
 	return &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: m.leader, RaftTerm: m.term}, nil
 }
 
-// TestQuorumOutlastsAnElection: the leader moves away when its machine takes a slot, just as the agent checks the quorum.
-// An objection would cost that machine its slot and a back-off.
-func TestQuorumOutlastsAnElection(t *testing.T) {
+// TestQuorumWhileMembersChange: the leader moves away when its machine takes a slot, just as the agent checks the quorum.
+// An objection would cost that machine its slot and a back-off. But a member that fails during the check must count.
+func TestQuorumWhileMembersChange(t *testing.T) {
 	const oneLeft = "without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2"
 	const twoLeft = "without this machine only 2 of 4 members of the store would be healthy; a quorum needs 3"
 	for name, c := range map[string]struct {
@@ -114,6 +118,22 @@ func TestQuorumOutlastsAnElection(t *testing.T) {
 		"a member dies meanwhile": {
 			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, dead, after)},
 			want:   []string{oneLeft, "n2: no answer in 5s from 2"},
+		},
+		"a member dies during the wait for a dead one": {
+			scenes: []scene{at(0, after, after, after, after, dead), at(time.Second, after, after, after, dead, dead)},
+			want: []string{"without this machine only 2 of 5 members of the store would be healthy; a quorum needs 3",
+				"n4: no answer in 5s from 4", "n5: no answer in 5s from 5"},
+		},
+		"an election begins during the wait for a dead member": {
+			scenes: []scene{
+				at(0, before, before, before, before, dead),
+				at(statusTimeout, after, after, leaderless, before, dead),
+				at(statusTimeout+time.Second, after, after, after, after, dead),
+			},
+		},
+		"a dead learner is promoted meanwhile": {
+			scenes: []scene{at(0, after, after, after, raftState{isSilent: true, isLearner: true}), at(time.Second, after, after, after, dead)},
+			want:   []string{twoLeft, "n4: no answer in 5s from 4"},
 		},
 		"a voter is added meanwhile": {
 			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after, dead)},
@@ -143,7 +163,7 @@ func TestQuorumOutlastsAnElection(t *testing.T) {
 	}
 }
 
-// TestQuorumIsLostDuringAnElection: the reason is the latest one, not that of the first attempt.
+// TestQuorumIsLostDuringAnElection: the reason is the latest one, not that of the first round.
 func TestQuorumIsLostDuringAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newScriptedStore([]scene{at(0, after, after, leaderless), at(time.Second, leaderless, dead, leaderless)})
@@ -152,12 +172,37 @@ func TestQuorumIsLostDuringAnElection(t *testing.T) {
 	})
 }
 
-// TestQuorumWithoutTimeForASecondAttempt: members that the blocker's timeout cuts off are not called silent.
-func TestQuorumWithoutTimeForASecondAttempt(t *testing.T) {
+// TestOldAnswersAllowNothing: the time ends before the members are asked again.
+func TestOldAnswersAllowNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newScriptedStore([]scene{at(0, after, leaderless, dead), at(time.Second, after, dead, dead)})
-		expect(t, blocks(t, config.Blockers{Quorum: true, Timeout: 4 * time.Second}, sources{Store: store, Member: "n1"}),
-			"quorum: without this machine only 0 of 3 members of the store would be healthy; a quorum needs 2",
-			"quorum: n2: has no leader", "quorum: n3: no answer in 2s from 3")
+		ctx, cancel := context.WithTimeout(t.Context(), statusTimeout)
+		defer cancel()
+		store := newScriptedStore([]scene{at(0, after, after, after, after, dead)})
+		if why, err := WhyNotRestart(ctx, store, "n1", true); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the reasons are %q, %v; want a timeout", why, err)
+		}
 	})
+}
+
+// failsWithFile is a store whose member 3 fails once a file exists.
+type failsWithFile struct {
+	clientv3.Maintenance
+	path string
+}
+
+func (f failsWithFile) Status(ctx context.Context, url string) (*clientv3.StatusResponse, error) {
+	if _, err := os.Stat(f.path); err == nil && url == "3" {
+		return nil, errors.New("connection refused")
+	}
+	return f.Maintenance.Status(ctx, url)
+}
+
+// TestQuorumIsCheckedLast: a member fails while a slow blocker runs.
+func TestQuorumIsCheckedLast(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "failed")
+	store := newScriptedStore([]scene{at(0, after, after, after)})
+	store.Maintenance = failsWithFile{store.Maintenance, path}
+	slow := append(shell(`sleep 0.2 && touch "$0"`), path)
+	expect(t, blocks(t, config.Blockers{Quorum: true, Commands: [][]string{slow}}, sources{Store: store, Member: "n1"}),
+		"quorum: without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "quorum: n3: connection refused")
 }
