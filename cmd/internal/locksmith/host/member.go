@@ -54,7 +54,11 @@ func membersHere(ctx context.Context, store *clientv3.Client, setting string) (a
 		return nil, nil, fmt.Errorf("list the members of the store: %w", err)
 	}
 	if setting == config.MemberAuto {
-		local, err = here(ctx, response.Members)
+		self, err := thisMachine()
+		if err != nil {
+			return nil, nil, err
+		}
+		local, err = self.members(ctx, response.Members)
 		return response.Members, local, err
 	}
 	named := slices.DeleteFunc(slices.Clone(response.Members), func(m *pb.Member) bool {
@@ -62,8 +66,13 @@ func membersHere(ctx context.Context, store *clientv3.Client, setting string) (a
 	})
 	switch len(named) {
 	case 0:
-		return nil, nil, fmt.Errorf("the store has no member named %q", setting)
+		return nil, nil, fmt.Errorf("the store has no member named %q: correct the name, or give %s on an observer", setting, config.MemberAuto)
 	case 1:
+		if self, err := thisMachine(); err == nil { // a sandbox may hide the addresses
+			if err := self.checkNamed(ctx, named[0], response.Members); err != nil {
+				return nil, nil, err
+			}
+		}
 		return response.Members, map[uint64]bool{named[0].ID: true}, nil
 	}
 	return nil, nil, fmt.Errorf("%d members of the store are named %q: give %s, or the id of one", len(named), setting, config.MemberAuto)
@@ -75,9 +84,7 @@ type machine struct {
 	resolve   func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// here returns the ids of the members whose URLs lead to this machine: to its address,
-// its name, or a name that resolves to one of its addresses.
-func here(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
+func thisMachine() (*machine, error) {
 	hostname, err := os.Hostname()
 	if err != nil {
 		return nil, fmt.Errorf("find this machine's name: %w", err)
@@ -86,16 +93,37 @@ func here(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find this machine's addresses: %w", err)
 	}
-	self := machine{hostname: hostname, resolve: net.DefaultResolver.LookupNetIP}
+	self := &machine{hostname: hostname, resolve: net.DefaultResolver.LookupNetIP}
 	for _, a := range interfaces {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			self.addresses = append(self.addresses, prefix.Addr().Unmap())
 		}
 	}
-	return self.members(ctx, members)
+	return self, nil
 }
 
-// members returns an error if no member is known to be this machine, but one may be: a
+// checkNamed returns an error if the URLs of another member lead to this machine, and those of the named one do not. That
+// happens when settings are copied. It resolves no names: people name the member where that fails.
+func (m *machine) checkNamed(ctx context.Context, named *pb.Member, all []*pb.Member) error {
+	offline := *m
+	offline.resolve = func(context.Context, string, string) ([]netip.Addr, error) { return nil, nil }
+	local, _ := offline.members(ctx, all) // after an error, nothing contradicts the name
+	if local[named.ID] {
+		return nil
+	}
+	for _, other := range all {
+		if local[other.ID] {
+			return fmt.Errorf("member %s is named, but the URLs of %s lead to this machine: correct the name, or give %s",
+				nameOf(named, all), nameOf(other, all), config.MemberAuto)
+		}
+	}
+	return nil
+}
+
+// members returns the ids of the members whose URLs lead to this machine: to its address,
+// its name, or a name that resolves to one of its addresses.
+//
+// It returns an error if no member is known to be this machine, but one may be: a
 // name that does not resolve here may be this machine's name elsewhere.
 func (m *machine) members(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
 	local := map[uint64]bool{}

@@ -73,6 +73,36 @@ func TestHere(t *testing.T) {
 	}
 }
 
+// TestNamedMemberMustNotBeElsewhere: with a copied name, the quorum blocker would protect the wrong member.
+func TestNamedMemberMustNotBeElsewhere(t *testing.T) {
+	self := machine{
+		hostname:  "node2",
+		addresses: []netip.Addr{netip.MustParseAddr("10.0.0.2")},
+		resolve: func(_ context.Context, _, host string) ([]netip.Addr, error) {
+			t.Errorf("%s is resolved", host)
+			return nil, errors.New("no answer")
+		},
+	}
+	for name, c := range map[string]struct {
+		named, other string // peer URLs
+		isWrong      bool
+	}{
+		"the other has this address": {named: "http://10.0.0.1:2380", other: "http://10.0.0.2:2380", isWrong: true},
+		"the other has this name":    {named: "http://node1:2380", other: "http://node2.example.com:2380", isWrong: true},
+		"the named one is here":      {named: "http://10.0.0.2:2380", other: "http://10.0.0.1:2380"},
+		"both are here":              {named: "http://10.0.0.2:2380", other: "http://10.0.0.2:2480"},
+		"behind NAT":                 {named: "http://192.0.2.1:2380", other: "http://192.0.2.2:2380"},
+		"names that do not resolve":  {named: "http://one.invalid:2380", other: "http://two.invalid:2380"},
+		"the other has no host":      {named: "http://192.0.2.1:2380", other: "http://"},
+	} {
+		all := []*pb.Member{{ID: 1, Name: "m1", PeerURLs: []string{c.named}}, {ID: 2, Name: "m2", PeerURLs: []string{c.other}}}
+		err := self.checkNamed(t.Context(), all[0], all)
+		if (err != nil) != c.isWrong || err != nil && !strings.Contains(err.Error(), "m1 is named, but the URLs of m2") {
+			t.Errorf("%s: the error is %v", name, err)
+		}
+	}
+}
+
 func TestSameName(t *testing.T) {
 	for _, c := range []struct {
 		a, b string

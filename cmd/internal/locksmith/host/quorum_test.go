@@ -201,7 +201,7 @@ func testQuorum(t *testing.T, program string) {
 	first := c.Members[0].Name
 	await(first)
 	expect(t, ask(config.MemberNone))
-	expect(t, ask("nobody"), `quorum: no answer, so it blocks: the store has no member named "nobody"`)
+	expect(t, ask("nobody"), `quorum: no answer, so it blocks: the store has no member named "nobody": correct the name, or give auto on an observer`)
 	expect(t, ask(config.MemberAuto), "quorum: without this machine only 0 of 3 members of the store would remain: no quorum")
 
 	learner, err := client.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
