@@ -49,33 +49,41 @@ func membersHere(ctx context.Context, store *clientv3.Client, setting string) (a
 	if store == nil || setting == config.MemberNone {
 		return nil, nil, nil
 	}
-	response, err := store.MemberList(ctx)
+	all, err = listMembers(ctx, store)
 	if err != nil {
-		return nil, nil, fmt.Errorf("list the members of the store: %w", err)
+		return nil, nil, err
 	}
 	if setting == config.MemberAuto {
 		self, err := thisMachine()
 		if err != nil {
 			return nil, nil, err
 		}
-		local, err = self.members(ctx, response.Members)
-		return response.Members, local, err
+		local, err = self.members(ctx, all)
+		return all, local, err
 	}
-	named := slices.DeleteFunc(slices.Clone(response.Members), func(m *pb.Member) bool {
+	named := slices.DeleteFunc(slices.Clone(all), func(m *pb.Member) bool {
 		return m.Name != setting && fmt.Sprintf("%x", m.ID) != setting
 	})
 	switch len(named) {
 	case 0:
 		return nil, nil, fmt.Errorf("the store has no member named %q: correct the name, or give %s on an observer", setting, config.MemberAuto)
 	case 1:
-		if self, err := thisMachine(); err == nil { // a sandbox may hide the addresses
-			if err := self.checkNamed(ctx, named[0], response.Members); err != nil {
+		if self, err := thisMachine(); err == nil && named[0].Name == setting { // a sandbox may hide the addresses
+			if err := self.checkNamed(ctx, named[0], all); err != nil {
 				return nil, nil, err
 			}
 		}
-		return response.Members, map[uint64]bool{named[0].ID: true}, nil
+		return all, map[uint64]bool{named[0].ID: true}, nil
 	}
 	return nil, nil, fmt.Errorf("%d members of the store are named %q: give %s, or the id of one", len(named), setting, config.MemberAuto)
+}
+
+func listMembers(ctx context.Context, store *clientv3.Client) ([]*pb.Member, error) {
+	response, err := store.MemberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the members of the store: %w", err)
+	}
+	return response.Members, nil
 }
 
 type machine struct {
@@ -102,20 +110,21 @@ func thisMachine() (*machine, error) {
 	return self, nil
 }
 
-// checkNamed returns an error if the URLs of another member lead to this machine, and those of the named one do not. That
-// happens when settings are copied. It resolves no names: people name the member where that fails.
+// checkNamed returns an error if the URLs of another member lead to this machine, and those of the named one lead elsewhere.
+// That happens when settings are copied. People name the member where names do not resolve, so it avoids lookups.
 func (m *machine) checkNamed(ctx context.Context, named *pb.Member, all []*pb.Member) error {
 	offline := *m
 	offline.resolve = func(context.Context, string, string) ([]netip.Addr, error) { return nil, nil }
 	local, _ := offline.members(ctx, all) // after an error, nothing contradicts the name
-	if local[named.ID] {
+	i := slices.IndexFunc(all, func(other *pb.Member) bool {
+		return other != named && local[other.ID] && !slices.ContainsFunc(hosts(other), isLoopback)
+	})
+	if i < 0 {
 		return nil
 	}
-	for _, other := range all {
-		if local[other.ID] {
-			return fmt.Errorf("member %s is named, but the URLs of %s lead to this machine: correct the name, or give %s",
-				nameOf(named, all), nameOf(other, all), config.MemberAuto)
-		}
+	if local, err := m.members(ctx, []*pb.Member{named}); err == nil && !local[named.ID] {
+		return fmt.Errorf("member %s is named, but the URLs of %s lead to this machine: correct the name, or give %s; to insist, give the id %x",
+			named.Name, nameOf(all[i], all), config.MemberAuto, named.ID)
 	}
 	return nil
 }
@@ -158,7 +167,7 @@ func hosts(m *pb.Member) []string {
 			continue
 		}
 		host := u.Hostname()
-		if address, err := netip.ParseAddr(host); err == nil && (address.IsLoopback() || address.IsUnspecified()) || host == "localhost" {
+		if isLoopback(host) {
 			loopback = append(loopback, host)
 		} else {
 			external = append(external, host)
@@ -169,6 +178,12 @@ func hosts(m *pb.Member) []string {
 	}
 	slices.Sort(external)
 	return slices.Compact(external)
+}
+
+// isLoopback reports whether a host leads to each machine that calls it.
+func isLoopback(host string) bool {
+	address, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && (address.IsLoopback() || address.IsUnspecified())
 }
 
 func (m *machine) is(ctx context.Context, host string) (bool, error) {

@@ -77,9 +77,16 @@ func TestHere(t *testing.T) {
 func TestNamedMemberMustNotBeElsewhere(t *testing.T) {
 	self := machine{
 		hostname:  "node2",
-		addresses: []netip.Addr{netip.MustParseAddr("10.0.0.2")},
+		addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("10.0.0.2")},
 		resolve: func(_ context.Context, _, host string) ([]netip.Addr, error) {
-			t.Errorf("%s is resolved", host)
+			switch host {
+			case "node1":
+				return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, nil
+			case "alias":
+				return []netip.Addr{netip.MustParseAddr("10.0.0.2")}, nil
+			case "one.invalid", "two.invalid":
+				t.Errorf("%s is resolved without need", host)
+			}
 			return nil, errors.New("no answer")
 		},
 	}
@@ -87,13 +94,16 @@ func TestNamedMemberMustNotBeElsewhere(t *testing.T) {
 		named, other string // peer URLs
 		isWrong      bool
 	}{
-		"the other has this address": {named: "http://10.0.0.1:2380", other: "http://10.0.0.2:2380", isWrong: true},
-		"the other has this name":    {named: "http://node1:2380", other: "http://node2.example.com:2380", isWrong: true},
-		"the named one is here":      {named: "http://10.0.0.2:2380", other: "http://10.0.0.1:2380"},
-		"both are here":              {named: "http://10.0.0.2:2380", other: "http://10.0.0.2:2480"},
-		"behind NAT":                 {named: "http://192.0.2.1:2380", other: "http://192.0.2.2:2380"},
-		"names that do not resolve":  {named: "http://one.invalid:2380", other: "http://two.invalid:2380"},
-		"the other has no host":      {named: "http://192.0.2.1:2380", other: "http://"},
+		"the other has this address":     {named: "http://10.0.0.1:2380", other: "http://10.0.0.2:2380", isWrong: true},
+		"the other has this name":        {named: "http://node1:2380", other: "http://node2.example.com:2380", isWrong: true},
+		"the named one is here":          {named: "http://10.0.0.2:2380", other: "http://10.0.0.1:2380"},
+		"both are here":                  {named: "http://10.0.0.2:2380", other: "http://10.0.0.2:2480"},
+		"both are here, one by an alias": {named: "http://alias:2380", other: "http://10.0.0.2:2480"},
+		"the named one may be here":      {named: "http://unknown:2380", other: "http://10.0.0.2:2480"},
+		"the other is not configured":    {named: "http://192.0.2.1:2380", other: "http://127.0.0.1:2380"},
+		"behind NAT":                     {named: "http://192.0.2.1:2380", other: "http://192.0.2.2:2380"},
+		"names that do not resolve":      {named: "http://one.invalid:2380", other: "http://two.invalid:2380"},
+		"the other has no host":          {named: "http://192.0.2.1:2380", other: "http://"},
 	} {
 		all := []*pb.Member{{ID: 1, Name: "m1", PeerURLs: []string{c.named}}, {ID: 2, Name: "m2", PeerURLs: []string{c.other}}}
 		err := self.checkNamed(t.Context(), all[0], all)

@@ -55,44 +55,46 @@ func (o observation) showsElection() bool {
 	return len(terms) > 1
 }
 
-// observe asks the members of the store for their state. setting is as for [Member]. It asks again in two cases:
+// observe asks the members of the store for their state. setting is as for [Member]. It asks again in three cases:
 //
 //   - The local members must not stop, but an election shows. Healthy members look unhealthy then, and coordd starts one when
 //     the leader's machine holds a slot. The election has timeout to end, counted from the end of the first round.
+//   - They may stop, but the election is less than settleTime ago. A member that keeps losing its leader is not healthy.
 //   - They may stop, but the round has waited for a silent member. Another one may have failed meanwhile.
 //
 // A member that was silent once stays so, and is not asked again. All other answers are those of the last round.
 func observe(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
-	const interval = 250 * time.Millisecond
-	var silent []*coordv1.MemberView
-	var electionDeadline time.Time
-	for {
-		o, err := observeOnce(ctx, store, setting, silent, timeout)
-		if err != nil {
-			return observation{}, err
-		}
-		if electionDeadline.IsZero() {
-			electionDeadline = time.Now().Add(timeout)
-		}
-		mayStop := o.whyNotStop() == nil
-		isElecting := !mayStop && o.showsElection() && time.Now().Before(electionDeadline)
-		mustConfirm := mayStop && o.isStale
-		if !isElecting && !mustConfirm {
-			return o, nil
-		}
-		silent = o.silent()
-		if !retry.Sleep(ctx, interval) {
-			return observation{}, fmt.Errorf("ask the members of the store again: %w", context.Cause(ctx))
-		}
-	}
-}
-
-// observeOnce lists the members, and asks those that are not in silent.
-func observeOnce(ctx context.Context, store *clientv3.Client, setting string, silent []*coordv1.MemberView, timeout time.Duration) (observation, error) {
+	const interval, settleTime = 250 * time.Millisecond, time.Second
 	all, local, err := membersHere(ctx, store, setting)
 	if err != nil || len(local) == 0 {
 		return observation{}, err
 	}
+	o := observation{local: slices.Collect(maps.Keys(local))}.next(ctx, store, all, timeout)
+	electionDeadline := time.Now().Add(timeout)
+	var settled time.Time
+	for {
+		switch mayStop := o.whyNotStop() == nil; {
+		case mayStop && !o.isStale && !time.Now().Before(settled):
+			return o, nil
+		case mayStop:
+		case o.showsElection() && time.Now().Before(electionDeadline):
+			settled = time.Now().Add(settleTime)
+		default:
+			return o, nil
+		}
+		if !retry.Sleep(ctx, interval) {
+			return observation{}, fmt.Errorf("ask the members of the store again: %w", context.Cause(ctx))
+		}
+		if all, err = listMembers(ctx, store); err != nil {
+			return observation{}, err
+		}
+		o = o.next(ctx, store, all, timeout)
+	}
+}
+
+// next returns the result of another round, which asks all members except those that are silent in o.
+func (o observation) next(ctx context.Context, store *clientv3.Client, all []*pb.Member, timeout time.Duration) observation {
+	silent := o.silent()
 	var ask []*pb.Member
 	var skipped []*coordv1.MemberView
 	for _, m := range all {
@@ -104,10 +106,10 @@ func observeOnce(ctx context.Context, store *clientv3.Client, setting string, si
 			ask = append(ask, m)
 		}
 	}
-	o := observation{view: viewOf(ctx, store, ask, timeout), local: slices.Collect(maps.Keys(local))}
-	o.isStale = len(o.silent()) > 0
-	o.view.Members = append(o.view.Members, skipped...)
-	return o, nil
+	next := observation{view: viewOf(ctx, store, ask, timeout), local: o.local}
+	next.isStale = len(next.silent()) > 0
+	next.view.Members = append(next.view.Members, skipped...)
+	return next
 }
 
 // viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.

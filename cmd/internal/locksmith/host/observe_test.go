@@ -115,6 +115,10 @@ func TestQuorumWhileMembersChange(t *testing.T) {
 			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, leaderless, after)},
 			want:   []string{oneLeft, "n2: has no leader"},
 		},
+		"a member has a leader only for a moment": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after), at(1500*time.Millisecond, after, after, leaderless)},
+			want:   []string{oneLeft, "n3: has no leader"},
+		},
 		"a member dies meanwhile": {
 			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, dead, after)},
 			want:   []string{oneLeft, "n2: no answer in 5s from 2"},
