@@ -29,6 +29,8 @@ type restartJob struct {
 	task   *task // owned by the agent
 	cancel func()
 	wakeUp func()
+	// whyBlocked is [restart.Config.WhyBlocked]. The agent may call it while the job asks.
+	whyBlocked func(context.Context) string
 
 	asks        chan chan<- error      // for the permission to restart
 	done        chan error             // gets the result
@@ -52,6 +54,7 @@ func (j *restartJob) Prepare(ctx context.Context, c *restart.Config) error {
 			return why, err
 		}
 	}
+	j.whyBlocked = c.WhyBlocked
 	return err
 }
 
@@ -246,10 +249,10 @@ func (a *Agent) stepJob(ctx context.Context, now time.Time) {
 	}
 }
 
-// allowRestart is the last check before a restart. The blockers are slow, so the store and the window come after them.
+// allowRestart is the last check before a restart. The blockers are slow, so the quorum, the store and the window come after them.
 func (a *Agent) allowRestart(ctx context.Context, job *restartJob, now time.Time) error {
 	t, clock := job.task, clockFrom(now)
-	if a.whyNotRestart(ctx, t, now).why != "" {
+	if a.whyNotRestart(ctx, t, now).why != "" || job.whyBlocked(ctx) != "" {
 		return errNotNow
 	}
 	if err := a.readInbox(ctx, clock()); err != nil {

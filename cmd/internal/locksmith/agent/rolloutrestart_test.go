@@ -224,3 +224,41 @@ func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
 		})
 	}
 }
+
+// fragileQuorum is units whose store can lose its quorum while a job runs.
+type fragileQuorum struct {
+	Units
+	checks atomic.Int32
+	isLost atomic.Bool
+}
+
+func (f *fragileQuorum) Prepare(ctx context.Context, c *restart.Config) error {
+	err := f.Units.Prepare(ctx, c)
+	c.Blocked = func(context.Context) ([]string, error) {
+		defer f.checks.Add(1)
+		if f.isLost.Load() {
+			return []string{"no quorum"}, nil
+		}
+		return nil, nil
+	}
+	return err
+}
+
+// TestQuorumIsCheckedAfterTheBlockersOfARestart: a member fails while they run for the last time.
+func TestQuorumIsCheckedAfterTheBlockersOfARestart(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		const checksOfTheJob = 2 // before it takes the slot, and with it
+		units := &fragileQuorum{Units: w.agent.Units}
+		w.agent.Units = units
+		w.machine.onBlocks = func() { units.isLost.Store(units.checks.Load() >= checksOfTheJob) }
+		r := w.startRollout(rollout.Request{Unit: web})
+		for w.settle(); w.agent.follower.job != nil && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
+			w.awaitJob()
+		}
+		if got := w.units.restarts.Load(); got != 0 {
+			w.Fatalf("the agent has asked for %d restarts without a quorum", got)
+		}
+		w.reported(r, rollout.Waiting, "no quorum")
+		w.unitHolders(0)
+	})
+}
