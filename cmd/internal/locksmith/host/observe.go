@@ -17,16 +17,24 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// statusTimeout limits the request to one member, because the client keeps asking a member
-// that is gone.
-const statusTimeout = 5 * time.Second
+const (
+	// statusTimeout limits the request to one member, because the client keeps asking a member that is gone.
+	statusTimeout = 5 * time.Second
+	// roundInterval is the pause before the members are asked again.
+	roundInterval = 250 * time.Millisecond
+	// settleTime is how long the members must agree after an election.
+	settleTime = time.Second
+	// maxAnswerAge is how long a round may take without being repeated.
+	maxAnswerAge = 500 * time.Millisecond
+	// maxSlowRounds limits those repetitions: distant members never answer sooner.
+	maxSlowRounds = 2
+)
 
 // observation is the state of the store's members at one time.
 type observation struct {
 	view  *coordv1.ObserveMembersResponse // nil if local is empty
 	local []uint64                        // the members that go down with this machine
-	// isStale says that the round has waited for a silent member, so the other answers are old.
-	isStale bool
+	took  time.Duration                   // the age of the oldest answer, at most
 }
 
 func (o observation) whyNotStop() []string { return o.view.WhyNotStop(o.local...) }
@@ -60,11 +68,10 @@ func (o observation) showsElection() bool {
 //   - The local members must not stop, but an election shows. Healthy members look unhealthy then, and coordd starts one when
 //     the leader's machine holds a slot. The election has timeout to end, counted from the end of the first round.
 //   - They may stop, but the election is less than settleTime ago. A member that keeps losing its leader is not healthy.
-//   - They may stop, but the round has waited for a silent member. Another one may have failed meanwhile.
+//   - They may stop, but the round was slow. While it waited for one member, another may have failed.
 //
 // A member that was silent once stays so, and is not asked again. All other answers are those of the last round.
 func observe(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
-	const interval, settleTime = 250 * time.Millisecond, time.Second
 	all, local, err := membersHere(ctx, store, setting)
 	if err != nil || len(local) == 0 {
 		return observation{}, err
@@ -72,17 +79,17 @@ func observe(ctx context.Context, store *clientv3.Client, setting string, timeou
 	o := observation{local: slices.Collect(maps.Keys(local))}.next(ctx, store, all, timeout)
 	electionDeadline := time.Now().Add(timeout)
 	var settled time.Time
-	for {
+	for slowRounds := 0; ; {
 		switch mayStop := o.whyNotStop() == nil; {
-		case mayStop && !o.isStale && !time.Now().Before(settled):
-			return o, nil
-		case mayStop:
-		case o.showsElection() && time.Now().Before(electionDeadline):
+		case !mayStop && o.showsElection() && time.Now().Before(electionDeadline):
 			settled = time.Now().Add(settleTime)
+		case mayStop && time.Now().Before(settled):
+		case mayStop && o.took > maxAnswerAge && slowRounds < maxSlowRounds:
+			slowRounds++
 		default:
 			return o, nil
 		}
-		if !retry.Sleep(ctx, interval) {
+		if !retry.Sleep(ctx, roundInterval) {
 			return observation{}, fmt.Errorf("ask the members of the store again: %w", context.Cause(ctx))
 		}
 		if all, err = listMembers(ctx, store); err != nil {
@@ -106,10 +113,10 @@ func (o observation) next(ctx context.Context, store *clientv3.Client, all []*pb
 			ask = append(ask, m)
 		}
 	}
-	next := observation{view: viewOf(ctx, store, ask, timeout), local: o.local}
-	next.isStale = len(next.silent()) > 0
-	next.view.Members = append(next.view.Members, skipped...)
-	return next
+	start := time.Now()
+	view := viewOf(ctx, store, ask, timeout)
+	view.Members = append(view.Members, skipped...)
+	return observation{view: view, local: o.local, took: time.Since(start)}
 }
 
 // viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.

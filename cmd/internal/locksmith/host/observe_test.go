@@ -22,6 +22,7 @@ type raftState struct {
 	term, leader uint64
 	isSilent     bool
 	isLearner    bool
+	delay        time.Duration // of its answers
 }
 
 // Members around an election that member 2 wins.
@@ -29,6 +30,7 @@ var (
 	before     = raftState{term: 2, leader: 1}
 	leaderless = raftState{term: 3}
 	after      = raftState{term: 3, leader: 2}
+	slow       = raftState{term: 3, leader: 2, delay: 2 * time.Second}
 	dead       = raftState{isSilent: true}
 )
 
@@ -86,6 +88,7 @@ func (s *scriptedStore) Status(ctx context.Context, url string) (*clientv3.Statu
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+	time.Sleep(m.delay)
 	return &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: m.leader, RaftTerm: m.term}, nil
 }
 
@@ -127,6 +130,13 @@ func TestQuorumWhileMembersChange(t *testing.T) {
 			scenes: []scene{at(0, after, after, after, after, dead), at(time.Second, after, after, after, dead, dead)},
 			want: []string{"without this machine only 2 of 5 members of the store would be healthy; a quorum needs 3",
 				"n4: no answer in 5s from 4", "n5: no answer in 5s from 5"},
+		},
+		"a member dies during the wait for a slow one": {
+			scenes: []scene{at(0, after, after, slow), at(time.Second, after, dead, after)},
+			want:   []string{oneLeft, "n2: no answer in 5s from 2"},
+		},
+		"the members are always slow": {
+			scenes: []scene{at(0, after, slow, slow)},
 		},
 		"an election begins during the wait for a dead member": {
 			scenes: []scene{
