@@ -82,6 +82,8 @@ type Plan struct {
 	Outdated []string `json:"outdated,omitempty"`
 	// Unscheduled names the machines whose agents are of an earlier release, and ignore the schedule of the group.
 	Unscheduled []string `json:"unscheduled,omitempty"`
+	// SharedMembers has the members of the store that the agents of several machines name as their own, with those machines.
+	SharedMembers map[string][]string `json:"shared_members,omitempty"`
 	// Closed says why the windows and blackouts of the group forbid reboots now, and until when.
 	Closed string `json:"closed,omitempty"`
 	// PausedUnits has the pauses of the groups in which restarts take turns, by the name of the group.
@@ -110,6 +112,7 @@ func Read(ctx context.Context, g *slots.Group) (*Plan, error) {
 func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p := &Plan{Group: group, Cluster: s.Terms, Machines: []Machine{}, Damaged: s.Damaged, Revision: s.Revision}
 	p.PausedUnits = pausedUnits(s, group)
+	p.SharedMembers = sharedMembers(s)
 	g := s.Groups[group]
 	if g == nil {
 		return p

@@ -76,6 +76,8 @@
 //	policy    the limits that were set. Without max, one machine may be down
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
 //	outdated  machines whose agents are of an earlier release, and may not follow the plan
+//	shared_members
+//	          members of the store that several machines name as their own, with those machines
 //	damaged   missing if every record can be read. One with an id stops all grants until unlock with force
 //
 // watch returns one plan per line: the present one at once, and a new one after each change. Many
