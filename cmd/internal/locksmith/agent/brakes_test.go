@@ -251,3 +251,15 @@ func TestBackOffIsShown(t *testing.T) {
 		}
 	})
 }
+
+// TestGrantIsDatedAfterTheBlockers: with an earlier time, the history would show two holders of one slot.
+func TestGrantIsDatedAfterTheBlockers(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.steps(Idle, Queued)
+		w.machine.onBlocks = func() { time.Sleep(time.Second) }
+		w.steps(Holding)
+		if granted := w.phases(slots.Held).Holders[0].PhaseSince; !granted.After(w.now) {
+			t.Errorf("the slot was granted at %v, when the blockers began", granted)
+		}
+	})
+}

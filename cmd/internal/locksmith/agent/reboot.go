@@ -81,6 +81,7 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 
 // wait is the step of Idle, Closed, Blocked and Queued.
 func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
+	clock := clockFrom(now)
 	next, why, err := a.check(ctx, now)
 	if err == nil && a.state == Queued && next != Queued {
 		err = a.leaveQueue(ctx)
@@ -89,7 +90,7 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 	case err != nil:
 		return 0, err
 	case next == Queued && a.state == Queued:
-		return a.acquire(ctx, now)
+		return a.acquire(ctx, clock()) // the previous holder may have returned while the blockers ran
 	case next == Queued && a.Group == nil:
 		a.begin(Holding, now)
 		return 0, nil
