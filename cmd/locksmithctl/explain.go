@@ -70,6 +70,8 @@ var meanings = map[plan.Progress]string{
 
 // keptMeanings are for the states of an agent in which neither the window nor a blocker keeps it from the queue.
 var keptMeanings = map[string]string{
+	agent.Idle.String():       "needs a reboot, and is not in the queue yet",
+	agent.Queued.String():     "needs a reboot, and is not in the queue yet",
 	agent.Draining.String():   "has lost its slot; it finishes the running hook, then undoes its drain",
 	agent.GivingUp.String():   "has lost its slot, and undoes its drain",
 	agent.Gone.String():       "has lost its slot during its reboot",

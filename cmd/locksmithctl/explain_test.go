@@ -9,7 +9,9 @@ import (
 
 // TestExplainBlamesNoBlocker: not every machine outside the queue waits for its window or a blocker.
 func TestExplainBlamesNoBlocker(t *testing.T) {
-	for state, want := range map[string]string{"blocked": "a blocker forbids", "draining": "has lost its slot", "backing off": "reboot.back_off"} {
+	for state, want := range map[string]string{
+		"blocked": "a blocker forbids", "draining": "has lost its slot", "backing off": "reboot.back_off", "queued": "not in the queue yet",
+	} {
 		var out strings.Builder
 		m := &plan.Explanation{}
 		m.ID, m.Standing, m.State = "m1", plan.Kept, state

@@ -119,7 +119,9 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	}
 	printUnscheduled(w, p.Unscheduled)
 	printWithoutZone(w, p)
-	printSharedMembers(w, p.SharedMembers)
+	for _, warning := range p.SharedMembers.Warnings() {
+		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
+	}
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
 	if count[plan.Missing] > 0 {
@@ -134,13 +136,6 @@ func printPausedUnits(w io.Writer, p *plan.Plan) {
 	for _, group := range slices.Sorted(maps.Keys(p.PausedUnits)) {
 		fmt.Fprintf(w, "Restarts in group %[1]s are PAUSED by %[2]s. To end that, run: locksmithctl --group '%[1]s' resume\n",
 			line.Printable(group), line.Printable(p.PausedUnits[group].By))
-	}
-}
-
-func printSharedMembers(w io.Writer, shared map[string][]string) {
-	for _, member := range slices.Sorted(maps.Keys(shared)) {
-		fmt.Fprintf(w, "Warning: %s all name member %s of the store as their own. With a wrong machine.store_member, a reboot can cost the quorum\n",
-			line.Printable(line.Few(shared[member], ", ", maxNamesInCell)), line.Printable(member))
 	}
 }
 

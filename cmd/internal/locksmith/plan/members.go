@@ -5,13 +5,28 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// sharedMembers returns [Plan.SharedMembers]. It looks at all groups, because they depend on one quorum. A machine that has
-// copied another's machine.store_member does not protect its own member.
-func sharedMembers(s *slots.Snapshot) map[string][]string {
-	machines := map[string][]string{}
+// SharedMembers has the members of the store that the agents of several machines name as their own, with those machines. A
+// machine that has copied another's machine.store_member does not protect its own member. But sharing can be right, as for a
+// virtual machine and its host, so it stops no reboot.
+type SharedMembers map[string][]string
+
+// Warnings returns one sentence for each member.
+func (shared SharedMembers) Warnings() (warnings []string) {
+	const maxNames = 5
+	for _, member := range slices.Sorted(maps.Keys(shared)) {
+		warnings = append(warnings, line.Few(shared[member], ", ", maxNames)+" all name member "+member+
+			" of the store as their own: with a wrong machine.store_member, a reboot can cost the quorum")
+	}
+	return warnings
+}
+
+// SharedMembersOf looks at all groups, because they depend on one quorum.
+func SharedMembersOf(s *slots.Snapshot) SharedMembers {
+	machines := SharedMembers{}
 	for _, g := range s.Groups {
 		for _, a := range g.Agents {
 			if a.Member != "" {

@@ -16,7 +16,7 @@ func TestSharedMembers(t *testing.T) {
 		t.Errorf("each machine has its own member, but the plan has %v", got)
 	}
 	s.Groups["db"].Agents = append(s.Groups["db"].Agents, slots.Status{ID: "5", Hostname: "c", Member: "m1"})
-	if got, want := Of(s, "web", noon).SharedMembers, map[string][]string{"m1": {"a", "c"}}; !reflect.DeepEqual(got, want) {
+	if got, want := Of(s, "web", noon).SharedMembers, (SharedMembers{"m1": {"a", "c"}}); !reflect.DeepEqual(got, want) {
 		t.Errorf("the shared members are %v, want %v", got, want)
 	}
 }

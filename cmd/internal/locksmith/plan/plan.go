@@ -82,8 +82,8 @@ type Plan struct {
 	Outdated []string `json:"outdated,omitempty"`
 	// Unscheduled names the machines whose agents are of an earlier release, and ignore the schedule of the group.
 	Unscheduled []string `json:"unscheduled,omitempty"`
-	// SharedMembers has the members of the store that the agents of several machines name as their own, with those machines.
-	SharedMembers map[string][]string `json:"shared_members,omitempty"`
+	// SharedMembers covers all groups.
+	SharedMembers SharedMembers `json:"shared_members,omitempty"`
 	// Closed says why the windows and blackouts of the group forbid reboots now, and until when.
 	Closed string `json:"closed,omitempty"`
 	// PausedUnits has the pauses of the groups in which restarts take turns, by the name of the group.
@@ -112,7 +112,7 @@ func Read(ctx context.Context, g *slots.Group) (*Plan, error) {
 func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p := &Plan{Group: group, Cluster: s.Terms, Machines: []Machine{}, Damaged: s.Damaged, Revision: s.Revision}
 	p.PausedUnits = pausedUnits(s, group)
-	p.SharedMembers = sharedMembers(s)
+	p.SharedMembers = SharedMembersOf(s)
 	g := s.Groups[group]
 	if g == nil {
 		return p
@@ -370,6 +370,9 @@ func alive(a slots.Status, standing Progress) Machine {
 	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed
 	if a.State == "gone" && standing == Kept { // the status outlasts the agent
 		m.Why = append(m.Why, "it has gone down for its reboot and is not back, but has no slot anymore")
+	}
+	if (a.State == "idle" || a.State == "queued") && standing == Kept && len(m.Why) == 0 { // that takes seconds beside a dead member
+		m.Why = []string{"its agent is still asking the blockers"}
 	}
 	return m
 }

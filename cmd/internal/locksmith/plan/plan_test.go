@@ -187,3 +187,13 @@ func TestSimulate(t *testing.T) {
 		}
 	}
 }
+
+// TestSlowBlockers: a machine that wants a reboot is outside the queue until its blockers have answered.
+func TestSlowBlockers(t *testing.T) {
+	for _, state := range []string{"idle", "queued"} {
+		s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {Agents: []slots.Status{{ID: "m", State: state, Wanted: "a new kernel"}}}}}
+		if why := Of(s, "web", noon).Machines[0].Why; !slices.Equal(why, []string{"its agent is still asking the blockers"}) {
+			t.Errorf("the reasons of a machine that is %s are %q", state, why)
+		}
+	}
+}

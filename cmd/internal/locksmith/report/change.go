@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -52,7 +53,7 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 	case 1:
 		warnings = append(warnings, "only "+senders[0]+" sends this group's messages: give a second agent the webhook")
 	}
-	return warnings
+	return append(warnings, plan.SharedMembersOf(fleet).Warnings()...)
 }
 
 func sendersOf(groups ...*slots.GroupView) (names []string) {
