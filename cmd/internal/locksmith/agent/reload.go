@@ -27,6 +27,9 @@ func (a *Agent) refresh() *Config {
 	if next.Settings != a.Settings { // they may allow other rollouts
 		a.follower.isStale.Store(true)
 	}
+	if next.Settings.Machine.StoreMember != a.Settings.Machine.StoreMember { // operators' locks take the member from the status
+		a.memberAt = time.Time{}
+	}
 	a.checked = a.checked && next.Machine == a.Machine // it may have other blockers
 	a.Settings, a.Machine, a.Schedule, a.Notes = next.Settings, next.Machine, next.Schedule, next.Notes
 	if next.Group == a.Group { // otherwise they use another client

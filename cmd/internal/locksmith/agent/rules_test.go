@@ -612,6 +612,13 @@ func reportsStatus(w *world) {
 	if s := status(); s.Member != "" {
 		w.Errorf("the status names a member, but none runs: %+v", s)
 	}
+	corrected, settings := w.agent.Config, *w.agent.Settings
+	corrected.Settings, settings.Machine.StoreMember, w.machine.member = &settings, "store-2", "store-2"
+	w.agent.Latest = func(*slots.Group) *Config { return &corrected }
+	w.agent.reload(w.Context(), w.now)
+	if s := status(); s.Member != "store-2" {
+		w.Errorf("after a reload the status names member %q, want store-2", s.Member)
+	}
 }
 
 func namesMember(w *world) {
