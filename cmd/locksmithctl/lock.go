@@ -59,8 +59,8 @@ func newUnlockCommand(s *session) *cobra.Command {
 		Use:   "unlock [ID|HOST]",
 		Short: "Release the slot of this machine or another",
 		Long: `unlock releases the slot of this machine, or of the machine with this id or name. If that machine
-is still down, another one can now go down too: check it first. The history shows who unlocked it
-and the --reason.
+is still down, another one can now go down too: check it first. If it runs a member of the store and is
+still shutting down, that can cost the quorum. The history shows who unlocked it and the --reason.
 
 --force also removes a damaged record or one of a newer version.`,
 		Example: `  locksmithctl unlock
