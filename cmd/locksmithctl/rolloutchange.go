@@ -92,7 +92,8 @@ func (s *session) changeRollout(ctx context.Context, args []string, would, done 
 	return s.did(nil, r, would+what, done+what)
 }
 
-// warnOfDown names the machines for which it is too late to stop a rollout, and the slots that outlast it.
+// warnOfDown names the machines for which it may be too late to stop a rollout, and the slots that outlast it. A machine
+// counts as down from its last checks on, and those still stop it.
 func (s *session) warnOfDown(ctx context.Context, r *rollout.Rollout) {
 	v, fleet, err := s.reports().View(ctx, r)
 	if err != nil {
@@ -106,7 +107,7 @@ func (s *session) warnOfDown(ctx context.Context, r *rollout.Rollout) {
 		}
 	}
 	if len(names) > 0 {
-		s.warn("too late for the %s on %s.", line.Printable(r.Action()), few(names))
+		s.warn("it may be too late for the %s on %s.", line.Printable(r.Action()), few(names))
 	}
 	if r.Canceled != nil {
 		failed := slices.DeleteFunc(v.Targets, func(m rollout.Machine) bool { return m.Progress.State != rollout.Failed })
