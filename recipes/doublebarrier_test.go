@@ -485,14 +485,17 @@ func TestDoubleBarrierDeathAtTheLastMoment(t *testing.T) {
 		"gave up": func(_ *fixture, _ *Session, cancel context.CancelFunc) { cancel() },
 	} {
 		t.Run(what, func(t *testing.T) {
-			onEachStoreWithFaults(t, func(f *fixture, faults *faults) {
-				other := openSession(f.T, f.client, 60)
+			onEachStoreWithFaults(t, func(f *fixture, ofSurvivor *faults) {
+				// If the other party reads the round late, it tries to begin it too. That must not pass for the survivor's try.
+				var ofOther faults
+				ofOther.holdUp(isBegin)
+				other := openSession(f.T, dial(f.T, f.client.Endpoints()[0], ofOther.option()), 60)
 				ctx, cancel := context.WithCancel(f.Context())
 				defer cancel()
 				b := f.double(f.session, 2)
 				dying := enterLater(ctx, f.double(other, 2))
 				f.awaitMembers(b, 1)
-				begin, proceed := faults.holdUp(isBegin)
+				begin, proceed := ofSurvivor.holdUp(isBegin)
 				survivor := enterLater(f.Context(), b)
 				<-begin
 				end(f, other, cancel)
