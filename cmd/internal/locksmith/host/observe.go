@@ -159,14 +159,10 @@ func applies(ctx context.Context, store *clientv3.Client, m *pb.Member, index ui
 	const interval = 100 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
-		if s, err := statusOf(ctx, store, m, timeout); err == nil && s.RaftAppliedIndex >= index {
-			return true
-		}
-		if !retry.Sleep(ctx, interval) {
-			return false
-		}
-	}
+	return retry.Until(ctx, interval, func() bool {
+		s, err := statusOf(ctx, store, m, timeout)
+		return err == nil && s.RaftAppliedIndex >= index
+	})
 }
 
 // statusOf requests the status of a member, at one of its URLs after another.
