@@ -5,10 +5,12 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 func TestHere(t *testing.T) {
@@ -110,6 +112,34 @@ func TestNamedMemberMustNotBeElsewhere(t *testing.T) {
 		if (err != nil) != c.isWrong || err != nil && !strings.Contains(err.Error(), "m1 is named, but the URLs of m2") {
 			t.Errorf("%s: the error is %v", name, err)
 		}
+	}
+}
+
+// fixedMembers is a store that only lists its members.
+type fixedMembers struct {
+	clientv3.Cluster
+	all []*pb.Member
+}
+
+func (f fixedMembers) MemberList(context.Context, ...clientv3.OpOption) (*clientv3.MemberListResponse, error) {
+	return &clientv3.MemberListResponse{Members: f.all}, nil
+}
+
+// TestOnlyAnIDOverridesTheURLs: the name of another machine's member is refused, but its id is not.
+func TestOnlyAnIDOverridesTheURLs(t *testing.T) {
+	hostname, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	store := &clientv3.Client{Cluster: fixedMembers{all: []*pb.Member{
+		{ID: 0xa1, Name: "m1", PeerURLs: []string{"http://203.0.113.1:2380"}},
+		{ID: 0xb2, Name: "m2", PeerURLs: []string{"http://" + hostname + ".example.com:2380"}},
+	}}}
+	if name, err := Member(t.Context(), store, "m1"); err == nil || !strings.Contains(err.Error(), "give the id a1") {
+		t.Errorf("with a copied name, the member is %q, %v", name, err)
+	}
+	if name, err := Member(t.Context(), store, "a1"); name != "m1" || err != nil {
+		t.Errorf("with its id, the member is %q, %v; want m1", name, err)
 	}
 }
 
