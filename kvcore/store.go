@@ -6,6 +6,8 @@
 // and a tail of encoded records in memory; both can be read without a lock. Flush writes
 // new data to a backend. The log makes commands durable: after a crash, the store has the
 // state of its last flush, and the log is applied again from there.
+//
+// This package is not meant for users. It is importable because several parts of coordd share it, and it keeps its API.
 package kvcore
 
 import (

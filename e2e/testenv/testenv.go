@@ -3,6 +3,8 @@
 //
 // With CI=true in the environment a test fails instead, because CI must run every test. If TEST_SKIP_LOG names a
 // file, each skipped test appends a line to it: make test prints that file at its end.
+//
+// This package is not meant for users. It is importable because several parts of coordd share it, and it keeps its API.
 package testenv
 
 import (

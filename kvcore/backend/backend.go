@@ -4,6 +4,8 @@
 // There are two implementations: bbolt for members, with etcd's bucket schema in its file,
 // and memory for tests and simulations. Both pass one contract test. Readers hold an
 // immutable snapshot: they never wait for a commit, and no commit waits for them.
+//
+// This package is not meant for users. It is importable because several parts of coordd share it, and it keeps its API.
 package backend
 
 import (
