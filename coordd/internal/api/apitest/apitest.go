@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
@@ -39,7 +40,7 @@ const (
 	ClusterID = 0xc00d
 )
 
-// Harness is one member, served on loopback, with clients.
+// Harness is one member with clients.
 type Harness struct {
 	Node   *raftnode.Node
 	Store  *kvcore.Store
@@ -60,12 +61,29 @@ func Connect(t testing.TB, node *raftnode.Node, store *kvcore.Store, serve func(
 		t.Fatal(err)
 	}
 	serve(l)
+	return dial(t, node, store, l.Addr().String())
+}
+
+// ConnectInMemory is [Connect] without a socket, so that the clock of a bubble of testing/synctest can move.
+func ConnectInMemory(t testing.TB, node *raftnode.Node, store *kvcore.Store, serve func(net.Listener)) *Harness {
+	t.Helper()
+	const bufferBytes = 1 << 20
+	l := bufconn.Listen(bufferBytes)
+	serve(l)
+	return dial(t, node, store, "127.0.0.1:2", grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		return l.DialContext(ctx)
+	}))
+}
+
+func dial(t testing.TB, node *raftnode.Node, store *kvcore.Store, address string, options ...grpc.DialOption) *Harness {
+	t.Helper()
 	r := &Harness{Node: node, Store: store}
-	if r.Conn, err = grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
+	var err error
+	if r.Conn, err = grpc.NewClient(address, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.Conn.Close() })
-	if r.Client, err = clientv3.New(clientv3.Config{Endpoints: []string{r.Conn.Target()}, Logger: zap.NewNop()}); err != nil {
+	if r.Client, err = clientv3.New(clientv3.Config{Endpoints: []string{address}, DialOptions: options, Logger: zap.NewNop()}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.Client.Close() })

@@ -27,6 +27,13 @@ func newHarness(t testing.TB, change func(*rpc.Config), others ...uint64) *harne
 	return &harness{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s, etcd: etcd}
 }
 
+// newBubbleHarness is newHarness for a test that runs on the clock of testing/synctest.
+func newBubbleHarness(t testing.TB, change func(*rpc.Config)) *harness {
+	t.Helper()
+	s, etcd, serve := StartMember(t, nil, change)
+	return &harness{Harness: apitest.ConnectInMemory(t, s.Node, s.Store, serve), server: s, etcd: etcd}
+}
+
 // newAuthHarness returns a harness with authentication enabled and the user root with password r.
 func newAuthHarness(t *testing.T, change func(*rpc.Config)) *harness {
 	t.Helper()

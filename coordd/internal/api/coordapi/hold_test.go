@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -217,8 +218,11 @@ func TestCoordHoldOutlivesItsStream(t *testing.T) {
 // TestCoordRenewsTheSession checks that even a session with a short TTL is renewed while its stream is open, and that
 // the caller is told.
 func TestCoordRenewsTheSession(t *testing.T) {
-	t.Parallel()
-	r := newHarness(t, nil)
+	synctest.Test(t, testCoordRenewsTheSession)
+}
+
+func testCoordRenewsTheSession(t *testing.T) {
+	r := newBubbleHarness(t, nil)
 	a := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l", TtlSeconds: 2})
 	held := a.Granted()
 	for range 6 { // one and a half TTLs
@@ -260,8 +264,12 @@ func TestCoordReportsReleaseRequests(t *testing.T) {
 
 // TestCoordPermissions checks that a call always has exactly the permissions of its caller.
 func TestCoordPermissions(t *testing.T) {
-	t.Parallel()
-	r := newAuthHarness(t, nil)
+	synctest.Test(t, testCoordPermissions)
+}
+
+func testCoordPermissions(t *testing.T) {
+	r := newBubbleHarness(t, nil)
+	r.EnableAuth(t)
 	root, alice := r.WithAlice(t)
 	grant := func(from, to string, kind clientv3.PermissionType) {
 		t.Helper()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -147,11 +148,15 @@ func useTokens(t *testing.T, c *rpc.Config, setting string, now func() time.Time
 // TestStreamsOutliveTheirToken checks that locks and watches continue after the token that started them has
 // expired.
 func TestStreamsOutliveTheirToken(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testStreamsOutliveTheirToken)
+}
+
+func testStreamsOutliveTheirToken(t *testing.T) {
 	var later atomic.Int64 // nanoseconds by which the tokens' clock is ahead
-	r := newAuthHarness(t, func(c *rpc.Config) {
+	r := newBubbleHarness(t, func(c *rpc.Config) {
 		useTokens(t, c, "jwt,sign-method=HS256,priv-key=", func() time.Time { return time.Now().Add(time.Duration(later.Load())) })
 	})
+	r.EnableAuth(t)
 	root, alice := r.WithAlice(t)
 	watch := r.watchAs(t, alice)
 	lock, err := coordv1.NewLocksClient(r.Conn).Acquire(root, &coordv1.LockRequest{Name: "nightly", TtlSeconds: 2})

@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/membertest"
+	_ "github.com/coordd/coordd/recipes/coordtest" // lets the clock of a bubble move while a client watches
 )
 
 func init() {

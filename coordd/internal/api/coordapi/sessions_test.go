@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -216,11 +217,14 @@ func TestCopiesOfACallAgree(t *testing.T) {
 
 // The member renews nothing for a client that is silent, not even while one of its calls waits.
 func TestSilentClientLosesItsSession(t *testing.T) {
-	t.Parallel()
-	r := newHarness(t, nil)
+	synctest.Test(t, testSilentClientLosesItsSession)
+}
+
+func testSilentClientLosesItsSession(t *testing.T) {
+	r := newBubbleHarness(t, nil)
 	frozen, next := r.open(t, t.Context(), 3), r.open(t, t.Context(), 600)
 	next.granted("other", `"lock": "other"`)
-	if _, err := frozen.acquire(1, `"lock": "l"`); err != nil && status.Code(err) != codes.Aborted { // a slow machine
+	if _, err := frozen.acquire(1, `"lock": "l"`); err != nil {
 		t.Fatal(err)
 	}
 	frozen.refused(codes.Aborted, 2, `"lock": "other", "wait_ms": 60000`)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -63,8 +64,11 @@ func TestStreamsSayWhyTheyEnd(t *testing.T) {
 }
 
 func TestStreamsAreNeverSilentForLong(t *testing.T) {
-	t.Parallel()
-	r := newHarness(t, nil)
+	synctest.Test(t, testStreamsAreNeverSilentForLong)
+}
+
+func testStreamsAreNeverSilentForLong(t *testing.T) {
+	r := newBubbleHarness(t, nil)
 	plainObserver, errPlain := coordv1.NewElectionsClient(r.Conn).Observe(t.Context(), &coordv1.ObserveRequest{Name: "e"})
 	observer, err := coordv1.NewElectionsClient(r.Conn).Observe(apitest.Minute(t), &coordv1.ObserveRequest{Name: "e", Heartbeat: true})
 	if err := errors.Join(err, errPlain); err != nil {
@@ -104,8 +108,11 @@ func (c cutOff) LeaseRevoke(context.Context, *pb.LeaseRevokeRequest, ...grpc.Cal
 
 // The session expires before the member notices that it is cut off.
 func TestStreamEndsWithItsSession(t *testing.T) {
-	t.Parallel()
-	r := newHarness(t, nil)
+	synctest.Test(t, testStreamEndsWithItsSession)
+}
+
+func testStreamEndsWithItsSession(t *testing.T) {
+	r := newBubbleHarness(t, nil)
 	client, leases := r.etcd.ClientFor(t.Context())
 	defer client.Close()
 	session, err := recipes.NewSession(t.Context(), client, &recipes.SessionOptions{TTLSeconds: 2, Leases: cutOff{leases, t}})

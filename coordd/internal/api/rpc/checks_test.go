@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -116,7 +117,11 @@ func notEOF(err error) error {
 // TestEveryDoorHasAllChecks adds a check that refuses each write, and sends writes by every way into the member. A way
 // beside the checks would make the write succeed.
 func TestEveryDoorHasAllChecks(t *testing.T) {
-	r := newHarness(t, nil)
+	synctest.Test(t, testEveryDoorHasAllChecks)
+}
+
+func testEveryDoorHasAllChecks(t *testing.T) {
+	r := newBubbleHarness(t, nil)
 	if _, err := coordv1.NewBarriersClient(r.Conn).Hold(t.Context(), &coordv1.HoldBarrierRequest{Name: "b"}); err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,13 @@ func newHarness(t testing.TB, change func(*Config), others ...uint64) *harness {
 	return &harness{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s}
 }
 
+// newBubbleHarness is newHarness for a test that runs on the clock of testing/synctest.
+func newBubbleHarness(t testing.TB, change func(*Config)) *harness {
+	t.Helper()
+	s, serve := StartMember(t, nil, change)
+	return &harness{Harness: apitest.ConnectInMemory(t, s.Node, s.Store, serve), server: s}
+}
+
 // newAuthHarness returns a harness with authentication enabled and the user root with password r.
 func newAuthHarness(t *testing.T, change func(*Config)) *harness {
 	t.Helper()

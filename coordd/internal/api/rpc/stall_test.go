@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -157,8 +158,11 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 // TestHolderLeavesOnlyWhenItsTimeRunsOut checks that a holder can resume at another member, and that a long TTL outlasts an
 // outage.
 func TestHolderLeavesOnlyWhenItsTimeRunsOut(t *testing.T) {
-	t.Parallel()
-	r := newHarness(t, withSilentPeers)
+	synctest.Test(t, testHolderLeavesOnlyWhenItsTimeRunsOut)
+}
+
+func testHolderLeavesOnlyWhenItsTimeRunsOut(t *testing.T) {
+	r := newBubbleHarness(t, withSilentPeers)
 	ctx := apitest.Minute(t)
 	long := r.Acquire(t, ctx, &coordv1.LockRequest{Name: "long", TtlSeconds: 3600})
 	long.Granted()
