@@ -3,6 +3,7 @@ version: "2"
 
 run:
   relative-path-mode: cfg
+  build-tags: [long, release]
   allow-parallel-runners: true
 
 issues:

@@ -1,6 +1,6 @@
-# Every target needs Go, git and make alone, but where it says otherwise.
+# A target needs only Go and make, unless it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries released play demo test test-long race mutants sim sim-night crash-states fuzz lint lint-libraries vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release test-adapters clean
+.PHONY: help build peers disks clients libraries released play demo test test-long test-programs repeat race mutants sim sim-night crash-states fuzz lint lint-libraries vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -14,11 +14,12 @@ BINARIES := coordd coordctl locksmithd locksmithctl
 VERSION  :=
 # Where make build puts the programs, and where make install takes them from.
 BIN      := bin
-# Tests whose dependencies coordd does not have.
-MODULES  := $(addprefix e2e/,databases browser clients/connect clients/oldgrpc) $(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
+# The other modules: tests and examples with dependencies that coordd does not have. e2e/peers has no code of ours.
+MODULES   = $(filter-out e2e/peers,$(patsubst %/go.mod,%,$(shell find $(SOURCE) -name node_modules -prune -o -name go.mod -print)))
+SOURCE   := cmd coordd e2e kvcore locksmith proto recipes
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## four static binaries in bin/
 	CGO_ENABLED=0 $(GO) build -pgo=auto -trimpath -buildvcs=$(if $(VERSION),false,auto) \
@@ -43,24 +44,27 @@ recipes/node/node_modules: recipes/node/package-lock.json
 	touch $@
 
 # The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
-RELEASED        ?= 750879d
+RELEASED        ?= 8266758
 RELEASED_first  := ba73dfb
 RELEASED_second := 0dd63a7
+RELEASED_third  := 750879d
 
-released: bin/released/api bin/released/first/coordd bin/released/second/coordd ## the programs and the Go API of the last release, and coordd of the earlier ones, with which tests compare (needs the git history)
+released: $(patsubst %,bin/released/%/coordd,first second third) ## the programs of all releases and the Go API of the last, with which tests compare (needs the git history)
 
-bin/released/%/coordd: bin/released/api
+bin/released/%/coordd: bin/released/$(RELEASED)
 	mkdir -p $(@D)/source
 	git archive $(RELEASED_$*) | tar x -C $(@D)/source
-	cd $(@D)/source && $(GO) build -buildvcs=false -o .. ./cmd/coordd
+	cd $(@D)/source && $(GO) build -buildvcs=false -o .. ./cmd/coordd ./cmd/locksmithd ./cmd/locksmithctl
 	rm -r $(@D)/source
 
-bin/released/api:
+bin/released/$(RELEASED):
+	@git cat-file -e $(RELEASED) || { echo 'This target needs a clone with its history: git fetch --unshallow'; exit 1; }
 	rm -rf bin/released && mkdir -p bin/released/source
 	git archive $(RELEASED) | tar x -C bin/released/source
 	cd bin/released/source && $(GO) build -buildvcs=false -o .. $(BINARIES:%=./cmd/%)
 	cd bin/released/source && $(TOOL) apidiff -m -w ../api github.com/coordd/coordd
 	rm -r bin/released/source
+	touch $@
 
 play: ## a cluster to play with, and a page that explains it, until Ctrl-C; MEMBERS=1, 3, 5 or 7
 	@echo 'Compiling. The first time, this takes minutes.'
@@ -72,59 +76,43 @@ demo: ## a rollout with a canary and a machine that does not return, while the s
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo $(if $(PAUSE),-pause)
 
-# The packages of make test-long, the slowest first. Leases must not end in the first, so nothing competes with it.
-# Those with faults or attacks keep the CPUs busy; the others mostly wait.
-LONG_ALONE   := e2e/degraded
-LONG_BUSY    := $(addprefix e2e/,faults operations abuse disks)
-LONG_WAITING := $(addprefix e2e/,machines rollout languages browser conformance packages keysv2 kubernetes migration databases clients prove maintenance demo secret manual) \
-	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
-# make test-long runs these packages of make test again, on etcd.
-ON_ETCD      := recipes cmd/internal/locksmith/agent
-# make test starts its slowest packages first, so that none of them runs alone at the end.
-SLOWEST      := $(addprefix e2e/,upgrade membership recovery) recipes cmd/coordctl cmd/internal/locksmith/agent coordd $(addprefix e2e/,authz locks api)
-# Many tests wait for elections and leases, so one more package runs than there are CPUs.
-JOBS         := $$(($$(getconf _NPROCESSORS_ONLN) + 1))
-# make lint has the checks of go vet.
-TEST         := $(GO) test -count=1 -timeout 30m -vet=off
+# Each test says itself which of these targets runs it: see docs/TESTING.md. PACKAGES=./recipes and RUN=regexp choose some.
+PACKAGES := ./...
+RUN      :=
+# Tests often wait for disks and processes, so more packages run at a time than there are CPUs.
+JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
+# make lint has the checks of go vet. Tests that run make must not get our flags.
+TEST      = MAKEFLAGS= $(GO) test -count=1 -timeout 30m -vet=off -p $(JOBS) $(if $(RUN),-run '$(value RUN)')
+# Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
+programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
-# Runs a command, and then lists the tests that e2e/testenv has skipped.
-listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \
-	echo "Skipped tests: $$(wc -l <$$TEST_SKIP_LOG)"; sort $$TEST_SKIP_LOG | sed 's|^$(CURDIR)/|  |'; rm $$TEST_SKIP_LOG; exit $$code
+test: ## the tests of each change: all packages, and each main use with real processes; three minutes, after compiling
+	@echo 'Compiling. The first time, this takes minutes.'
+	@$(call programs,bin/test)
+	@echo 'Testing. Each package prints a line when it is done.'
+	@TEST_BIN='$(CURDIR)/bin/test' .ci/summarize --short env $(TEST) -short $(PACKAGES)
 
-test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)
-	@$(call listing-skips,$(TEST) -p $(JOBS) $(SLOWEST:%=./%) \
-		$$($(GO) list ./... | grep -v $(patsubst %,-e '/%$$',$(LONG_ALONE) $(LONG_BUSY) $(LONG_WAITING) e2e/release)))
+test-programs: build peers disks released ## all programs that make test-long runs and that Go can build (needs the git history)
 
-test-long: build peers disks released ## the other tests; half an hour (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian, make clients or root)
-	@$(call listing-skips,$(MAKE) --no-print-directory long-runs)
+test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; half an hour (needs what .ci/run installs, and root)
+	@TEST_BIN='$(CURDIR)/bin' .ci/summarize $(MAKE) --no-print-directory -k test-module/. $(if $(filter ./...,$(PACKAGES)),$(MODULES:%=test-module/%))
 
-.PHONY: long-runs
-long-runs:
-	$(TEST) $(LONG_ALONE:%=./%)
-	$(TEST) $(LONG_BUSY:%=./%)
-	@$(MAKE) --no-print-directory -k -j$$(($(JOBS) + 1)) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
+test-module/%:
+	@cd $* && $(TEST) -tags long $(PACKAGES)
 
-# One target for each package, because some are modules of their own. Tests that run make must not get our flags.
-long/%:
-	@cd $* && MAKEFLAGS= $(TEST) .
+test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs git, podman, runc, rpm, zip, make clients and root)
+	$(TEST) -tags release ./e2e/release
 
-on-etcd/recipes: SKIP := TestWaiterTakesOneCall
-on-etcd/cmd/internal/locksmith/agent: SKIP := Explore
-on-etcd/%:
-	@$(TEST) ./$* -on-etcd -skip $(SKIP)
+race: export CGO_ENABLED := 1
+race: ## the tests without a build tag, and the programs that they start, under the race detector (needs a C compiler)
+	$(call programs,bin/race,-race)
+	@TEST_BIN='$(CURDIR)/bin/race' .ci/summarize env $(TEST) -race $(PACKAGES)
 
-# staticcheck and govet would also analyze all of the client of Kubernetes, for minutes.
-test-adapters: ## lints and tests recipes/examples/adapters; the first run compiles the client of Kubernetes for minutes
-	cd recipes/examples/adapters && $(TEST) . && $(GOLANGCI_LINT) run --disable staticcheck,govet
+TARGET := test
+TIMES  := 10
 
-test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip, make clients and root)
-	$(GO) test -count=1 -timeout 30m ./e2e/release
-
-# The packages in which most goroutines share memory. The detector does not see into the processes that e2e starts.
-RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/internal/,transport/clientconn transport/grpcserver transport/peer api/httpapi api/keysv2 api/admission api/rpc api/etcdapi api/coordapi cluster/raftnode cluster/replica cluster/maintenance) ./locksmith/slots
-
-race: build peers ## the tests of concurrent packages under the race detector; RACE=packages for others (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -short -count=1 -timeout 20m -vet=off -p $(JOBS) $(RACE)
+repeat: ## looks for failures by chance: runs TARGET=test TIMES=10 times beside two busy loops; PACKAGES=./recipes and RUN=regexp choose tests
+	@.ci/repeat $(TIMES) $(MAKE) --no-print-directory $(TARGET)
 
 mutants: peers ## known defects put back one at a time: how many are found, and how soon. MUTANTS=regexp for some, JSON=file
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)
@@ -146,20 +134,23 @@ crash-states: ## CRASH_STATES crash states of real system calls, and every damag
 	$(GO) test -count=1 -v -timeout 2h ./coordd/internal/storage/restore -run '^TestEveryByte' -every-damage
 
 fuzz: ## every fuzz target for FUZZTIME each, 20 s unless it is set
-	@git grep -oE '^func Fuzz[A-Za-z0-9]+' -- '*_test.go' | sed -E 's|(.*)/[^/]*_test.go:func (.*)|./\1 \2|' | \
+	@grep -roE --include='*_test.go' '^func Fuzz[A-Za-z0-9]+' $(SOURCE) | sed -E 's|(.*)/[^/]*_test.go:func (.*)|./\1 \2|' | \
 	while read -r package target; do \
 		echo "$$target in $$package"; \
-		$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s $$package || exit 1; \
+		$(GO) test -tags long -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s $$package || exit 1; \
 	done
 
 # Compiling golangci-lint takes minutes. GOLANGCI_LINT=path uses a build of the same version instead.
 GOLANGCI_LINT ?= $(GO) tool -modfile=$(CURDIR)/.ci/golangci-lint/go.mod golangci-lint
 # Its cache has absolute paths. Findings from another checkout would match no exclusion of .golangci.yml.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
+# In this module, staticcheck and govet would also analyze all of the client of Kubernetes, for minutes.
+ADAPTERS := recipes/examples/adapters
 
-lint: lint-libraries ## golangci-lint, buf lint, whether messages are still those of the last release, and the linters of the libraries
+lint: lint-libraries ## golangci-lint, buf lint, whether messages are still those of the last release, and the linters of the libraries (needs the git history)
 	@$(GOLANGCI_LINT) fmt --diff $$(git ls-files '*.go')
-	for module in . $(MODULES); do (cd $$module && $(GOLANGCI_LINT) run) || exit 1; done
+	for module in . $(filter-out $(ADAPTERS),$(MODULES)); do (cd $$module && $(GOLANGCI_LINT) run) || exit 1; done
+	cd $(ADAPTERS) && $(GOLANGCI_LINT) run --disable staticcheck,govet
 	cd proto && $(TOOL) buf lint
 	git archive $(RELEASED):proto | (cd proto && $(TOOL) buf breaking --against '-#format=tar')
 

@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -95,10 +96,13 @@ type goPackage struct {
 	Imports    []string
 }
 
+// goList lists the packages once for all tests.
+// With a profile, go list would change the import paths of a program's packages.
+var goList = sync.OnceValues(exec.Command("go", "list", "-pgo=off", "-json=Name,Dir,ImportPath,GoFiles,Imports", "./...").Output)
+
 func listPackages(t *testing.T) []goPackage {
 	t.Helper()
-	// With a profile, go list would change the import paths of a program's packages.
-	out, err := exec.Command("go", "list", "-pgo=off", "-json=Name,Dir,ImportPath,GoFiles,Imports", "./...").Output()
+	out, err := goList()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}

@@ -289,9 +289,7 @@ func (d *damager) tears(from, to int) error {
 // newest meta page looks like a crash during a commit: the store may then have the state
 // of the previous commit, and the log is applied again from there.
 func TestEveryByteOfTheStore(t *testing.T) {
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
+	testenv.Slow(t)
 	run := newSmallRun(t, filepath.Join(t.TempDir(), "run"))
 	var mu sync.Mutex
 	var total damager
@@ -348,9 +346,7 @@ func TestEveryByteComplains(t *testing.T) {
 // TestEveryByteOfADelta damages each byte of a delta, and truncates it at each.
 // MergeDelta must reject it and leave the store unchanged.
 func TestEveryByteOfADelta(t *testing.T) {
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
+	testenv.Slow(t)
 	path := filepath.Join(t.TempDir(), "run")
 	newSmallRun(t, path)
 	b, err := backend.OpenBolt(path)

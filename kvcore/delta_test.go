@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/kvtest"
@@ -236,7 +237,7 @@ func (p *pair) restore() {
 // reported what it holds.
 func TestFollowerWithDeltasIsLeader(t *testing.T) {
 	took := map[bool]int{}
-	for seed := range uint64(30) {
+	for seed := range testenv.Rounds[uint64](5, 30) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			p := newPair(t, seed)
 			for range 40 {

@@ -488,7 +488,7 @@ func TestDoubleBarrierDeathAtTheLastMoment(t *testing.T) {
 			onEachStoreWithFaults(t, func(f *fixture, ofSurvivor *faults) {
 				// If the other party reads the round late, it tries to begin it too. That must not pass for the survivor's try.
 				var ofOther faults
-				ofOther.holdUp(isBegin)
+				_, proceedOther := ofOther.holdUp(isBegin)
 				other := openSession(f.T, dial(f.T, f.client.Endpoints()[0], ofOther.option()), 60)
 				ctx, cancel := context.WithCancel(f.Context())
 				defer cancel()
@@ -499,10 +499,11 @@ func TestDoubleBarrierDeathAtTheLastMoment(t *testing.T) {
 				survivor := enterLater(f.Context(), b)
 				<-begin
 				end(f, other, cancel)
+				f.awaitMembers(b, 1)
+				proceedOther() // its key is gone, so the try fails instead of waiting for its timeout
 				if e := <-dying; e.err == nil {
 					f.Fatal("Enter succeeded without the second party")
 				}
-				f.awaitMembers(b, 1)
 				proceed()
 				f.broken(survivor)
 				f.cleared(b)

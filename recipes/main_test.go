@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"testing"
 	"time"
 
@@ -18,22 +19,20 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-const etcd = "../e2e/peers/bin/etcd"
-
 var onEtcd = flag.Bool("on-etcd", false, "run all tests on the etcd of e2e/peers, also those that otherwise run only on coordd")
 
 // TestMain is outside of package recipes because it imports coordd, which itself imports recipes.
 func TestMain(m *testing.M) {
+	testenv.SetParallel(2 * runtime.GOMAXPROCS(0))
 	flag.Parse()
 	recipes.AddStore("coordd", runCoordd)
 	recipes.SetPlainStore(runCoordd)
 	recipes.SetCoordd(runCoordd)
-	if _, err := os.Stat(etcd); err == nil {
-		recipes.AddStore("etcd", runEtcd)
-	}
 	if *onEtcd {
 		recipes.AddStore("coordd", runEtcd)
 		recipes.SetPlainStore(runPlainEtcd)
+	} else {
+		recipes.AddStore("etcd", runEtcd)
 	}
 	code := m.Run()
 	recipes.StopStores()
@@ -42,13 +41,6 @@ func TestMain(m *testing.M) {
 		code = 1
 	}
 	os.Exit(code)
-}
-
-// TestEtcdIsBuilt reports when the tests for both stores run only on coordd.
-func TestEtcdIsBuilt(t *testing.T) {
-	if _, err := os.Stat(etcd); err != nil {
-		testenv.Skip(t, "no test runs on etcd: %v: run make peers", err)
-	}
 }
 
 func runCoordd() (endpoint string, stop func(), err error) {
@@ -78,7 +70,7 @@ func runCluster(spec cluster.Spec) (endpoint string, stop func(), err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	spec.Program, spec.Size, spec.Dir = etcd, 1, dir
+	spec.Program, spec.Size, spec.Dir = "../"+testenv.Etcd, 1, dir
 	c, err := cluster.Start(ctx, spec)
 	if err != nil {
 		return "", nil, errors.Join(err, os.RemoveAll(dir))

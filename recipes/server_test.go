@@ -11,9 +11,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// stores has the stores for tests, by name. TestMain sets "coordd" and, if its binary exists, "etcd". Each test uses its
+// stores has the stores for tests, by name. TestMain sets "coordd" and "etcd". Each test uses its
 // own prefix.
 var stores = map[string]*store{}
 
@@ -41,18 +42,27 @@ func (s *store) start() (endpoint string, err error) {
 	return s.endpoint, s.err
 }
 
+// needStore returns the store with a name.
+func needStore(tb testing.TB, name string) *store {
+	tb.Helper()
+	if name == "etcd" {
+		testenv.NeedBuilt(tb, testenv.Etcd)
+	}
+	return stores[name]
+}
+
 func startServer(tb testing.TB) (endpoint string) { return startStore(tb, "coordd") }
 
 func startStore(tb testing.TB, name string) (endpoint string) {
 	tb.Helper()
-	endpoint, err := stores[name].start()
+	endpoint, err := needStore(tb, name).start()
 	if err != nil {
 		tb.Fatalf("start of the store for %s: %v", tb.Name(), err)
 	}
 	return endpoint
 }
 
-// onEachStore runs a test on coordd and, if its binary exists, on etcd.
+// onEachStore runs a test on coordd and on etcd.
 func onEachStore(t *testing.T, test func(*fixture)) {
 	for name := range stores {
 		t.Run(name, func(t *testing.T) { test(newFixtureOn(t, name)) })
@@ -122,7 +132,7 @@ func (s *Session) awaitStore(t *testing.T) {
 // newOwnStoreFixture starts a store for a test that changes something for all users of the store.
 func newOwnStoreFixture(t *testing.T) *fixture { return newOwnStoreFixtureOn(t, "coordd") }
 
-// onEachOwnStore runs a test on a coordd and, if its binary exists, on an etcd, which no other test uses.
+// onEachOwnStore runs a test on a coordd and on an etcd, which no other test uses.
 func onEachOwnStore(t *testing.T, test func(*fixture)) {
 	for name := range stores {
 		t.Run(name, func(t *testing.T) {
@@ -132,7 +142,9 @@ func onEachOwnStore(t *testing.T, test func(*fixture)) {
 	}
 }
 
-func newOwnStoreFixtureOn(t *testing.T, store string) *fixture { return stores[store].ownFixture(t) }
+func newOwnStoreFixtureOn(t *testing.T, store string) *fixture {
+	return needStore(t, store).ownFixture(t)
+}
 
 // ownFixture starts another server of this kind.
 func (s *store) ownFixture(t *testing.T) *fixture {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
@@ -531,7 +532,7 @@ func TestStress(t *testing.T) {
 		"lock in etcd's layout":     {workOnEtcdsLock, "it", []string{"/"}, 0},
 		"election in etcd's layout": {workOnEtcdsElection, "it", []string{"/"}, 0},
 	} {
-		for seed := range uint64(stormSeeds) {
+		for seed := range testenv.Rounds[uint64](1, stormSeeds) {
 			t.Run(fmt.Sprintf("%s %d", what, seed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { k.storm(t, seed) })
 			})

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // notOurs lists the commands and flags of etcdctl that coordctl lacks, with the reason. A flag is "command --flag".
@@ -62,12 +64,12 @@ var (
 // commandTree returns the flags of an etcdctl command and of its subcommands, by the command's path.
 func commandTree(t *testing.T, path []string) map[string][]string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), etcdctl, append(path, "--help")...).Output()
+	out, err := exec.CommandContext(t.Context(), testenv.NeedBuilt(t, testenv.Etcdctl), append(path, "--help")...).Output()
 	if err != nil {
 		t.Fatalf("etcdctl %q --help: %v", path, err)
 	}
 	if len(path) == 0 { // etcdctl lists its global flags separately
-		options, err := exec.CommandContext(t.Context(), etcdctl, "options").Output()
+		options, err := exec.CommandContext(t.Context(), testenv.NeedBuilt(t, testenv.Etcdctl), "options").Output()
 		if err != nil {
 			t.Fatal(err)
 		}

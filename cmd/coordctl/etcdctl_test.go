@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-)
 
-const etcdctl = "../../e2e/peers/bin/etcdctl"
+	"github.com/coordd/coordd/e2e/testenv"
+)
 
 // step is a command line for both tools.
 type step struct {
@@ -30,6 +30,7 @@ type step struct {
 // TestSameAsEtcdctl runs the same command lines with etcdctl and with coordctl. Each tool has a separate etcd with the
 // same history.
 func TestSameAsEtcdctl(t *testing.T) {
+	testenv.Slow(t)
 	for name, steps := range map[string][]step{
 		"keys":   keySteps,
 		"leases": leaseSteps,
@@ -39,7 +40,7 @@ func TestSameAsEtcdctl(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			theirs := &tool{program: etcdctl, endpoint: strings.TrimPrefix(startEtcd(t), "http://")}
+			theirs := &tool{program: testenv.NeedBuilt(t, testenv.Etcdctl), endpoint: strings.TrimPrefix(startEtcd(t), "http://")}
 			ours := &tool{program: coordctl(t), endpoint: strings.TrimPrefix(startEtcd(t), "http://")}
 			for _, s := range steps {
 				compareTools(t, theirs, ours, s)
@@ -397,7 +398,6 @@ func (x *tool) run(t *testing.T, s step) (o outcome, stderr string) {
 	command.Stdin = strings.NewReader(s.stdin)
 	var out, errs bytes.Buffer
 	command.Stdout, command.Stderr = &out, &errs
-	command.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0")
 	var exit *exec.ExitError
 	if err := command.Run(); errors.As(err, &exit) {
 		o.Code = exit.ExitCode()

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // background is a running tool.
@@ -27,7 +30,6 @@ func (x *tool) start(t *testing.T, args ...string) *background {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	b := &background{Cmd: exec.CommandContext(ctx, x.program, append([]string{"--endpoints", x.endpoint}, args...)...)}
 	b.Cmd.Stderr = &b.stderr
-	b.Cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0")
 	out, err := b.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -67,13 +69,18 @@ func (b *background) end(t *testing.T) int {
 // locker is coordctl, etcdctl and a client on one etcd.
 func locker(t *testing.T) (ours, theirs *tool, c *clientv3.Client) {
 	t.Helper()
-	endpoint := startEtcd(t)
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
-	if err != nil {
-		t.Fatal(err)
+	ours, c = runner(t, startEtcd(t))
+	return ours, &tool{testenv.NeedBuilt(t, testenv.Etcdctl), ours.endpoint}, c
+}
+
+// onEachStore runs a test with coordctl and a client, on a new coordd and on a new etcd.
+func onEachStore(t *testing.T, test func(*testing.T, *tool, *clientv3.Client)) {
+	for name, start := range map[string]func(testing.TB) string{"coordd": coorddtest.Start, "etcd": startEtcd} {
+		t.Run(name, func(t *testing.T) {
+			ours, c := runner(t, start(t))
+			test(t, ours, c)
+		})
 	}
-	t.Cleanup(func() { c.Close() })
-	return &tool{coordctl(t), endpoint}, &tool{etcdctl, endpoint}, c
 }
 
 // TestLockExcludesEtcdctl checks that coordctl waits for etcdctl's lock of the same name, and the reverse.
@@ -131,7 +138,10 @@ func awaitKeys(t *testing.T, c *clientv3.Client, prefix string, n int64) {
 // TestLostLockKillsTheCommand checks that the command and its child processes end at once, however the lock is lost.
 func TestLostLockKillsTheCommand(t *testing.T) {
 	t.Parallel()
-	ours, _, c := locker(t)
+	onEachStore(t, testLostLockKillsTheCommand)
+}
+
+func testLostLockKillsTheCommand(t *testing.T, ours *tool, c *clientv3.Client) {
 	for name, lose := range map[string]func(key string, lease int64) error{
 		"key deleted": func(key string, _ int64) error {
 			_, err := c.Delete(t.Context(), key)
@@ -170,7 +180,10 @@ func TestLostLockKillsTheCommand(t *testing.T) {
 // when it has ended.
 func TestLockForwardsSignals(t *testing.T) {
 	t.Parallel()
-	ours, _, c := locker(t)
+	onEachStore(t, testLockForwardsSignals)
+}
+
+func testLockForwardsSignals(t *testing.T, ours *tool, c *clientv3.Client) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		b := ours.start(t, "lock", "signals", "--", "sh", "-c", "trap 'echo trapped; exit 9' INT TERM; echo ready; while :; do sleep 0.1; done")
 		if got := b.line(t); got != "ready" {
@@ -191,7 +204,10 @@ func TestLockForwardsSignals(t *testing.T) {
 // has not run.
 func TestInterruptedWaitLeavesTheQueue(t *testing.T) {
 	t.Parallel()
-	ours, _, c := locker(t)
+	onEachStore(t, testInterruptedWaitLeavesTheQueue)
+}
+
+func testInterruptedWaitLeavesTheQueue(t *testing.T, ours *tool, c *clientv3.Client) {
 	first := ours.start(t, "lock", "queue")
 	first.line(t)
 	second := ours.start(t, "lock", "queue", "--", "echo", "ran")

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,10 +19,11 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))) // the tests often wait; a flag on the command line still counts
+	testenv.SetParallel(2 * runtime.GOMAXPROCS(0))
 	testscript.Main(m, map[string]func(){"coordctl": main})
 }
 
@@ -63,8 +63,6 @@ func runScript(t *testing.T, script, endpoint string) {
 			env.Setenv("COORDCTL_ENDPOINTS", endpoint)
 			env.Setenv("ENDPOINT", endpoint)
 			env.Setenv("COORDCTL_DIAL_TIMEOUT", "1m") // a login needs seconds on a busy machine
-			// Under -race every process would otherwise wait a second at its end.
-			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -83,7 +81,7 @@ func startEtcd(t testing.TB) (endpoint string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	etcd, err := cluster.Start(ctx, cluster.Spec{
-		Program: "../../e2e/peers/bin/etcd", Size: 1, Dir: t.TempDir(), Plain: true,
+		Program: testenv.NeedBuilt(t, testenv.Etcd), Size: 1, Dir: t.TempDir(), Plain: true,
 		Flags: []string{"--initial-advertise-peer-urls", peer, "--initial-cluster", "n1=" + peer, "--bcrypt-cost", "4"},
 	})
 	if err != nil {
@@ -123,7 +121,7 @@ func cmdLines(ts *testscript.TestScript, neg bool, args []string) {
 	executable := filepath.Join(filepath.SplitList(ts.Getenv("PATH"))[0], args[1])
 	command := exec.CommandContext(ctx, executable, args[2:]...)
 	command.Dir = ts.MkAbs(".")
-	command.Env = []string{"COORDCTL_ENDPOINTS=" + ts.Getenv("COORDCTL_ENDPOINTS"), "COORDCTL_DIAL_TIMEOUT=1m", "PATH=" + ts.Getenv("PATH")}
+	command.Env = []string{"COORDCTL_ENDPOINTS=" + ts.Getenv("COORDCTL_ENDPOINTS"), "COORDCTL_DIAL_TIMEOUT=1m", "PATH=" + ts.Getenv("PATH"), "GORACE=" + ts.Getenv("GORACE")}
 	var stderr strings.Builder
 	command.Stderr = &stderr
 	output, err := command.StdoutPipe()

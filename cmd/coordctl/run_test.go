@@ -21,10 +21,11 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
-// runner is coordctl and a client on one coordd.
+// runner is coordctl and a client on one store.
 func runner(t *testing.T, endpoint string) (*tool, *clientv3.Client) {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
@@ -200,9 +201,10 @@ func TestRunKillsTheGroupOfALostLock(t *testing.T) {
 // valid by the local clock.
 func TestRunEndsBeforeAnotherMayHold(t *testing.T) {
 	t.Parallel()
+	program := testenv.Program(t, "coordd")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	coordd, err := cluster.Start(ctx, cluster.Spec{Program: "../../bin/coordd", Size: 1, Dir: t.TempDir(), Plain: true})
+	coordd, err := cluster.Start(ctx, cluster.Spec{Program: program, Size: 1, Dir: t.TempDir(), Plain: true})
 	if err != nil {
 		t.Fatal(err)
 	}

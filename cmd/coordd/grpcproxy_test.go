@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestProxyAcceptsEtcdsFlags checks that every flag of 'etcd grpc-proxy start' exists.
 func TestProxyAcceptsEtcdsFlags(t *testing.T) {
-	help, err := exec.Command("../../e2e/peers/bin/etcd", "grpc-proxy", "start", "--help").CombinedOutput()
+	help, err := exec.Command(testenv.NeedBuilt(t, testenv.Etcd), "grpc-proxy", "start", "--help").CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v; build it first with 'make peers'", err)
+		t.Fatal(err)
 	}
 	start, _, err := newCommand(io.Discard).Find([]string{"grpc-proxy", "start"})
 	if err != nil {
@@ -54,7 +55,9 @@ func TestProxyRefusesWrongSettings(t *testing.T) {
 	} {
 		t.Run(args, func(t *testing.T) {
 			t.Parallel()
+			timeout := time.Second // the proxy looks for members until then, and finds the cause afterwards
 			if !strings.Contains(args, "--endpoints") {
+				timeout = time.Minute
 				args += " --endpoints " + member
 			}
 			if !strings.Contains(args, "--listen-addr") {
@@ -63,7 +66,7 @@ func TestProxyRefusesWrongSettings(t *testing.T) {
 			cmd := newCommand(io.Discard)
 			cmd.SetOut(io.Discard)
 			cmd.SetArgs(append([]string{"grpc-proxy", "start", "--data-dir", t.TempDir()}, strings.Fields(args)...))
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			if err := cmd.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("error %v, want one with %q", err, want)

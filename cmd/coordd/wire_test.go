@@ -13,14 +13,15 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // ofEtcd returns the names of the real etcd's flags.
 func ofEtcd(t *testing.T) []string {
 	t.Helper()
-	help, err := exec.Command("../../e2e/peers/bin/etcd", "--help").CombinedOutput()
+	help, err := exec.Command(testenv.NeedBuilt(t, testenv.Etcd), "--help").CombinedOutput()
 	if err != nil {
-		t.Fatalf("etcd --help: %v; build it first with 'make peers'", err)
+		t.Fatalf("etcd --help: %v", err)
 	}
 	names := map[string]bool{"config-file": true} // appears in the introduction of the help
 	for _, m := range regexp.MustCompile(`(?m)^\s+--([a-z0-9-]+)`).FindAllStringSubmatch(string(help), -1) {

@@ -80,7 +80,6 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 			env.Setenv("ENDPOINT", endpoint)
 			env.Setenv("NOBODY", nobody)
 			env.Setenv("ESCAPE", "over\x1b[2Jthe\nedge")
-			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"capture": cmdCapture, "exits": cmdExits, "fill": fill, "put": put, "revision": revision},

@@ -80,7 +80,9 @@ func start(t *testing.T, env []string, args ...string) *process {
 		"--set=health.boot_complete=false", "--set=health.stable_for=0s",
 	}, args...)
 	p := &process{T: t, cmd: exec.CommandContext(ctx, os.Args[0], args...), stderr: &lockedBuffer{}}
-	p.cmd.Env = append([]string{asProgram + "=1", "PATH=" + os.Getenv("PATH"), "DBUS_SYSTEM_BUS_ADDRESS=unix:path=" + dir + "/no-bus"}, env...)
+	p.cmd.Env = append([]string{
+		asProgram + "=1", "PATH=" + os.Getenv("PATH"), "GORACE=" + os.Getenv("GORACE"), "DBUS_SYSTEM_BUS_ADDRESS=unix:path=" + dir + "/no-bus",
+	}, env...)
 	p.cmd.Stderr = p.stderr
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package abuse sends bad and excessive requests to a real member, as broken or hostile clients do. The member must
 // survive, its memory must stay below the bound of the test and shrink afterwards, and a well-behaved client must get
 // a response to every call.

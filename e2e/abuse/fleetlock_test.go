@@ -1,3 +1,5 @@
+//go:build long
+
 package abuse
 
 import (
@@ -8,13 +10,14 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const lockBody = `{"client_params":{"id":"machine","group":"default"}}`
@@ -136,10 +139,7 @@ func TestLockServer(t *testing.T) {
 // startLockServer runs locksmithctl serve until the test ends, and returns its base URL.
 func startLockServer(t *testing.T, endpoint string) (base string) {
 	t.Helper()
-	program, err := filepath.Abs("../../bin/locksmithctl")
-	if err != nil {
-		t.Fatal(err)
-	}
+	program := testenv.Program(t, "locksmithctl")
 	cmd := exec.Command(program, "-endpoint", endpoint, "serve", "-listen", "127.0.0.1:0")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log, err := cmd.StderrPipe()

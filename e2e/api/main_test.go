@@ -1,3 +1,5 @@
+//go:build long
+
 // Package api tests the ways in which clients reach members: TLS, users, the JSON gateway, proxies and etcd's tools.
 package api
 

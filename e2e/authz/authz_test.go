@@ -1,3 +1,5 @@
+//go:build long
+
 // Package authz calls every method of every API as each kind of caller, at each kind of member. Its table says who may
 // do what, as SECURITY.md promises.
 package authz

@@ -1,3 +1,5 @@
+//go:build long
+
 package authz
 
 import (
@@ -15,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // command is a command line, the user who runs it, and what it does. In it, $id is the last lease or member that a command
@@ -192,10 +195,7 @@ type shell struct {
 
 func newShell(t *testing.T, certificates bool) *shell {
 	t.Helper()
-	bin, err := filepath.Abs("../../bin")
-	if err != nil {
-		t.Fatal(err)
-	}
+	bin := testenv.Bin(t)
 	s := &shell{dir: t.TempDir(), bin: bin}
 	spec := cluster.Spec{Program: bin + "/coordd", Size: 1, Dir: s.dir, Plain: true, Flags: []string{"--bcrypt-cost=4"}}
 	if certificates {
@@ -326,9 +326,9 @@ var (
 func leaves(t *testing.T, path string) (all []string) {
 	t.Helper()
 	words := strings.Fields(path)
-	out, err := exec.CommandContext(t.Context(), "../../bin/"+words[0], append(words[1:], "--help")...).Output()
+	out, err := exec.CommandContext(t.Context(), testenv.Program(t, words[0]), append(words[1:], "--help")...).Output()
 	if err != nil {
-		t.Fatalf("%s --help: %v; run 'make build' first", path, err)
+		t.Fatalf("%s --help: %v", path, err)
 	}
 	_, usage, _ := strings.Cut(string(out), "\nUsage:\n")
 	for _, found := range commandLine.FindAllStringSubmatch(examples.ReplaceAllString(usage, ""), -1) {

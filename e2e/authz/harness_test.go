@@ -1,3 +1,5 @@
+//go:build long
+
 package authz
 
 import (
@@ -13,6 +15,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -101,11 +104,9 @@ func launch(t *testing.T, spec cluster.Spec) *fixture {
 		"--strict-reconfig-check=false", "--max-learners", "5", "--quota-backend-bytes", strconv.Itoa(quota), "--bcrypt-cost", "4")
 	r := &fixture{web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: atOnce}}, names: map[string]string{}, users: users, passwords: passwords}
 	t.Cleanup(r.web.CloseIdleConnections)
-	program, err := filepath.Abs("../../bin/coordd")
-	if err != nil {
-		t.Fatal(err)
-	}
+	program := testenv.Program(t, "coordd")
 	spec.Program, spec.Dir, spec.PeerFront = program, t.TempDir(), func(listen string) string { return r.front(t, listen) }
+	var err error
 	r.cluster, err = cluster.Start(harness.WithTimeout(t, waitTimeout), spec)
 	if err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build long
+
 package authz
 
 // caller is a kind of client. Authentication is enabled.

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -61,7 +60,7 @@ func startSpec(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 	if noBrowser != nil {
 		testenv.Skip(t, "no browser: %v; install it: apt-get install chromium", noBrowser)
 	}
-	spec.Program, spec.Dir = program(t, "coordd"), t.TempDir()
+	spec.Program, spec.Dir = testenv.Program(t, "coordd"), t.TempDir()
 	if spec.SecretFile == "" {
 		spec.Flags = append([]string{"--client-cert-auth=false", "--trusted-ca-file", ""}, spec.Flags...) // the browser has no certificate
 	}
@@ -71,16 +70,6 @@ func startSpec(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 	}
 	t.Cleanup(c.Kill)
 	return c
-}
-
-// program returns the path of a program that the Makefile has built.
-func program(t *testing.T, name string) string {
-	t.Helper()
-	path, err := filepath.Abs("../../bin/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 func connect(t *testing.T, c *cluster.Cluster) *clientv3.Client {

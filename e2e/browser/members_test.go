@@ -27,7 +27,7 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	p := open(t, asked.ClientURL, "")
 	p.sees("The cluster works. 1 member may fail")
 
-	version, err := exec.Command(program(t, "coordd"), "--version").Output()
+	version, err := exec.Command(testenv.Program(t, "coordd"), "--version").Output()
 	testenv.Must(t, err)
 	p.await(`[...document.querySelectorAll("[data-label=Version]")].filter((cell) => cell.innerText === $1).length === 3`, strings.Fields(string(version))[2])
 
@@ -137,7 +137,7 @@ func hangDisk(t *testing.T, pid int) (recovers func()) {
 // testSnapshot saves a snapshot as a user does, and lets coordctl check it.
 func testSnapshot(t *testing.T, p *page) {
 	p.press("Save a snapshot…")
-	if out, err := exec.Command(program(t, "coordctl"), "snapshot", "status", p.download("Save")).CombinedOutput(); err != nil {
+	if out, err := exec.Command(testenv.Program(t, "coordctl"), "snapshot", "status", p.download("Save")).CombinedOutput(); err != nil {
 		t.Errorf("the snapshot is damaged: %v: %s", err, out)
 	}
 }

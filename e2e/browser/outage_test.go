@@ -85,7 +85,7 @@ func TestOutage(t *testing.T) {
 	c := startSpec(t, cluster.Spec{Size: 2, SecretFile: secret, Flags: []string{"--bcrypt-cost", "4"}})
 	dir := t.TempDir()
 	coordctl := func(args ...string) *exec.Cmd {
-		cmd := exec.CommandContext(t.Context(), program(t, "coordctl"),
+		cmd := exec.CommandContext(t.Context(), testenv.Program(t, "coordctl"),
 			append([]string{"--secret-file", secret, "--endpoints", c.Members[0].ClientURL, "--command-timeout", "1m", "--dial-timeout", "1m"}, args...)...)
 		cmd.Dir, cmd.Env = dir, []string{} // without the certificates of the other tests
 		return cmd

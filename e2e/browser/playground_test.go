@@ -11,12 +11,14 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // openPlayground runs 'coordctl play' until the test ends, and shows its page.
 func openPlayground(t *testing.T, members string) *page {
 	t.Helper()
-	command := exec.Command(program(t, "coordctl"), "play", "--no-browser", "--members", members)
+	command := exec.Command(testenv.Program(t, "coordctl"), "play", "--no-browser", "--members", members)
 	output, err := command.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 func testReboots(t *testing.T, member string, _ *clientv3.Client) {
 	locksmithctl := func(arguments ...string) []byte {
 		t.Helper()
-		out, err := exec.CommandContext(harness.Context(t), program(t, "locksmithctl"), append([]string{"--endpoint", member, "--group", "web"}, arguments...)...).Output()
+		out, err := exec.CommandContext(harness.Context(t), testenv.Program(t, "locksmithctl"), append([]string{"--endpoint", member, "--group", "web"}, arguments...)...).Output()
 		if err != nil {
 			t.Fatalf("locksmithctl %v: %v", arguments, err)
 		}

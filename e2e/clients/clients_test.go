@@ -1,3 +1,5 @@
+//go:build long
+
 // Package clients runs clients in several languages against coordd: directly and through proxies, without TLS, and with
 // TLS and a user.
 package clients

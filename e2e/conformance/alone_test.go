@@ -1,8 +1,11 @@
+//go:build long
+
 package conformance
 
 import (
 	"testing"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -11,7 +14,7 @@ import (
 // TestRequestsThatCrashEtcd sends coordd the requests that make etcd 3.7.3 panic. coordd must refuse them, store nothing and
 // continue to serve.
 func TestRequestsThatCrashEtcd(t *testing.T) {
-	r := newFixture(t, startServers(t, "bin/coordd", &group{noUsers: true}), nil)
+	r := newFixture(t, startServers(t, harness.Coordd, &group{noUsers: true}), nil)
 	for what, ask := range map[string]func() error{
 		"an unknown action on alarms": func() error {
 			_, err := r.Alarm(r.ctx, &pb.AlarmRequest{Action: 9, MemberID: 5, Alarm: pb.AlarmType_NOSPACE})

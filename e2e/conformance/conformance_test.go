@@ -1,3 +1,5 @@
+//go:build long
+
 // Package conformance makes the same calls to etcd and to coordd, and compares every answer, code and error text. The
 // calls follow the API's definition, not the code of either server. API.md lists which calls and fields are covered.
 // The test fails if a run covers others. docs/COMPATIBILITY.md lists the intended differences, which are not tested
@@ -7,11 +9,11 @@ package conformance
 import (
 	"context"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"google.golang.org/grpc"
 )
 
@@ -45,9 +47,9 @@ func TestConformance(t *testing.T) {
 }
 
 func (g *group) run(t *testing.T, seen *coverage) {
-	etcd := startServers(t, "e2e/peers/bin/etcd", g)
-	coordd := startServers(t, "bin/coordd", g)
-	observed := startServers(t, "bin/coordd", g)
+	etcd := startServers(t, harness.Etcd, g)
+	coordd := startServers(t, harness.Coordd, g)
+	observed := startServers(t, harness.Coordd, g)
 	behind := observe(t, observed)
 	newFixture(t, etcd, nil).settle()
 	newFixture(t, coordd, nil).settle()
@@ -73,10 +75,7 @@ func (g *group) run(t *testing.T, seen *coverage) {
 // startServers runs a cluster of a program until the test ends.
 func startServers(t *testing.T, program string, g *group) *cluster.Cluster {
 	t.Helper()
-	path, err := filepath.Abs(filepath.Join("..", "..", program))
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := harness.Program(t, program)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, err := cluster.Start(ctx, cluster.Spec{Program: path, Size: max(g.size, 1), Dir: t.TempDir(), Flags: g.flags, NoUsers: g.noUsers})

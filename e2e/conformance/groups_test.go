@@ -1,3 +1,5 @@
+//go:build long
+
 package conformance
 
 // groups has all bodies, grouped by the cluster that they need.

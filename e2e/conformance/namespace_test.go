@@ -1,3 +1,5 @@
+//go:build long
+
 package conformance
 
 import (
@@ -8,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -20,8 +23,8 @@ func TestNamespace(t *testing.T) {
 			continue
 		}
 		t.Run(g.name, func(t *testing.T) {
-			etcd := startServers(t, "e2e/peers/bin/etcd", g)
-			c := startServers(t, "bin/coordd", g)
+			etcd := startServers(t, harness.Etcd, g)
+			c := startServers(t, harness.Coordd, g)
 			newFixture(t, etcd, nil).settle()
 			newFixture(t, c, nil).settle()
 			proxy, err := c.Proxy("--namespace", namespace)

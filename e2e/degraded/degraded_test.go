@@ -1,8 +1,10 @@
+//go:build long
+
 // Package degraded tests the promise of docs/CLUSTER.md: while any one member of three is degraded, programs that can reach a
 // healthy one keep their leases and locks, and finish what they began. It needs root on Linux:
 //
 //	make build disks
-//	go test ./e2e/degraded -ttl 5
+//	go test -tags long ./e2e/degraded -ttl 5
 package degraded
 
 import (

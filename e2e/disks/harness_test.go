@@ -1,3 +1,5 @@
+//go:build long
+
 package disks_test
 
 import (
@@ -239,7 +241,7 @@ func bySeed(t *testing.T, play func(t *testing.T, seed uint64)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Failed() {
-					t.Logf("repeat: go test ./e2e/disks -run '%s' -seed %d -rounds %d", strings.Split(t.Name(), "/seed")[0], seed, *rounds)
+					t.Logf("repeat: go test -tags long ./e2e/disks -run '%s' -seed %d -rounds %d", strings.Split(t.Name(), "/seed")[0], seed, *rounds)
 				}
 			})
 			play(t, seed)

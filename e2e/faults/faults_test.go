@@ -1,7 +1,8 @@
+//go:build long
+
 package main
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"math/rand/v2"
@@ -27,13 +28,7 @@ func TestMain(m *testing.M) {
 func options(t *testing.T, seed uint64, members int) Options {
 	t.Helper()
 	testenv.Need(t, network.Lacking())
-	bin, err := filepath.Abs("../../bin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(filepath.Join(bin, "coordd")); err != nil {
-		t.Fatalf("%v: run 'make build' first", err)
-	}
+	bin := filepath.Dir(testenv.NeedBuilt(t, "bin/forgetfs"))
 	dir, err := os.MkdirTemp("", "coordd-faults-")
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +48,7 @@ var testPace = pace{300 * time.Millisecond, 2 * time.Second, 300 * time.Millisec
 
 const pairsInTest = 4
 
-var seedOfTest = flag.Uint64("seed", 0, "of TestFaults; 0 draws one")
+var seedOfTest = flag.Uint64("seed", 1, "of TestFaults")
 
 // oneOfEachKind returns steps with one random fault of every kind, in random order.
 func oneOfEachKind(faults []Fault, random *rand.Rand, p pace) (steps []step) {
@@ -72,19 +67,16 @@ func oneOfEachKind(faults []Fault, random *rand.Rand, p pace) (steps []step) {
 	return each(chosen, random, p)
 }
 
-// TestFaults runs every kind of fault once on three members, then some pairs, with a seed that it
-// prints. make faults runs all faults on more clusters.
+// TestFaults runs every kind of fault once on three members, then some pairs.
+// make faults runs all faults on more clusters.
 func TestFaults(t *testing.T) {
 	t.Parallel()
-	seed := cmp.Or(*seedOfTest, rand.Uint64N(1<<32))
-	t.Logf("repeat: go test ./e2e/faults -run 'TestFaults$' -seed %d", seed)
+	seed := *seedOfTest
+	t.Logf("repeat: go test -tags long ./e2e/faults -run 'TestFaults$' -seed %d", seed)
 	o := options(t, seed, 3)
 	random := rand.New(rand.NewPCG(seed, 3))
 	faults := faultsFor(o)
 	steps := oneOfEachKind(faults, random, testPace)
-	if testing.Short() {
-		steps = steps[:5]
-	}
 	for range pairsInTest {
 		steps = append(steps, drawn(faults, random, true, testPace))
 	}
@@ -110,7 +102,7 @@ func survive(t *testing.T, o Options, steps []step) {
 		if !v.Good() {
 			t.Error(v)
 		}
-		if v.Checked == 0 && !testing.Short() {
+		if v.Checked == 0 {
 			t.Errorf("the checker has checked nothing: %s", v.Checker)
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build long
+
 package keysv2
 
 import (
@@ -13,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -63,7 +67,7 @@ func TestV2Disabled(t *testing.T) {
 // TestWithoutQuorum checks a member without a quorum. It answers plain reads. Other requests get a status after which
 // clients ask the next member.
 func TestWithoutQuorum(t *testing.T) {
-	c, err := cluster.Start(t.Context(), cluster.Spec{Program: coordd, Size: 3, Dir: t.TempDir(), Plain: true})
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: harness.Program(t, coordd), Size: 3, Dir: t.TempDir(), Plain: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +193,7 @@ func TestRebootLock(t *testing.T) {
 	const path = "/v2/keys/coreos.com/updateengine/rebootlock/semaphore"
 	ours := func(args ...string) string {
 		t.Helper()
-		out, err := exec.CommandContext(t.Context(), "../../bin/locksmithctl", append([]string{"-endpoint", m.ClientURL}, args...)...).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), testenv.Program(t, "locksmithctl"), append([]string{"-endpoint", m.ClientURL}, args...)...).CombinedOutput()
 		return fmt.Sprintf("%s%v", out, err)
 	}
 	value := func() string {
@@ -245,7 +249,7 @@ func TestRebootLock(t *testing.T) {
 
 // TestChangesOfMembers checks that a follower also can add, change and remove members.
 func TestChangesOfMembers(t *testing.T) {
-	c, err := cluster.Start(t.Context(), cluster.Spec{Program: coordd, Size: 3, Dir: t.TempDir(), Plain: true, Flags: []string{"--strict-reconfig-check=false"}})
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: harness.Program(t, coordd), Size: 3, Dir: t.TempDir(), Plain: true, Flags: []string{"--strict-reconfig-check=false"}})
 	if err != nil {
 		t.Fatal(err)
 	}

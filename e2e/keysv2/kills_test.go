@@ -1,3 +1,5 @@
+//go:build long
+
 package keysv2
 
 import (
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/history"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -152,7 +155,7 @@ const minSwaps = 100
 // TestSwapsAndWatchersWhenMembersAreKilled checks that compare-and-swap is strictly serializable on any member, and
 // that watchers with waitIndex miss no event, while members are killed in turn.
 func TestSwapsAndWatchersWhenMembersAreKilled(t *testing.T) {
-	c, err := cluster.Start(t.Context(), cluster.Spec{Program: coordd, Size: 3, Dir: t.TempDir(), Plain: true})
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: harness.Program(t, coordd), Size: 3, Dir: t.TempDir(), Plain: true})
 	if err != nil {
 		t.Fatal(err)
 	}

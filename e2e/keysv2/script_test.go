@@ -1,3 +1,5 @@
+//go:build long
+
 // Package keysv2 tests the v2 API on real processes. testdata/*.script has the requests of old clients and the expected
 // answers, recorded from Debian's etcd 3.4. If that is installed, the test also compares the scripts with it.
 package keysv2
@@ -22,6 +24,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -239,7 +242,7 @@ func (p *player) name(number string) string {
 // start runs one member.
 func start(t *testing.T, program string, flags ...string) *cluster.Member {
 	t.Helper()
-	c, err := cluster.Start(t.Context(), cluster.Spec{Program: program, Size: 1, Dir: t.TempDir(), Plain: true, Flags: flags})
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: harness.Program(t, program), Size: 1, Dir: t.TempDir(), Plain: true, Flags: flags})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +250,7 @@ func start(t *testing.T, program string, flags ...string) *cluster.Member {
 	return c.Members[0]
 }
 
-const coordd = "../../bin/coordd"
+const coordd = harness.Coordd
 
 // TestEtcd34IsInstalled reports when the scripts are not compared with etcd.
 func TestEtcd34IsInstalled(t *testing.T) {
@@ -288,7 +291,7 @@ func TestScripts(t *testing.T) {
 				programs = []string{etcd, coordd}
 			}
 			for _, program := range programs {
-				got := play(t, start(t, program, "--enable-v2"), string(text))
+				got := play(t, start(t, program, "--enable-v2", "--bcrypt-cost", "4"), string(text))
 				if *record && program == programs[0] {
 					if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 						t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build long
+
 package keysv2
 
 import (
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -23,7 +27,7 @@ func TestSemaphoreIsANode(t *testing.T) {
 	const base = "/v2/keys/coreos.com/updateengine/rebootlock"
 	ours := func(args ...string) {
 		t.Helper()
-		if out, err := exec.CommandContext(t.Context(), "../../bin/locksmithctl", append([]string{"-endpoint", m.ClientURL}, args...)...).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(t.Context(), testenv.Program(t, "locksmithctl"), append([]string{"-endpoint", m.ClientURL}, args...)...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %s", args, out)
 		}
 	}
@@ -132,7 +136,7 @@ func (o oldLocksmith) lock(free int) bool {
 // TestOldAndNewLocksmiths checks that old and new clients, on any members, always know whether they hold a slot, and
 // never hold more slots together than exist.
 func TestOldAndNewLocksmiths(t *testing.T) {
-	c, err := cluster.Start(t.Context(), cluster.Spec{Program: coordd, Size: 3, Dir: t.TempDir(), Plain: true})
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: harness.Program(t, coordd), Size: 3, Dir: t.TempDir(), Plain: true})
 	if err != nil {
 		t.Fatal(err)
 	}

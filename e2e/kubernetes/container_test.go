@@ -1,3 +1,5 @@
+//go:build long
+
 package kubernetes
 
 import (
@@ -41,9 +43,9 @@ func newSite(t *testing.T, lookup func(name string) []string) *site {
 	testenv.Must(t, err)
 	serveDNS(t, s.control, lookup)
 	for _, name := range []string{"coordd", "coordctl"} {
-		program, err := os.ReadFile("../../bin/" + name)
+		program, err := os.ReadFile(testenv.Program(t, name))
 		if err != nil {
-			t.Fatalf("%v; run 'make build' first", err)
+			t.Fatal(err)
 		}
 		testenv.Must(t, writeFile(filepath.Join(s.dir, "image", name), program, 0o755))
 	}

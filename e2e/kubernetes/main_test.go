@@ -1,3 +1,5 @@
+//go:build long
+
 // Package kubernetes tests deploy/kubernetes and deploy/compose.yaml.
 //
 // The API server, the controllers and kubectl are the real ones. The test stands in for the rest: the scheduler, the kubelet,

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package languages tests the libraries for Python and Node as users get them: it builds their packages, installs
 // them outside the checkout, and runs programs that use them against real members.
 package languages

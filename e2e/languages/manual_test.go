@@ -1,3 +1,5 @@
+//go:build long
+
 package languages
 
 import (
@@ -50,7 +52,7 @@ func testManual(t *testing.T, s *site, py, node language) {
 		{"../../recipes/node/README.md", "js", node, "readme.mjs", readme}, // Python has run the job
 	} {
 		harness.WriteFile(t, filepath.Join(c.in.dir, c.file), []byte(here.Replace(codeOf(t, c.page, c.language))))
-		path := "PATH=" + filepath.Dir(harness.Program(t, harness.Coordctl)) + ":" + os.Getenv("PATH")
+		path := "PATH=" + testenv.Bin(t) + ":" + os.Getenv("PATH")
 		if out := run(t, c.in.dir, "env", "-i", path, c.in.interpreter, c.file); !harness.ContainsAll(out, c.want) {
 			t.Errorf("the %s of %s prints\n%s\nwant %q", c.language, c.page, out, c.want)
 		}

@@ -1,3 +1,5 @@
+//go:build long
+
 package languages
 
 import (
@@ -235,7 +237,7 @@ func testBadEndpoints(t *testing.T, s stage) {
 	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	t.Cleanup(func() { silent.Close() })
-	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.Released), Plain: true})
+	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.ThirdReleased), Plain: true})
 	bad := []string{harness.FreeAddress(t), proxy.URL, older.Endpoints()[0], "https://" + silent.Addr().String()}
 
 	folder := newCredentials(t, "app", append(bad, s.Endpoints()[0])...)

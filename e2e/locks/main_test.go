@@ -1,3 +1,5 @@
+//go:build long
+
 // Package locks tests locks, elections, leases and FleetLock, as clients in any language use them.
 package locks
 

@@ -1,3 +1,5 @@
+//go:build long
+
 package machines_test
 
 import (
@@ -6,13 +8,14 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestBackupUnit checks that coordd-backup.service works in its sandbox, and with the settings file as it is installed.
 func TestBackupUnit(t *testing.T) {
 	m := newFleet(t).Add(machines.Spec{
 		Name:     "m1",
-		Programs: map[string]string{"/usr/bin/coordd": program(t, "coordd"), "/usr/bin/coordctl": program(t, "coordctl")},
+		Programs: map[string]string{"/usr/bin/coordd": testenv.Program(t, "coordd"), "/usr/bin/coordctl": testenv.Program(t, "coordctl")},
 		Files: map[string]string{
 			"/usr/lib/sysusers.d/coordd.conf":               deployed(t, "coordd-sysusers.conf"),
 			"/usr/lib/systemd/system/coordd.service":        deployed(t, "coordd.service"),

@@ -1,3 +1,5 @@
+//go:build long
+
 package machines_test
 
 import (
@@ -7,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // service is a unit of a program that runs until something ends it.
@@ -35,7 +38,7 @@ func TestEndsOfUnits(t *testing.T) {
 	f := newFleet(t)
 	m := f.Add(machines.Spec{
 		Name:     "m1",
-		Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd"), "/usr/bin/coordd": program(t, "coordd")},
+		Programs: map[string]string{"/usr/bin/locksmithd": testenv.Program(t, "locksmithd"), "/usr/bin/coordd": testenv.Program(t, "coordd")},
 		Files:    map[string]string{"/usr/lib/sysusers.d/coordd.conf": deployed(t, "coordd-sysusers.conf")},
 	})
 	m.Start()

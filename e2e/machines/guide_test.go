@@ -1,3 +1,5 @@
+//go:build long
+
 package machines_test
 
 import (
@@ -150,7 +152,7 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string) *rol
 // buildPackages builds the two Debian packages, and returns their paths here by their paths in a machine.
 func buildPackages(t *testing.T) map[string]string {
 	t.Helper()
-	program(t, "coordd")
+	testenv.Program(t, "coordd")
 	dir := t.TempDir()
 	cmd := exec.CommandContext(harness.WithTimeout(t, rolloutTime), "deploy/packages/build.sh", dir, "deb")
 	cmd.Dir = "../.."
@@ -386,7 +388,7 @@ func (r *rollout) settled() {
 // watch starts locksmithctl. seen ends it and returns its output.
 func (r *rollout) watch(args ...string) (seen func() string) {
 	r.Helper()
-	cmd := exec.CommandContext(harness.WithTimeout(r.T, rolloutTime), program(r.T, "locksmithctl"),
+	cmd := exec.CommandContext(harness.WithTimeout(r.T, rolloutTime), testenv.Program(r.T, "locksmithctl"),
 		append([]string{"-endpoint", strings.Join(r.endpoints, ",")}, args...)...)
 	var shown bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &shown, &shown

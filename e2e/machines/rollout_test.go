@@ -1,3 +1,5 @@
+//go:build long
+
 package machines_test
 
 import (
@@ -53,7 +55,7 @@ func newRollout(t *testing.T, size, members int, adjust ...func(*machines.Spec))
 	for i := range size {
 		spec := machines.Spec{
 			Name:     fmt.Sprintf("m%d", i+1),
-			Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd")},
+			Programs: map[string]string{"/usr/bin/locksmithd": testenv.Program(t, "locksmithd")},
 			Files: map[string]string{
 				"/usr/lib/systemd/system/locksmithd.service":              deployed(t, "locksmithd.service"),
 				"/etc/systemd/system/locksmithd.service.d/container.conf": deployed(t, "locksmithd-container.conf"),
@@ -103,7 +105,7 @@ func (r *rollout) connectWith(config *tls.Config) {
 
 // makeMember installs coordd as its package does, with the settings of one member.
 func (r *rollout) makeMember(spec *machines.Spec, clientURL, cluster string) {
-	spec.Programs["/usr/bin/coordd"] = program(r.T, "coordd")
+	spec.Programs["/usr/bin/coordd"] = testenv.Program(r.T, "coordd")
 	for path, source := range map[string]string{
 		"/usr/lib/systemd/system/coordd.service": "coordd.service",
 		"/usr/lib/sysusers.d/coordd.conf":        "coordd-sysusers.conf",
@@ -126,16 +128,6 @@ func deployed(t *testing.T, name string) string {
 	text, err := os.ReadFile(filepath.Join("../../deploy/systemd", name))
 	testenv.Must(t, err)
 	return string(text)
-}
-
-func program(t *testing.T, name string) string {
-	t.Helper()
-	path, err := filepath.Abs(filepath.Join("../../bin", name))
-	testenv.Must(t, err)
-	if _, err := os.Stat(path); err != nil {
-		t.Fatalf("%v; build it first with 'make build'", err)
-	}
-	return path
 }
 
 // wantReboots requests a reboot of each machine.
@@ -466,7 +458,7 @@ func (r *rollout) endLease(m *machines.Machine) {
 // locksmithctl runs a command of an operator and returns its output.
 func (r *rollout) locksmithctl(args ...string) string {
 	r.Helper()
-	cmd := exec.CommandContext(harness.WithTimeout(r.T, time.Minute), program(r.T, "locksmithctl"),
+	cmd := exec.CommandContext(harness.WithTimeout(r.T, time.Minute), testenv.Program(r.T, "locksmithctl"),
 		append([]string{"-endpoint", strings.Join(r.endpoints, ",")}, args...)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -1,3 +1,5 @@
+//go:build long
+
 package machines_test
 
 import (
@@ -102,7 +104,7 @@ func withExamples(s *machines.Spec) {
 // as outside the sandbox, and the machine must reboot and return.
 func TestExamplesInTheSandbox(t *testing.T) {
 	r := newRollout(t, 1, 1, withExamples, func(s *machines.Spec) {
-		s.Programs["/usr/bin/locksmithctl"] = program(t, "locksmithctl")
+		s.Programs["/usr/bin/locksmithctl"] = testenv.Program(t, "locksmithctl")
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")
 	})

@@ -1,3 +1,5 @@
+//go:build long
+
 package machines_test
 
 import (
@@ -15,7 +17,7 @@ import (
 func TestVariablesAsSystemdReadsThem(t *testing.T) {
 	const update = "/etc/flatcar/update.conf"
 	f := newFleet(t)
-	m := f.Add(machines.Spec{Name: "m1", Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd")}})
+	m := f.Add(machines.Spec{Name: "m1", Programs: map[string]string{"/usr/bin/locksmithd": testenv.Program(t, "locksmithd")}})
 	m.Start()
 	m.WaitBoots(harness.WithTimeout(t, time.Minute), 1)
 	for _, value := range []string{

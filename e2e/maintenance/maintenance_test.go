@@ -1,8 +1,10 @@
+//go:build long
+
 // Package maintenance tests that an operator who follows the health checks keeps the majority, and gets advice without one. It also
 // tests the retention, which needs no operator.
 //
 //	make build
-//	go test ./e2e/maintenance
+//	go test -tags long ./e2e/maintenance
 package maintenance
 
 import (
@@ -42,7 +44,7 @@ func startFixture(t *testing.T) *fixture {
 	var err error
 	r.environ, err = cluster.Environ(t.TempDir())
 	testenv.Must(r.T, err)
-	r.Cluster, err = cluster.Start(ctx, cluster.Spec{Program: "../../bin/coordd", Size: 3, Dir: t.TempDir()})
+	r.Cluster, err = cluster.Start(ctx, cluster.Spec{Program: testenv.Program(t, "coordd"), Size: 3, Dir: t.TempDir()})
 	testenv.Must(r.T, err)
 	t.Cleanup(r.Kill)
 	r.succeeds(r.Members[0], "member keep --voters 3")
@@ -98,7 +100,7 @@ func (r *fixture) whyNotRestart(client *clientv3.Client, voter *cluster.Member) 
 
 // ctl runs coordctl. Its error has the output.
 func (r *fixture) ctl(at *cluster.Member, line string) (string, error) {
-	cmd := exec.CommandContext(r.ctx, "../../bin/coordctl", append(strings.Fields(line), "--endpoints", at.ClientURL)...)
+	cmd := exec.CommandContext(r.ctx, testenv.Program(r.T, "coordctl"), append(strings.Fields(line), "--endpoints", at.ClientURL)...)
 	cmd.Env = append(os.Environ(), r.environ...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -265,7 +267,7 @@ func TestVotersFail(t *testing.T) {
 // TestOtherCluster: a machine whose list names two clusters says so wherever an operator looks.
 func TestOtherCluster(t *testing.T) {
 	r := startFixture(t)
-	other, err := cluster.Start(r.ctx, cluster.Spec{Program: "../../bin/coordd", Size: 1, Dir: t.TempDir()})
+	other, err := cluster.Start(r.ctx, cluster.Spec{Program: testenv.Program(t, "coordd"), Size: 1, Dir: t.TempDir()})
 	testenv.Must(r.T, err)
 	t.Cleanup(other.Kill)
 	stranger := other.Members[0].PeerURL

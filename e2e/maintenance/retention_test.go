@@ -1,3 +1,5 @@
+//go:build long
+
 package maintenance
 
 import (
@@ -67,7 +69,7 @@ func TestFullStoreRecoversByItself(t *testing.T) {
 // TestExistingClusterGetsNoRetention: neither its upgrade with the unit's setting nor a new member gives it one.
 func TestExistingClusterGetsNoRetention(t *testing.T) {
 	t.Parallel()
-	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 1, Join: 1, Plain: true})
+	c := harness.StartSpec(t, cluster.Spec{Program: harness.ThirdReleased, Size: 1, Join: 1, Plain: true})
 	harness.Upgrade(t, c.Members[0])
 	joiner, err := c.Joiner()
 	testenv.Must(t, err)
@@ -79,12 +81,12 @@ func TestExistingClusterGetsNoRetention(t *testing.T) {
 	}
 }
 
-// TestRetentionBesideTheLastRelease: a member can go back to it. The retention pauses meanwhile, and is still there afterwards.
-func TestRetentionBesideTheLastRelease(t *testing.T) {
+// TestRetentionBesideAReleaseWithoutIt: a member can go back to it. The retention pauses meanwhile, and is still there afterwards.
+func TestRetentionBesideAReleaseWithoutIt(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Size: 3, Join: 3, Plain: true})
 	client, old := harness.NewClient(t, c.Endpoints()...), c.Members[0]
-	harness.RestartWith(t, old, harness.Released)
+	harness.RestartWith(t, old, harness.ThirdReleased)
 	harness.Put(t, client, "k", "v")
 	why := old.Name + " runs an earlier release"
 	wantRetention(t, c.Members[1], why)

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package manual runs the examples of the manual. The scripts in testdata prepare what a reader has, run examples as they are
 // printed, and check the outcome. Each script has a network, processes and system folders of its own.
 //
@@ -31,7 +33,7 @@ func TestScripts(t *testing.T) {
 	for _, program := range []string{"bash", "ip", "mount", "curl", "openssl", "promtool"} {
 		testenv.NeedProgram(t, program)
 	}
-	programs := []string{filepath.Dir(harness.Program(t, harness.Coordd)), filepath.Dir(harness.Program(t, harness.Etcd))}
+	programs := []string{testenv.Bin(t), filepath.Dir(harness.Program(t, harness.Etcd))}
 	examples := readExamples(t)
 	for _, file := range scripts(t) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -40,7 +42,7 @@ func TestScripts(t *testing.T) {
 			script = string(harness.ReadFile(t, "testdata/common.bash")) + script
 			cmd := exec.CommandContext(harness.WithTimeout(t, scriptTimeout), "bash", "-c", script)
 			cmd.Dir = t.TempDir()
-			cmd.Env = append(os.Environ(), "CLONE="+filepath.Dir(programs[0]), "PATH="+strings.Join(append(programs, os.Getenv("PATH")), ":"))
+			cmd.Env = append(os.Environ(), "CLONE="+testenv.Root(t), "PATH="+strings.Join(append(programs, os.Getenv("PATH")), ":"))
 			cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS}
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("%v:\n%s", err, out)

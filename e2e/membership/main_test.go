@@ -1,3 +1,5 @@
+//go:build long
+
 // Package membership tests how members and observers join, move and leave.
 package membership
 

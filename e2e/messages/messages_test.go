@@ -1,3 +1,5 @@
+//go:build long
+
 // Package messages makes the mistakes that people make with the four programs. Each step of the scripts in testdata
 // checks that the message names what is wrong, and then does what the message advises: that must work.
 package messages
@@ -33,7 +35,7 @@ func TestMessages(t *testing.T) {
 	}
 	t.Cleanup(func() { os.RemoveAll(root) })
 	bin := filepath.Join(root, "bin")
-	if err := install(bin); err != nil {
+	if err := install(testenv.Bin(t), bin); err != nil {
 		t.Fatal(err)
 	}
 	t.Run("the steps marked root", func(t *testing.T) { testenv.NeedRoot(t) }) // testscript omits them silently
@@ -50,14 +52,14 @@ func TestMessages(t *testing.T) {
 }
 
 // install copies the programs to where everybody can run them.
-func install(bin string) error {
+func install(from, bin string) error {
 	if err := os.Mkdir(bin, 0o755); err != nil {
 		return err
 	}
 	for _, name := range []string{"coordd", "coordctl", "locksmithd", "locksmithctl"} {
-		program, err := os.ReadFile("../../bin/" + name)
+		program, err := os.ReadFile(filepath.Join(from, name))
 		if err != nil {
-			return fmt.Errorf("%w: run 'make build' first", err)
+			return err
 		}
 		if err := os.WriteFile(filepath.Join(bin, name), program, 0o755); err != nil {
 			return err

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package migration tests docs/MIGRATION.md. Each row of its tables has a test, which takes the settings and commands from
 // the row, and runs them with real agents, a real store and a real API server of Kubernetes.
 package migration

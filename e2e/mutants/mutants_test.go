@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestEveryMutantFits checks that the code contains the texts that the mutants replace, and their tests.
@@ -67,7 +68,9 @@ func Twice(a int) int {
 `,
 	"sum_test.go": `package small
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestSum(t *testing.T) {
 	if Sum(1, 2) != 3 {
@@ -103,6 +106,7 @@ func sum(function, before, after string) mutant {
 }
 
 func TestHunt(t *testing.T) {
+	testenv.Slow(t)
 	root := writeModule(t)
 	t.Cleanup(func() {
 		if now, err := os.ReadFile(filepath.Join(root, "sum.go")); err != nil || string(now) != module["sum.go"] {

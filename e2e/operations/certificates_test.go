@@ -1,3 +1,5 @@
+//go:build long
+
 package operations
 
 import (
@@ -31,7 +33,7 @@ func TestManualCertificates(t *testing.T) {
 	shell := func(script string) *exec.Cmd {
 		cmd := exec.CommandContext(harness.Context(t), "bash", "-ec", script)
 		cmd.Dir, cmd.SysProcAttr = dir, local.Apart()
-		cmd.Env = []string{"PATH=" + filepath.Dir(harness.Program(t, "bin/coordd")) + ":" + os.Getenv("PATH")}
+		cmd.Env = []string{"PATH=" + testenv.Bin(t) + ":" + os.Getenv("PATH")}
 		return cmd
 	}
 	if out, err := shell(blocks[0]).CombinedOutput(); err != nil {

@@ -1,3 +1,5 @@
+//go:build long
+
 package operations
 
 import (
@@ -44,7 +46,7 @@ func TestInstall(t *testing.T) {
 	}
 	checkLinks(t, filepath.Join(root, "usr/local/share/doc/coordd"))
 	version := func(path string) string { return harness.RunInRoot(t, path, "--version") }
-	if got, want := version(filepath.Join(root, "usr/local/bin/locksmithctl")), version(harness.Locksmithctl); got != want {
+	if got, want := version(filepath.Join(root, "usr/local/bin/locksmithctl")), version(testenv.NeedBuilt(t, "bin/locksmithctl")); got != want {
 		t.Errorf("the installed version is %q, want %q", got, want)
 	}
 }

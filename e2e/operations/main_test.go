@@ -1,3 +1,5 @@
+//go:build long
+
 // Package operations tests what operators rely on: maintenance, metrics, alerts, signals, systemd, packages and the manual.
 package operations
 

@@ -1,3 +1,5 @@
+//go:build long
+
 package operations
 
 import (
@@ -41,7 +43,7 @@ func commandsIn(page string) (commands [][]string) {
 func unknownIn(t *testing.T, words []string) string {
 	t.Helper()
 	args := slices.DeleteFunc(slices.Clone(words[1:]), placeholder.MatchString)
-	out, _ := harness.Command(t, "bin/"+words[0], append(args, "--help")...).CombinedOutput()
+	out, _ := harness.Command(t, words[0], append(args, "--help")...).CombinedOutput()
 	return notKnown.FindString(string(out))
 }
 

@@ -1,3 +1,5 @@
+//go:build long
+
 package operations
 
 import (
@@ -86,7 +88,7 @@ func TestUnitsAreValid(t *testing.T) {
 	var services []string
 	arguments := []string{"verify", "--man=no", "--recursive-errors=no"}
 	for _, unit := range found {
-		text := strings.ReplaceAll(string(harness.ReadFile(t, unit)), "/usr/bin/", filepath.Dir(harness.Program(t, harness.Coordd))+"/")
+		text := strings.ReplaceAll(string(harness.ReadFile(t, unit)), "/usr/bin/", testenv.Bin(t)+"/")
 		copied := filepath.Join(dir, strings.Replace(filepath.Base(unit), "@.", "@coordd.", 1))
 		harness.WriteFile(t, copied, []byte(text))
 		arguments = append(arguments, copied)
@@ -100,7 +102,7 @@ func TestUnitsAreValid(t *testing.T) {
 		"dropped": {"50-start-slot.conf"}, "locksmithd": {"locksmithd-container.conf", "locksmithd-hooks.conf", "locksmithd-nonroot.conf"},
 	} {
 		for _, sample := range samples {
-			text := strings.ReplaceAll(string(harness.ReadFile(t, filepath.Join("..", "..", "deploy", "systemd", sample))), "/usr/bin/", filepath.Dir(harness.Program(t, harness.Coordd))+"/")
+			text := strings.ReplaceAll(string(harness.ReadFile(t, filepath.Join("..", "..", "deploy", "systemd", sample))), "/usr/bin/", testenv.Bin(t)+"/")
 			changed := filepath.Join(t.TempDir(), service+".service")
 			harness.WriteFile(t, changed, append(harness.ReadFile(t, filepath.Join(dir, service+".service")), "\n"+text...))
 			checkUnits(t, "verify", "--man=no", "--recursive-errors=no", changed)

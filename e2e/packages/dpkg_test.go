@@ -1,3 +1,5 @@
+//go:build long
+
 package packages
 
 import (
@@ -33,7 +35,7 @@ func testDpkgUpgrade(t *testing.T, debs []string) {
 	// The last release builds its packages with its own script. Its programs record no version, so the date gives one.
 	const buildReleased = `release=$(sed -n 's/^RELEASED *?= //p' Makefile)
 		git archive $release | tar -x -C "$1"
-		BIN=$PWD/bin/released SOURCE_DATE_EPOCH=$(git log -1 --format=%ct $release) "$1/deploy/debian/build.sh" "$0"`
+		BIN=$PWD/bin/released SOURCE_DATE_EPOCH=$(git log -1 --format=%ct $release) "$1/deploy/packages/build.sh" "$0" deb`
 	harness.Program(t, "bin/released/coordd")
 	released := t.TempDir()
 	harness.RunInRoot(t, "sh", "-ec", buildReleased, released, t.TempDir())

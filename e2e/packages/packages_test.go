@@ -1,3 +1,5 @@
+//go:build long
+
 // Package packages tests the Debian and RPM packages of the programs in bin: their content, and how dpkg and rpm install,
 // upgrade and remove them in a new root directory.
 package packages
@@ -25,11 +27,12 @@ func TestPackages(t *testing.T) {
 	for _, name := range []string{"dpkg", "lintian", "rpm", "systemctl", "unshare"} {
 		testenv.NeedProgram(t, name)
 	}
-	harness.Program(t, harness.Coordd)
+	testenv.NeedBuilt(t, "bin/coordd")
 	dir := build(t, "", "deb rpm")
 	debs, rpms := find(t, dir, "deb"), find(t, dir, "rpm")
 
 	t.Run("same bytes", func(t *testing.T) {
+		t.Parallel()
 		again := build(t, "umask 077; export TZ=XYZ-13 GOMAXPROCS=1", "deb rpm")
 		for _, file := range append(debs, rpms...) {
 			if name := filepath.Base(file); !bytes.Equal(harness.ReadFile(t, file), harness.ReadFile(t, filepath.Join(again, name))) {
@@ -38,13 +41,23 @@ func TestPackages(t *testing.T) {
 		}
 	})
 	t.Run("lintian", func(t *testing.T) {
+		t.Parallel()
 		// Formatting the man pages takes most of its time. Those of locksmith, from the same generator, stand for all.
 		harness.RunInRoot(t, "lintian", "--allow-root", "--fail-on=error", "--dont-check-part=documentation/manual", debs[0])
 		harness.RunInRoot(t, "lintian", "--allow-root", "--fail-on=error", debs[1])
 	})
-	t.Run("dpkg", func(t *testing.T) { testDpkg(t, debs) })
-	t.Run("dpkg upgrades the last release", func(t *testing.T) { testDpkgUpgrade(t, debs) })
-	t.Run("rpm", func(t *testing.T) { testRPM(t, rpms) })
+	t.Run("dpkg", func(t *testing.T) {
+		t.Parallel()
+		testDpkg(t, debs)
+	})
+	t.Run("dpkg upgrades the last release", func(t *testing.T) {
+		t.Parallel()
+		testDpkgUpgrade(t, debs)
+	})
+	t.Run("rpm", func(t *testing.T) {
+		t.Parallel()
+		testRPM(t, rpms)
+	})
 }
 
 // build runs some shell commands, and then builds the packages in some formats. It returns their directory.

@@ -1,9 +1,10 @@
+//go:build long
+
 package main
 
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,17 +17,11 @@ import (
 
 // TestArms runs all arms with few trials each. make prove-locks runs the complete proof.
 func TestArms(t *testing.T) {
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
-	bin, err := filepath.Abs("../../bin")
-	if err != nil {
-		t.Fatal(err)
-	}
+	bin := testenv.Bin(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	all, dir := arms(8), t.TempDir()
-	err = experiment.Run(ctx, func(t *experiment.T) { prove(t, bin, dir, all) })
+	err := experiment.Run(ctx, func(t *experiment.T) { prove(t, bin, dir, all) })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package recovery tests that data survives kills and damage, and comes back from peers and backups.
 package recovery
 

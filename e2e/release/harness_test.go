@@ -1,3 +1,5 @@
+//go:build release
+
 package release
 
 import (
@@ -18,9 +20,6 @@ const version = "v1.2.3-rc.1"
 // need skips a test that lacks root or a program. In CI it fails the test.
 func need(t *testing.T, programs ...string) {
 	t.Helper()
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
 	testenv.NeedRoot(t)
 	for _, program := range programs {
 		testenv.NeedProgram(t, program)

@@ -1,3 +1,5 @@
+//go:build release
+
 // Package release tests what users download: the files of make release, and the container image.
 //
 //	make test-release

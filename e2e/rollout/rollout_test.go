@@ -1,3 +1,5 @@
+//go:build long
+
 // Package rollout tests a rollout as its operator sees it: with real agents on simulated machines, a cluster with a secret and
 // users, and a webhook.
 package rollout

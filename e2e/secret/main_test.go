@@ -1,10 +1,11 @@
+//go:build long
+
 // Package secret_test follows docs/SECRET.md with real processes: it moves open clusters to a secret and changes it, under load.
 // It does not use harness.Main, whose variables name the certificates of other suites.
 package secret_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -29,9 +30,7 @@ const coordctl = harness.Coordctl
 
 // TestMain runs all tests at once: they mostly wait for restarts and renewals.
 func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "4"); err != nil {
-		panic(err)
-	}
+	testenv.SetParallel(4)
 	m.Run()
 }
 

@@ -1,34 +1,75 @@
-// Package testenv has what tests of all packages share. It skips those that the machine cannot run, and says so. No other
-// package of this module calls [testing.T.Skip].
+// Package testenv lets a test say what it needs: time, root, or a program. No other package of this module calls
+// [testing.T.Skip].
 //
-// With CI=true in the environment a test fails instead, because CI must run every test. If TEST_SKIP_LOG names a
-// file, each skipped test appends a line to it: make test prints that file at its end.
+// With -short, as in make test, a test with such a need is left to make test-long, whatever the machine has. Otherwise it is
+// skipped only if the machine cannot run it. With CI=true in the environment it then fails, because CI must run every test.
+//
+// If TEST_SKIP_LOG names a file, each skipped test appends a line to it. The targets of make sum that file up at their end.
 //
 // This package is not meant for users. It is importable because several parts of coordd share it, and it keeps its API.
 package testenv
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime/debug"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
 
-// Skip skips the test and records the reason. With CI=true it fails the test.
+// Skip skips the test and records the reason. With CI=true it fails the test, unless the run is -short.
 func Skip(t testing.TB, format string, args ...any) {
 	t.Helper()
 	reason := fmt.Sprintf(format, args...)
-	if os.Getenv("CI") == "true" {
+	if os.Getenv("CI") == "true" && !testing.Short() {
 		t.Fatalf("with CI=true no test may be skipped: %s", reason)
 	}
+	skip(t, reason)
+}
+
+func skip(t testing.TB, reason string) {
+	t.Helper()
 	if file := os.Getenv("TEST_SKIP_LOG"); file != "" {
 		if err := record(file, t.Name(), reason); err != nil {
 			t.Fatalf("record that the test is skipped (%s): %v", reason, err)
 		}
 	}
 	t.Skip(reason)
+}
+
+// Slow leaves a test that computes for seconds to make test-long: it skips the test with -short and under the race detector.
+func Slow(t testing.TB) {
+	t.Helper()
+	if isAbridged() {
+		skip(t, "is slow")
+	}
+}
+
+// Rounds returns how often a random test repeats: short with -short and under the race detector, and otherwise full.
+func Rounds[N int | int64 | uint64](short, full N) N {
+	if isAbridged() {
+		return min(short, full)
+	}
+	return full
+}
+
+func isAbridged() bool { return testing.Short() || hasRaceDetector() }
+
+func hasRaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+func skipIfShort(t testing.TB, reason string) {
+	t.Helper()
+	if testing.Short() {
+		skip(t, reason)
+	}
 }
 
 // Need calls [Skip] if missing is not nil. The error says what the machine lacks.
@@ -39,9 +80,10 @@ func Need(t testing.TB, missing error) {
 	}
 }
 
-// NeedProgram returns the path of a program in PATH. It calls [Skip] if there is none.
+// NeedProgram returns the path of a program in PATH. It calls [Skip] if there is none, and with -short.
 func NeedProgram(t testing.TB, name string) string {
 	t.Helper()
+	skipIfShort(t, "needs "+name)
 	path, err := exec.LookPath(name)
 	if err != nil {
 		Skip(t, "%s is not installed", name)
@@ -49,10 +91,10 @@ func NeedProgram(t testing.TB, name string) string {
 	return path
 }
 
-// NeedRoot calls [Skip] unless the test runs as root.
+// NeedRoot calls [Skip] unless the test runs as root, and with -short.
 func NeedRoot(t testing.TB) {
 	t.Helper()
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 || testing.Short() {
 		Skip(t, "needs root")
 	}
 }
@@ -78,5 +120,13 @@ func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// SetParallel sets how many parallel tests of a package run at a time, unless the command line does. It is for the TestMain of
+// a package whose tests mostly wait.
+func SetParallel(tests int) {
+	if err := flag.Set("test.parallel", strconv.Itoa(tests)); err != nil {
+		panic(err) // the program is not a test
 	}
 }

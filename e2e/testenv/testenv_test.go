@@ -2,10 +2,12 @@ package testenv
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"sync"
 	"testing"
 )
@@ -33,16 +35,30 @@ func TestSkipsAreRecordedAndFailInCI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	slowEnd, slowReason := "passed", ""
+	if hasRaceDetector() {
+		slowEnd, slowReason = "skipped", "is slow"
+	}
 	for _, c := range []struct {
 		name, ci    string
+		short       bool
 		test        func(testing.TB)
 		end, reason string
 	}{
-		{"nothing missing", "true", func(t testing.TB) { Need(t, nil) }, "passed", ""},
-		{"missing", "", func(t testing.TB) { Need(t, errors.New("no disk\nand more")) }, "skipped", "no disk"},
-		{"missing in CI", "true", func(t testing.TB) { Need(t, errors.New("no disk")) }, "failed", ""},
-		{"program", "", func(t testing.TB) { NeedProgram(t, "no-such-program") }, "skipped", "no-such-program is not installed"},
-		{"program in CI", "true", func(t testing.TB) { NeedProgram(t, "no-such-program") }, "failed", ""},
+		{"nothing missing", "true", false, func(t testing.TB) { Need(t, nil) }, "passed", ""},
+		{"missing", "", false, func(t testing.TB) { Need(t, errors.New("no disk\nand more")) }, "skipped", "no disk"},
+		{"missing in CI", "true", false, func(t testing.TB) { Need(t, errors.New("no disk")) }, "failed", ""},
+		{"program", "", false, func(t testing.TB) { NeedProgram(t, "no-such-program") }, "skipped", "no-such-program is not installed"},
+		{"program in CI", "true", false, func(t testing.TB) { NeedProgram(t, "no-such-program") }, "failed", ""},
+		{"installed program", "true", false, func(t testing.TB) { NeedProgram(t, "sh") }, "passed", ""},
+		{"installed program, short", "true", true, func(t testing.TB) { NeedProgram(t, "sh") }, "skipped", "needs sh"},
+		{"root, short", "true", true, NeedRoot, "skipped", "needs root"},
+		{"slow", "true", false, Slow, slowEnd, slowReason},
+		{"slow, short", "true", true, Slow, "skipped", "is slow"},
+		{"built", "true", false, func(t testing.TB) { NeedBuilt(t, "go.mod") }, "passed", ""},
+		{"built, short", "true", true, func(t testing.TB) { NeedBuilt(t, "go.mod") }, "skipped", "needs go.mod"},
+		{"not built", "", false, func(t testing.TB) { NeedBuilt(t, "bin/none") }, "skipped", "bin/none is missing; run 'make test-programs'"},
+		{"not built in CI", "true", false, func(t testing.TB) { NeedBuilt(t, "bin/none") }, "failed", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "skipped")
@@ -52,6 +68,7 @@ func TestSkipsAreRecordedAndFailInCI(t *testing.T) {
 			}
 			t.Setenv("TEST_SKIP_LOG", file)
 			t.Setenv("CI", c.ci)
+			setShort(t, c.short)
 			fake := &fakeT{TB: t, end: "passed"}
 			var running sync.WaitGroup
 			running.Go(func() { c.test(fake) })
@@ -67,4 +84,11 @@ func TestSkipsAreRecordedAndFailInCI(t *testing.T) {
 			}
 		})
 	}
+}
+
+// setShort sets the flag -short until the test ends.
+func setShort(t *testing.T, short bool) {
+	before := testing.Short()
+	Must(t, flag.Set("test.short", strconv.FormatBool(short)))
+	t.Cleanup(func() { Must(t, flag.Set("test.short", strconv.FormatBool(before))) })
 }

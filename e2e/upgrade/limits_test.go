@@ -1,3 +1,5 @@
+//go:build long
+
 package upgrade
 
 import (
@@ -66,7 +68,7 @@ func TestLimitsAndReleases(t *testing.T) {
 // Then it works while a member is down, and a continuous backup has its writes. No member can go back while a key has a loan.
 func TestReserveAndReleases(t *testing.T) {
 	t.Parallel()
-	c, dir := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3}), filepath.Join(t.TempDir(), "backup")
+	c, dir := harness.StartSpec(t, cluster.Spec{Program: harness.ThirdReleased, Size: 3}), filepath.Join(t.TempDir(), "backup")
 	observer, m := harness.StartObserver(t, c), c.Members[0]
 	client := harness.NewClient(t, m.ClientURL)
 	harness.MustRun(t, harness.Coordctl, "--endpoints", m.ClientURL, "limit", "team/", "--bytes", "1")
@@ -102,14 +104,14 @@ func TestReserveAndReleases(t *testing.T) {
 	back := c.Members[2]
 	harness.WantKeys(t, harness.NewClient(t, back.ClientURL), "team/", 1)
 	back.Stop()
-	back.Program = harness.Program(t, harness.Released)
+	back.Program = harness.Program(t, harness.ThirdReleased)
 	harness.ExpectRefusal(t, back, "the store has format 3")
 	harness.Retry(t, func(ctx context.Context) (*clientv3.DeleteResponse, error) { return client.Delete(ctx, "team/done") })
 	harness.Retry(t, finish)
 	harness.MustRun(t, harness.Coordctl, "--endpoints", m.ClientURL, "limit", "team/", "--bytes", "1MB")
 	harness.Upgrade(t, back)
 	harness.WantKeys(t, harness.NewClient(t, back.ClientURL), "team/", 1)
-	harness.RestartWith(t, back, harness.Released)
+	harness.RestartWith(t, back, harness.ThirdReleased)
 	harness.CheckChains(t, c, harness.NewClient(t, c.Endpoints()...))
 }
 

@@ -1,6 +1,9 @@
+//go:build long
+
 package upgrade
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,26 +15,31 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-const releasedLocksmithctl = "bin/released/locksmithctl"
-
-// mixedGroup is a group with one slot, in which each kind of client exists twice: of the last release, and new.
+// mixedGroup is a group with one slot, in which each kind of client exists twice: of a release, and new.
 type mixedGroup struct {
 	*testing.T
+	release  string // the directory of its programs
 	store    string
 	commands []string
 	machines []*agenttest.Machine
 	zincatis []agenttest.Zincati
 }
 
-// TestMixedGroup checks that agents, commands and FleetLock servers of the last release and new ones share their slots.
+// TestMixedGroup checks that agents, commands and FleetLock servers of a release and new ones share their slots.
 func TestMixedGroup(t *testing.T) {
 	t.Parallel()
-	for name, program := range map[string]string{"coordd": harness.Coordd, "released coordd": harness.Released, "etcd": harness.Etcd} {
+	t.Run("third", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.ThirdReleased)) })
+	t.Run("last", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.Released)) })
+}
+
+func testMixedGroup(t *testing.T, release string) {
+	t.Parallel()
+	for name, program := range map[string]string{"coordd": harness.Coordd, "released coordd": release + "/coordd", "etcd": harness.Etcd} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newMixedGroup(t, program)
+			g := newMixedGroup(t, release, program)
 			g.run(harness.Locksmithctl, "policy", "--count-missing") // the release must still read and write the policy
-			g.run(releasedLocksmithctl, "policy", "--breaker", "5")
+			g.run(g.release+"/locksmithctl", "policy", "--breaker", "5")
 			g.holdByRestart()
 			g.holdEverybody()
 			g.rebootInTurn()
@@ -48,12 +56,12 @@ func TestMixedGroup(t *testing.T) {
 	}
 }
 
-func newMixedGroup(t *testing.T, program string) *mixedGroup {
+func newMixedGroup(t *testing.T, release, program string) *mixedGroup {
 	spec := cluster.Spec{Program: program, Plain: true}
 	if program != harness.Etcd {
 		spec.Flags = []string{"--fleet-lock"}
 	}
-	g := &mixedGroup{T: t, store: harness.StartSpec(t, spec).Endpoints()[0], commands: []string{releasedLocksmithctl, harness.Locksmithctl}}
+	g := &mixedGroup{T: t, release: release, store: harness.StartSpec(t, spec).Endpoints()[0], commands: []string{release + "/locksmithctl", harness.Locksmithctl}}
 	urls := []string{g.store + "/fleetlock/"}[:len(spec.Flags)]
 	for _, command := range g.commands {
 		address := harness.FreeAddress(t)
@@ -66,7 +74,7 @@ func newMixedGroup(t *testing.T, program string) *mixedGroup {
 		g.zincatis = append(g.zincatis, agenttest.Zincati{BaseURL: url, Group: "default", ID: "zincati-" + "abc"[i:i+1]})
 	}
 	g.machines = []*agenttest.Machine{agenttest.New(t, "old"), agenttest.New(t, "new")}
-	g.machines[0].Program = agenttest.Released
+	g.machines[0].Program = g.release + "/locksmithd"
 	for _, m := range g.machines {
 		m.Set("store.endpoints", "['"+g.store+"']")
 		m.Boot()
@@ -148,7 +156,7 @@ func (g *mixedGroup) holdEverybody() {
 
 // rebootInTurn resumes the group. Whoever is down keeps all others waiting.
 func (g *mixedGroup) rebootInTurn() {
-	g.run(releasedLocksmithctl, "resume")
+	g.run(g.release+"/locksmithctl", "resume")
 	for waiting := slices.Clone(g.machines); len(waiting) > 0; {
 		harness.Await(g.T, "no machine reboots", func() bool { return slices.ContainsFunc(waiting, (*agenttest.Machine).IsDown) })
 		i := slices.IndexFunc(waiting, (*agenttest.Machine).IsDown)
@@ -174,7 +182,7 @@ func (g *mixedGroup) upgradeDuringReboot() {
 	for i, m := range g.machines {
 		m.Want()
 		m.AwaitDown()
-		m.Program = []string{agenttest.Current, agenttest.Released}[i]
+		m.Program = []string{harness.Locksmithd, g.release + "/locksmithd"}[i]
 		m.Boot()
 		m.AwaitLog("state=verifying")
 		m.AwaitLog("state=idle")

@@ -1,3 +1,5 @@
+//go:build long
+
 // Package upgrade tests upgrades from earlier releases, and moves from etcd and back.
 package upgrade
 

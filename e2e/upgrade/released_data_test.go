@@ -1,3 +1,5 @@
+//go:build long
+
 package upgrade
 
 import (
@@ -9,30 +11,35 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // For each released format, testdata/released-FORMAT.tgz holds the data directory of a member, killed while it ran, and a backup
 // of it. The .json has the last responses of that member. After 'make released', this command records those of the last release:
 //
-//	go test ./e2e/upgrade -run TestReleasedData -record
+//	go test -tags long ./e2e/upgrade -run TestReleasedData -record
 var record = flag.Bool("record", false, "write the files of releasedFormat with the programs of the last release")
 
 const (
-	releasedFormat  = 2 // kvcore.Format of the last release
-	releasedFiles   = "testdata/released-%d.tgz"
-	releasedAnswers = "testdata/released-%d.json"
-	releasedLimit   = "limited/" // from format 2 on, this prefix has a limit of one byte
-	releasedBackup  = "backup.db"
-	releasedSince   = "since the backup"
-	releasedMachine = "4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1" // holds a reboot slot
+	releasedFormat    = 3 // kvcore.Format of the last release
+	releasedFiles     = "testdata/released-%d.tgz"
+	releasedAnswers   = "testdata/released-%d.json"
+	releasedLimit     = "limited/"             // from format 2 on, this prefix has a limit of one byte
+	releasedLoan      = releasedLimit + "done" // from format 3 on, this key has its space from the reserve
+	releasedRetention = "9 hours"              // from format 3 on
+	releasedBackup    = "backup.db"
+	releasedSince     = "since the backup"
+	releasedMachine   = "4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1" // holds a reboot slot
 )
 
 // releasedLocks are the held locks, with the flag of coordctl lock for their layout.
@@ -85,8 +92,22 @@ func testReleasedData(t *testing.T, format int) {
 			if limits := harness.MustRun(t, harness.Coordctl, "--endpoints", m.ClientURL, "limit"); format > 1 && !strings.Contains(limits, releasedLimit) {
 				t.Errorf("%s lost its limit:\n%s", releasedLimit, limits)
 			}
+			if format >= 3 {
+				checkReserveAndRetention(t, m)
+			}
 			checkUsers(t, c)
 		})
+	}
+}
+
+// checkReserveAndRetention checks what format 3 has added.
+func checkReserveAndRetention(t *testing.T, m *cluster.Member) {
+	t.Helper()
+	if retention := harness.MustRun(t, harness.Coordctl, "--endpoints", m.ClientURL, "retention"); !strings.Contains(retention, "Retention: "+releasedRetention) {
+		t.Errorf("the retention is not %s:\n%s", releasedRetention, retention)
+	}
+	if use := regexp.MustCompile(`(?m)^coordd_reserve_use_ratio (.+)$`).FindStringSubmatch(harness.Scrape(t, m.ClientURL)); use == nil || use[1] == "0" {
+		t.Errorf("the reserve has lost the loan of %s: its use is %q", releasedLoan, use)
 	}
 }
 
@@ -114,6 +135,9 @@ func recordReleased(t *testing.T) {
 	}
 	harness.MustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "semaphore", "limit", "builders", "4")
 	harness.MustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "limit", releasedLimit, "--bytes", "1")
+	harness.MustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "retention", releasedRetention)
+	_, err := harness.NewClient(t, m.ClientURL).Txn(coordv1.WithReserve(harness.Context(t))).Then(clientv3.OpPut(releasedLoan, "")).Commit()
+	testenv.Must(t, err)
 	harness.MustRun(t, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "set-max", "2")
 	harness.MustRun(t, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "lock", releasedMachine)
 	for lock, layout := range releasedLocks {

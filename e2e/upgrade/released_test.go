@@ -1,3 +1,5 @@
+//go:build long
+
 package upgrade
 
 import (
@@ -23,7 +25,7 @@ func TestReleasedCommands(t *testing.T) {
 	for _, name := range programs {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			before, now := harness.Program(t, "bin/released/"+name), harness.Program(t, "bin/"+name)
+			before, now := harness.Program(t, "bin/released/"+name), harness.Program(t, name)
 			commands := commandsOf(t, before)
 			flags := 0
 			for _, command := range commands {
@@ -139,7 +141,7 @@ func TestReleasedExitCodes(t *testing.T) {
 		}
 		return all
 	}
-	if diff := cmp.Diff(codes("bin/released"), codes("bin")); diff != "" {
+	if diff := cmp.Diff(codes("bin/released"), codes(testenv.Bin(t))); diff != "" {
 		t.Errorf("exit codes (-last release +now):\n%s", diff)
 	}
 }
@@ -149,5 +151,5 @@ func TestReleasedSettings(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locksmithd.yaml")
 	harness.WriteFile(t, file, []byte(harness.MustRun(t, "bin/released/locksmithd", "config")))
-	harness.MustRun(t, "bin/locksmithd", "config", "--config", file)
+	harness.MustRun(t, harness.Locksmithd, "config", "--config", file)
 }

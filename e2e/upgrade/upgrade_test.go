@@ -1,3 +1,5 @@
+//go:build long
+
 package upgrade
 
 import (
@@ -21,9 +23,10 @@ import (
 // write, read and watch. Nothing may be lost, and all members must end with the same store.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	for name, release := range map[string]string{"first": harness.FirstReleased, "second": harness.SecondReleased, "last": harness.Released} {
+	for name, release := range map[string]string{"first": harness.FirstReleased, "second": harness.SecondReleased, "third": harness.ThirdReleased, "last": harness.Released} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			hasFormat1 := release == harness.FirstReleased || release == harness.SecondReleased
 			c := harness.StartFilled(t, release, 3)
 			l := harness.StartLoad(t, c, c.Endpoints()...).Watch(t)
 			leader, followers := harness.SplitLeader(t, c)
@@ -33,7 +36,7 @@ func TestRollingUpgrade(t *testing.T) {
 				// The releases of format 1 would stop at the command, so it waits for the last member.
 				voters := coordv1.NewVotersClient(harness.NewClient(t, m.ClientURL).ActiveConnection())
 				_, err := voters.Keep(harness.Context(t), &coordv1.KeepRequest{Voters: new(uint32(3))})
-				if want := map[bool]codes.Code{true: codes.OK, false: codes.FailedPrecondition}[m == leader || release == harness.Released]; status.Code(err) != want {
+				if want := map[bool]codes.Code{true: codes.OK, false: codes.FailedPrecondition}[m == leader || !hasFormat1]; status.Code(err) != want {
 					t.Errorf("after the upgrade of %s, a policy for voters: %v, want %v", m.Name, err, want)
 				}
 			}
@@ -103,11 +106,17 @@ func TestHistoryAcrossReleases(t *testing.T) {
 	}
 }
 
-// TestFleetUpgrade upgrades the voters and observers of a cluster with --join from the last release, one after the other, while
+// TestFleetUpgrade upgrades the voters and observers of a cluster with --join from a release, one after the other, while
 // clients write, read and watch. That costs no vote. Then a vote goes to another machine, and all go back to the release.
 func TestFleetUpgrade(t *testing.T) {
 	t.Parallel()
-	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 5, Join: 3})
+	t.Run("third", func(t *testing.T) { testFleetUpgrade(t, harness.ThirdReleased) })
+	t.Run("last", func(t *testing.T) { testFleetUpgrade(t, harness.Released) })
+}
+
+func testFleetUpgrade(t *testing.T, release string) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Program: release, Size: 5, Join: 3})
 	l := harness.StartLoad(t, c, c.Endpoints()...).Watch(t)
 	roll := func(path string, voters []uint64) {
 		for _, m := range c.Members {
@@ -125,7 +134,7 @@ func TestFleetUpgrade(t *testing.T) {
 		_, err := l.Client.MemberRemove(harness.Context(t), voters[0])
 		return err == nil || errors.Is(err, rpctypes.ErrMemberNotFound)
 	})
-	roll(harness.Released, awaitThreeVoters(t, l.Client, voters[0]))
+	roll(release, awaitThreeVoters(t, l.Client, voters[0]))
 	l.Check(t)
 }
 

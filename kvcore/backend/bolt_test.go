@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestInUse(t *testing.T) {
@@ -123,7 +125,7 @@ func sample(t *testing.T, path string, freelist bool) []byte {
 // elements, and cuts the files short. Opening and using the store may then fail, but must
 // not panic.
 func TestDamagedFile(t *testing.T) {
-	const damages = 400
+	damages := testenv.Rounds(60, 400)
 	for name, freelist := range map[string]bool{"plain": false, "freelist": true} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "db")

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // fragmented returns a store with mostly free pages, and its content.
@@ -76,6 +78,7 @@ func TestDefragmentationNeverEnlarges(t *testing.T) {
 // TestCrashWhileDefragmenting: the process may end at any moment of a defragmentation. The
 // next start finds all commits, and removes the partial copy.
 func TestCrashWhileDefragmenting(t *testing.T) {
+	testenv.Slow(t)
 	b, _ := fragmented(t)
 	defer mustClose(t, b)
 	twin := NewMemory() // gets the same commits

@@ -10,11 +10,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestRandomOperations compares the tree, and snapshots of it, with the naive model.
 func TestRandomOperations(t *testing.T) {
-	for seed := range uint64(25) {
+	for seed := range testenv.Rounds[uint64](3, 25) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			randomOperations(t, rand.New(rand.NewPCG(seed, 0)))

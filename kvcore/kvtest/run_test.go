@@ -9,13 +9,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore/kvtest"
 )
 
 const commands = 3000
 
 func TestStoreIsModel(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range testenv.Rounds[uint64](2, 12) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			path := ""

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore/lease"
 )
 
@@ -368,7 +369,7 @@ func (c *cluster) step() error {
 // before the time promised to a client, that the leader ends each lease on time, and that
 // all tables are the same.
 func TestNoLeaseEndsEarly(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testenv.Rounds[uint64](2, 20) {
 		c := newCluster(seed)
 		for i := range 5000 {
 			if err := errors.Join(c.step(), c.compare()); err != nil {

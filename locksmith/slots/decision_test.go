@@ -44,7 +44,7 @@ func TestAgentsDecideLikePlans(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, coorddtest.Start(t))
 	granted := 0
-	for seed := range uint64(12) {
+	for seed := range testenv.Rounds[uint64](4, 12) {
 		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
 		setPolicy(t, g, Policy{Max: at(3 + rng.IntN(4)), PerZone: 1 + rng.IntN(2), Zones: rng.IntN(4), CountMissing: rng.IntN(2) == 0})
 		var idle []Status

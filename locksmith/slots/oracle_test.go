@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // fleetCase is a random fleet, small enough that several rules often apply at once.
@@ -135,7 +137,8 @@ func going(c fleetCase) (names []string) {
 // TestTurnOracle compares the rules with a naive implementation of their documentation.
 func TestTurnOracle(t *testing.T) {
 	granted, refused := 0, map[Refusal]int{}
-	for seed := range uint64(6_000) {
+	cases := testenv.Rounds(1_200, 6_000)
+	for seed := range uint64(cases) {
 		c := randomCase(rand.New(rand.NewPCG(seed, 5)))
 		want := going(c)
 		var got []string
@@ -161,11 +164,11 @@ func TestTurnOracle(t *testing.T) {
 		checkTurns(t, seed, c)
 	}
 	for _, kind := range []Refusal{RefusedPaused, RefusedCluster, RefusedZone, RefusedMember, RefusedStage, RefusedQueue} {
-		if refused[kind] < 100 {
+		if refused[kind] < cases/60 {
 			t.Errorf("the random cases have only %d refusals of kind %s", refused[kind], kind)
 		}
 	}
-	if granted < 1000 {
+	if granted < cases/6 {
 		t.Errorf("the random cases have only %d grants", granted)
 	}
 }

@@ -91,7 +91,7 @@ func TestGrantReadsOnlyExceptions(t *testing.T) {
 func TestExceptionsDecideLikeTheList(t *testing.T) {
 	t.Parallel()
 	client, proven := coordtest.Start(t).NewClient(t).Client, 0
-	for seed := range uint64(20) {
+	for seed := range testenv.Rounds[uint64](6, 20) {
 		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
 		setPolicy(t, g, Policy{Max: at(1 + rng.IntN(2)), CountMissing: rng.IntN(2) == 0})
 		want, agents := boot(t, g, Status{ID: "asks", Stage: 1, Wanted: "a kernel"}).queue(), map[string]*fakeAgent{}

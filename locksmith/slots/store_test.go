@@ -12,10 +12,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// etcd is the program that make peers builds.
-const etcd = "../../e2e/peers/bin/etcd"
-
-// onEachStore runs a test on coordd and on etcd. In CI, etcd must be installed.
+// onEachStore runs a test on coordd and on etcd.
 func onEachStore(t *testing.T, test func(t *testing.T, endpoint string)) {
 	t.Run("coordd", func(t *testing.T) { test(t, coorddtest.Start(t)) })
 	t.Run("etcd", func(t *testing.T) { test(t, startEtcd(t)) })
@@ -23,9 +20,7 @@ func onEachStore(t *testing.T, test func(t *testing.T, endpoint string)) {
 
 func startEtcd(t *testing.T) (endpoint string) {
 	t.Helper()
-	if _, err := os.Stat(etcd); err != nil {
-		testenv.Skip(t, "%v: run make peers", err)
-	}
+	etcd := testenv.NeedBuilt(t, testenv.Etcd)
 	dir, err := os.MkdirTemp("", "slots-test-")
 	if err != nil {
 		t.Fatal(err)

@@ -1,11 +1,16 @@
 package window
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
+
+var seed = flag.Uint64("seed", 1, "seed of the random configurations")
 
 // allowed is a naive schedule without jitter. It goes through a period minute by minute, reads a clock of the zone, and
 // marks the minutes that windows allow and no blackout forbids.
@@ -148,20 +153,19 @@ func compare(c Config, s *Schedule, start time.Time) error {
 }
 
 func eachRandomConfig(t *testing.T, n int, f func(r *rand.Rand, c Config, start time.Time)) {
-	seed := uint64(time.Now().UnixNano())
 	for i := range uint64(n) {
-		r := rand.New(rand.NewPCG(seed, i))
+		r := rand.New(rand.NewPCG(*seed, i))
 		where := changes()
 		start := at(t, where[r.IntN(len(where))]).Add(-time.Duration(r.IntN(4*24*60)) * time.Minute)
 		f(r, randomConfig(r, start), start)
 		if t.Failed() {
-			t.Fatalf("seed %d, round %d", seed, i)
+			t.Fatalf("-seed %d, round %d", *seed, i)
 		}
 	}
 }
 
 func TestAgainstOracle(t *testing.T) {
-	eachRandomConfig(t, 12, func(_ *rand.Rand, c Config, start time.Time) {
+	eachRandomConfig(t, testenv.Rounds(3, 12), func(_ *rand.Rand, c Config, start time.Time) {
 		if err := compare(c, schedule(t, c), start); err != nil {
 			t.Errorf("%v; configuration %+v", err, c)
 		}
@@ -216,7 +220,7 @@ func TestOracleFindsFaults(t *testing.T) {
 // TestJitterOnlyDelays: jitter only delays the start of each opening, by at most the jitter. It does not change the
 // end.
 func TestJitterOnlyDelays(t *testing.T) {
-	eachRandomConfig(t, 40, func(r *rand.Rand, c Config, start time.Time) {
+	eachRandomConfig(t, testenv.Rounds(8, 40), func(r *rand.Rand, c Config, start time.Time) {
 		plain := schedule(t, c)
 		c.Jitter = time.Duration(1+r.IntN(12*60)) * time.Minute
 		s := schedule(t, c)

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 	_ "time/tzdata" // the tests do not depend on the time zones of the host
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func load(t *testing.T, name string) *time.Location {
@@ -273,6 +275,7 @@ func TestJitterOfRequest(t *testing.T) {
 // TestYear: an agent that checks every five minutes for a year finds each of the 52 windows with its full length, even
 // when the clocks change.
 func TestYear(t *testing.T) {
+	testenv.Slow(t)
 	s := schedule(t, Config{Windows: []Window{{Days: []string{"sun"}, Start: "02:00", Length: 2 * time.Hour, Zone: "Europe/Berlin"}}})
 	start, ticks, openings, was := at(t, "2026-01-01T00:00:00Z"), 0, 0, false
 	for now := start; now.Before(start.AddDate(1, 0, 0)); now = now.Add(5 * time.Minute) {

@@ -63,7 +63,7 @@ func testLeadershipPassesOn(t *testing.T) {
 		t.Fatalf("the leader is %s", name)
 	}
 	start("second")
-	time.Sleep(time.Hour) // on the clock of the bubble: less than a second of real time
+	time.Sleep(10 * time.Minute) // on the clock of the bubble: less than a second of real time
 	if len(leaders) > 0 {
 		t.Fatal("two programs lead")
 	}
@@ -76,7 +76,7 @@ func testLeadershipPassesOn(t *testing.T) {
 		t.Fatal("the first program still leads")
 	}
 	first.Heal()
-	time.Sleep(time.Hour)
+	time.Sleep(10 * time.Minute)
 	if len(leaders) > 0 {
 		t.Fatal("two programs lead")
 	}

@@ -10,12 +10,13 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestMain also runs the workers of the playgrounds that the tests start.
@@ -42,13 +43,7 @@ type user struct {
 
 func startPlayground(t testing.TB, members int) *user {
 	t.Helper()
-	coordd, err := filepath.Abs("../../../bin/coordd")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(coordd); err != nil {
-		t.Fatalf("%v: run 'make build' first", err)
-	}
+	coordd := testenv.Program(t, "coordd")
 	p, err := Start(Config{Coordd: coordd, Worker: []string{os.Args[0], "work"}, Members: members})
 	if err != nil {
 		t.Fatal(err)
@@ -227,6 +222,7 @@ func checkElection(t *testing.T, e *Election) {
 // TestSpareMachine destroys the leader permanently. The spare machine must get its vote, and the destroyed machine must
 // return as an observer.
 func TestSpareMachine(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	u := startPlayground(t, 3)
 	lost := view(u.await("a leader", healthy(3)).Members).leader().Name
@@ -413,10 +409,7 @@ func TestPausedMachine(t *testing.T) {
 // TestStop checks that Stop leaves no processes and no data behind.
 func TestStop(t *testing.T) {
 	t.Parallel()
-	coordd, err := filepath.Abs("../../../bin/coordd")
-	if err != nil {
-		t.Fatal(err)
-	}
+	coordd := testenv.Program(t, "coordd")
 	p, err := Start(Config{Coordd: coordd, Worker: []string{os.Args[0], "work"}, Members: 3})
 	if err != nil {
 		t.Fatal(err)

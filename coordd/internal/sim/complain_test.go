@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -219,6 +220,7 @@ func found(t *testing.T, seeds uint64, spoil func(w *world)) (violation string) 
 
 // A complete run detects a fleet that gives up the votes of machines that answer.
 func TestLostQuorumsAreFound(t *testing.T) {
+	testenv.Slow(t)
 	for seed := uint64(0); seed < 40*fleetEvery; seed += fleetEvery {
 		cryptotest.SetGlobalRandom(t, seed)
 		w := newWorld(Options{Seed: seed, Length: time.Minute})

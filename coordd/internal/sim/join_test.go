@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/sim"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func runJoin(t *testing.T, o sim.Options) (r *sim.Report) {
@@ -23,7 +24,7 @@ func TestJoin(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a run allocates much and keeps little
 	sum := totals{Counts: map[string]int{}}
 	started := time.Now()
-	for i := range uint64(*seeds) {
+	for i := range uint64(testenv.Rounds(3, *seeds)) {
 		if *limit == 0 && t.Failed() || *limit > 0 && time.Since(started) > *limit {
 			break
 		}

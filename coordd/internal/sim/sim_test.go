@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/sim"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 var (
@@ -84,7 +85,7 @@ func TestSim(t *testing.T) {
 	}
 	started := time.Now()
 	sum := totals{Counts: map[string]int{}}
-	for i := range uint64(*seeds) {
+	for i := range uint64(testenv.Rounds(2, *seeds)) {
 		if *limit > 0 && time.Since(started) > *limit {
 			break
 		}

@@ -437,9 +437,7 @@ func (j *checker) compare(s *Storage, begun, done uint64) error {
 // traceWorkload runs the workload under strace.
 func traceWorkload(t *testing.T) (ops []sysop, root string) {
 	t.Helper()
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
+	testenv.Slow(t)
 	dir := t.TempDir()
 	marks := filepath.Join(dir, "marks")
 	if err := os.WriteFile(marks, nil, 0o600); err != nil {
@@ -613,6 +611,7 @@ func TestCrashStates(t *testing.T) {
 // TestCrashStatesComplain removes one kind of sync from the trace at a time, as if the member did
 // not call it. The checks must find that.
 func TestCrashStatesComplain(t *testing.T) {
+	testenv.Slow(t)
 	ops, root := traceWorkload(t)
 	for what, isLeftOut := range map[string]func(op sysop) bool{
 		"no sync of the log's files":       func(op sysop) bool { return strings.HasSuffix(op.path, ".wal") },

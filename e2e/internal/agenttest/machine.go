@@ -17,12 +17,6 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// The programs that 'make build released' builds.
-const (
-	Current  = "bin/locksmithd"
-	Released = "bin/released/locksmithd"
-)
-
 // defaults are the settings of every machine. DIR is its directory.
 const defaults = `
 machine: {store_member: none, boot_id_file: DIR/boot-id}
@@ -49,7 +43,7 @@ type Machine struct {
 // New returns a machine that is off.
 func New(t *testing.T, name string) *Machine {
 	t.Helper()
-	m := &Machine{Name: name, Program: Current, t: t, dir: t.TempDir(), settings: map[string]any{}}
+	m := &Machine{Name: name, Program: harness.Locksmithd, t: t, dir: t.TempDir(), settings: map[string]any{}}
 	m.Configure(defaults)
 	m.Set("machine.id", name)
 	m.Set("machine.hostname", name)
@@ -104,11 +98,15 @@ func (m *Machine) Command(args ...string) *exec.Cmd {
 	harness.WriteFile(m.t, m.Path("settings.yaml"), text)
 	testenv.Must(m.t, os.MkdirAll(m.Path("state"), 0o700))
 	cmd := harness.Command(m.t, m.Program, append(args, "--config", m.Path("settings.yaml"))...)
-	cmd.Env = append([]string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + m.dir, "STATE_DIRECTORY=" + m.Path("state"), "RUNTIME_DIRECTORY=" + m.dir,
-		"DBUS_SYSTEM_BUS_ADDRESS=unix:path=" + m.Path("no-bus"),
-	}, m.Env...)
+	cmd.Env = m.Environ()
 	return cmd
+}
+
+// Environ returns the environment of the machine's processes. With it, locksmithctl finds the running agent.
+func (m *Machine) Environ() []string {
+	return append(harness.BareEnviron(
+		"HOME="+m.dir, "STATE_DIRECTORY="+m.Path("state"), "RUNTIME_DIRECTORY="+m.dir, "DBUS_SYSTEM_BUS_ADDRESS=unix:path="+m.Path("bus"),
+	), m.Env...)
 }
 
 // Boot starts the agent under a new boot ID.

@@ -3,7 +3,7 @@
 // Linux:
 //
 //	make build disks
-//	go test ./e2e/disks -run PowerCuts -seed 100 -seeds 5
+//	go test -tags long ./e2e/disks -run PowerCuts -seed 100 -seeds 5
 package disks
 
 import (

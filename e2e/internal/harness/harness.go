@@ -5,7 +5,6 @@ package harness
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"runtime"
@@ -21,7 +20,7 @@ import (
 const Timeout = 2 * time.Minute
 
 // Main lets the commands and HTTP clients of all tests reach members as those of operators do. Tests mostly wait for
-// elections and leases, so by default one more runs at once than there are CPUs. make test runs several suites at once.
+// elections and leases, so by default one more runs at once than there are CPUs.
 func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "e2e-")
 	if err != nil {
@@ -32,11 +31,11 @@ func Main(m *testing.M) {
 		cluster.SetUpClients(dir),
 		os.Setenv("ETCDCTL_DIAL_TIMEOUT", Timeout.String()),
 		os.Setenv("ETCDCTL_COMMAND_TIMEOUT", Timeout.String()),
-		flag.Set("test.parallel", fmt.Sprint(runtime.GOMAXPROCS(0)+1)),
 	)
 	if err != nil {
 		panic(err)
 	}
+	testenv.SetParallel(runtime.GOMAXPROCS(0) + 1)
 	m.Run()
 }
 

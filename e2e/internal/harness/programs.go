@@ -13,42 +13,50 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// root is the root of the module, seen from a suite.
-const root = "../.."
-
-// The programs that 'make build peers released' builds.
+// The programs of this source tree.
 const (
-	Coordd         = "bin/coordd"
-	Coordctl       = "bin/coordctl"
-	Locksmithctl   = "bin/locksmithctl"
+	Coordd       = "coordd"
+	Coordctl     = "coordctl"
+	Locksmithd   = "locksmithd"
+	Locksmithctl = "locksmithctl"
+)
+
+// The programs that 'make test-programs' builds for comparisons.
+const (
 	Released       = "bin/released/coordd"
 	FirstReleased  = "bin/released/first/coordd"
 	SecondReleased = "bin/released/second/coordd"
-	Etcd           = "e2e/peers/bin/etcd"
-	Etcdctl        = "e2e/peers/bin/etcdctl"
-	Etcdutl        = "e2e/peers/bin/etcdutl"
+	ThirdReleased  = "bin/released/third/coordd" // the last without the reserve, the retention and the secret
+	Etcd           = testenv.Etcd
+	Etcdctl        = testenv.Etcdctl
+	Etcdutl        = testenv.Etcdutl
 )
 
-// Program returns the absolute path of an executable. A relative one begins at the root of the module.
+// Program returns the absolute path of an executable. A bare name is a program of this source tree, and a relative path
+// is one for [testenv.NeedBuilt].
 func Program(t *testing.T, path string) string {
 	t.Helper()
-	if filepath.IsAbs(path) {
+	switch {
+	case filepath.IsAbs(path):
 		return path
+	case path == filepath.Base(path):
+		return testenv.Program(t, path)
 	}
-	abs, err := filepath.Abs(filepath.Join(root, path))
-	testenv.Must(t, err)
-	if _, err := os.Stat(abs); err != nil {
-		t.Fatalf("%v: run 'make build peers released' first", err)
-	}
-	return abs
+	return testenv.NeedBuilt(t, path)
 }
 
 // Command returns a command of a program. It is killed when it takes too long, or when the test ends.
 func Command(t *testing.T, path string, args ...string) *exec.Cmd {
 	t.Helper()
-	cmd := exec.CommandContext(Context(t), Program(t, path), args...)
+	program := Program(t, path)
+	cmd := exec.CommandContext(Context(t), program, args...)
 	cmd.SysProcAttr = local.Apart()
 	return cmd
+}
+
+// BareEnviron returns an environment with these variables, and none of the test's that give access to a store.
+func BareEnviron(variables ...string) []string {
+	return append([]string{"PATH=" + os.Getenv("PATH"), "GORACE=" + os.Getenv("GORACE")}, variables...)
 }
 
 // Background runs a [Command] until the test ends. Its errors go to the test's output.
@@ -90,7 +98,7 @@ func ContainsAll(s string, texts []string) bool {
 func RunEtcdctl(t *testing.T, endpoints string, args ...string) (string, error) {
 	t.Helper()
 	cmd := Command(t, Etcdctl, append([]string{"--endpoints", endpoints, "--dial-timeout=2m", "--command-timeout=2m"}, args...)...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
+	cmd.Env = BareEnviron()
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -140,11 +148,12 @@ func StartRestored(t *testing.T, spec cluster.Spec, backup string, flags ...stri
 	return c
 }
 
-// RunInRoot runs a program in the repository's root and returns its output.
+// RunInRoot runs a program in the repository's root and returns its output. Builds and linters take as long as the machine
+// needs, so only the timeout of go test limits it.
 func RunInRoot(t *testing.T, argv ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(WithTimeout(t, 3*Timeout), argv[0], argv[1:]...)
-	cmd.Dir = root
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	cmd.Dir = testenv.Root(t)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(argv, " "), err, out)

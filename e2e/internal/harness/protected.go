@@ -38,7 +38,7 @@ func StartProtected(t *testing.T, size int, flags ...string) *Protected {
 func (p *Protected) Command(t *testing.T, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := Command(t, program, args...)
-	cmd.Dir, cmd.Env = p.Dir, []string{"PATH=" + os.Getenv("PATH"), "COORDCTL_COMMAND_TIMEOUT=1m", "COORDCTL_DIAL_TIMEOUT=1m", "LOCKSMITHCTL_TIMEOUT=1m"}
+	cmd.Dir, cmd.Env = p.Dir, BareEnviron("COORDCTL_COMMAND_TIMEOUT=1m", "COORDCTL_DIAL_TIMEOUT=1m", "LOCKSMITHCTL_TIMEOUT=1m")
 	return cmd
 }
 

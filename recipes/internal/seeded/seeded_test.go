@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -16,10 +17,7 @@ var (
 
 // endOfSeeds returns the seed after the last one. With -short, as under the race detector, each recipe runs once.
 func endOfSeeds() uint64 {
-	if testing.Short() {
-		return *firstSeed + uint64(len(allRecipes()))
-	}
-	return *firstSeed + *seeds
+	return *firstSeed + testenv.Rounds(uint64(len(allRecipes())), *seeds)
 }
 
 // workload is the use of one recipe, with what the checkers remember of it.

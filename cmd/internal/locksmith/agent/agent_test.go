@@ -23,6 +23,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes"
@@ -327,7 +328,7 @@ func startStore(dir string) (stop func(), err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	c, err := cluster.Start(ctx, cluster.Spec{Program: "../../../../e2e/peers/bin/etcd", Size: 1, Dir: dir, Plain: true})
+	c, err := cluster.Start(ctx, cluster.Spec{Program: "../../../../" + testenv.Etcd, Size: 1, Dir: dir, Plain: true})
 	if err != nil {
 		return nil, err
 	}

@@ -17,17 +17,20 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tests, err := os.ReadFile("testdata/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
+	files := []string{"testdata/alerts.yaml", "testdata/alerts-weeks.yaml"}
+	var tests []byte
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		testenv.Must(t, err)
+		tests = append(tests, text...)
 	}
 	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
 		if strings.Count(string(tests), "alertname: "+alert[1]) < 2 {
-			t.Errorf("testdata/alerts.yaml does not test when %s fires and when it does not", alert[1])
+			t.Errorf("testdata does not test when %s fires and when it does not", alert[1])
 		}
 	}
 	promtool := testenv.NeedProgram(t, "promtool")
-	if out, err := exec.Command(promtool, "test", "rules", "testdata/alerts.yaml").CombinedOutput(); err != nil {
+	if out, err := exec.Command(promtool, append([]string{"test", "rules"}, files...)...).CombinedOutput(); err != nil {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -105,6 +106,7 @@ var scenarios = []scenario{
 // without a boot of the machine. Afterwards the machine must reboot once for a
 // request, and its slot must be released.
 func TestCrashPoints(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -346,12 +347,13 @@ func TestExplore(t *testing.T) {
 			}
 		}
 		t.Logf("the journeys lead to %d situations", len(x.found))
-		for depth := 1; depth <= *explored; depth++ {
+		deepest := testenv.Rounds(1, *explored)
+		for depth := 1; depth <= deepest; depth++ {
 			frontier := x.found
 			x.found = nil
 			for _, sequence := range frontier {
 				for i := range inputs {
-					if depth < *explored || i == inputStep || i == inputOther { // other inputs only prepare a violation
+					if depth < deepest || i == inputStep || i == inputOther { // other inputs only prepare a violation
 						x.try(append(sequence[:len(sequence):len(sequence)], i))
 					}
 				}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -288,7 +289,7 @@ func (f *fleet) end() {
 func TestExploreFleet(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(w *world) {
-		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		for seed := *firstSeed; seed < *firstSeed+testenv.Rounds(2, *seeds); seed++ {
 			f := newFleet(w, seed)
 			f.disturb(rand.New(rand.NewPCG(seed, 0)))
 			f.settle()

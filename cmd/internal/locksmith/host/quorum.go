@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
@@ -30,7 +31,12 @@ const QuorumTimeout = 6 * statusTimeout
 // The rule is that of the quorum blocker. One or two voters lose their quorum whenever one stops, and waiting does not
 // help unless coordd is about to replace a voter. They may restart if blocker, the setting blockers.quorum, is false.
 func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string, blocker bool) ([]string, error) {
-	o, err := observe(ctx, store, setting, statusTimeout)
+	return whyNotRestart(ctx, store, setting, blocker, statusTimeout)
+}
+
+// whyNotRestart is [WhyNotRestart] with the time that each member has to answer.
+func whyNotRestart(ctx context.Context, store *clientv3.Client, setting string, blocker bool, timeout time.Duration) ([]string, error) {
+	o, err := observe(ctx, store, setting, timeout)
 	if err != nil {
 		return nil, err
 	}

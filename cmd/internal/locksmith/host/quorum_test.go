@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -160,15 +160,13 @@ func TestStatusNamesAnUntrustedCertificate(t *testing.T) {
 
 // TestQuorum uses clusters of real processes, which fail one after another.
 func TestQuorum(t *testing.T) {
-	for _, program := range []string{"bin/coordd", "e2e/peers/bin/etcd"} {
-		t.Run(filepath.Base(program), func(t *testing.T) {
-			t.Parallel()
-			testQuorum(t, filepath.Join("../../../..", program))
-		})
-	}
+	t.Parallel()
+	t.Run("coordd", func(t *testing.T) { testQuorum(t, testenv.Program(t, "coordd")) })
+	t.Run("etcd", func(t *testing.T) { testQuorum(t, testenv.NeedBuilt(t, testenv.Etcd)) })
 }
 
 func testQuorum(t *testing.T, program string) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, err := cluster.Start(ctx, cluster.Spec{Program: program, Size: 3, Dir: t.TempDir(), Flags: []string{"--strict-reconfig-check=false"}})
@@ -243,9 +241,10 @@ func testQuorum(t *testing.T, program string) {
 // TestWhyNotRestart checks that a voter may not restart while another one is down.
 func TestWhyNotRestart(t *testing.T) {
 	t.Parallel()
+	program := testenv.Program(t, "coordd")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	c, err := cluster.Start(ctx, cluster.Spec{Program: "../../../../bin/coordd", Size: 3, Dir: t.TempDir()})
+	c, err := cluster.Start(ctx, cluster.Spec{Program: program, Size: 3, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +267,7 @@ func TestWhyNotRestart(t *testing.T) {
 	awaitReasons := func(want ...string) {
 		t.Helper()
 		await(func() error {
-			got, err := WhyNotRestart(ctx, client, c.Members[0].Name, false)
+			got, err := whyNotRestart(ctx, client, c.Members[0].Name, false, time.Second)
 			if err == nil && !slices.EqualFunc(got, want, strings.HasPrefix) {
 				return fmt.Errorf("the reasons are %q, want %q", got, want)
 			}

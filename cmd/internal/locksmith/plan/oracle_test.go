@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -52,7 +53,7 @@ func simulateNaively(rules slots.Rules, machines []slots.Record, minutes int, fr
 }
 
 func TestSimulateOracle(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range testenv.Rounds[uint64](60, 300) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		rules := slots.Rules{Group: slots.Policy{Max: at(rng.IntN(4)), PerZone: rng.IntN(3), Zones: rng.IntN(3), SoakSeconds: 60 * int64(rng.IntN(9))}}
 		var machines []slots.Record
@@ -81,6 +82,7 @@ func TestSimulateOracle(t *testing.T) {
 // TestSimulateManyMachines takes many minutes if each pass asks the rules about every
 // machine of the queue.
 func TestSimulateManyMachines(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct {
 		zones, stages int
 		policy        slots.Policy

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -310,10 +309,7 @@ func connect(t *testing.T, endpoint, user string) *clientv3.Client {
 }
 
 func startEtcd(t testing.TB) (endpoint string) {
-	const program = "../../../../e2e/peers/bin/etcd"
-	if _, err := os.Stat(program); err != nil {
-		testenv.Skip(t, "%v: run make peers", err)
-	}
+	program := testenv.NeedBuilt(t, testenv.Etcd)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, err := cluster.Start(ctx, cluster.Spec{Program: program, Size: 1, Dir: t.TempDir(), Plain: true})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // small returns a backup with a base, logs and a delta. The newest state needs all files that have entries.
@@ -32,6 +33,7 @@ func isEmpty(f file) bool { return f.kind == kindLog && f.from == f.to }
 
 // TestEveryByteIsChecked changes each byte of each file, and cuts the file there.
 func TestEveryByteIsChecked(t *testing.T) {
+	testenv.Slow(t)
 	m, d := small(t)
 	for _, f := range filesOf(d) {
 		sound := readFileOf(d, f)

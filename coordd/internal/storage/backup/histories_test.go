@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -416,7 +417,7 @@ func (f *fleet) check() {
 
 // TestRetention checks after every step that all states which the retention promises can be restored.
 func TestRetention(t *testing.T) {
-	for seed := range uint64(retentionSeeds) {
+	for seed := range testenv.Rounds[uint64](1, retentionSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			f := &fleet{t: t, random: rand.New(rand.NewPCG(seed, 0)), now: time.Date(2026, 2, 1, 0, 0, 0, 0, time.UTC)}
 			f.copies = f.newDir()

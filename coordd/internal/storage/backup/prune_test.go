@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // days returns a backup of four days, with a base each day, a gap, and logs of two recorders.
@@ -145,6 +146,7 @@ func cutPower(d Dir, n int, run func()) (reached bool) {
 }
 
 func TestPruneSurvivesPowerCuts(t *testing.T) {
+	testenv.Slow(t)
 	for n, reached := 0, true; reached; n++ {
 		m, d := days(t)
 		reached = cutPower(d, n, func() { _, _ = d.Prune(m.now, twoDays) }) // it fails when the power does

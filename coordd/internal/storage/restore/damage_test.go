@@ -59,9 +59,7 @@ func smallBackup(t *testing.T) []byte {
 // refuse the backup too. Package backup tries the same comparison on every byte, so without
 // -every-damage this test takes only the last sector whole.
 func TestEveryByteOfABackup(t *testing.T) {
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
+	testenv.Slow(t)
 	good := smallBackup(t)
 	path := filepath.Join(t.TempDir(), "backup")
 	tried := 0

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // sample is a closed log of several segments, with several frames in the last one.
@@ -90,6 +91,7 @@ func writeFile(t testing.TB, m *disk.Memory, name string, b []byte) {
 
 // TestEveryByteDamaged flips a bit of each byte of every segment.
 func TestEveryByteDamaged(t *testing.T) {
+	testenv.Slow(t)
 	s := newSample(t)
 	active := s.names[len(s.names)-1]
 	var repaired, refused int

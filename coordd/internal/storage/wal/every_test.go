@@ -140,9 +140,7 @@ func (r *ruined) tears(name string, good []byte, others [][]byte) {
 
 // TestEveryByteAndSector damages each byte and each sector of every segment.
 func TestEveryByteAndSector(t *testing.T) {
-	if testing.Short() {
-		testenv.Skip(t, "too slow for -short")
-	}
+	testenv.Slow(t)
 	r := newRuined(t)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for i, name := range r.names {
