@@ -204,7 +204,7 @@ func TestLockOfOneLayoutWarns(t *testing.T) {
 		{[]string{"--user", "recipes:pw", "run", "--lock", "n", "--", "true"}, "etcdctl lock"},
 		{[]string{"--user", "root:pw", "run", "--lock", "n", "--", "true"}, ""},
 	} {
-		b := x.start(t, c.args...)
+		b := x.start(t, append([]string{"--dial-timeout=1m"}, c.args...)...)
 		if code := b.end(t); code != 0 || strings.Contains(b.stderr.String(), "does not exclude "+c.warn) != (c.warn != "") {
 			t.Errorf("%q: exit code %d, want 0 and the right warning: %s", c.args, code, b.stderr.String())
 		}

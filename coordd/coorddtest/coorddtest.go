@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/coordd/coordd/coordd"
 )
 
@@ -28,6 +30,7 @@ func Start(t testing.TB) (endpoint string) {
 func Run(dir string, log io.Writer) (*coordd.Server, error) {
 	cfg := coordd.Defaults()
 	cfg.Name = "one"
+	cfg.BcryptCost = bcrypt.MinCost // with the default, a login takes seconds under the race detector
 	cfg.DataDir = filepath.Join(dir, "data")
 	cfg.ListenClientURLs = []string{"http://127.0.0.1:0"}
 	cfg.AdvertiseClientURLs = cfg.ListenClientURLs
