@@ -39,6 +39,7 @@ func (h hunter) hunt(t *experiment.T, w io.Writer, mutants []mutant) []result {
 			if r.Outcome != survived {
 				t.Fatalf("%s of %s fails without a mutant\n%s", m.Function, m.Package, r.output)
 			}
+			fmt.Fprintf(w, "%-14s%7.2f s  %s of %s, without a mutant\n", "passes", r.Seconds, m.Function, m.Package)
 		}
 	}
 	results := make([]result, len(mutants))
