@@ -237,3 +237,37 @@ func TestCreationLeavesASilentMember(t *testing.T) {
 		t.Error("the creation has waited for its timeout")
 	}
 }
+
+// Between two tries of a request, other requests of the client bring the round robin back to the frozen member. The interceptor
+// plays the three members for the requests of this test.
+func TestTriesDoNotStayAtOneMember(t *testing.T) {
+	type played struct{}
+	const members, frozen, enough = 3, 0, 5
+	turn := 0
+	c, _ := newFixture(t).withThreeEndpoints(grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if ctx.Value(played{}) == nil {
+				return invoke(ctx, method, req, reply, cc, opts...)
+			}
+			member := turn % members
+			turn++
+			if member == frozen {
+				return errors.New("no answer")
+			}
+			return nil
+		}))
+	tries := 0
+	err := openSession(t, c, 60).retry(context.WithValue(t.Context(), played{}, true), func(ctx context.Context) error {
+		if tries++; tries > enough {
+			t.Fatalf("%d tries in a row have gone to the frozen member", enough)
+		}
+		if _, err := c.Get(ctx, "key"); err != nil {
+			turn += members - 1 // the other requests
+			return context.DeadlineExceeded
+		}
+		return nil
+	})
+	if err != nil || tries == 1 {
+		t.Errorf("retry returned %v after %d tries; want success, but not at the first", err, tries)
+	}
+}

@@ -11,7 +11,7 @@ func withReusedNames(edits ...edit) []edit {
 	return append(edits,
 		edit{"recipes/session.go", `type Session struct {`, `type Session struct {
 	freeName atomic.Pointer[string]`},
-		edit{"recipes/remove.go", `	case !e.ambiguous():`, `	case !e.inDoubt():
+		edit{"recipes/remove.go", `	case !e.ambiguous():`, `	case !e.ambiguous():
 		if !earlier {
 			e.session.freeName.Store(new(e.attempt()))
 		}`},
@@ -92,7 +92,7 @@ var locks = []mutant{
 		test{unitTest, "./recipes/internal/seeded", "TestWaiterLeavesAFrozenMember"},
 		edit{"recipes/wait.go", `clientv3.WithRequireLeader(ctx), w.session.requestTimeout())`, `ctx, time.Minute)`}),
 	mutate("locks/tries-at-one-member", "each try of a request goes to the same frozen member",
-		test{unitTest, "./recipes/internal/seeded", "TestTriesLeaveAFrozenMember"},
+		test{unitTest, "./recipes", "TestTriesDoNotStayAtOneMember"},
 		edit{"recipes/retry.go", `s.skipUnresponsiveMember(ctx)`, ``}),
 	mutate("fence/writer-after-reader", "a writer's token is admitted after a later reader's",
 		test{unitTest, "./recipes/fence", "TestMarkAdmits"},
