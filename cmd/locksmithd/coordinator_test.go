@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // greeting returns the text about reboots that Flatcar prints at login.
@@ -21,6 +23,7 @@ func greeting(t *testing.T, path string) string {
 }
 
 func TestCoordinator(t *testing.T) {
+	testenv.NeedProgram(t, "flock")
 	defer syscall.Umask(syscall.Umask(0o077)) // UMask= of locksmithd.service
 	path := filepath.Join(t.TempDir(), "update-engine", "coordinator.conf")
 	f, err := claimCoordinator(path)

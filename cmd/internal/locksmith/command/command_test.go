@@ -1,9 +1,11 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
@@ -13,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func shell(script string) []string { return []string{"/bin/sh", "-c", script} }
@@ -102,24 +106,30 @@ func TestKillsChildren(t *testing.T) {
 // awaitGone waits until only zombies are left in a process group.
 func awaitGone(t *testing.T, group string) {
 	t.Helper()
-	for {
-		out, err := exec.CommandContext(t.Context(), "ps", "-A", "-o", "pgid=,stat=").Output()
-		if err != nil {
-			t.Fatal(err)
+	livesInGroup := func(file string) bool {
+		stat, err := os.ReadFile(file)
+		if err != nil { // the process has ended
+			return false
 		}
-		alive := slices.ContainsFunc(strings.Split(string(out), "\n"), func(line string) bool {
-			f := strings.Fields(line)
-			return len(f) == 2 && f[0] == group && !strings.HasPrefix(f[1], "Z")
-		})
-		if !alive {
+		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // state, parent, group, …
+		return len(fields) > 2 && fields[0] != "Z" && fields[2] == group
+	}
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		processes, err := filepath.Glob("/proc/[0-9]*/stat")
+		if len(processes) == 0 {
+			t.Fatalf("/proc shows no processes: %v", err)
+		}
+		if !slices.ContainsFunc(processes, livesInGroup) {
 			return
 		}
 	}
+	t.Fatalf("the process group %s still runs", group)
 }
 
 // TestLeavesASession: a process that has left the group keeps the output open.
 // Run waits only briefly for it.
 func TestLeavesASession(t *testing.T) {
+	testenv.NeedProgram(t, "setsid")
 	r, err := Run(t.Context(), shell(`mkfifo $F; setsid sh -c 'echo $$ > $F; exec sleep 600' & cat $F`),
 		Options{Env: []string{"F=" + filepath.Join(t.TempDir(), "fifo")}})
 	if err != nil || r.ExitCode != 0 {
