@@ -82,7 +82,7 @@ RUN      :=
 # Tests often wait for disks and processes, so more packages run at a time than there are CPUs.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # make lint has the checks of go vet. Tests that run make must not get our flags.
-TEST      = MAKEFLAGS= $(GO) test -count=1 -timeout 30m -vet=off -p $(JOBS) $(if $(RUN),-run '$(value RUN)')
+TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) $(if $(RUN),-run '$(value RUN)')
 # Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
 programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
@@ -98,15 +98,18 @@ test-long: test-programs ## all tests in full, also on etcd, earlier releases an
 	@TEST_BIN='$(CURDIR)/bin' .ci/summarize $(MAKE) --no-print-directory -k test-module/. $(if $(filter ./...,$(PACKAGES)),$(MODULES:%=test-module/%))
 
 test-module/%:
-	@cd $* && $(TEST) -tags long $(PACKAGES)
+	@cd $* && $(TEST) -timeout 30m -tags long $(PACKAGES)
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs git, podman, runc, rpm, zip, make clients and root)
-	$(TEST) -tags release ./e2e/release
+	$(TEST) -timeout 30m -tags release ./e2e/release
+
+# With the detector in its cipher, bcrypt takes so long that logins time out on a busy machine.
+RACE_FLAGS := -race -gcflags=golang.org/x/crypto/blowfish=-race=false
 
 race: export CGO_ENABLED := 1
 race: ## the tests without a build tag, and the programs that they start, under the race detector (needs a C compiler)
-	$(call programs,bin/race,-race)
-	@TEST_BIN='$(CURDIR)/bin/race' .ci/summarize env $(TEST) -race $(PACKAGES)
+	$(call programs,bin/race,$(RACE_FLAGS))
+	@TEST_BIN='$(CURDIR)/bin/race' .ci/summarize env $(TEST) -timeout 30m $(RACE_FLAGS) $(PACKAGES)
 
 TARGET := test
 TIMES  := 10

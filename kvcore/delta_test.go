@@ -363,6 +363,7 @@ func TestNoDeltaAcrossACompaction(t *testing.T) {
 // TestLargeDelta merges a delta of several batches, with an open cursor and unflushed
 // entries.
 func TestLargeDelta(t *testing.T) {
+	testenv.Slow(t)
 	p := newPair(t, 0)
 	first := []proto.Message{put("first", "")}
 	cs := &raftpb.ConfState{Voters: []uint64{1}, AutoLeave: new(false)}

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -108,6 +109,7 @@ func BenchmarkQueueQuestions(b *testing.B) {
 // TestCursorOnAKeyCatchesUpAtOnce checks that a single-key cursor is caught up after one
 // call of Next, whatever its start, and however many changes of other keys there are.
 func TestCursorOnAKeyCatchesUpAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	const others = 100_000 // more than one call scans
 	for _, recent := range []int{0, 1 << 20} {
 		s, err := kvcore.Open(backend.NewMemory(), kvcore.Options{RecentEvents: recent, RecentBytes: 1 << 30})

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -75,6 +76,7 @@ func (l *lender) flood(user, prefix string, bytes int) (keys int) {
 
 // TestReserveIsShared lets one user take all that it gets. Other users and other prefixes still get something.
 func TestReserveIsShared(t *testing.T) {
+	testenv.Slow(t)
 	for name, test := range map[string]struct {
 		full         bool
 		bytes, third int
@@ -202,6 +204,7 @@ func TestReserveWaitsForTheEpoch(t *testing.T) {
 
 // TestReserveWorksOffAQueue claims and acknowledges items far above a limit. The reserve must not run dry.
 func TestReserveWorksOffAQueue(t *testing.T) {
+	testenv.Slow(t)
 	const items = 10_000
 	l := &lender{openMemory(t), t}
 	for i := range items {

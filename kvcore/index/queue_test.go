@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // queue returns a tree with a queue of n keys among other keys. If ordered, the names in
@@ -68,6 +70,7 @@ func BenchmarkQueue(b *testing.B) {
 // however long the queue is. A bound in the middle of the queue is cheap only if names rise
 // with revisions.
 func TestQueueIsNotWalked(t *testing.T) {
+	testenv.Slow(t)
 	for _, ordered := range []bool{false, true} {
 		for _, n := range []int{10, 1000, 50_000} {
 			tree := queue(n, ordered)

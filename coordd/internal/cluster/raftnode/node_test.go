@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestMembersApplyTheSame(t *testing.T) {
@@ -302,6 +303,7 @@ func TestStopEndsWaitingRequests(t *testing.T) {
 }
 
 func TestRequestsAreBounded(t *testing.T) {
+	testenv.Slow(t)
 	withNetwork(t, 3, func(t *testing.T, n *network) {
 		m := n.leader()
 		for id := range n.members {

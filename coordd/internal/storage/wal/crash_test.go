@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/testenv"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -239,7 +240,8 @@ func (c *crasher) run() error {
 // everything that was acknowledged, and nothing that was not saved.
 func TestCrash(t *testing.T) {
 	var torn, lost int
-	for seed := range uint64(500) {
+	seeds := testenv.Rounds(100, 500)
+	for seed := range uint64(seeds) {
 		c := &crasher{
 			rng:    rand.New(rand.NewPCG(seed, 1)),
 			disk:   disk.NewMemory(),
@@ -252,8 +254,8 @@ func TestCrash(t *testing.T) {
 		torn += c.torn
 		lost += c.lost
 	}
-	if torn < 50 || lost < 50 {
-		t.Errorf("%d torn tails and %d lost saves, want at least 50 of each", torn, lost)
+	if torn < seeds/10 || lost < seeds/10 {
+		t.Errorf("%d torn tails and %d lost saves, want at least %d of each", torn, lost, seeds/10)
 	}
 }
 

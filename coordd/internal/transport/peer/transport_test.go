@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -34,6 +35,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 }
 
 func TestMessagesArriveWhole(t *testing.T) {
+	testenv.Slow(t)
 	bothWays(t, func(t *testing.T, r *receiver) {
 		tr := newTransport(t, nil)
 		tr.add(r)
