@@ -21,7 +21,7 @@ func TestInstall(t *testing.T) {
 	root := t.TempDir()
 	testenv.Must(t, os.MkdirAll(filepath.Join(root, "etc/coordd"), 0o755))
 	harness.WriteFile(t, filepath.Join(root, "etc/coordd/coordd.env"), []byte("COORDD_NAME=mine\n"))
-	harness.RunInRoot(t, "make", "install", "DESTDIR="+root)
+	harness.RunInRoot(t, "env", "-u", "PREFIX", "make", "install", "DESTDIR="+root)
 	for file, want := range map[string]string{
 		"usr/local/lib/systemd/system/coordd.service":          "\nExecStart=/usr/local/bin/coordd\n",
 		"usr/local/lib/systemd/system/coordd-backup.service":   "\nExecStart=/usr/local/bin/coordctl backup run ",

@@ -43,7 +43,10 @@ type Machine struct {
 // New returns a machine that is off.
 func New(t *testing.T, name string) *Machine {
 	t.Helper()
-	m := &Machine{Name: name, Program: harness.Locksmithd, t: t, dir: t.TempDir(), settings: map[string]any{}}
+	dir, err := os.MkdirTemp("", "m") // it has sockets, whose paths must be short
+	testenv.Must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	m := &Machine{Name: name, Program: harness.Locksmithd, t: t, dir: dir, settings: map[string]any{}}
 	m.Configure(defaults)
 	m.Set("machine.id", name)
 	m.Set("machine.hostname", name)

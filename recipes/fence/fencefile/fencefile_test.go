@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/coordd/coordd/recipes/fence"
@@ -124,6 +125,7 @@ func TestStaleProcessIsRefused(t *testing.T) {
 
 // A process that dies in its write does not block the others, and its mark remains.
 func TestKilledInTheWrite(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o022)) // the file's mode depends on it
 	f := newFile(t)
 	old := startChild(t, f.Path)
 	if got := old.say("hang"); got != "hanging" {

@@ -191,9 +191,7 @@ func TestContextIsOver(t *testing.T) {
 // TestHome: systemd sets no HOME for a service without User=.
 func TestHome(t *testing.T) {
 	self, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Need(t, err) // in a container, a user may have no name
 	for _, key := range []string{"HOME", "USER", "LOGNAME"} {
 		t.Setenv(key, "")
 	}

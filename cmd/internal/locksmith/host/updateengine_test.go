@@ -321,7 +321,8 @@ func TestDirectSignals(t *testing.T) {
 
 // TestOtherUsers: only root and the agent's own user can reboot a machine by a signal.
 func TestOtherUsers(t *testing.T) {
-	for uid, want := range map[uint32]bool{0: true, uint32(os.Geteuid()): true, 65534: false, 1<<32 - 1: false} {
+	self := uint32(os.Geteuid())
+	for uid, want := range map[uint32]bool{0: true, self: true, self + 1: false, 1<<32 - 1: false} {
 		if mayRequest(uid) != want {
 			t.Errorf("mayRequest(%d) = %t", uid, !want)
 		}
