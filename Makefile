@@ -4,7 +4,7 @@
 
 GO       ?= go
 FUZZTIME ?= 20s
-TOOL     := $(GO) tool -modfile=$(CURDIR)/.ci/tools/go.mod
+TOOL     := $(GO) tool -modfile='$(CURDIR)/.ci/tools/go.mod'
 # The profile of make pgo is for the program: tests and tools would compile everything once more for it.
 # With the programs' other settings, they all share what is compiled once, also between checkouts.
 export GOFLAGS     := -pgo=off -trimpath $(GOFLAGS)
@@ -30,7 +30,7 @@ peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare w
 	cd e2e/peers && $(GO) build -o bin/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
 
 disks: ## the disk that forgets, on which tests run members: bin/forgetfs (they need root on Linux)
-	cd coordd/internal/storage/disk/forgetfs && $(GO) build -o $(CURDIR)/bin/forgetfs .
+	cd coordd/internal/storage/disk/forgetfs && $(GO) build -o '$(CURDIR)/bin/forgetfs' .
 
 clients: recipes/node/node_modules ## the clients in other languages and the proxies that tests run, from npm and Debian (the first time as root)
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
@@ -58,7 +58,7 @@ bin/released/%/coordd: bin/released/$(RELEASED)
 	rm -r $(@D)/source
 
 bin/released/$(RELEASED):
-	@git cat-file -e $(RELEASED) || { echo 'This target needs a clone with its history: git fetch --unshallow'; exit 1; }
+	@git cat-file -e $(RELEASED) || { echo 'This target needs a git clone with its history. In a shallow clone, run: git fetch --unshallow'; exit 1; }
 	rm -rf bin/released && mkdir -p bin/released/source
 	git archive $(RELEASED) | tar x -C bin/released/source
 	cd bin/released/source && $(GO) build -buildvcs=false -o .. $(BINARIES:%=./cmd/%)
@@ -82,7 +82,7 @@ RUN      :=
 # Tests often wait for disks and processes, so more packages run at a time than there are CPUs.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # make lint has the checks of go vet. Tests that run make must not get our flags.
-TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) $(if $(RUN),-run '$(value RUN)')
+TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) -run '$(subst ','\'',$(value RUN))'
 # Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
 programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
@@ -92,13 +92,14 @@ test: ## the tests of each change: all packages, and each main use with real pro
 	@echo 'Testing. Each package prints a line when it is done.'
 	@TEST_BIN='$(CURDIR)/bin/test' .ci/summarize --short env $(TEST) -short $(PACKAGES)
 
-test-programs: build peers disks released ## all programs that make test-long runs and that Go can build (needs the git history)
+test-programs: released build peers disks ## all programs that make test-long runs and that Go can build (needs the git history)
+
+# go test does not look into other modules, so PACKAGES is split.
+chosen-modules  = $(filter $(subst /...,/%,$(PACKAGES)) $(subst /...,,$(PACKAGES)),$(MODULES:%=./%))
+chosen-packages = $(filter-out $(MODULES:%=./%),$(PACKAGES))
 
 test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; half an hour (needs what .ci/run installs, and root)
-	@TEST_BIN='$(CURDIR)/bin' .ci/summarize $(MAKE) --no-print-directory -k test-module/. $(if $(filter ./...,$(PACKAGES)),$(MODULES:%=test-module/%))
-
-test-module/%:
-	@cd $* && $(TEST) -timeout 30m -tags long $(PACKAGES)
+	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 30m -tags long
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs git, podman, runc, rpm, zip, make clients and root)
 	$(TEST) -timeout 30m -tags release ./e2e/release
@@ -106,10 +107,9 @@ test-release: ## builds a release twice, compares the two, and runs its programs
 # With the detector in its cipher, bcrypt takes so long that logins time out on a busy machine.
 RACE_FLAGS := -race -gcflags=golang.org/x/crypto/blowfish=-race=false
 
-race: export CGO_ENABLED := 1
-race: ## the tests without a build tag, and the programs that they start, under the race detector (needs a C compiler)
-	$(call programs,bin/race,$(RACE_FLAGS))
-	@TEST_BIN='$(CURDIR)/bin/race' .ci/summarize env $(TEST) -timeout 30m $(RACE_FLAGS) $(PACKAGES)
+race: peers ## the tests without a build tag, and the programs that they start, under the race detector (needs a C compiler)
+	CGO_ENABLED=1 $(call programs,bin/race,$(RACE_FLAGS))
+	@TEST_BIN='$(CURDIR)/bin/race' .ci/summarize env CGO_ENABLED=1 $(TEST) -timeout 30m $(RACE_FLAGS) $(PACKAGES)
 
 TARGET := test
 TIMES  := 10
@@ -144,7 +144,7 @@ fuzz: ## every fuzz target for FUZZTIME each, 20 s unless it is set
 	done
 
 # Compiling golangci-lint takes minutes. GOLANGCI_LINT=path uses a build of the same version instead.
-GOLANGCI_LINT ?= $(GO) tool -modfile=$(CURDIR)/.ci/golangci-lint/go.mod golangci-lint
+GOLANGCI_LINT ?= $(GO) tool -modfile='$(CURDIR)/.ci/golangci-lint/go.mod' golangci-lint
 # Its cache has absolute paths. Findings from another checkout would match no exclusion of .golangci.yml.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
 # In this module, staticcheck and govet would also analyze all of the client of Kubernetes, for minutes.
@@ -161,7 +161,7 @@ lint: lint-libraries ## golangci-lint, buf lint, whether messages are still thos
 PYTHON_TOOLS ?= bin/python-tools/bin
 
 bin/python-tools/bin:
-	micromamba create -qy -p $(CURDIR)/bin/python-tools --override-channels -c conda-forge python=3.11 mypy=2.3.0 ruff=0.16.9
+	micromamba create -qy -p '$(CURDIR)/bin/python-tools' --override-channels -c conda-forge python=3.11 mypy=2.3.0 ruff=0.16.9
 
 lint-libraries: recipes/node/node_modules | $(PYTHON_TOOLS) ## mypy, ruff, tsc and Biome (needs npm and micromamba)
 	$(PYTHON_TOOLS)/ruff format --no-cache --diff recipes/python/coordd recipes/python/tests
