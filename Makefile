@@ -86,7 +86,7 @@ TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) -run '$(subst ','
 # Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
 programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
-test: ## the tests of each change: all packages, and each main use with real processes; three minutes, after compiling
+test: ## the tests of each change: all packages, and each main use with real processes; under four minutes on two cores, after compiling
 	@echo 'Compiling. The first time, this takes minutes.'
 	@$(call programs,bin/test)
 	@echo 'Testing. Each package prints a line when it is done.'
