@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 )
 
@@ -188,7 +191,8 @@ func TestGatewayRefusesWrongSettings(t *testing.T) {
 
 // freeAddress returns an address on which nothing listens.
 func freeAddress(t *testing.T) string {
-	l := listen(t)
-	defer l.Close()
-	return l.Addr().String()
+	t.Helper()
+	ports, err := local.TakePorts(1)
+	testenv.Must(t, err)
+	return fmt.Sprintf("127.0.0.1:%d", ports[0])
 }
