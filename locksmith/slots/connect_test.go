@@ -5,13 +5,15 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"net"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/coordd/certs/certtest"
+	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // secured is a port that only does TLS handshakes. It demands a client
@@ -59,11 +61,8 @@ func TestWhyThereIsNoConnection(t *testing.T) {
 	good, strange := ours.Issue(t, dir, "good", "good", nil), foreign.Issue(t, dir, "strange", "strange", nil)
 	expired := ours.Issue(t, dir, "expired", "expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
 	other := ours.Issue(t, dir, "other", "other", func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"store.example.com"} })
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
+	unused, err := local.TakePorts(1)
+	testenv.Must(t, err)
 	authority := dir + "/ours.pem"
 	for name, c := range map[string]struct {
 		endpoint string
@@ -74,7 +73,7 @@ func TestWhyThereIsNoConnection(t *testing.T) {
 		"the store's certificate has expired":      {secured(t, expired, authority), good, "x509: certificate has expired"},
 		"the store's certificate has another name": {secured(t, other, authority), good, "x509: cannot validate certificate for 127.0.0.1"},
 		"the client's authority is unknown":        {secured(t, good, authority), strange, "remote error: tls: unknown certificate authority"},
-		"no server listens":                        {"https://" + closed.Addr().String(), good, "connection refused"},
+		"no server listens":                        {fmt.Sprintf("https://127.0.0.1:%d", unused[0]), good, "connection refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
