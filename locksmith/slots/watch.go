@@ -74,9 +74,12 @@ func (g *Group) watchOnce(t *operation, changed chan<- error) error {
 	freesSlot := func(e *clientv3.Event) bool {
 		return e.Type == clientv3.EventTypeDelete || !strings.HasPrefix(string(e.Kv.Key), g.allHolders())
 	}
+	// The client closes the channel without an error when it gives up its stream.
+	ended := fmt.Errorf("the watch has ended: %w", rpctypes.ErrNoLeader)
 	for resp := range g.client.Watch(ctx, g.prefix+"/slots/", clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 		if err := resp.Err(); err != nil {
-			return err
+			ended = err
+			break
 		}
 		if resp.Created || slices.ContainsFunc(resp.Events, freesSlot) {
 			t.delay = minBackoff
@@ -86,6 +89,5 @@ func (g *Group) watchOnce(t *operation, changed chan<- error) error {
 	if err := g.client.Ctx().Err(); err != nil {
 		return fmt.Errorf("the client is closed: %w", err)
 	}
-	// The client closes the channel without an error when it gives up its stream.
-	return fmt.Errorf("the watch has ended: %w", rpctypes.ErrNoLeader)
+	return ended
 }
