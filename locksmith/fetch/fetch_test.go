@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/coordd/local"
 )
 
 // hostile serves answers that must not harm the client.
@@ -83,8 +85,11 @@ func TestGetFails(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(hostile))
 	t.Cleanup(server.Close)
 	missing := filepath.Join(t.TempDir(), "missing")
-	closed := httptest.NewServer(http.HandlerFunc(hostile))
-	closed.Close()
+	unused, err := local.TakePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	closed := fmt.Sprintf("http://127.0.0.1:%d", unused[0])
 	for name, c := range map[string]struct {
 		request Request
 		want    error
@@ -95,7 +100,7 @@ func TestGetFails(t *testing.T) {
 		"a long body":                {Request{URL: server.URL + "/long", MaxBody: 1 << 10}, nil, "too long: more than 1024 bytes"},
 		"long headers":               {Request{URL: server.URL + "/headers"}, nil, "header"},
 		"a truncated body":           {Request{URL: server.URL + "/broken", MaxBody: 1 << 10}, nil, "EOF"},
-		"no server":                  {Request{URL: closed.URL}, nil, "refused"},
+		"no server":                  {Request{URL: closed}, nil, "refused"},
 		"no CA certificate":          {Request{URL: server.URL, CAFile: missing}, fs.ErrNotExist, ""},
 		"no certificate in the file": {Request{URL: server.URL, CAFile: os.DevNull}, nil, "no certificate"},
 		"no token":                   {Request{URL: server.URL, TokenFile: missing}, fs.ErrNotExist, ""},

@@ -3,9 +3,12 @@ package diagnose
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"path/filepath"
 	"testing"
+
+	"github.com/coordd/coordd/coordd/local"
 )
 
 // TestUntilRefused checks that the context ends, and names the endpoints, only if no server listens
@@ -42,15 +45,15 @@ func TestUntilRefused(t *testing.T) {
 
 // TestRestartedServer checks that the context continues if a server listens again in time.
 func TestRestartedServer(t *testing.T) {
-	server, err := net.Listen("tcp", "127.0.0.1:0")
+	unused, err := local.TakePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := server.Addr().String()
-	server.Close()
+	address := fmt.Sprintf("127.0.0.1:%d", unused[0])
 	ctx, stop := UntilRefused(t.Context(), []string{address}, 1<<62)
 	defer stop()
-	if server, err = net.Listen("tcp", address); err != nil {
+	server, err := net.Listen("tcp", address)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
@@ -149,14 +150,17 @@ func TestErrorsHideTheURL(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	gone := httptest.NewServer(nil)
-	gone.Close()
+	unused, err := local.TakePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	gone := fmt.Sprintf("http://127.0.0.1:%d", unused[0])
 	for url, want := range map[string]string{
 		server.URL + "/s3cret":          "404 Not Found: check the URL",
 		server.URL + "/s3cret?bad":      "400 Bad Request: check notify.format",
 		server.URL + "/s3cret?redirect": "307 Temporary Redirect: use the URL to which",
 		server.URL + "/s3cret?echo":     "does not answer in HTTP",
-		gone.URL + "/s3cret":            "dial tcp HOST:",
+		gone + "/s3cret":                "dial tcp HOST:",
 		"example.com/s3cret":            "must be a URL",
 		server.URL + "/%s3cret":         "must be a URL",
 	} {
