@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -48,6 +49,8 @@ type Status struct {
 	Undecided bool `json:"undecided,omitempty"`
 	// Notifies says that the agent has a webhook, and so can tell people about its group.
 	Notifies bool `json:"notifies,omitempty"`
+	// Reasons are the values whose sentences are in Blocked. Agents of earlier releases write none.
+	Reasons reason.List `json:"reasons,omitempty"`
 	// Rollouts is nil if the agent is of a release without rollouts.
 	Rollouts *Consent `json:"rollouts,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -143,6 +144,8 @@ type Progress struct {
 	Why     string `json:"why,omitempty"`     // while it waits for its reboot slot, window or blockers, the agent's status says why
 	BootID  string `json:"boot_id,omitempty"` // under which the agent has reported
 	Kernel  string `json:"kernel,omitempty"`  // likewise
+
+	Reason reason.Reason `json:"reason,omitzero"` // the first of those in Why; earlier releases write none
 
 	Waiting  time.Time `json:"waiting,omitzero"` // when the agent saw the attempt
 	Draining time.Time `json:"draining,omitzero"`

@@ -1,0 +1,66 @@
+package reason
+
+// Code is the kind of a reason. Later releases may add codes.
+type Code string
+
+// The schedules and the slots of the group.
+const (
+	Window         Code = "window"           // the machine's own window is closed
+	GroupWindow    Code = "group-window"     // the group's window is closed
+	NoCommonWindow Code = "no-common-window" // the two windows never leave time for a reboot
+	TooSoon        Code = "too-soon"         // the pause between machines is not over
+	OnHold         Code = "on-hold"          // an operator has put the machine on hold
+	Paused         Code = "paused"           // the group or the cluster is paused
+	Full           Code = "full"             // every slot of the group is taken
+	ClusterLimit   Code = "cluster-limit"    // all groups together have reached their limit
+	ZoneLimit      Code = "zone-limit"       // a limit of the zones is reached
+	MemberDown     Code = "member-down"      // the machine of another member of the store is down
+	Canary         Code = "canary"           // an earlier stage comes first, or has not soaked
+	Queue          Code = "queue"            // it is another machine's turn
+	Busy           Code = "busy"             // the machine is going down in another way
+)
+
+// The blockers. Their codes are the labels of the metric locksmithd_blocked.
+const (
+	Inhibitor    Code = "inhibitor" // the subject is the program that holds the lock
+	Users        Code = "users"
+	Uptime       Code = "uptime"
+	Command      Code = "command"
+	Prometheus   Code = "prometheus"
+	Alertmanager Code = "alertmanager"
+	Kubernetes   Code = "kubernetes"
+	SoftReboot   Code = "soft-reboot"
+	Quorum       Code = "quorum"
+	Spent        Code = "spent"     // the machine has had its reboot for this request
+	Cancelled    Code = "cancelled" // somebody has run shutdown -c
+	DrainLoop    Code = "drain"     // a blocker has objected after each of several drains
+	RebootLoop   Code = "loop"      // the machine has rebooted too often in a row
+)
+
+// Rollouts. The subject is the ID of the rollout.
+const (
+	RolloutScheduled Code = "rollout-scheduled" // it has not begun
+	RolloutPaused    Code = "rollout-paused"    // it is paused
+	RolloutExpired   Code = "rollout-expired"   // it has expired while it was paused, and nobody has canceled it
+	RolloutEnded     Code = "rollout-ended"     // it asks nothing more of the machine
+	RolloutRefused   Code = "rollout-refused"   // the agent does not follow it
+)
+
+// The steps of a machine that goes down.
+const (
+	NotRequested  Code = "not-requested"  // the request has ended
+	TriggerFailed Code = "trigger-failed" // a trigger gives no answer
+	Moved         Code = "moved"          // new settings put the machine elsewhere
+	LoggedIn      Code = "logged-in"      // users have been warned, and have time left
+	NotDrained    Code = "not-drained"    // the machine has hooks, and a command does not run them
+	DrainFailed   Code = "drain-failed"   // a hook before the reboot has failed
+	ActionFailed  Code = "action-failed"  // the reboot or the restart was refused, or has failed
+	SlotLost      Code = "slot-lost"      // somebody has released the slot, or the store cannot record its next phase
+	UnitStopped   Code = "unit-stopped"   // the subject is a unit that was not running, and is left so
+	Unhealthy     Code = "unhealthy"      // a health check fails
+	Stabilizing   Code = "stabilizing"    // all checks pass, but not for long enough yet
+	OldRelease    Code = "old-release"    // the machine has booted its old kernel or system again
+	BackingOff    Code = "backing-off"    // the agent waits before its next attempt
+	StepFailed    Code = "step-failed"    // a step is retried, as when the store does not answer
+	Other         Code = "other"          // only the detail tells
+)

@@ -1,0 +1,56 @@
+package reason
+
+import (
+	"cmp"
+	"strings"
+	"time"
+)
+
+// stabilizing begins a sentence that earlier releases look for.
+const stabilizing = "all checks pass; they must pass for "
+
+// sentences has the sentence of each code whose detail is not a sentence by itself.
+var sentences = map[Code]string{
+	Window:         "the window is {detail}",
+	GroupWindow:    "the group's window is {detail}",
+	NoCommonWindow: "the group's window never leaves time for a reboot: compare it with this machine's windows and expected_duration",
+
+	Inhibitor:    "inhibitor: {detail}",
+	Users:        "users: {detail}",
+	Uptime:       "uptime: {detail}",
+	Command:      "command: {detail}",
+	Prometheus:   "prometheus: {detail}",
+	Alertmanager: "alertmanager: {detail}",
+	Kubernetes:   "kubernetes: {detail}",
+	SoftReboot:   "soft-reboot: {detail}",
+	Quorum:       "quorum: {detail}",
+	Spent:        "the machine has already rebooted for this request: {detail}",
+	Cancelled:    "somebody has cancelled the reboot with shutdown -c; the agent waits until {until}",
+
+	RolloutScheduled: "rollout {subject} begins at {until}",
+	RolloutPaused:    "rollout {subject} is paused",
+	RolloutExpired:   "rollout {subject} has expired while it was paused; to let its machines reboot, run: locksmithctl rollout cancel {subject}",
+
+	NotRequested:  "the reboot is no longer requested",
+	TriggerFailed: "cannot find out whether the reboot is still requested: {detail}",
+	NotDrained:    "the hooks before a reboot run only if locksmithd reboots the machine",
+	DrainFailed:   "the drain has failed: {detail}",
+	UnitStopped:   "{subject} was not running, and is left stopped",
+	Stabilizing:   stabilizing + "{detail}",
+	BackingOff:    "that ended the last attempt; the next is at {clock} (reboot.back_off)",
+	StepFailed:    "a step failed and is retried: {detail}",
+}
+
+// String returns the sentence for people. It does not change with the time.
+func (r Reason) String() string {
+	sentence, ok := sentences[r.Code]
+	if !ok {
+		return cmp.Or(r.Detail, string(r.Code))
+	}
+	return strings.NewReplacer(
+		"{subject}", r.Subject,
+		"{detail}", r.Detail,
+		"{until}", r.Until.UTC().Format(time.RFC3339),
+		"{clock}", r.Until.UTC().Format("15:04:05 UTC"),
+	).Replace(sentence)
+}

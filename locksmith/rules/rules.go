@@ -1,0 +1,124 @@
+// Package rules has the one table that says which way of going down obeys which rule.
+package rules
+
+import (
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// Way is a way to take a machine or a service down.
+type Way string
+
+// The ways.
+const (
+	Trigger        Way = "trigger"
+	RolloutReboot  Way = "reboot rollout"
+	RolloutRestart Way = "restart rollout"
+	Restart        Way = "restart"
+	Reboot         Way = "reboot"
+	Lock           Way = "lock"
+	FleetLock      Way = "FleetLock"
+	WithoutSlot    Way = "strategy: reboot"
+)
+
+// Ways returns all ways.
+func Ways() []Way {
+	return []Way{Trigger, RolloutReboot, RolloutRestart, Restart, Reboot, Lock, FleetLock, WithoutSlot}
+}
+
+// Rule is a condition for going down. Settings and warnings use its name.
+type Rule string
+
+// The rules.
+const (
+	Limits      Rule = "limits"       // of the group, the cluster and their zones
+	Pause       Rule = "pause"        // by an operator or the circuit breaker, and holds
+	GroupWindow Rule = "group_window" // with its blackouts, and the pause between machines
+	Window      Rule = "window"       // of the machine, with its blackouts
+	Rollout     Rule = "rollout"      // a reboot rollout that is scheduled or paused
+	Canaries    Rule = "canaries"     // earlier stages, and their soak
+	Inhibitors  Rule = "inhibitors"   // logind's locks
+	Blockers    Rule = "blockers"     // users, commands, alerts and pods
+	Uptime      Rule = "uptime"       // what concerns only a boot
+	Quorum      Rule = "quorum"       // of the store
+	Drain       Rule = "drain"        // the hooks run first
+	Health      Rule = "health"       // the slot is kept until the checks pass, and a failure counts for the circuit breaker
+)
+
+// All returns all rules.
+func All() []Rule {
+	return []Rule{Limits, Pause, GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Drain, Health}
+}
+
+// Treatment is what a way does about a rule.
+type Treatment int
+
+// The treatments.
+const (
+	Obeys   Treatment = iota
+	Warns             // it goes on and says so, unless the setting commands.obey names the rule
+	Ignores           // the rule has no meaning for this way, or the way cannot see it
+)
+
+// waivers has all exceptions. A way obeys every rule that is not listed here.
+var waivers = map[Way]struct{ warns, ignores []Rule }{
+	RolloutRestart: {
+		ignores: []Rule{Rollout, Uptime, Drain},
+	},
+	Restart: {
+		warns:   []Rule{Window, Canaries, Inhibitors, Blockers},
+		ignores: []Rule{Rollout, Uptime, Drain},
+	},
+	Reboot: {
+		warns: []Rule{GroupWindow, Window, Rollout, Canaries, Blockers, Uptime, Drain},
+	},
+	Lock: { // its caller drains, acts and verifies
+		warns:   []Rule{GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum},
+		ignores: []Rule{Drain, Health},
+	},
+	FleetLock: { // the server knows only the client's ID and group
+		ignores: []Rule{Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Drain, Health},
+	},
+	WithoutSlot: { // the machine is in no group
+		ignores: []Rule{Limits, Pause, GroupWindow, Rollout, Canaries},
+	},
+}
+
+// Treats returns what the way does about a rule by default.
+func (w Way) Treats(rule Rule) Treatment {
+	switch {
+	case slices.Contains(waivers[w].ignores, rule):
+		return Ignores
+	case slices.Contains(waivers[w].warns, rule):
+		return Warns
+	}
+	return Obeys
+}
+
+// Of returns the rule that gives a reason. What belongs to no other rule counts as a limit, which no way with a slot passes.
+func Of(code reason.Code) Rule {
+	switch code {
+	case reason.Paused, reason.OnHold:
+		return Pause
+	case reason.GroupWindow, reason.NoCommonWindow, reason.TooSoon:
+		return GroupWindow
+	case reason.Window:
+		return Window
+	case reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired:
+		return Rollout
+	case reason.Canary:
+		return Canaries
+	case reason.Inhibitor:
+		return Inhibitors
+	case reason.Users, reason.Command, reason.Prometheus, reason.Alertmanager, reason.Kubernetes:
+		return Blockers
+	case reason.Uptime, reason.SoftReboot:
+		return Uptime
+	case reason.Quorum:
+		return Quorum
+	case reason.NotDrained:
+		return Drain
+	}
+	return Limits
+}
