@@ -22,6 +22,10 @@ func (d *Decision) check() error {
 
 // checkNotEnded returns [ErrConflict] if no change can make a machine act.
 func (r *Rollout) checkNotEnded(now time.Time) error {
+	if r.AwaitsCancel(now) {
+		return errorf(ErrConflict, "rollout %s is over: %s. Its pause still keeps its machines from rebooting; to end that, run: locksmithctl rollout cancel %[1]s",
+			r.ID, r.Ended(now))
+	}
 	if why := r.Ended(now); why != "" {
 		return errorf(ErrConflict, "rollout %s is over: %s", r.ID, why)
 	}
@@ -44,28 +48,33 @@ func (s *Store) Cancel(ctx context.Context, id string, d Decision) (*Rollout, er
 		if r.Canceled != nil {
 			return nil
 		}
-		err := r.checkActive(d.At)
+		if !r.IsInEffect(d.At) {
+			return r.checkActive(d.At)
+		}
 		r.Canceled = &d
-		return err
+		return nil
 	})
 }
 
-// Pause keeps further machines from acting until Resume. It replaces an earlier pause. The rollout expires nevertheless.
+// Pause keeps further machines from acting until Resume. It replaces an earlier pause. The rollout expires nevertheless:
+// see [Rollout.AwaitsCancel].
 func (s *Store) Pause(ctx context.Context, id string, d Decision) (*Rollout, error) {
 	if err := d.check(); err != nil {
 		return nil, err
 	}
 	return s.change(coordv1.WithReserve(ctx), id, func(r *Rollout) error {
+		err := r.checkActive(d.At)
 		r.Paused = &d
-		return r.checkActive(d.At)
+		return err
 	})
 }
 
 // Resume ends a pause, if there is one.
 func (s *Store) Resume(ctx context.Context, id string, now time.Time) (*Rollout, error) {
 	return s.change(ctx, id, func(r *Rollout) error {
+		err := r.checkNotEnded(now)
 		r.Paused = nil
-		return r.checkNotEnded(now)
+		return err
 	})
 }
 

@@ -1,6 +1,7 @@
 // Package rollout stores requests to reboot a fixed list of machines, or to restart a unit on them.
 //
-// A rollout is only a trigger. Each agent finds its own part, and takes a slot by the usual rules. No process coordinates them.
+// Each agent finds its own part, and takes a slot by the usual rules. No process coordinates them. While a reboot rollout is
+// scheduled or paused, it also binds the other automatic reboots of its machines: see [Store.Binding].
 //
 //	<prefix>-rollouts/records/<group>/<id>                   a [Rollout]
 //	<prefix>-rollouts/targets/<id>/<machine id>/<host>       a [Target]

@@ -97,8 +97,8 @@ func (s *Store) Find(ctx context.Context, id string) (*Rollout, error) {
 	return l.rollouts[i], s.countPending(ctx, l.rollouts[i:i+1])
 }
 
-// Choose returns the rollout that a person means: the one with this ID or, without an ID, the one that is not over or else the
-// newest. group "" is any group. It returns [ErrNotFound], or [ErrConflict] if several are not over.
+// Choose returns the rollout that a person means: the one with this ID or, without an ID, the one that is in effect or else the
+// newest. group "" is any group. It returns [ErrNotFound], or [ErrConflict] if several are in effect.
 func (s *Store) Choose(ctx context.Context, group, id string) (*Rollout, error) {
 	if id != "" {
 		r, err := s.Find(ctx, id)
@@ -120,7 +120,7 @@ func (s *Store) Choose(ctx context.Context, group, id string) (*Rollout, error) 
 	chosen, now := all[len(all)-1], time.Now()
 	var active []string
 	for _, r := range all {
-		if r.IsActive(now) {
+		if r.IsInEffect(now) {
 			chosen, active = r, append(active, fmt.Sprintf("%s (%s, group %s)", r.ID, r.Action(), r.Group))
 		}
 	}

@@ -174,9 +174,9 @@ func (s *Store) deletes(key, id string) []clientv3.Op {
 	}
 }
 
-// cleanUp deletes the oldest rollouts of a group that are over, and old drafts.
+// cleanUp deletes the oldest rollouts of a group that have no effect anymore, and old drafts.
 func (s *Store) cleanUp(ctx context.Context, rollouts []*Rollout, now time.Time) error {
-	over := slices.DeleteFunc(slices.Clone(rollouts), func(r *Rollout) bool { return r.IsActive(now) })
+	over := slices.DeleteFunc(slices.Clone(rollouts), func(r *Rollout) bool { return r.IsInEffect(now) })
 	for _, r := range over[:max(0, len(over)-keptInactive)] {
 		if _, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.recordKey(r), r.modified)}, s.deletes(s.recordKey(r), r.ID)...); err != nil {
 			return err
