@@ -82,7 +82,7 @@ var startsGoroutines = []string{
 	"kvcore/backend/verify.go",
 	"kvcore/index/loader.go",
 	"kvcore/load_keys.go",
-	"cmd/internal/locksmith/host/observe.go",
+	"cmd/internal/locksmith/quorum/observe.go",
 	"cmd/internal/locksmith/host/probe.go",
 	"locksmith/slots/watch.go",
 	"recipes/hedge.go",

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/quorum"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -153,16 +154,12 @@ func (r *reboot) checkQuorum(ctx context.Context) error {
 	if r.agent.Source == control.FromDefaults || !r.agent.Quorum {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, host.QuorumTimeout)
-	defer cancel()
-	why, err := host.WhyNotRestart(ctx, r.store, r.agent.Machine.StoreMember, false)
-	if err != nil {
-		why = append(why, err.Error())
-	}
+	guard := quorum.Guard{Store: r.store, Prefix: r.prefix(), Machine: r.want, Setting: r.agent.Machine.StoreMember}
+	why := guard.Check(ctx)
 	if len(why) == 0 {
 		return nil
 	}
-	return &failure{text: "Error rebooting: " + line.Printable(strings.Join(why, "; ")),
+	return &failure{text: "Error rebooting: " + line.Printable(why.String()),
 		hint: "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"}
 }
 

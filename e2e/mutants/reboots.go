@@ -16,7 +16,7 @@ var reboots = []mutant{
 		edit{"locksmith/slots/store.go", `t.class == releaseWrite &&`, `false &&`}),
 	mutate("slots/two-members", "two members of the store may reboot at the same time",
 		test{unitTest, "./locksmith/slots", "TestTurn"},
-		edit{"locksmith/slots/rules.go", `		case h.Member == want.Member && isHere:`, `		case h.Member != want.Member || isHere:`}),
+		edit{"locksmith/slots/member.go", `		case h.Member == want.Member && isHere:`, `		case h.Member != want.Member || isHere:`}),
 	mutate("slots/list-unread", "a machine reboots while its twin has crashed, or before a canary outside the queue",
 		test{unitTest, "./locksmith/slots", "TestList"},
 		edit{"locksmith/slots/decision.go", `	if !matters {`, `	if !matters || d.inTurn {`}),

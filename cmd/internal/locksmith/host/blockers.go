@@ -27,7 +27,7 @@ const (
 // The blockers run at once, except for the quorum: it comes last, because a member may fail while the others run.
 func (h *Host) Blocks(ctx context.Context) []Reason {
 	c := &h.Settings.Blockers
-	var all, last probes
+	var all probes
 	if c.Inhibitors {
 		all.add("inhibitor", h.askInhibitors)
 	}
@@ -49,14 +49,14 @@ func (h *Host) Blocks(ctx context.Context) []Reason {
 	if h.Settings.Kubernetes.IsUsed() {
 		all.add("kubernetes", h.node().askBlockers)
 	}
-	if c.Quorum {
-		last.add("quorum", h.askQuorum)
-	}
 	if h.Settings.Reboot.Method == config.MethodSoftReboot && h.StateDir == "" {
 		all.add("soft-reboot", h.askSoftReboots)
 	}
 	reasons := all.reasons(ctx, c.Timeout)
-	return append(reasons, last.reasons(ctx, c.Timeout)...)
+	for _, r := range h.Quorum(ctx) {
+		reasons = append(reasons, Reason{string(r.Code), r.Detail})
+	}
+	return reasons
 }
 
 func (all probes) reasons(ctx context.Context, timeout time.Duration) (reasons []Reason) {

@@ -1,19 +1,15 @@
 package restart
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/quorum"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -45,28 +41,21 @@ type Site struct {
 func (s *Site) AddRules(ctx context.Context, c *Config) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	member := cmp.Or(c.Member, s.usualMember(c.Unit))
-	if c.Member, err = host.Member(ctx, s.Store, member); err != nil {
+	guard := &quorum.Guard{
+		Store: s.Store, Prefix: s.Prefix, Machine: c.Record, Setting: s.StoreMember, Stops: c.Member, Unit: c.Unit, Strict: s.Quorum,
+	}
+	if c.Member, err = guard.Member(ctx); err != nil {
 		return err
 	}
 	c.Blocked = func(ctx context.Context) ([]string, error) {
 		if down, err := (bus.Logind{}).IsShuttingDown(ctx); err == nil && down { // not every machine has logind
 			return []string{"this machine shuts down"}, nil
 		}
-		return host.WhyNotRestart(ctx, s.Store, member, s.Quorum)
+		return guard.Check(ctx).Sentences(), nil
 	}
 	unit := c.Unit
 	c.Inhibit = func(ctx context.Context) (func(), error) { return s.inhibit(ctx, unit) }
 	return nil
-}
-
-// usualMember returns which member of the store a restart of the unit stops.
-func (s *Site) usualMember(unit string) string {
-	name, _, _ := strings.Cut(strings.TrimSuffix(unit, ".service"), "@")
-	if !slices.Contains([]string{"coordd", "coordd.socket", "etcd", "etcd-member"}, name) {
-		return config.MemberNone
-	}
-	return cmp.Or(s.StoreMember, config.MemberAuto)
 }
 
 // inhibit blocks shutdowns. That also stops agents that take no slot, and those of earlier releases.

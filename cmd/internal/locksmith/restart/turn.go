@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/quorum"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -157,7 +158,7 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 
 // WhyBlocked returns why the unit must not stop now, or "". An error is such a reason.
 func (c *Config) WhyBlocked(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, host.QuorumTimeout)
+	ctx, cancel := context.WithTimeout(ctx, quorum.DefaultTimeout)
 	defer cancel()
 	others, err := c.otherInstances(ctx)
 	if err != nil {

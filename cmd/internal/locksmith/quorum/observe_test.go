@@ -1,10 +1,8 @@
-package host
+package quorum
 
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -13,8 +11,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 )
 
 // raftState is what a scripted member answers.
@@ -160,14 +156,14 @@ func TestQuorumWhileMembersChange(t *testing.T) {
 				for _, why := range c.want {
 					want = append(want, "quorum: "+why)
 				}
-				expect(t, blocks(t, config.Blockers{Quorum: true}, sources{Store: newScriptedStore(c.scenes), Member: "n1"}), want...)
+				expect(t, reasons(t, newScriptedStore(c.scenes), "n1", 0), want...)
 			})
 		})
 		t.Run(name+"/restart", func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, cancel := context.WithTimeout(t.Context(), QuorumTimeout)
+				ctx, cancel := context.WithTimeout(t.Context(), DefaultTimeout)
 				defer cancel()
-				why, err := WhyNotRestart(ctx, newScriptedStore(c.scenes), "n1", true)
+				why, err := whyNotRestart(ctx, newScriptedStore(c.scenes), "n1", true, statusTimeout)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -181,7 +177,7 @@ func TestQuorumWhileMembersChange(t *testing.T) {
 func TestQuorumIsLostDuringAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newScriptedStore([]scene{at(0, after, after, leaderless), at(time.Second, leaderless, dead, leaderless)})
-		expect(t, blocks(t, config.Blockers{Quorum: true}, sources{Store: store, Member: "n1"}),
+		expect(t, reasons(t, store, "n1", 0),
 			"quorum: no answer, so it blocks: list the members of the store: context deadline exceeded")
 	})
 }
@@ -192,31 +188,8 @@ func TestOldAnswersAllowNothing(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), statusTimeout)
 		defer cancel()
 		store := newScriptedStore([]scene{at(0, after, after, after, after, dead)})
-		if why, err := WhyNotRestart(ctx, store, "n1", true); !errors.Is(err, context.DeadlineExceeded) {
+		if why, err := whyNotRestart(ctx, store, "n1", true, statusTimeout); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the reasons are %q, %v; want a timeout", why, err)
 		}
 	})
-}
-
-// failsWithFile is a store whose member 3 fails once a file exists.
-type failsWithFile struct {
-	clientv3.Maintenance
-	path string
-}
-
-func (f failsWithFile) Status(ctx context.Context, url string) (*clientv3.StatusResponse, error) {
-	if _, err := os.Stat(f.path); err == nil && url == "3" {
-		return nil, errors.New("connection refused")
-	}
-	return f.Maintenance.Status(ctx, url)
-}
-
-// TestQuorumIsCheckedLast: a member fails while a slow blocker runs.
-func TestQuorumIsCheckedLast(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "failed")
-	store := newScriptedStore([]scene{at(0, after, after, after)})
-	store.Maintenance = failsWithFile{store.Maintenance, path}
-	slow := append(shell(`sleep 0.2 && touch "$0"`), path)
-	expect(t, blocks(t, config.Blockers{Quorum: true, Commands: [][]string{slow}}, sources{Store: store, Member: "n1"}),
-		"quorum: without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "quorum: n3: connection refused")
 }

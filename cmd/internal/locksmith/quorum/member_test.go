@@ -1,4 +1,4 @@
-package host
+package quorum
 
 import (
 	"context"
@@ -135,10 +135,10 @@ func TestOnlyAnIDOverridesTheURLs(t *testing.T) {
 		{ID: 0xa1, Name: "m1", PeerURLs: []string{"http://203.0.113.1:2380"}},
 		{ID: 0xb2, Name: "m2", PeerURLs: []string{"http://" + hostname + ".example.com:2380"}},
 	}}}
-	if name, err := Member(t.Context(), store, "m1"); err == nil || !strings.Contains(err.Error(), "give the id a1") {
+	if name, err := (&Guard{Store: store, Setting: "m1"}).Member(t.Context()); err == nil || !strings.Contains(err.Error(), "give the id a1") {
 		t.Errorf("with a copied name, the member is %q, %v", name, err)
 	}
-	if name, err := Member(t.Context(), store, "a1"); name != "m1" || err != nil {
+	if name, err := (&Guard{Store: store, Setting: "a1"}).Member(t.Context()); name != "m1" || err != nil {
 		t.Errorf("with its id, the member is %q, %v; want m1", name, err)
 	}
 }

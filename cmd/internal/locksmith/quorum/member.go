@@ -1,4 +1,4 @@
-package host
+package quorum
 
 import (
 	"context"
@@ -17,23 +17,6 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
 )
-
-// Member returns the name of the store's member that runs here.
-func (h *Host) Member(ctx context.Context) (string, error) {
-	return Member(ctx, h.Store, h.Settings.Machine.StoreMember)
-}
-
-// Member returns the name of the store's member that goes down with this machine, or its id if the name does not tell. It is ""
-// if there is none or no store. setting is config.MemberAuto, config.MemberNone, or the name or id itself.
-func Member(ctx context.Context, store *clientv3.Client, setting string) (name string, err error) {
-	all, local, err := membersHere(ctx, store, setting)
-	for _, m := range all {
-		if local[m.ID] && !m.IsLearner {
-			return nameOf(m, all), nil
-		}
-	}
-	return "", err
-}
 
 // nameOf returns the name of a member, or its id if it has no name of its own.
 func nameOf(m *pb.Member, all []*pb.Member) string {
