@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"strings"
 	"time"
@@ -13,10 +12,8 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
@@ -76,7 +73,7 @@ Exit codes:
 				return fmt.Errorf("--deadline %v must be above --stable-for %v", c.Deadline, c.StableFor)
 			}
 			var err error
-			if c.Check, err = config.ParseCommand(check); err != nil && !release {
+			if c.Check, err = s.parseCheck(check); err != nil && !release {
 				return fmt.Errorf("--check: %w", err)
 			}
 			c.Unit, c.Zone = unitname.Full(args[0]), cmp.Or(c.Zone, s.agent.Machine.Zone)
@@ -94,24 +91,6 @@ Exit codes:
 	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default auto for coordd and etcd, else none)")
 	f.BoolVar(&release, "release", false, "restart nothing; clean up after a killed restart of the unit")
 	return cmd
-}
-
-// followUnitFiles sets the flags of restart that lock-restart@ would have. Otherwise a restart by hand would free the slot of a
-// unit that still fails its check. A mistake in the files may have been meant as the check, so it is an error.
-func (s *session) followUnitFiles(unit string) error {
-	variables, err := config.RestartVariables("/", unit)
-	if errors.Is(err, fs.ErrPermission) { // this user can make only a dry run
-		s.warn("%v", err)
-	} else if err != nil {
-		return err
-	}
-	for _, v := range variables {
-		if name, _, _ := strings.Cut(v, "="); environment.Flag(s.cmd.Flags(), variablePrefix, name) == nil {
-			return fmt.Errorf("/etc/locksmith/restart.env or restart-%s.env: %q is no setting: write lines such as LOCKSMITHCTL_CHECK=command", unit, name)
-		}
-	}
-	_, err = environment.Set(s.cmd.LocalNonPersistentFlags(), variablePrefix, variables) // the others are for the store
-	return err
 }
 
 // restart restarts the unit of c, or cleans up after a killed restart.

@@ -92,7 +92,7 @@ func Validate(argv []string) error {
 	if slices.ContainsFunc(argv, func(s string) bool { return strings.ContainsRune(s, 0) }) {
 		return fmt.Errorf("%q has an argument with a zero byte", argv[0])
 	}
-	return refuseOperators(argv)
+	return nil
 }
 
 // environment returns the environment for programs: that of this process, without variables

@@ -29,8 +29,9 @@ type decoder struct {
 	Loaded                 // Origins also has the elements of lists, and their keys
 	start, length variable // of CoreOS's window; zero: not set
 
-	origin func(*yaml.Node) string // in the current source: a file, a variable or a flag
-	grows  string                  // the list to which a repeated flag appends
+	origin  func(*yaml.Node) string // in the current source: a file, a variable or a flag
+	grows   string                  // the list to which a repeated flag appends
+	inFlags bool                    // the current source is the command line
 
 	errs   []error
 	unread []string // settings whose value could not be read
@@ -38,6 +39,13 @@ type decoder struct {
 
 func (d *decoder) fail(origin, format string, args ...any) {
 	d.errs = append(d.errs, fmt.Errorf("%s: %w", origin, fmt.Errorf(format, args...)))
+}
+
+// warn adds a warning, unless it is there already.
+func (d *decoder) warn(origin, format string, args ...any) {
+	if text := origin + ": " + fmt.Sprintf(format, args...); !slices.Contains(d.Warnings, text) {
+		d.Warnings = append(d.Warnings, text)
+	}
 }
 
 func at(file string, line int) string { return file + ":" + strconv.Itoa(line) }

@@ -1,11 +1,9 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/recipes/input"
@@ -36,11 +34,16 @@ func (d *decoder) warnOfDoubts() {
 			doubt = input.CheckLiteral(text)
 		case patternSettings.MatchString(name):
 			doubt = input.CheckPattern(text)
-		case strings.HasSuffix(name, "command") && slices.Contains(values[i].Interface().([]string), "#"):
-			doubt = errors.New("no shell reads it, so # and what follows are arguments: put a comment on a line of its own")
+		case strings.HasSuffix(name, "command"):
+			doubt = checkProgram(values[i].Interface().([]string))
 		}
 		if doubt != nil {
-			d.Warnings = append(d.Warnings, fmt.Sprintf("%s: %s: %v", d.Origins[name], name, doubt))
+			d.warn(d.Origins[name], "%s: %v", name, doubt)
+		}
+	}
+	for name, argv := range d.Config.Programs {
+		if doubt := checkProgram(argv); doubt != nil {
+			d.warn(d.findOrigin(name), "%s: %v", name, doubt)
 		}
 	}
 }

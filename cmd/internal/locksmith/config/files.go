@@ -77,10 +77,14 @@ func (d *decoder) checkUnread(root, dir, name string, e fs.DirEntry) {
 
 // unreadVariables warns of files of variables in /etc/locksmith that neither the agent nor a unit reads.
 func unreadVariables(in *Input) []string {
-	isRead := func(name string) bool {
-		return name == filepath.Base(unitVariables) || strings.HasPrefix(name, "restart") && strings.HasSuffix(name, ".env") // of lock-restart@.service
-	}
-	return setting.Unread(filepath.Join(in.Root, configDirs[0]), "locksmith.env, or restart.env and restart-UNIT.env", isRead, in.Environ)
+	return setting.Unread(filepath.Join(in.Root, configDirs[0]), envFiles, isEnvFile, in.Environ)
+}
+
+const envFiles = "locksmith.env, or restart.env and restart-UNIT.env"
+
+// isEnvFile reports whether a name is one of envFiles.
+func isEnvFile(name string) bool {
+	return name == filepath.Base(unitVariables) || name == "restart.env" || strings.HasPrefix(name, "restart-") && strings.HasSuffix(name, ".env")
 }
 
 // isMisnamed reports whether a name in /etc/locksmith is almost that of the file or of the directory of drop-ins.

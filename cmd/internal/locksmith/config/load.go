@@ -32,7 +32,7 @@ func (in Input) HasOverrides() bool {
 // ForReload returns the sources for later calls of Load. It leaves out the variables that systemd has copied from
 // the unit's file into the environment: they would override later changes of that file.
 func (in Input) ForReload() Input {
-	ofUnit := new(decoder).readVariables(in.Root, unitVariables, isOurs)
+	ofUnit := new(decoder).readVariables(in.Root, unitVariables)
 	in.Environ = slices.DeleteFunc(slices.Clone(in.Environ), func(assignment string) bool {
 		return slices.ContainsFunc(ofUnit, func(v variable) bool { return assignment == v.name+"="+v.value })
 	})

@@ -4,14 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"unicode"
-
-	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 )
 
 type variable struct {
@@ -31,79 +26,50 @@ var updateConfs = []string{
 // not understand, and only its journal says so.
 const unitVariables = "/etc/locksmith/locksmith.env"
 
-// RestartVariables returns the variables of locksmithctl that lock-restart@ gets for a unit, as NAME=value. It reads the
-// files for both spellings of a service; that of name wins. With an error it returns what it could read.
-func RestartVariables(root, name string) ([]string, error) {
-	var d decoder
-	values := map[string]string{}
-	isWanted := func(name string) bool { return strings.HasPrefix(strings.ToUpper(name), "LOCKSMITHCTL_") }
-	for _, suffix := range slices.Compact([]string{"", "-" + strings.TrimSuffix(name, ".service"), "-" + unitname.Full(name), "-" + name}) {
-		for _, v := range d.readVariables(root, "/etc/locksmith/restart"+suffix+".env", isWanted) {
-			values[v.name] = v.value
-		}
-	}
-	var variables []string
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		variables = append(variables, name+"="+values[name])
-	}
-	return variables, errors.Join(d.errs...)
-}
-
-// readVariables reads a file of variables. A missing file counts as empty.
-func (d *decoder) readVariables(root, name string, isWanted func(name string) bool) []variable {
+// readVariables reads the agent's variables from a file. A missing file counts as empty.
+func (d *decoder) readVariables(root, name string) []variable {
 	path := filepath.Join(root, name)
-	data, err := readBounded(path, maxFileBytes)
-	text := strings.TrimPrefix(string(data), "\ufeff")
+	text, err := readEnvFile(path)
 	switch {
-	case err != nil && isMissing(path):
 	case errors.Is(err, fs.ErrPermission) && name == unitVariables: // it may hold a password
 		d.Forbidden = path
 		d.Warnings = append(d.Warnings, fmt.Sprintf("this user cannot read %s; only its settings in the environment apply", path))
 	case err != nil:
-		d.fail("config", "%w", err)
-	case strings.Contains(text, "\x00"):
-		d.fail(path, "it contains zero bytes: save it as UTF-8")
-	default:
-		return d.parseVariables(path, strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), isWanted)
+		d.errs = append(d.errs, err)
 	}
-	return nil
+	return d.parseVariables(path, text)
 }
 
-// parseVariables finds the wanted variables among NAME=value lines. It parses them like systemd's EnvironmentFile= (man
-// systemd.exec), and "export NAME=value" like a shell. It reports each setting that would be lost.
-func (d *decoder) parseVariables(path, text string, isWanted func(name string) bool) (all []variable) {
-	for line := 1; text != ""; {
-		statement, _, _ := strings.Cut(text, "\n")
-		name, _, assigns := strings.Cut(statement, "=")
-		start := strings.TrimSpace(statement)
-		if start == "" || start[0] == '#' || start[0] == ';' {
-			assigns, start = false, ""
+// parseVariables finds the agent's variables in the text of a file. It reports each setting that would be lost.
+func (d *decoder) parseVariables(path, text string) (all []variable) {
+	for _, s := range parseEnvFile(text) {
+		origin, unused := at(path, s.line), s.text
+		switch {
+		case s.openQuote != 0:
+			d.fail(origin, "%s: the quote %c is not closed", s.name, s.openQuote)
+			return all
+		case s.assigns && isOurs(s.name):
+			all, unused = append(all, variable{s.name, s.value, s.name + " in " + origin}), s.value
+		case isOurs(s.name):
+			d.warn(origin, ignoredLine)
+		case s.assigns:
+			d.warnOfPrefix(path, s)
 		}
-		if assigns {
-			value, length, err := parseValue(text[len(name)+1:])
-			if err != nil {
-				d.fail(at(path, line), "%s: %w", strings.TrimSpace(name), err)
-				break // the rest may or may not be in the quotes
-			}
-			statement = text[:len(name)+1+length]
-			start = statement
-			if words := strings.Fields(name); len(words) == 1 || len(words) == 2 && words[0] == "export" {
-				name = words[len(words)-1]
-			}
-			if isWanted(name) {
-				all = append(all, variable{name, value, name + " in " + at(path, line)})
-				start = value
-			}
-		} else if isWanted(start) { // a name without a value, or a line in another syntax
-			all = append(all, variable{name: start, origin: at(path, line)})
+		if lost, below := mentioned(unused); lost != "" {
+			d.fail(at(path, s.line+below), notSetHere, lost)
 		}
-		if lost, below := mentioned(start); isWanted(lost) {
-			d.fail(at(path, line+below), "%s: not set here: write %[1]s=value on a separate line, and close the quotes before it", lost)
-		}
-		line += strings.Count(statement, "\n") + 1
-		text = strings.TrimPrefix(text[len(statement):], "\n")
 	}
 	return all
+}
+
+// warnOfPrefix warns of a variable that would be a setting with the right prefix. In update.conf, names without any belong to
+// update_engine.
+func (d *decoder) warnOfPrefix(path string, s statement) {
+	prefix, key := splitVariable(s.name)
+	isForeign := prefix == controlPrefix || prefix == "" && !strings.HasSuffix(path, unitVariables)
+	if !isForeign && settingsByVariable[variablePrefix+key] != "" {
+		d.warn(at(path, s.line), wrongPrefix, s.name, variablePrefix+key)
+	}
 }
 
 // isOurs reports whether only an agent like this one reads the variable.
@@ -124,31 +90,4 @@ func mentioned(text string) (name string, line int) {
 		}
 	}
 	return "", 0
-}
-
-// The parts of a value, without the spaces around them.
-var (
-	quotedPart = regexp.MustCompile(`(?s)^[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)")`)
-	plainPart  = regexp.MustCompile(`(?s)^[ \t]*((?:[^\n\\]|\\.)*?)[ \t]*(?:(\n)|\\?$)`)
-)
-
-// A backslash joins two lines. Otherwise it protects any character outside quotes, and only a few in double quotes.
-var (
-	plainEscape  = regexp.MustCompile(`\\(?:\n|(.))`)
-	quotedEscape = regexp.MustCompile("\\\\(?:\n|([\"\\\\`$]))")
-)
-
-// parseValue parses a value at the start of text and returns how many bytes of text it takes. As in systemd, a value is any
-// number of quoted parts and then a plain one, in which a quote is a normal character.
-func parseValue(text string) (value string, length int, err error) {
-	var b strings.Builder
-	for part := quotedPart.FindStringSubmatch(text); part != nil; part = quotedPart.FindStringSubmatch(text[length:]) {
-		b.WriteString(part[1] + quotedEscape.ReplaceAllString(part[2], "$1"))
-		length += len(part[0])
-	}
-	part := plainPart.FindStringSubmatch(text[length:]) // it matches every text
-	if strings.IndexAny(part[1], `"'`) == 0 {
-		return "", 0, fmt.Errorf("the quote %c is not closed", part[1][0])
-	}
-	return b.String() + plainEscape.ReplaceAllString(part[1], "$1"), length + len(part[0]) - len(part[2]), nil
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/command"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
@@ -38,7 +37,7 @@ func (c *Config) Validate() error {
 	c.Notify.validate(&f)
 	c.Kubernetes.validate(&f, c.Hooks.Timeout)
 	for name, argv := range c.Programs {
-		f.Add(name, command.Validate(argv))
+		f.Add(name, validateProgram(name, argv))
 	}
 	return errors.Join(f...)
 }
@@ -83,7 +82,7 @@ func (t *Triggers) validate(f *setting.Errors, byRollouts bool) {
 	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart, dnf or update_engine")
 	f.IfSet("triggers.sentinel_file", t.SentinelFile, setting.Absolute)
 	if len(t.SentinelCommand) > 0 {
-		f.Add("triggers.sentinel_command", command.Validate(t.SentinelCommand))
+		f.Add("triggers.sentinel_command", validateProgram("triggers.sentinel_command", t.SentinelCommand))
 	}
 }
 

@@ -77,7 +77,7 @@ var settingsByVariable = func() map[string]string {
 // not set.
 func (d *decoder) variables(in *Input) (layers [][]variable) {
 	for _, name := range updateConfs {
-		layers = append(layers, d.readVariables(in.Root, name, isOurs))
+		layers = append(layers, d.readVariables(in.Root, name))
 	}
 	ofUnit := map[string]string{} // systemd puts these into the environment; the file gives a more exact origin
 	for _, v := range layers[len(layers)-1] {
@@ -170,6 +170,7 @@ func (d *decoder) checkCoreOSWindow() {
 // flags applies the command line. If a setting is repeated, the last value counts. A repeated list grows, except for a
 // command, which is one value.
 func (d *decoder) flags(overrides []Override) {
+	d.inFlags = true
 	given := map[string]bool{}
 	for _, o := range overrides {
 		if given[o.Setting] && !strings.HasSuffix(o.Setting, "command") {
@@ -193,10 +194,14 @@ func (d *decoder) override(o Override) {
 	case isList && v.Type().Elem().Kind() == reflect.String && !strings.HasPrefix(strings.TrimSpace(o.Value), "["):
 		texts := splitList(o.Setting, o.Value)
 		if strings.HasSuffix(o.Setting, "command") {
-			var err error
-			if texts, err = command.Split(o.Value); err != nil {
-				d.fail(o.Origin, "%s: %w", o.Setting, err)
+			texts = strings.Fields(o.Value)
+			switch shell := command.ShellInLine(o.Value); {
+			case shell == nil:
+			case d.inFlags, dropsCheck(o.Setting, shell):
+				d.fail(o.Origin, "%s: %w", o.Setting, shell)
 				return
+			default: // earlier releases accepted it
+				d.warn(o.Origin, "%s: %v", o.Setting, shell)
 			}
 		}
 		n = listNode(texts, 0)

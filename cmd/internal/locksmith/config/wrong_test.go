@@ -263,7 +263,7 @@ func TestUpdateConf(t *testing.T) {
 		"no assignment\nexport REBOOT_E=1\nREBOOT_F=two\\\nlines\nREBOOT_G=\"quoted\nlines\"\nREBOOT_H=\nREBOOT_I=a\\ b\\\nJ\nREBOOT_K=\"a\"'b' c # no comment\n" +
 		"REBOOT_M=Anna's\nREBOOT_N=19\" rack\nREBOOT_O='Anna's server'\nGROUP='x\ny'\n# ends with \\\nREBOOT_P=x\\\\\nREBOOT_L=last"
 	var d decoder
-	variables := d.parseVariables("f", text, isOurs)
+	variables := d.parseVariables("f", text)
 	if len(d.errs) > 0 {
 		t.Fatal(d.errs)
 	}
@@ -278,7 +278,7 @@ lines@12|H=@14|I=a bJ@15|K=abc # no comment@17|M=Anna's@18|N=19" rack@19|O=Annas
 	}
 	for _, open := range []string{"A='x", "A=\"x\nB=1\n", "A=\"x\\"} {
 		var d decoder
-		if d.parseVariables("f", open, isOurs); len(d.errs) == 0 || !strings.HasPrefix(d.errs[0].Error(), "f:1: A: ") {
+		if d.parseVariables("f", open); len(d.errs) == 0 || !strings.HasPrefix(d.errs[0].Error(), "f:1: A: ") {
 			t.Errorf("parseVariables reported %v for the open quote in %q", d.errs, open)
 		}
 	}
