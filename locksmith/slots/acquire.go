@@ -44,7 +44,7 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 		}
 		if held != nil {
 			held.Fence = cmp.Or(held.Fence, t.wrote)
-			return &Slot{*held, g}, nil
+			return &Slot{Record: *held, group: g}, nil
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.
 		d.position = entry.GetCreateRevision()
 	}
 	if d.position != 0 {
-		ahead, ops = g.ahead(d.want, d.position, firstAhead), []clientv3.Op{clientv3.OpDelete(g.queueKey(d.want))}
+		ahead, ops = g.ahead(d.want, d.position, firstAhead), g.dequeues(d.want)
 	}
 	v, err := d.view(t, ahead...)
 	if err != nil {
@@ -79,6 +79,7 @@ func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.
 	}
 	if refused == nil {
 		t.requireCurrent(v)
+		t.requireOwnSlots(v, &d.want)
 		return &d.want, append(g.grants(d.want), ops...), nil
 	}
 	ops, err = g.releaseDead(t, v, d.now)
@@ -113,7 +114,7 @@ func (g *Group) releaseDead(t *operation, v *Snapshot, now time.Time) ([]clientv
 		}
 		t.require(clientv3.Compare(clientv3.ModRevision(g.holderKey(r.ID)), "=", r.modified))
 		why := fmt.Sprintf("%s did not come back: %s since %s", r.Name(), r.Phase, r.PhaseSince.UTC().Format(time.RFC3339))
-		if r.Phase == Held || r.Phase == Draining {
+		if r.Phase == Held || r.Phase == Draining || r.StayedUp && r.Phase == Verifying {
 			why = fmt.Sprintf("%s has held its slot for too long: %s since %s", r.Name(), r.Phase, r.PhaseSince.UTC().Format(time.RFC3339))
 		}
 		return append(g.deleteHolder(r),

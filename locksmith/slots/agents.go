@@ -36,6 +36,10 @@ type Status struct {
 
 	Kernel string `json:"kernel,omitempty"` // its release, as 'uname -r' prints it
 	OS     string `json:"os,omitempty"`     // name and release of the operating system
+	// Distribution is the ID of os-release(5). Agents of earlier releases report none.
+	Distribution string `json:"distribution,omitempty"`
+	// Unhealthy says that the machine's checks fail while it has no slot. Later stages wait, and their soak begins again when it ends.
+	Unhealthy bool `json:"unhealthy,omitempty"`
 	// PreviousBoot is the boot id before this one, if the agent knows it. By it the list recognizes a machine that has
 	// rebooted with another name or group.
 	PreviousBoot string `json:"previous_boot,omitempty"`
@@ -49,7 +53,7 @@ type Status struct {
 	Undecided bool `json:"undecided,omitempty"`
 	// Notifies says that the agent has a webhook, and so can tell people about its group.
 	Notifies bool `json:"notifies,omitempty"`
-	// Reasons are the values whose sentences are in Blocked. Agents of earlier releases write none.
+	// Reasons are the values whose sentences are in Blocked. For agents of earlier releases, [DecodeStatus] fills them in.
 	Reasons reason.List `json:"reasons,omitempty"`
 	// Rollouts is nil if the agent is of a release without rollouts.
 	Rollouts *Consent `json:"rollouts,omitempty"`
@@ -75,6 +79,9 @@ func (s *Status) Record() Record {
 // DecodeStatus reads the status that an agent reported.
 func DecodeStatus(kv *mvccpb.KeyValue) (s Status, err error) {
 	err = decodeJSON(kv, &s)
+	if len(s.Reasons) == 0 {
+		s.Reasons = reason.FromSentences(s.Blocked)
+	}
 	return s, err
 }
 
@@ -120,21 +127,25 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 		s.Wanted = k.entry.Wanted
 	}
 	lasting = g.listAlive(&k, &s, time.Now())
-	if hasRebooted && !holds {
-		soak, err := g.beginSoak(t, &s)
-		if err != nil {
-			return nil, nil, err
-		}
-		lasting = append(lasting, soak...)
+	var soak []clientv3.Op
+	switch now := time.Now().UTC(); {
+	case k.entry.recoveredBy(&s):
+		soak, err = g.beginSoak(t, s.Stage, now)
+	case hasRebooted && !holds: // by hand, or after a crash
+		soak, err = g.beginSoak(t, s.Stage, cmp.Or(s.Since, now))
 	}
+	if err != nil {
+		return nil, nil, err
+	}
+	lasting = append(lasting, soak...)
 	if status = g.putStatus(&k, lease, &s); len(status)+len(lasting) > 0 { // with the entry: the key says that there is one
 		lasting = append(lasting, clientv3.OpPut(g.presenceKey(&s), "", clientv3.WithLease(lease)))
 	}
 	return status, lasting, nil
 }
 
-// beginSoak returns the writes for a machine that has booted without a slot: by hand, or after a crash.
-func (g *Group) beginSoak(t *operation, s *Status) ([]clientv3.Op, error) {
+// beginSoak returns the writes for a machine that has returned without a slot.
+func (g *Group) beginSoak(t *operation, stage int, at time.Time) ([]clientv3.Op, error) {
 	terms, err := t.readTerms()
 	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged { // no machine gets a slot
 		return nil, nil
@@ -142,7 +153,7 @@ func (g *Group) beginSoak(t *operation, s *Status) ([]clientv3.Op, error) {
 	if err != nil || terms.Policy.SoakSeconds == 0 {
 		return nil, err
 	}
-	return []clientv3.Op{putJSON(g.standingKey(), terms.Standing.returnLate(s.Stage, cmp.Or(s.Since, time.Now().UTC())))}, nil
+	return []clientv3.Op{putJSON(g.standingKey(), terms.Standing.returnLate(stage, at))}, nil
 }
 
 // putStatus returns the writes of a status: none if the store has it under this lease.

@@ -97,7 +97,7 @@ func (d *decision) refusesAlone(v *Snapshot, down []Record, returned map[int]tim
 	rules := v.Rules(d.want.Group)
 	rules.Standing.Returned = returned
 	timing := rules.at(d.now)
-	timing.isManual = !d.inTurn && (d.want.TakenBy == TakenByOperator || d.want.TakenBy == TakenByAgent) // an agent would queue
+	timing.way = d.want.way(d.inTurn)
 	return timing.refuses(newDownCounts(down), &d.want)
 }
 

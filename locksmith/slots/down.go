@@ -52,7 +52,7 @@ func (s *Snapshot) turns(rules *Rules, group string, now time.Time) *Turns {
 	for _, m := range c.unheard(group) {
 		r := m.record()
 		r.Phase, r.PhaseSince = Silent, m.Rebooted
-		if m.Wanted != "" || m.Failed {
+		if m.Wanted != "" || m.Failed || m.Unhealthy {
 			t.Await(&r)
 		} else if last := t.lost[m.Stage]; last == nil || m.Rebooted.After(last.PhaseSince) {
 			t.lost[m.Stage] = &r
@@ -97,13 +97,13 @@ func (s *Snapshot) census() *census {
 // groupOf returns the group whose agent runs on the machine of r, or "".
 func (c *census) groupOf(r *Record) string {
 	for _, a := range c.byID[r.ID] {
-		if MayBeSameHost(a.Hostname, r.Hostname) {
+		if a.Identity().Is(r.Identity()) {
 			return a.Group
 		}
 	}
 	for _, name := range c.names {
 		for _, m := range c.groups[name].Machines {
-			if m.ID == r.ID && MayBeSameHost(m.Hostname, r.Hostname) {
+			if m.Identity().Is(r.Identity()) {
 				return name
 			}
 		}
@@ -244,14 +244,6 @@ func (c *downCounts) add(r *Record) {
 		c.slots[r.ID] = append(c.slots[r.ID], r)
 	}
 }
-
-// isSameMachine reports whether two records are of one machine, and not of a clone or of another group's machine with that id.
-func (r *Record) isSameMachine(other *Record) bool {
-	return r.ID == other.ID && cmp.Or(r.Home, r.Group) == cmp.Or(other.Home, other.Group) && MayBeSameHost(r.Hostname, other.Hostname)
-}
-
-// MayBeSameHost is [SameHost] for records that need not have a host name.
-func MayBeSameHost(a, b string) bool { return a == "" || b == "" || SameHost(a, b) }
 
 // IsAbsent reports whether a record of [Snapshot.Down] is that of a silent or missing machine, and not of a slot.
 func (r *Record) IsAbsent() bool { return r.Phase == Silent || r.Phase == Missing }

@@ -1,10 +1,13 @@
 package slots
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/reason"
 )
 
 // Errors for errors.Is.
@@ -66,6 +69,19 @@ type RefusedError struct {
 
 	Holders []*Record // the machines of the group that are down, as in [Snapshot.Down]; they may be more than the limit
 	Max     int
+
+	window string // of RefusedClosed: the detail of its reason
+}
+
+var refusalCodes = map[Refusal]reason.Code{
+	RefusedFull: reason.Full, RefusedPaused: reason.Paused, RefusedCluster: reason.ClusterLimit, RefusedZone: reason.ZoneLimit,
+	RefusedMember: reason.MemberDown, RefusedStage: reason.Canary, RefusedQueue: reason.Queue, RefusedBusy: reason.Busy,
+	RefusedClosed: reason.GroupWindow, RefusedOnHold: reason.OnHold, RefusedTooSoon: reason.TooSoon,
+}
+
+// Reason returns the refusal as a value. Its sentence is Why.
+func (e *RefusedError) Reason() reason.Reason {
+	return reason.Reason{Code: cmp.Or(refusalCodes[e.Kind], reason.Other), Until: e.Until, Detail: cmp.Or(e.window, e.Why)}
 }
 
 func refuse(kind Refusal, why string, args ...any) *RefusedError {

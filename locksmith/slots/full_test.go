@@ -148,7 +148,7 @@ func TestEveryThirdRequestHangs(t *testing.T) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := (&Slot{held["a"].Record, newGroup(t, client, DefaultGroup)}).ReleaseReturned(ctx, noon); err != nil {
+	if err := (&Slot{Record: held["a"].Record, group: newGroup(t, client, DefaultGroup)}).ReleaseReturned(ctx, noon); err != nil {
 		t.Error(err)
 	}
 }

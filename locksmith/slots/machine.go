@@ -29,6 +29,9 @@ type Machine struct {
 	Wanted   string `json:"wanted,omitempty"` // why a reboot is requested, "" if none is
 	Failed   bool   `json:"failed,omitempty"` // it is not healthy after its reboot
 
+	Unhealthy bool `json:"unhealthy,omitempty"` // as in its last status
+
+	Distribution string `json:"distribution,omitempty"`
 	Kernel       string `json:"kernel,omitempty"`
 	OS           string `json:"os,omitempty"`
 	KernelBefore string `json:"kernel_before,omitempty"` // before the last reboot
@@ -43,7 +46,8 @@ type Machine struct {
 // Name returns the host name or, without one, the machine id.
 func (m *Machine) Name() string { return cmp.Or(m.Hostname, m.ID) }
 
-// Is reports whether s is the status of this machine, given that both are of one group.
+// Is reports whether s is the status with the key of this entry, given that both are of one group. A renamed machine has two
+// entries for a while: to compare machines, use [Machine.Identity].
 func (m *Machine) Is(s *Status) bool {
 	return m.ID == s.ID && strings.EqualFold(m.Hostname, s.Hostname)
 }
@@ -70,6 +74,7 @@ func (m Machine) after(s *Status) Machine {
 	}
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
 	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == failedState
+	m.Distribution, m.Unhealthy = cmp.Or(s.Distribution, m.Distribution), s.Unhealthy
 	if s.Spent {
 		m.Wanted = ""
 	}
@@ -80,6 +85,8 @@ func (m Machine) after(s *Status) Machine {
 func (m *Machine) rebootedBy(s *Status) bool {
 	return m.BootID != "" && s.BootID != "" && m.BootID != s.BootID
 }
+
+func (m *Machine) recoveredBy(s *Status) bool { return m.Unhealthy && !s.Unhealthy }
 
 // missingMark is the monitor's confirmation that a machine is missing. It has a copy of the entry, so that a waiting machine
 // need not read the list.
@@ -151,7 +158,8 @@ func (k *machineKeys) holds(m *Machine) bool {
 		return false
 	}
 	r, err := DecodeHolder(k.holder)
-	return err != nil || MayBeSameHost(r.Hostname, m.Hostname)
+	listed := m.record()
+	return err != nil || r.mayShareHost(&listed)
 }
 
 func (s *Scope) entryKey(m *Machine) string { return s.prefix + entries + m.path() }

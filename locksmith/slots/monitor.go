@@ -212,7 +212,7 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 // mustRemember reports whether only an operator may forget a missing machine: it has failed, or later stages may wait for it.
 func (v *GroupView) mustRemember(m *Machine) bool {
 	return m.Failed || slices.ContainsFunc(v.Machines, func(later Machine) bool {
-		return later.Stage > m.Stage && (m.Wanted != "" || later.Wanted != "")
+		return later.Stage > m.Stage && (m.Wanted != "" || m.Unhealthy || later.Wanted != "")
 	})
 }
 
@@ -236,11 +236,15 @@ func (m *monitor) write(g *Group, of *Machine, decide func(*operation, *machineK
 
 // list records a machine whose agent has not done that.
 func (m *monitor) list(g *Group, alive Machine) listWrite {
-	return m.write(g, &alive, func(_ *operation, k *machineKeys) ([]clientv3.Op, error) {
-		if s := k.status(&alive); s != nil {
-			return g.listAlive(k, s, m.now()), nil
+	return m.write(g, &alive, func(t *operation, k *machineKeys) (soak []clientv3.Op, err error) {
+		s := k.status(&alive)
+		if s == nil {
+			return nil, nil
 		}
-		return nil, nil
+		if k.entry.recoveredBy(s) {
+			soak, err = g.beginSoak(t, s.Stage, m.now().UTC())
+		}
+		return append(g.listAlive(k, s, m.now()), soak...), err
 	}, "")
 }
 

@@ -147,7 +147,7 @@ func TestTurnOracle(t *testing.T) {
 			if err := c.rules.Refuses(c.holders, w); (err == nil) != mayJoin(&c.rules, c.holders, w) {
 				t.Fatalf("seed %d: Refuses(%s) = %v, but the documentation says the opposite\n%s", seed, w.ID, err, c)
 			}
-			first := !seen[w.ID] && !slices.ContainsFunc(c.holders, func(h Record) bool { return h.machine() == w.machine() })
+			first := !seen[w.ID] && !slices.ContainsFunc(c.holders, func(h Record) bool { return h.key() == w.key() })
 			seen[w.ID] = true
 			err := c.rules.Turn(c.holders, c.queue[:i], w, c.now)
 			if r, ok := errors.AsType[*RefusedError](err); ok {

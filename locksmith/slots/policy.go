@@ -130,7 +130,11 @@ func (s strictness) exceeds(other strictness) bool {
 // our agent can be absent.
 func (p *Policy) isDead(r Record, now time.Time) bool {
 	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent && r.TakenBy == TakenByAgent
-	deadAt := r.PhaseSince.Add(time.Duration(p.DeadAfterSeconds) * time.Second)
+	since := r.PhaseSince
+	if p.DeadHolder == ReleaseAfter && r.Phase != Rebooting { // further drains gain no time, but a reboot gets all of it
+		since = cmp.Or(r.Undone, since)
+	}
+	deadAt := since.Add(time.Duration(p.DeadAfterSeconds) * time.Second)
 	return releases && r.Failed == "" && r.TakenBy != TakenByOperator && !now.Before(deadAt)
 }
 

@@ -27,7 +27,7 @@ const (
 
 // isAwaited reports whether later stages wait for the machine.
 func (s *Status) isAwaited() bool {
-	return s.Wanted != "" && !s.Spent || s.Undecided || s.State == verifyingState || s.State == failedState
+	return s.Wanted != "" && !s.Spent || s.Undecided || s.Unhealthy || s.State == verifyingState || s.State == failedState
 }
 
 func (g *Group) presenceOfStage(stage int) string {

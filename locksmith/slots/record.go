@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
@@ -44,6 +44,14 @@ type Record struct {
 	// StandsFor marks a record that only earlier releases count, in the group that a restart names as its Home. It is the key
 	// of that restart's slot.
 	StandsFor string `json:"stands_for,omitempty"`
+	// Unit is what a restart restarts. Read it with [Record.RestartedUnit].
+	Unit string `json:"unit,omitempty" yaml:"-"`
+
+	// Kernel is the release that the machine will boot, or its beginning, such as 6.12; "": unknown. A canary must run it first.
+	Kernel string `json:"kernel,omitempty" yaml:"-"`
+	// RunningKernel tells the flavour if Kernel does not. A [Waiter] takes it from the status that it has reported.
+	RunningKernel string `json:"running_kernel,omitempty" yaml:"-"`
+	Distribution  string `json:"distribution,omitempty" yaml:"-"` // ID of os-release(5)
 
 	BootID     string    `json:"boot_id,omitempty" yaml:"boot_id"`   // boot under which the phase was entered
 	TakenBy    string    `json:"taken_by,omitempty" yaml:"taken_by"` // program that took the slot
@@ -57,6 +65,10 @@ type Record struct {
 	// Reconnected is when a [Waiter] asked again after it had lost its lease. Other machines may not have reported since.
 	Reconnected time.Time `json:"reconnected,omitzero"`
 
+	// StayedUp says that a drain was undone, and that the machine has not rebooted since: see [Slot.Undo].
+	StayedUp bool      `json:"stayed_up,omitempty" yaml:"-"`
+	Undone   time.Time `json:"undone,omitzero" yaml:"-"` // since when StayedUp is set
+
 	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.
 	InARow int `json:"in_a_row,omitempty" yaml:"-"`
 
@@ -69,10 +81,12 @@ type Record struct {
 // Name returns the host name or, without one, the machine id.
 func (r Record) Name() string { return cmp.Or(r.Hostname, r.ID) }
 
-// IsOf reports whether the record is of the machine that has this host name or has had one of
-// these boot ids, and not of a clone with the same machine id.
-func (r *Record) IsOf(hostname string, boots ...string) bool {
-	return r.BootID != "" && slices.Contains(boots, r.BootID) || SameHost(r.Hostname, hostname)
+// RestartedUnit returns the unit of a restart, also if an earlier release has written the record. It returns "" for a reboot.
+func (r Record) RestartedUnit() string {
+	if r.Unit == "" && r.isRestart() {
+		return reason.UnitOf(r.Reason)
+	}
+	return r.Unit
 }
 
 // Runs reports whether the machine runs the member or observer of the store with this name, as far as the record tells.
@@ -86,12 +100,6 @@ func (r *Record) Runs(server string) bool {
 // HowToRelease tells an operator which command releases a slot that nobody uses.
 func (r *Record) HowToRelease() string {
 	return fmt.Sprintf("if the slot is not in use, run: locksmithctl --group '%s' unlock '%s'", r.Group, r.ID)
-}
-
-// SameHost reports whether two names can be those of one machine: one may lack the domain.
-func SameHost(a, b string) bool {
-	a, b = strings.ToLower(a), strings.ToLower(b)
-	return a == b || strings.HasPrefix(a, b+".") || strings.HasPrefix(b, a+".")
 }
 
 // Check returns what is wrong with a record before it is stored: an [ErrName], or nil.
@@ -205,7 +213,7 @@ const (
 
 // phases lists the phases that may follow each phase. The slot may be released
 // in any phase. A machine can crash, and so come back, in any phase in which it
-// holds a slot.
+// holds a slot. [Slot.Undo] and [Slot.Redo] make the only other changes.
 var phases = map[Phase][]Phase{
 	Waiting:   {Held},
 	Held:      {Draining, Rebooting, Back},

@@ -22,12 +22,13 @@ type Rules struct {
 // Refuses returns why want gets no slot while these machines are down, as a [*RefusedError], or nil if it gets one: see
 // [Snapshot.Down]. It knows no time, and so no schedule. It checks in this order: pauses; a restart and a reboot of the same machine; other members of the store
 // that are down; the limits of the group and of the cluster; their zone limits. Machines without a zone share one zone
-// without a name. A further machine that is down never ends a refusal.
+// without a name. A further machine that is down never ends a refusal. For a repair, see [Group.IsRepair].
 func (r *Rules) Refuses(holders []Record, want Record) error {
 	return r.refuses(newDownCounts(holders), &want)
 }
 
 func (r *Rules) refuses(down *downCounts, want *Record) error {
+	r = r.applyingTo(down, want)
 	if err := r.refusesPaused(want); err != nil {
 		return err
 	}
@@ -91,18 +92,17 @@ func (r *Rules) refusesHome(down *downCounts, want *Record) error {
 }
 
 // refusesBusy keeps a restart and a reboot of one machine apart, given the slots with its id. A machine that is back from its
-// reboot may restart units, which may repair it. So may one whose slot an operator has taken.
+// reboot, or has failed, may restart units, which may repair it. So may one whose slot an operator has taken.
 func refusesBusy(slots []*Record, want *Record) error {
 	for _, h := range slots {
-		isHere := h.isSameMachine(want) || h.Hostname != "" && SameHost(h.Hostname, want.Hostname)
 		switch {
-		case !isHere || h.isRestart() == want.isRestart():
+		case !h.mayShareHost(want) || h.isRestart() == want.isRestart():
 		case h.isRestart() && h.Failed != "":
 			return refuse(RefusedBusy, "the %s on this machine has failed: %s; restart it again or, %s",
 				cmp.Or(h.Reason, "restart"), h.Failed, h.HowToRelease())
 		case h.isRestart():
 			return refuse(RefusedBusy, "the %s on this machine is not over", cmp.Or(h.Reason, "restart"))
-		case h.Phase != Back && h.Phase != Verifying && h.TakenBy != TakenByOperator:
+		case h.isGoingDown() && h.TakenBy != TakenByOperator:
 			return refuse(RefusedBusy, "this machine is about to reboot: it holds a slot of group %s", h.Group)
 		}
 	}
@@ -151,7 +151,7 @@ func (r *Rules) Turn(holders, ahead []Record, want Record, now time.Time) error 
 
 func (t *Turns) turnOf(ahead []Record, want *Record) error {
 	for i := range ahead {
-		if ahead[i].machine() != want.machine() { // the machine's own old entry does not count
+		if ahead[i].key() != want.key() { // the machine's own old entry does not count
 			_, _ = t.Next(&ahead[i])
 		}
 	}
@@ -176,7 +176,7 @@ type Turns struct {
 	first    nameList           // the machines ahead that could get a slot now
 	earliest map[string]*Record // by group: a machine of the earliest stage among those that are down, ahead or awaited
 	lost     map[int]*Record    // by stage: of the group's machines that do not respond, the one that has rebooted last, at PhaseSince
-	known    map[machine]bool   // the holders and the machines ahead
+	known    map[slotKey]bool   // the holders and the machines ahead
 	timing   *timing
 }
 
@@ -184,7 +184,7 @@ type Turns struct {
 func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 	t := &Turns{
 		rules: r, now: now, holders: newDownCounts(holders), then: newDownCounts(holders),
-		earliest: map[string]*Record{}, lost: map[int]*Record{}, known: map[machine]bool{}, timing: r.at(now),
+		earliest: map[string]*Record{}, lost: map[int]*Record{}, known: map[slotKey]bool{}, timing: r.at(now),
 	}
 	for i := range holders {
 		t.pass(&holders[i])
@@ -195,7 +195,7 @@ func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 // Next decides on the next machine of the queue. leftOver is true if the machine holds a
 // slot or was in the queue before: such an entry is not checked and holds up nobody.
 func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
-	if t.known[want.machine()] {
+	if t.known[want.key()] {
 		return true, nil
 	}
 	refused = t.timing.refuses(t.holders, want)
@@ -220,7 +220,7 @@ func (t *Turns) Refuses(want *Record) error { return t.rules.refuses(t.then, wan
 
 func (t *Turns) pass(r *Record) {
 	if !r.IsAbsent() {
-		t.known[r.machine()] = true
+		t.known[r.key()] = true
 	}
 	t.Await(r)
 }
@@ -228,7 +228,7 @@ func (t *Turns) pass(r *Record) {
 // Await makes later stages wait for a machine that wants a reboot, whether it is in the queue or not. Its note says why it waits.
 func (t *Turns) Await(r *Record) {
 	e := t.earliest[r.Group]
-	if e == nil || r.Stage < e.Stage || r.Stage == e.Stage && r.machine() == e.machine() && r.Phase == Waiting {
+	if e == nil || r.Stage < e.Stage || r.Stage == e.Stage && r.key() == e.key() && r.Phase == Waiting {
 		t.earliest[r.Group] = r
 	}
 }
@@ -237,7 +237,7 @@ func (t *Turns) Await(r *Record) {
 // not healthy, and for the soak time after the last return in an earlier stage. It also waits for the soak time after its own request, because a
 // canary may learn of the reboot later.
 func (t *Turns) refusesStage(want *Record) error {
-	if want.Stage == 0 {
+	if want.Stage == 0 || t.holders.isRepair(want) {
 		return nil
 	}
 	if e := t.earliest[want.Group]; e != nil && e.Stage < want.Stage {
@@ -286,10 +286,10 @@ func (t *Turns) refusesSoak(want *Record) error {
 // times tell. Then it has not soaked.
 func (t *Turns) diedSoaking(lost, want *Record) bool {
 	soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second
-	return soak > 0 && lost.PhaseSince.Add(soak).After(want.Since)
+	return soak > 0 && lost.PhaseSince.Add(soak).After(cmp.Or(want.Since, t.now))
 }
 
-// machine identifies the machine of a record in a fleet.
-type machine struct{ group, id string }
+// slotKey names the slot that a record holds or waits for. Clones share it.
+type slotKey struct{ group, id string }
 
-func (r *Record) machine() machine { return machine{r.Group, r.ID} }
+func (r *Record) key() slotKey { return slotKey{r.Group, r.ID} }

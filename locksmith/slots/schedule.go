@@ -63,7 +63,8 @@ func (s *Schedule) Check() error {
 func (s *Schedule) At(now time.Time) window.Verdict {
 	open, err := s.compile()
 	if err != nil {
-		return window.Verdict{Why: "closed: " + err.Error()}
+		why := "closed: " + err.Error()
+		return window.Verdict{Why: why, Cause: why}
 	}
 	return open.At(now, time.Time{})
 }

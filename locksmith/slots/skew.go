@@ -37,6 +37,9 @@ func (w *skewCorrector) correct(g *GroupView, now time.Time) (returned map[int]t
 	}
 	for i := range g.Holders {
 		g.Holders[i].PhaseSince = convert(g.Holders[i].PhaseSince)
+		if undone := &g.Holders[i].Undone; !undone.IsZero() {
+			*undone = convert(*undone)
+		}
 	}
 	w.local, w.lastRead = own, now
 	return returned

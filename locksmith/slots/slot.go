@@ -15,7 +15,9 @@ import (
 // be used concurrently.
 type Slot struct {
 	Record Record // as it was when the slot was granted or found
-	group  *Group
+	// Warning says, for operators, that no canary could try the kernel of Record first. Only a new grant in turn has one.
+	Warning string
+	group   *Group
 }
 
 // Find returns the slot that the machine id holds, or [ErrNotHeld].
@@ -27,7 +29,7 @@ func (g *Group) Find(ctx context.Context, id string) (*Slot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Slot{r, g}, nil
+	return &Slot{Record: r, group: g}, nil
 }
 
 func (g *Group) readHolder(t *operation, id string) (Record, error) {
@@ -51,9 +53,9 @@ func (g *Group) FindAll(ctx context.Context, id string) (found []*Slot, err erro
 	for _, kv := range all.GetKvs() {
 		switch r, damage := DecodeHolder(kv); {
 		case string(kv.Key) == g.holderKey(id):
-			found, err = slices.Insert(found, 0, &Slot{r, g}), damage
+			found, err = slices.Insert(found, 0, &Slot{Record: r, group: g}), damage
 		case damage == nil && r.ID == id:
-			found = append(found, &Slot{r, groupOf(g.client, g.prefix, r.Group)})
+			found = append(found, &Slot{Record: r, group: groupOf(g.client, g.prefix, r.Group)})
 		}
 	}
 	return found, err
@@ -79,6 +81,7 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 
 // Paused is Verify that also returns a [*RefusedError] if the cluster, the group or the group in Home is paused or has the
 // limit 0, if their windows are closed, or if the machine is on hold. It is for the last moment before the machine goes down.
+// Only the terms of its own group stop a repair, and none stop a restart whose slot an earlier one has kept.
 func (s *Slot) Paused(ctx context.Context) error {
 	g := s.group
 	t := g.begin(ctx, "verify "+s.Record.ID)
@@ -86,6 +89,12 @@ func (s *Slot) Paused(ctx context.Context) error {
 		return err
 	}
 	reads := slices.Concat(g.Fleet.gets(), g.gets())
+	if s.Record.isRestart() {
+		if s.Record.Phase != Held || s.Record.Failed != "" {
+			return nil
+		}
+		reads = append(reads, clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
+	}
 	if s.Record.Home != "" {
 		reads = append(reads, groupOf(g.client, g.prefix, s.Record.Home).gets()...)
 	}
@@ -93,7 +102,7 @@ func (s *Slot) Paused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rules := v.Rules(g.group)
+	rules := v.Rules(g.group).applyingTo(newDownCounts(v.Holders()), &s.Record)
 	if refused := rules.Refuses(nil, s.Record); refused != nil {
 		return refused
 	}
@@ -131,7 +140,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 		default:
 			r.PhaseSince = time.Now().UTC()
 			if next == Back { // a new boot: the failure of an earlier one does not count
-				r.Failed = ""
+				r.Failed, r.StayedUp, r.Undone = "", false, time.Time{}
 			}
 			if next == Rebooting || next == Back { // these phases go into the history, under the same names
 				ops = append(ops, t.putRecordEvent(r, Kind(next), "", note, r.PhaseSince))
@@ -204,7 +213,7 @@ func (g *Group) takeBeyondLimits(ctx context.Context, r Record, now time.Time) (
 		return nil, err
 	}
 	held.Fence = cmp.Or(held.Fence, t.wrote)
-	return &Slot{held, g}, nil
+	return &Slot{Record: held, group: g}, nil
 }
 
 // ReleaseLate is Release for a machine that is healthy after its return had failed. The

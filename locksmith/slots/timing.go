@@ -2,26 +2,53 @@ package slots
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/rules"
 )
 
 // timing is [Rules] at one moment. It adds the schedules: that of the group and, for a restart, that of its machine's group.
 type timing struct {
-	rules    *Rules
-	now      time.Time
-	isManual bool             // an operator asks for the slot, so only holds apply
-	closed   map[string]error // by Record.Home, "" for the group itself: the windows are looked at once for a whole queue
+	rules  *Rules
+	now    time.Time
+	way    rules.Way
+	closed map[string]error // by Record.Home, "" for the group itself: the windows are looked at once for a whole queue
 }
 
 func (r *Rules) at(now time.Time) *timing {
-	return &timing{rules: r, now: now, closed: map[string]error{}}
+	return &timing{rules: r, now: now, way: rules.Trigger, closed: map[string]error{}}
+}
+
+// way returns how the machine of a record goes down, as far as the record tells.
+func (r *Record) way(inTurn bool) rules.Way {
+	switch {
+	case r.isRestart():
+		return rules.Restart
+	case inTurn:
+		return rules.Trigger
+	case r.TakenBy == TakenByAgent: // for the agent, which would queue
+		return rules.Reboot
+	case r.TakenBy == TakenByOperator:
+		return rules.Lock
+	}
+	return rules.FleetLock
+}
+
+func (t *timing) obeys(rule rules.Rule) bool { return t.way.Treats(rule) == rules.Obeys }
+
+// applyingTo is [Rules.applyingTo] at this moment.
+func (t *timing) applyingTo(down *downCounts, want *Record) *timing {
+	if own := t.rules.applyingTo(down, want); own != t.rules {
+		return &timing{rules: own, now: t.now, way: t.way, closed: map[string]error{}}
+	}
+	return t
 }
 
 // refuses is [Rules.Refuses] with the schedules. The reasons that last longest come first.
 func (t *timing) refuses(down *downCounts, want *Record) error {
+	t = t.applyingTo(down, want)
 	if err := t.rules.refusesPaused(want); err != nil {
 		return err
 	}
@@ -36,19 +63,22 @@ func (t *timing) refuses(down *downCounts, want *Record) error {
 
 // forbids applies holds, windows and blackouts. Unlike the pause between machines, they also stop a machine that has its slot.
 func (t *timing) forbids(want *Record) error {
-	home := &t.rules.home(want).Schedule
-	for _, s := range []*Schedule{&t.rules.Schedule, home} {
+	for _, s := range []*Schedule{&t.rules.Schedule, &t.rules.home(want).Schedule} {
 		if h := s.HoldOf(want.ID, t.now); h != nil {
 			return &RefusedError{Kind: RefusedOnHold, Why: h.String(), Until: h.Until}
 		}
 	}
-	if t.isManual {
+	return t.refusesWindows(want)
+}
+
+func (t *timing) refusesWindows(want *Record) error {
+	if !t.obeys(rules.GroupWindow) {
 		return nil
 	}
 	if err := t.refusesClosed("", &t.rules.Schedule); err != nil || want.Home == "" {
 		return err
 	}
-	return t.refusesClosed(want.Home, home)
+	return t.refusesClosed(want.Home, &t.rules.home(want).Schedule)
 }
 
 func (t *timing) refusesClosed(home string, s *Schedule) error {
@@ -69,17 +99,19 @@ func (s *Schedule) Refuses(now time.Time) error {
 	if v.Open {
 		return nil
 	}
-	if i := strings.LastIndex(v.Why, ", in "); i >= 0 && !v.Next.IsZero() {
-		v.Why = v.Why[:i]
+	refused := &RefusedError{Kind: RefusedClosed, Until: v.Next, window: v.Cause}
+	if v.Opens != "" {
+		refused.window += "; opens " + v.Opens
 	}
-	return &RefusedError{Kind: RefusedClosed, Why: "the group's window is " + v.Why, Until: v.Next}
+	refused.Why = refused.Reason().String()
+	return refused
 }
 
 // refusesTooSoon applies the pause between machines.
 func (t *timing) refusesTooSoon(want *Record) error {
 	home := t.rules.home(want)
 	pause := time.Duration(max(t.rules.Schedule.PauseBetweenSeconds, home.Schedule.PauseBetweenSeconds)) * time.Second
-	if pause == 0 || t.isManual {
+	if pause == 0 || !t.obeys(rules.GroupWindow) {
 		return nil
 	}
 	var last time.Time

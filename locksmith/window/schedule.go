@@ -44,6 +44,8 @@ type Verdict struct {
 	Until time.Time // if open: the first moment at which it is closed; zero: no end for weeks
 	Next  time.Time // if closed: the first moment at which it is open; zero: none for twenty years
 	Why   string    // for operators, with the time zone
+	Cause string    // if closed: Why without the part about Next, which changes with the time
+	Opens string    // Next for operators, with the time zone; "" if that is zero
 }
 
 const (
@@ -89,8 +91,9 @@ func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 			switch {
 			case !ok:
 			case now.Before(first):
-				why := fmt.Sprintf("closed: %s; opens %s, in %s", reason, formatTime(first, o.zone), formatDuration(first.Sub(now)))
-				return Verdict{Next: first, Why: why}
+				v := Verdict{Next: first, Cause: "closed: " + reason, Opens: formatTime(first, o.zone)}
+				v.Why = fmt.Sprintf("%s; opens %s, in %s", v.Cause, v.Opens, formatDuration(first.Sub(now)))
+				return v
 			case o.end.Before(to):
 				return Verdict{Open: true, Until: end, Why: "open: a reboot may start until " + formatTime(end, o.zone)}
 			default:
@@ -102,7 +105,8 @@ func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 			from = b.end
 		}
 	}
-	return Verdict{Why: "closed: " + reason + "; no window opens for many years"}
+	why := "closed: " + reason + "; no window opens for many years"
+	return Verdict{Why: why, Cause: why}
 }
 
 // jittered returns when this machine's part of an opening begins and ends. ok says that it is not empty and not over.

@@ -1,0 +1,55 @@
+package slots
+
+import (
+	"cmp"
+
+	"github.com/coordd/coordd/locksmith/machine"
+)
+
+// Identity returns the machine of the record. The group of a restart's machine is its Home.
+func (r *Record) Identity() machine.Identity {
+	i := machine.Identity{ID: r.ID, Group: cmp.Or(r.Home, r.Group), Hostname: r.Hostname, BootID: r.BootID}
+	if r.lacksHome() {
+		i.Group = ""
+	}
+	return i
+}
+
+// Identity returns the machine that has reported the status.
+func (s *Status) Identity() machine.Identity {
+	i := machine.Identity{ID: s.ID, Group: s.Group, Hostname: s.Hostname, BootID: s.BootID}
+	if s.PreviousBoot != "" {
+		i.Boots = []string{s.PreviousBoot}
+	}
+	return i
+}
+
+// Identity returns the machine of the entry.
+func (m *Machine) Identity() machine.Identity {
+	return machine.Identity{ID: m.ID, Group: m.Group, Hostname: m.Hostname, BootID: m.BootID}
+}
+
+func (r *Record) isSameMachine(other *Record) bool { return r.Identity().Is(other.Identity()) }
+
+// IsOf reports whether the record is of the machine that has this host name or has had one of
+// these boot ids, and not of a clone with the same machine id. Unlike for [machine.Identity.Is], an empty name is a name.
+func (r *Record) IsOf(hostname string, boots ...string) bool {
+	return machine.Identity{Boots: boots}.HasBooted(r.BootID) || machine.SameHost(r.Hostname, hostname)
+}
+
+// SameHost is [machine.SameHost].
+func SameHost(a, b string) bool { return machine.SameHost(a, b) }
+
+// MayBeSameHost is [SameHost] for records that need not have a host name.
+func MayBeSameHost(a, b string) bool {
+	return machine.Identity{Hostname: a}.Is(machine.Identity{Hostname: b})
+}
+
+// mayShareHost is isSameMachine that trusts a host name more than a group, which a command may have been given wrongly.
+func (r *Record) mayShareHost(other *Record) bool {
+	i := r.Identity()
+	if r.Hostname != "" && other.Hostname != "" {
+		i.Group = ""
+	}
+	return i.Is(other.Identity())
+}
