@@ -46,6 +46,16 @@ const (
 	RolloutRefused   Code = "rollout-refused"   // the agent does not follow it
 )
 
+// What plans and reports conclude about a machine. No agent reports these.
+const (
+	NoAgent  Code = "no-agent"  // its agent does not respond
+	NoWindow Code = "no-window" // no window opens in time
+	StayedUp Code = "stayed-up" // its drain was undone, and it keeps its slot until its checks pass
+	Overdue  Code = "overdue"   // a step or a wait takes too long
+	Skipped  Code = "skipped"   // an operator has taken it out of the rollout
+	Damaged  Code = "damaged"   // the subject is a key that cannot be read
+)
+
 // The steps of a machine that goes down.
 const (
 	NotRequested  Code = "not-requested"  // the request has ended

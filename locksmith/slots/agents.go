@@ -55,6 +55,8 @@ type Status struct {
 	Notifies bool `json:"notifies,omitempty"`
 	// Reasons are the values whose sentences are in Blocked. For agents of earlier releases, [DecodeStatus] fills them in.
 	Reasons reason.List `json:"reasons,omitempty"`
+	// OnlyRollouts says that only rollouts request the reboot of Wanted, so that it ends when they are canceled.
+	OnlyRollouts bool `json:"only_rollouts,omitempty"`
 	// Rollouts is nil if the agent is of a release without rollouts.
 	Rollouts *Consent `json:"rollouts,omitempty"`
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -42,7 +43,8 @@ type Event struct {
 	BootID   string    `json:"boot_id,omitempty"`
 	By       string    `json:"by,omitempty"` // who did it, if not the machine
 	Reason   string    `json:"reason,omitempty"`
-	Fence    int64     `json:"fence,omitempty"` // 0 for a grant: there Revision is the fence
+	Fence    int64     `json:"fence,omitempty"`     // 0 for a grant: there Revision is the fence
+	StayedUp bool      `json:"stayed_up,omitempty"` // as in the record of the slot
 
 	Revision int64 `json:"revision"` // of the transaction; 0 in the stored value
 }
@@ -66,7 +68,9 @@ func (s *Scope) putEvent(e Event) clientv3.Op {
 }
 
 func (s *Scope) putRecordEvent(r Record, kind Kind, by, reason string, now time.Time) clientv3.Op {
-	return s.putEvent(Event{Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence})
+	return s.putEvent(Event{
+		Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence, StayedUp: r.StayedUp,
+	})
 }
 
 func (s *Scope) newest(n int64, opts ...clientv3.OpOption) clientv3.Op {
@@ -94,6 +98,24 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 		events = append(events, e)
 	}
 	return events, nil
+}
+
+// GroupsInHistory returns the groups that have events, whichever scope s is. Between two reboots, a group of FleetLock clients may
+// have no other keys. It makes one request for each group.
+func (s *Scope) GroupsInHistory(ctx context.Context) ([]string, error) {
+	t, all := s.begin(ctx, "list the histories"), s.prefix+histories
+	var groups []string
+	for from := all; ; {
+		found, err := t.list(clientv3.OpGet(from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(all)), clientv3.WithKeysOnly(), clientv3.WithLimit(1)))
+		if err != nil || len(found.Kvs) == 0 {
+			return groups, err
+		}
+		escaped, _, _ := strings.Cut(string(found.Kvs[0].Key[len(all):]), "/")
+		if group, err := url.QueryUnescape(escaped); err == nil && checkName("group", group) == nil {
+			groups = append(groups, group)
+		}
+		from = clientv3.GetPrefixRangeEnd(all + escaped + "/")
+	}
 }
 
 // trim deletes the oldest events above keptEvents. After an error, the next call does it.
