@@ -1,15 +1,16 @@
 package rollout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -24,12 +25,12 @@ func (r *Rollout) Binds(now time.Time) (reason.Reason, bool) {
 // bindsIfPending is Binds for a record whose pending machines have not been counted.
 func (r *Rollout) bindsIfPending(now time.Time) (reason.Reason, bool) {
 	switch hasEnded := r.Ended(now) != ""; {
-	case r.Unit != "", r.Canceled != nil:
+	case r.Unit != "", r.Canceled != nil, hasEnded && !r.PauseLasts:
 	case r.Paused != nil && hasEnded:
 		return reason.Reason{Code: reason.RolloutExpired, Subject: r.ID}, true
 	case r.Paused != nil:
 		return reason.Reason{Code: reason.RolloutPaused, Subject: r.ID}, true
-	case now.Before(r.NotBefore) && !hasEnded:
+	case now.Before(r.NotBefore):
 		return reason.Reason{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore}, true
 	}
 	return reason.Reason{}, false
@@ -46,8 +47,8 @@ func (r *Rollout) IsInEffect(now time.Time) bool { return r.IsActive(now) || r.A
 
 // Binding returns a reason for each rollout that binds a machine, the longest wait first. It is linearizable. A user who may not
 // read rollouts gets none: agents of earlier releases did not need that permission.
-func (s *Store) Binding(ctx context.Context, machine slots.Record, now time.Time) (reason.List, error) {
-	l, err := s.list(ctx, s.records(machine.Group))
+func (s *Store) Binding(ctx context.Context, self slots.Record, now time.Time) (reason.List, error) {
+	l, err := s.list(ctx, s.records(self.Group))
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, nil
 	}
@@ -60,13 +61,11 @@ func (s *Store) Binding(ctx context.Context, machine slots.Record, now time.Time
 		if !binds {
 			continue
 		}
-		resp, err := s.read(ctx,
-			clientv3.OpGet(s.pending(r.ID), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)),
-			clientv3.OpGet(s.targets(r.ID)+(&Target{ID: machine.ID}).path(), clientv3.WithPrefix()))
+		isBound, err := s.includes(ctx, r, self.Identity())
 		if err != nil {
 			return nil, err
 		}
-		if first(resp, 0) != nil && includes(found(resp, 1), &machine) {
+		if isBound {
 			all = append(all, why)
 		}
 	}
@@ -74,12 +73,33 @@ func (s *Store) Binding(ctx context.Context, machine slots.Record, now time.Time
 	return all, nil
 }
 
-// includes reports whether one of the targets with a machine's id is that machine, and takes part. A damaged one may be.
-func includes(targets []*mvccpb.KeyValue, machine *slots.Record) bool {
-	return slices.ContainsFunc(targets, func(kv *mvccpb.KeyValue) bool {
-		var t Target
-		return decode(kv, &t) != nil || t.LeftOut == "" && t.Skipped == nil && slots.MayBeSameHost(t.Hostname, machine.Hostname)
-	})
+// includes reports whether a rollout has pending machines, and self takes part in it. By its boot id, self is found under a former name.
+func (s *Store) includes(ctx context.Context, r *Rollout, self machine.Identity) (bool, error) {
+	withID := (&Target{ID: self.ID}).path()
+	resp, err := s.read(ctx,
+		clientv3.OpGet(s.pending(r.ID), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)),
+		clientv3.OpGet(s.targets(r.ID)+withID, clientv3.WithPrefix()),
+		clientv3.OpGet(s.progress(r.ID)+withID, clientv3.WithPrefix()))
+	if err != nil || first(resp, 0) == nil {
+		return false, err
+	}
+	v := &View{Rollout: *r}
+	isDamaged := s.addTargets(v, found(resp, 1), found(resp, 2)) != nil // it may be this machine
+	return isDamaged || v.Participants().Get(self) != nil, nil
+}
+
+// Participants returns the machines that the rollout binds if it binds any: all that were not skipped.
+func (v *View) Participants() machine.Index[*Machine] {
+	all := machine.Index[*Machine]{}
+	for i := range v.Targets {
+		m := &v.Targets[i]
+		id := m.Identity()
+		id.BootID = cmp.Or(m.Progress.BootID, m.BootID)
+		if m.Skipped == nil {
+			all.Set(id, m)
+		}
+	}
+	return all
 }
 
 // longestFirst orders reasons by their end. Those without one come first.

@@ -64,7 +64,7 @@ func (s *Store) Pause(ctx context.Context, id string, d Decision) (*Rollout, err
 	}
 	return s.change(coordv1.WithReserve(ctx), id, func(r *Rollout) error {
 		err := r.checkActive(d.At)
-		r.Paused = &d
+		r.Paused, r.PauseLasts = &d, r.Unit == ""
 		return err
 	})
 }
@@ -73,7 +73,7 @@ func (s *Store) Pause(ctx context.Context, id string, d Decision) (*Rollout, err
 func (s *Store) Resume(ctx context.Context, id string, now time.Time) (*Rollout, error) {
 	return s.change(ctx, id, func(r *Rollout) error {
 		err := r.checkNotEnded(now)
-		r.Paused = nil
+		r.Paused, r.PauseLasts = nil, false
 		return err
 	})
 }
@@ -113,7 +113,10 @@ func (s *Store) Skip(ctx context.Context, v *View, machines []Machine, d Decisio
 		}
 		m.Skipped = &d
 	}
-	return s.putMachines(coordv1.WithReserve(ctx), v, machines, d.At)
+	if err := v.checkNotEnded(d.At); err != nil && !v.AwaitsCancel(d.At) { // a skip frees a machine from its pause
+		return err
+	}
+	return s.putMachines(coordv1.WithReserve(ctx), v, machines)
 }
 
 // Retry lets machines of v.Targets that have failed act once more, and takes back those that were skipped. It returns
@@ -130,7 +133,10 @@ func (s *Store) Retry(ctx context.Context, v *View, machines []Machine, now time
 			return errorf(ErrConflict, "%s has neither failed nor been skipped: its state is %s", m.Name(), m.Progress.State)
 		}
 	}
-	return s.putMachines(ctx, v, machines, now)
+	if err := v.checkNotEnded(now); err != nil {
+		return err
+	}
+	return s.putMachines(ctx, v, machines)
 }
 
 // distinct returns a copy that has each machine once.
@@ -145,10 +151,7 @@ func distinct(machines []Machine) []Machine {
 
 // putMachines writes changed targets, unless they have changed since v was read. For a retry, that includes their progress. It
 // writes in batches: after an error, the first ones may be stored.
-func (s *Store) putMachines(ctx context.Context, v *View, machines []Machine, now time.Time) error {
-	if err := v.checkNotEnded(now); err != nil {
-		return err
-	}
+func (s *Store) putMachines(ctx context.Context, v *View, machines []Machine) error {
 	for batch := range slices.Chunk(machines, maxOps/2) {
 		conditions := []clientv3.Cmp{exists(s.recordKey(&v.Rollout))}
 		ops := []clientv3.Op{clientv3.OpPut(s.recordKey(&v.Rollout), "", clientv3.WithIgnoreValue())} // wakes the agents

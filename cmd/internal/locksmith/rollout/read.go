@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
@@ -157,22 +159,30 @@ func (s *Store) Read(ctx context.Context, r *Rollout, fleet *slots.Snapshot) (*V
 		return nil, errorf(ErrNotFound, "rollout %s has been deleted", r.ID)
 	}
 	v := &View{Rollout: *current}
-	reports := map[string]*mvccpb.KeyValue{}
-	for _, kv := range found(resp, 3) {
-		reports[strings.TrimPrefix(string(kv.Key), s.progress(r.ID))] = kv
-	}
-	for _, kv := range found(resp, 2) {
-		t := Target{modified: kv.ModRevision}
-		if err := decode(kv, &t); err != nil {
-			return nil, err
-		}
-		v.add(t, reports[t.path()])
+	if err := s.addTargets(v, found(resp, 2), found(resp, 3)); err != nil {
+		return nil, err
 	}
 	if len(v.Targets) != v.Machines {
 		return nil, &slots.DamagedError{Key: s.targets(r.ID), Why: fmt.Sprintf("%d of %d machines are left", len(v.Targets), v.Machines)}
 	}
 	v.sort()
 	return v, s.addRefusals(ctx, v, fleet)
+}
+
+// addTargets adds stored targets with their progress.
+func (s *Store) addTargets(v *View, targets, progress []*mvccpb.KeyValue) error {
+	reports := map[string]*mvccpb.KeyValue{}
+	for _, kv := range progress {
+		reports[strings.TrimPrefix(string(kv.Key), s.progress(v.ID))] = kv
+	}
+	for _, kv := range targets {
+		t := Target{modified: kv.ModRevision}
+		if err := decode(kv, &t); err != nil {
+			return err
+		}
+		v.add(t, reports[t.path()])
+	}
+	return nil
 }
 
 // add adds a target. report is its progress, or nil.
@@ -208,16 +218,15 @@ func (s *Store) addRefusals(ctx context.Context, v *View, fleet *slots.Snapshot)
 	if err != nil {
 		return err
 	}
-	refusals := map[string]string{}
+	refusals := machine.Index[string]{}
 	for _, a := range fleet.Groups[v.Group].Agents {
-		if why := v.Refusal(a.Rollouts, hasUsers); why != "" {
-			refusals[(&Target{ID: a.ID, Hostname: a.Hostname}).path()] = why
-		}
+		refusals.Set(a.Identity(), v.Refusal(a.Rollouts, hasUsers))
 	}
 	for i := range v.Targets {
 		m := &v.Targets[i]
-		if why := refusals[m.path()]; why != "" && m.Progress.State == Waiting {
+		if why := refusals.Get(m.Identity()); why != "" && m.Progress.State == Waiting {
 			m.Progress.State, m.Progress.Why = Refused, why
+			m.Progress.Reason = reason.Reason{Code: reason.RolloutRefused, Subject: v.ID, Detail: why}
 		}
 	}
 	return nil

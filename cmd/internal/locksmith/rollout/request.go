@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -113,25 +114,26 @@ func listed(fleet *slots.Snapshot, group string) (all []Target) {
 	if g == nil {
 		return nil
 	}
-	seen := map[string]bool{}
+	seen := machine.Index[bool]{}
 	add := func(t Target) {
-		if !seen[t.path()] {
-			seen[t.path()], t.Attempt = true, 1
+		if !seen.Get(t.Identity()) {
+			seen.Set(t.Identity(), true)
+			t.Attempt = 1
 			all = append(all, t)
 		}
 	}
 	for _, a := range g.Agents {
 		add(Target{ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Kernel: a.Kernel, BootID: a.BootID})
 	}
-	counts := map[string]bool{} // other entries are of machines that have another name or group now
+	counts := machine.Index[bool]{} // other entries are of machines that have another name or group now
 	for _, a := range fleet.Absent(group) {
-		counts[(&Target{ID: a.ID, Hostname: a.Hostname}).path()] = true
+		counts.Set(a.Identity(), true)
 	}
 	for _, r := range slices.Concat(fleet.Holders(), g.Queue) {
-		counts[(&Target{ID: r.ID, Hostname: r.Hostname}).path()] = true
+		counts.Set(r.Identity(), true)
 	}
 	for _, m := range g.Machines {
-		if t := (Target{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Kernel: m.Kernel}); counts[t.path()] {
+		if t := (Target{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Kernel: m.Kernel}); counts.Get(t.Identity()) {
 			add(t)
 		}
 	}

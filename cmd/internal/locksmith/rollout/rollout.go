@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -32,6 +33,8 @@ type Rollout struct {
 
 	Paused   *Decision `json:"paused,omitempty"`
 	Canceled *Decision `json:"canceled,omitempty"`
+	// PauseLasts says that Paused outlasts the end of the rollout. Earlier releases promised the opposite, so their pauses lack it.
+	PauseLasts bool `json:"pause_lasts,omitempty"`
 
 	// The other fields are not stored. They are set by each read.
 
@@ -117,6 +120,9 @@ type Target struct {
 
 // Name returns the host name or, without one, the machine id.
 func (t *Target) Name() string { return cmp.Or(t.Hostname, t.ID) }
+
+// Identity returns the machine under the name with which it was listed.
+func (t *Target) Identity() machine.Identity { return machine.Identity{ID: t.ID, Hostname: t.Hostname} }
 
 // path returns the end of the machine's keys.
 func (t *Target) path() string {

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -270,7 +271,7 @@ func (s *site) users(endpoint string) {
 	if has, err := s.HasUsers(ctx); has || err != nil {
 		s.Fatalf("HasUsers = %t, %v without users", has, err)
 	}
-	v := s.start(Request{})
+	v := s.pause(s.start(Request{}))
 	do := func(_ any, err error) { s.Helper(); testenv.Must(s.T, err) }
 	grant := func(prefix string, kind clientv3.PermissionType) {
 		do(root.RoleGrantPermission(ctx, "agent", prefix, clientv3.GetPrefixRangeEnd(prefix), kind))
@@ -286,7 +287,9 @@ func (s *site) users(endpoint string) {
 	root, s.Store = connect(s.T, endpoint, "root"), NewStore(connect(s.T, endpoint, "agent"), "ls")
 	_, err := s.List(ctx, "web")
 	s.fails(err, rpctypes.ErrPermissionDenied, "must be able to read "+recipes.EpochKey)
+	s.bound(v.Targets[0].Target, noon)
 	grant(recipes.EpochKey, clientv3.PermissionType(clientv3.PermRead))
+	s.bound(v.Targets[0].Target, noon, reason.RolloutPaused)
 	if has, err := s.HasUsers(ctx); !has || err != nil {
 		s.Errorf("HasUsers = %t, %v with users", has, err)
 	}
