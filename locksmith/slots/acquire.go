@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -44,7 +45,7 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 		}
 		if held != nil {
 			held.Fence = cmp.Or(held.Fence, t.wrote)
-			return &Slot{Record: *held, group: g}, nil
+			return &Slot{Record: *held, Warning: d.warning, group: g}, nil
 		}
 	}
 }
@@ -80,7 +81,10 @@ func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.
 	if refused == nil {
 		t.requireCurrent(v)
 		t.requireOwnSlots(v, &d.want)
-		return &d.want, append(g.grants(d.want), ops...), nil
+		if d.inTurn {
+			d.warning = d.canaries.warning(&d.want)
+		}
+		return &d.want, slices.Concat(g.grants(d.want), ops, d.putCanaryHint()), nil
 	}
 	ops, err = g.releaseDead(t, v, d.now)
 	if err == nil && (ops == nil || g.dryRun) {

@@ -141,7 +141,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 	}
 	lasting = append(lasting, soak...)
 	if status = g.putStatus(&k, lease, &s); len(status)+len(lasting) > 0 { // with the entry: the key says that there is one
-		lasting = append(lasting, clientv3.OpPut(g.presenceKey(&s), "", clientv3.WithLease(lease)))
+		lasting = append(lasting, clientv3.OpPut(g.presenceKey(&s), s.sample(), clientv3.WithLease(lease)))
 	}
 	return status, lasting, nil
 }

@@ -1,10 +1,13 @@
 package slots
 
 import (
+	"errors"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -19,6 +22,10 @@ type decision struct {
 	inTurn   bool
 	position int64     // in the queue; 0: the machine is not there
 	list     *Snapshot // the list of machines and the statuses; nil until they are needed. They are read once for all attempts
+
+	returnedAtHome map[int]time.Time // of a restart: the returns in its machine's group, by this machine's clock
+	canaries       canaries          // as the last judgement has seen them
+	warning        string            // of the grant
 }
 
 // hints name the few keys that are likely to refuse a machine again. They only save reads: the keys themselves decide.
@@ -53,13 +60,13 @@ func (d *decision) refuses(t *operation, v *Snapshot) (refused, err error) {
 	if refused := d.refusesAlone(v, v.Holders(), returned); refused != nil {
 		return refused, nil
 	}
+	if d.want.followsCanaries() {
+		d.returnedAtHome = d.group.homeSkew.correct(v.group(d.want.Home), d.now)
+	}
 	for limit := int64(firstAhead); d.inTurn; {
 		isCut := v.more
-		if err := d.addHints(t, v); err != nil {
-			return nil, err
-		}
-		if refused := d.judge(v, returned); refused != nil {
-			return refused, nil
+		if refused, err := d.refusesEarly(t, v, returned); refused != nil || err != nil {
+			return refused, err
 		}
 		if !isCut {
 			break
@@ -70,6 +77,22 @@ func (d *decision) refuses(t *operation, v *Snapshot) (refused, err error) {
 		}
 	}
 	if err := d.addList(t, v); err != nil {
+		return nil, err
+	}
+	return d.judge(v, returned), nil
+}
+
+// refusesEarly judges by the part of the queue that v has, and by the hints.
+func (d *decision) refusesEarly(t *operation, v *Snapshot, returned map[int]time.Time) (refused, err error) {
+	if err := d.addHints(t, v); err != nil {
+		return nil, err
+	}
+	refused = d.judge(v, returned)
+	mayBePassed := func(r Record) bool { return r.followsCanaries() || r.needsOtherCanary(&d.want) }
+	if e, ok := errors.AsType[*RefusedError](refused); !ok || e.Kind != RefusedQueue || !slices.ContainsFunc(v.group(d.want.Group).Queue, mayBePassed) {
+		return refused, nil
+	}
+	if err := d.addList(t, v); err != nil { // only the list shows whether canaries hold back those ahead
 		return nil, err
 	}
 	return d.judge(v, returned), nil
@@ -108,15 +131,14 @@ func (d *decision) judge(v *Snapshot, returned map[int]time.Time) error {
 	}
 	rules := v.Rules(d.want.Group)
 	rules.Standing.Returned = returned
-	turns := v.turns(rules, d.want.Group, d.now)
-	var awaited *string
-	if e := turns.earliest[d.want.Group]; e != nil && e.Stage < d.want.Stage {
-		awaited = &e.ID
+	if d.want.followsCanaries() {
+		v.group(d.want.Home).Standing.Returned = maps.Clone(d.returnedAtHome) // later reads decode into it
 	}
-	for stage, r := range turns.lost {
-		if awaited == nil && stage < d.want.Stage && turns.diedSoaking(r, &d.want) {
-			awaited = &r.ID
-		}
+	turns := v.turns(rules, d.want.Group, d.now)
+	d.canaries = turns.canaries
+	var awaited *string
+	if r := turns.awaitedBy(&d.want); r != nil {
+		awaited = &r.ID
 	}
 	d.group.hints.awaited.Store(awaited)
 	return turns.turnOf(v.group(d.want.Group).Queue, &d.want)
@@ -125,6 +147,7 @@ func (d *decision) judge(v *Snapshot, returned map[int]time.Time) error {
 // addHints adds to v what a few keys tell about the list and the rest of the queue.
 func (d *decision) addHints(t *operation, v *Snapshot) error {
 	v.replaceList(newSnapshot(0))
+	v.hasOnlyHints = true
 	reads := d.hintReads(v)
 	if len(reads) == 0 {
 		return nil
@@ -177,7 +200,7 @@ func (d *decision) addList(t *operation, v *Snapshot) (err error) {
 		return nil
 	}
 	if d.list == nil && !needsAll { // not for later attempts: more groups may matter then
-		part, err := d.readExceptions(t, v, v.countsOtherGroups(asking))
+		part, err := d.readExceptions(t, v, asking)
 		if part != nil {
 			v.replaceList(part)
 		}
@@ -195,17 +218,32 @@ func (d *decision) addList(t *operation, v *Snapshot) (err error) {
 }
 
 // readExceptions returns the part of the list that matters, or nil if counts do not prove that it is all. See presence.go.
-func (d *decision) readExceptions(t *operation, v *Snapshot, withOthers bool) (*Snapshot, error) {
-	list := newSnapshot(0)
-	v.group(d.want.Group)
+func (d *decision) readExceptions(t *operation, v *Snapshot, asking []Record) (*Snapshot, error) {
+	list, withOthers, homes := newSnapshot(0), v.countsOtherGroups(asking), map[string]bool{}
+	for _, r := range asking {
+		if d.inTurn && d.want.Stage > 0 && r.followsCanaries() {
+			homes[r.Home] = true
+			v.group(r.Home)
+		}
+	}
+	needsKernels := d.inTurn && d.want.Stage > 0 && slices.ContainsFunc(asking, func(r Record) bool { return r.needsCanary() })
 	for name, view := range v.Groups {
-		stage := 0
-		if name == d.want.Group {
+		g, isOwn, stage := groupOf(t.client, t.prefix, name), name == d.want.Group, 0
+		if isOwn {
 			stage = d.want.Stage
-		} else if !withOthers || !view.Policy.CountMissing {
+		} else if !homes[name] && (!withOthers || !view.Policy.CountMissing) {
 			continue
 		}
-		if isAll, err := groupOf(t.client, t.prefix, name).readExceptions(t, list, view.Holders, stage); !isAll {
+		isAll, err := g.readExceptions(t, list, view.Holders, stage)
+		if isAll && homes[name] {
+			isAll, err = g.readUnhealthy(t, list, d.want.Stage)
+		} else if isAll && isOwn && needsKernels {
+			isAll, err = g.readKernels(t, list, stage, asking)
+		}
+		if errors.Is(err, rpctypes.ErrCompacted) {
+			return nil, nil
+		}
+		if !isAll {
 			return nil, err
 		}
 	}
@@ -224,6 +262,7 @@ func (s *Snapshot) countsOtherGroups(asking []Record) bool {
 
 // replaceList gives s the list of machines and the statuses of another snapshot.
 func (s *Snapshot) replaceList(from *Snapshot) {
+	s.hasOnlyHints = false
 	for _, g := range s.Groups {
 		g.Machines, g.Agents, g.marks = nil, nil, nil
 	}

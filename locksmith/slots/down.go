@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -41,22 +40,11 @@ func (s *Snapshot) Turns(group string, now time.Time) *Turns {
 func (s *Snapshot) turns(rules *Rules, group string, now time.Time) *Turns {
 	c := s.census()
 	t := rules.Turns(c.down(), now)
-	g := s.group(group)
-	for _, a := range g.Agents {
-		if a.isAwaited() {
-			r := a.Record()
-			r.Note = strings.Join(a.Blocked, "; ")
-			t.Await(&r)
-		}
+	for _, name := range c.names { // a restart waits for the canaries of another group
+		t.awaitListed(c, name)
 	}
-	for _, m := range c.unheard(group) {
-		r := m.record()
-		r.Phase, r.PhaseSince = Silent, m.Rebooted
-		if m.Wanted != "" || m.Failed || m.Unhealthy {
-			t.Await(&r)
-		} else if last := t.lost[m.Stage]; last == nil || m.Rebooted.After(last.PhaseSince) {
-			t.lost[m.Stage] = &r
-		}
+	if !s.hasOnlyHints {
+		t.canaries = c.canaries(group)
 	}
 	return t
 }

@@ -29,6 +29,8 @@ type Snapshot struct {
 
 	modified int64 // revision of the last change to a policy, a standing or the history; 1 if there was none
 	more     bool  // a limited read has left out keys
+
+	hasOnlyHints bool // of the list, so it cannot show that no canary runs a kernel
 }
 
 // GroupView is a group in a [Snapshot].

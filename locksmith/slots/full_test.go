@@ -69,6 +69,13 @@ func TestWithoutSpace(t *testing.T) {
 			if err := held["stays"].SetPhase(ctx, Rebooting, "boot-1", "again"); !coordv1.LacksSpace(err) {
 				t.Errorf("a reboot: %v, want a refusal for space", err)
 			}
+			if err := held["stays"].Undo(ctx, "a hook has failed"); err != nil {
+				t.Error(err)
+			}
+			// A limit lets Redo through, because the record shrinks.
+			if err := errors.Join(held["stays"].Redo(ctx), held["stays"].SetPhase(ctx, Draining, "boot-1", "again")); !coordv1.LacksSpace(err) {
+				t.Errorf("another drain: %v, want a refusal for space", err)
+			}
 			for what, loosen := range map[string]func(*Policy){
 				"more slots":   func(p *Policy) { *p.Max++ },
 				"no breaker":   func(p *Policy) { p.Breaker = new(0) },

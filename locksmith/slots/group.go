@@ -159,6 +159,8 @@ type Group struct {
 	Fleet *Scope // all groups with the same prefix
 	skew  skewCorrector
 	hints hints
+
+	homeSkew skewCorrector // for the group of a restart's machine
 }
 
 // NewGroup returns a group in the store behind c. The prefix separates users of the same

@@ -1,7 +1,6 @@
 package slots
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -9,17 +8,21 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // Of the list of machines, a grant depends only on those without a status, and on those that later stages wait for. To find them
-// without reading thousands of others, each status of a listed machine has an empty presence key with the same lease. So counts
+// without reading thousands of others, each status of a listed machine has a presence key with the same lease. So counts
 // of keys can prove that a few machines are all that matter. If they do not, the grant reads the whole list.
 
 const (
 	presences = "/present/"
-	settled   = "settled" // in a presence key instead of the stage: no later stage waits for the machine. It sorts after all stages
+
+	// A presence key begins with the stage if later stages wait for the machine, and else with one of these, which sort after all stages.
+	running = "running/" // followed by stage, distribution and kernel
+	settled = "settled/" // an agent without a sample: see sample.go
+
+	unhealthy = "!unhealthy/" // after the stage, if restarts wait too. No escaped id has this form
 
 	maxExceptions = 1000 // missing machines of a group that are read one by one
 	readsAtOnce   = 120  // below etcd's limit for a transaction
@@ -34,10 +37,19 @@ func (g *Group) presenceOfStage(stage int) string {
 	return fmt.Sprintf("%s%02d/", g.keysOf(presences), stage)
 }
 
+func (g *Group) runningInStage(stage int) string {
+	return fmt.Sprintf("%s%s%02d/", g.keysOf(presences), running, stage)
+}
+
 func (g *Group) presenceKey(s *Status) string {
-	prefix := g.keysOf(presences) + settled + "/"
-	if s.isAwaited() {
-		prefix = g.presenceOfStage(min(max(0, s.Stage), MaxStage))
+	prefix := g.keysOf(presences) + settled
+	switch stage := min(max(0, s.Stage), MaxStage); {
+	case s.holdsRestarts():
+		prefix = g.presenceOfStage(stage) + unhealthy
+	case s.isAwaited():
+		prefix = g.presenceOfStage(stage)
+	case s.hasSample():
+		prefix = g.runningInStage(stage) + url.QueryEscape(s.Distribution) + "/" + url.QueryEscape(s.Kernel) + "/"
 	}
 	return prefix + url.QueryEscape(s.ID) + "/" + url.QueryEscape(strings.ToLower(s.Hostname))
 }
@@ -54,7 +66,7 @@ func (g *Group) deletePresence(s *Status, replaced *mvccpb.KeyValue) []clientv3.
 }
 
 // readExceptions adds to list the entries, statuses and marks of the group's holders and missing machines. isAll reports that
-// all its other machines are listed and alive, and that no machine before this stage is awaited.
+// all its other machines are listed and alive, and that no machine before this stage is awaited. It sets the revision of list.
 func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, stage int) (isAll bool, err error) {
 	count := func(part string) clientv3.Op {
 		return clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly())
@@ -65,6 +77,7 @@ func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, s
 	if err != nil {
 		return false, err
 	}
+	list.Revision = revision
 	listed, alive, present, awaited, marks := found[0].Count, found[1].Count, found[2].Count, found[3].Count, found[4]
 	if present != alive || awaited > 0 || marks.More { // agents of earlier releases have no presence key
 		return false, nil
@@ -79,9 +92,7 @@ func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, s
 		for _, key := range keys {
 			reads = append(reads, clientv3.OpGet(key, clientv3.WithRev(revision)))
 		}
-		if err := t.readInto(list, reads...); errors.Is(err, rpctypes.ErrCompacted) {
-			return false, nil
-		} else if err != nil {
+		if err := t.readInto(list, reads...); err != nil {
 			return false, err
 		}
 	}

@@ -2,7 +2,6 @@ package slots
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
@@ -169,22 +168,26 @@ func (c nameList) String() string { return line.Few(c, ", ", maxNamesShown) }
 // Turns applies [Rules.Turn] to the machines of a group's queue, in queue order. The time
 // for each machine does not depend on the length of the queue.
 type Turns struct {
-	rules    *Rules
-	now      time.Time
-	holders  *downCounts
-	then     *downCounts        // the holders, and the machines ahead that could get a slot now
-	first    nameList           // the machines ahead that could get a slot now
-	earliest map[string]*Record // by group: a machine of the earliest stage among those that are down, ahead or awaited
-	lost     map[int]*Record    // by stage: of the group's machines that do not respond, the one that has rebooted last, at PhaseSince
-	known    map[slotKey]bool   // the holders and the machines ahead
-	timing   *timing
+	rules   *Rules
+	now     time.Time
+	holders *downCounts
+	then    *downCounts      // the holders, and the machines ahead that could get a slot now
+	first   nameList         // the machines ahead that could get a slot now
+	known   map[slotKey]bool // the holders and the machines ahead
+	timing  *timing
+
+	earliest  map[stageScope]*Record // a machine of the earliest stage among those that are down, ahead or awaited
+	unhealthy map[string]*Record     // by group: a machine of the earliest stage among those that are not healthy
+	lost      map[groupStage]*Record // of the machines that do not respond, the one that has rebooted last, at PhaseSince
+	canaries  canaries               // of the queue's group
 }
 
 // Turns starts at the front of a queue, with the machines of all groups that are down.
 func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 	t := &Turns{
 		rules: r, now: now, holders: newDownCounts(holders), then: newDownCounts(holders),
-		earliest: map[string]*Record{}, lost: map[int]*Record{}, known: map[slotKey]bool{}, timing: r.at(now),
+		earliest: map[stageScope]*Record{}, unhealthy: map[string]*Record{}, lost: map[groupStage]*Record{},
+		known: map[slotKey]bool{}, timing: r.at(now),
 	}
 	for i := range holders {
 		t.pass(&holders[i])
@@ -222,71 +225,10 @@ func (t *Turns) pass(r *Record) {
 	if !r.IsAbsent() {
 		t.known[r.key()] = true
 	}
+	if r.Failed != "" {
+		t.awaitHealth(r)
+	}
 	t.Await(r)
-}
-
-// Await makes later stages wait for a machine that wants a reboot, whether it is in the queue or not. Its note says why it waits.
-func (t *Turns) Await(r *Record) {
-	e := t.earliest[r.Group]
-	if e == nil || r.Stage < e.Stage || r.Stage == e.Stage && r.key() == e.key() && r.Phase == Waiting {
-		t.earliest[r.Group] = r
-	}
-}
-
-// refusesStage lets the canaries go first. A machine waits while a machine of an earlier stage wants a reboot, is down or is
-// not healthy, and for the soak time after the last return in an earlier stage. It also waits for the soak time after its own request, because a
-// canary may learn of the reboot later.
-func (t *Turns) refusesStage(want *Record) error {
-	if want.Stage == 0 || t.holders.isRepair(want) {
-		return nil
-	}
-	if e := t.earliest[want.Group]; e != nil && e.Stage < want.Stage {
-		why := ""
-		if e.IsAbsent() {
-			why = ", and does not respond: repair it, or forget it"
-		} else if e.Phase == "" && e.Note != "" {
-			why = ", and is not done: " + e.Note
-		}
-		return refuse(RefusedStage, "%s of stage %d comes before stage %d%s", e.Name(), e.Stage, want.Stage, why)
-	}
-	return t.refusesSoak(want)
-}
-
-// refusesSoak applies the soak time.
-func (t *Turns) refusesSoak(want *Record) error {
-	soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second
-	if soak == 0 {
-		return nil
-	}
-	for stage := range want.Stage {
-		if r := t.lost[stage]; r != nil && t.diedSoaking(r, want) {
-			return refuse(RefusedStage, "%s of stage %d has stopped responding after its reboot: repair it, or forget it", r.Name(), stage)
-		}
-	}
-	if wait := min(soak, statusTTL); t.now.Sub(want.Reconnected).Abs() < wait {
-		return refuse(RefusedStage, "stage %d waits %v after an outage, until earlier stages have reported", want.Stage, wait)
-	}
-	begin, why := want.Since, "after this machine's request"
-	for stage, at := range t.rules.Standing.Returned {
-		if stage < want.Stage && at.After(begin) {
-			begin, why = at, fmt.Sprintf("after the last return in stage %d", stage)
-		}
-	}
-	if begin.After(t.now) { // a clock was ahead
-		begin = t.now
-	}
-	if t.now.Before(begin.Add(soak)) {
-		return refuse(RefusedStage, "stage %d waits %v %s, until %s",
-			want.Stage, soak, why, begin.Add(soak).UTC().Format(time.RFC3339))
-	}
-	return nil
-}
-
-// diedSoaking reports whether a machine that does not respond has rebooted for the update that want waits for, as far as the
-// times tell. Then it has not soaked.
-func (t *Turns) diedSoaking(lost, want *Record) bool {
-	soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second
-	return soak > 0 && lost.PhaseSince.Add(soak).After(cmp.Or(want.Since, t.now))
 }
 
 // slotKey names the slot that a record holds or waits for. Clones share it.

@@ -147,7 +147,7 @@ func parseWindow(text string) (w window.Window, err error) {
 	if err := input.CheckZone(w.Zone); err != nil {
 		return w, err
 	}
-	return w, checkAlone(window.Config{Windows: []window.Window{w}})
+	return w, w.Check()
 }
 
 func parseBlackout(text string) (b window.Blackout, err error) {
@@ -162,7 +162,7 @@ func parseBlackout(text string) (b window.Blackout, err error) {
 	if err := input.CheckZone(b.Zone); err != nil {
 		return b, err
 	}
-	return b, checkAlone(window.Config{Blackouts: []window.Blackout{b}})
+	return b, b.Check()
 }
 
 func match(pattern *regexp.Regexp, text, form string) ([]string, error) {
@@ -177,17 +177,6 @@ func match(pattern *regexp.Regexp, text, form string) ([]string, error) {
 		return nil, errors.New("the time zone is missing: write " + form)
 	}
 	return nil, errors.New("write " + form)
-}
-
-// checkAlone returns the first mistake of one window or blackout, without its position in a list of settings.
-func checkAlone(c window.Config) error {
-	_, err := window.New(c, "", time.UTC)
-	if err == nil {
-		return nil
-	}
-	first, _, _ := strings.Cut(err.Error(), "\n")
-	_, mistake, _ := strings.Cut(first, "[0].")
-	return errors.New(mistake)
 }
 
 // keeps reports whether s evidently forbids all that was does.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/reason"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -102,6 +103,9 @@ func putOnHold(t *testing.T, g *Group, id string, now time.Time) {
 func refusalOf(t *testing.T, err error) Refusal {
 	t.Helper()
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		if r := refused.Reason(); r.String() != refused.Why || r.Code == reason.Other || !r.Until.Equal(refused.Until) {
+			t.Errorf("the reason of %#v is %#v", refused, r)
+		}
 		return refused.Kind
 	}
 	if err != nil {

@@ -24,10 +24,12 @@ type Waiter struct {
 	InDoubt  bool             // an attempt got no answer: the machine may have a slot
 	Session  *recipes.Session // nil: there is none yet, or it has ended
 	reported *Status          // what the store has under that lease
+	running  string           // the kernel in its last status
 
 	wasCutOff   bool      // it has lost a session since it last asked for a slot
 	reconnected time.Time // when it first asked after that
 
+	queued   Record // what it has last written to the queue
 	position position
 	wakeup   *wakeup // nil: it does not watch
 }
@@ -58,6 +60,7 @@ func (w *Waiter) Detach() {
 
 // Report is [Group.Report].
 func (w *Waiter) Report(ctx context.Context, s Status) error {
+	w.running = s.Kernel
 	err := w.withLease(ctx, func(lease clientv3.LeaseID) error { return w.Group.Report(ctx, lease, s) })
 	if err == nil {
 		w.reported = &s
@@ -73,6 +76,9 @@ func (w *Waiter) HasReported(s Status) bool {
 // Acquire is [Group.AcquireInTurn] that first adds the machine to the queue if needed. While
 // there is a foreign slot, the machine gets no other, and is not in the queue.
 func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot *Slot, err error) {
+	if want.needsCanary() && want.RunningKernel == "" {
+		want.RunningKernel = w.running
+	}
 	err = w.withLease(ctx, func(lease clientv3.LeaseID) error {
 		if w.wasCutOff && want.Stage > 0 {
 			w.reconnected = now.UTC()
@@ -80,12 +86,17 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 		w.wasCutOff, want.Reconnected = false, w.reconnected
 		if slot, err = w.Group.AcquireInTurn(ctx, want, now); errors.Is(err, ErrNotQueued) {
 			w.position = position{}
-			if err := w.Group.Enqueue(ctx, lease, want); err != nil {
+			if err := w.enqueue(ctx, lease, want); err != nil {
 				return err
 			}
 			slot, err = w.Group.AcquireInTurn(ctx, want, now)
 		}
 		w.InDoubt = err != nil && (w.InDoubt || !errors.Is(err, ErrRefused) && !errors.Is(err, ErrNotQueued))
+		if errors.Is(err, ErrRefused) && (want.needsOtherCanary(&w.queued) || w.queued.needsOtherCanary(&want)) {
+			if err := w.enqueue(ctx, lease, want); err != nil { // those behind it, and plans, go by its entry
+				return err
+			}
+		}
 		return err
 	})
 	if errors.Is(err, ErrRefused) {
@@ -100,6 +111,14 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 		return nil, refuse(RefusedQueue, "%s", why)
 	}
 	return slot, nil
+}
+
+func (w *Waiter) enqueue(ctx context.Context, lease clientv3.LeaseID, want Record) error {
+	err := w.Group.Enqueue(ctx, lease, want)
+	if err == nil {
+		w.queued = want
+	}
+	return err
 }
 
 // Leave removes the machine from the queue. After that no grant can follow, so

@@ -108,7 +108,7 @@ func (g *Group) findAnchor(ctx context.Context, want Record) (anchor, error) {
 	position, limit := own.Queue[0].Fence, int64(2*nearPlaces)
 	zonesMatter := want.Home != "" || own.Policy.PerZone+own.Policy.Zones+v.Policy.PerZone+v.Policy.Zones > 0
 	isUnlike := func(r Record) bool {
-		return r.Member != "" || r.Home != want.Home || zonesMatter && r.Zone != want.Zone
+		return r.Member != "" || r.Home != want.Home || zonesMatter && r.Zone != want.Zone || r.needsOtherCanary(&want)
 	}
 	for ; ; limit = min(limit*aheadGrowth, maxLookAhead) {
 		before, err := t.readSnapshot(clientv3.OpGet(g.rankPrefix(want), clientv3.WithPrefix(), clientv3.WithMaxCreateRev(position-1),

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,6 +65,20 @@ func New(c Config, machineID string, local *time.Location) (*Schedule, error) {
 		return nil, err
 	}
 	return s, nil
+}
+
+// Check returns the first mistake of the window by itself, or nil.
+func (w *Window) Check() error {
+	var f setting.Errors
+	w.compile(&f, "", time.UTC, 0)
+	return cmp.Or(f...)
+}
+
+// Check returns the first mistake of the blackout, or nil.
+func (b *Blackout) Check() error {
+	var f setting.Errors
+	b.compile(&f, "", time.UTC)
+	return cmp.Or(f...)
 }
 
 func (w *Window) compile(f *setting.Errors, prefix string, local *time.Location, expected time.Duration) recurrence {

@@ -53,6 +53,9 @@ func (m moments) check(t *testing.T, s *Schedule) {
 	if v.Open != want.Open || !v.Until.Equal(want.Until) || !v.Next.Equal(want.Next) {
 		t.Errorf("at %s: %+v, want open %t until %q next %q", m.now, v, want.Open, m.until, m.next)
 	}
+	if v.Open != (v.Cause == "") || !v.Open && !strings.HasPrefix(v.Why, v.Cause+"; opens "+v.Opens+", in ") {
+		t.Errorf("at %s: the parts of %+v do not make its sentence", m.now, v)
+	}
 }
 
 func TestSchedule(t *testing.T) {
