@@ -4,12 +4,11 @@ import (
 	"context"
 	"os"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/machine"
 )
 
 // Release names a kernel and an operating system. "" is unknown.
@@ -74,32 +73,20 @@ var kernelPackage = regexp.MustCompile(`^(?:linux-image(?:-unsigned)?|proxmox-ke
 // newerKernel returns the newest kernel in a list of packages if it is newer than the running one, and otherwise "".
 // Boot loaders start the newest, so a reboot is not for an older kernel, or for another flavour of the same version.
 func newerKernel(packages, running string) (newest string) {
-	version := kernelVersion(running)
+	version := machine.ParseKernel(running)
 	for name := range strings.FieldsSeq(packages) {
 		m := kernelPackage.FindStringSubmatch(name)
-		if m != nil && !strings.HasSuffix(name, "-dbg") && slices.Compare(kernelVersion(m[1]), version) > 0 {
-			newest, version = m[1], kernelVersion(m[1])
+		if m != nil && !strings.HasSuffix(name, "-dbg") && machine.ParseKernel(m[1]).Compare(version) > 0 {
+			newest, version = m[1], machine.ParseKernel(m[1])
 		}
 	}
 	return line.Of(newest, maxRelease)
 }
 
-// kernelVersion returns the numbers with which a release begins: 6, 1, 0 and 18 for 6.1.0-18-amd64.
-func kernelVersion(release string) (numbers []int) {
-	for part := range strings.FieldsFuncSeq(release, func(c rune) bool { return strings.ContainsRune(".-+", c) }) {
-		n, err := strconv.Atoi(part)
-		if err != nil {
-			break
-		}
-		numbers = append(numbers, n)
-	}
-	return numbers
-}
-
 // namedKernel returns the kernel that a sentinel command names in a line "kernel: RELEASE", unless that one runs.
 func namedKernel(output, running string) string {
 	for text := range strings.Lines(output) {
-		if words := strings.Fields(text); len(words) == 2 && words[0] == "kernel:" && kernelVersion(words[1]) != nil && words[1] != running {
+		if words := strings.Fields(text); len(words) == 2 && words[0] == "kernel:" && machine.ParseKernel(words[1]).HasVersion() && words[1] != running {
 			return line.Of(words[1], maxRelease)
 		}
 	}

@@ -81,11 +81,8 @@ func (r *Rollout) Ended(now time.Time) string {
 // IsActive reports whether a machine may still act for the rollout.
 func (r *Rollout) IsActive(now time.Time) bool { return r.Pending > 0 && r.Ended(now) == "" }
 
-// RunsKernel reports whether a release is the wanted kernel, or one of its versions: 6.12.9-amd64 is 6.12, but not 6.1.
-func RunsKernel(release, wanted string) bool {
-	rest, found := strings.CutPrefix(release, wanted)
-	return found && (rest == "" || strings.ContainsAny(rest[:1], ".-+_~"))
-}
+// RunsKernel is [machine.RunsKernel].
+func RunsKernel(release, wanted string) bool { return machine.RunsKernel(release, wanted) }
 
 // Refusal returns why an agent with this consent does not follow the rollout, and what to change, or "".
 func (r *Rollout) Refusal(c *slots.Consent, storeHasUsers bool) string {
