@@ -117,6 +117,9 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 			fmt.Fprintf(w, "%s is %s\n", dash(h.Name()), dash(h.String()))
 		}
 	}
+	for _, warning := range p.CanaryWarnings {
+		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
+	}
 	printUnscheduled(w, p.Unscheduled)
 	printWithoutZone(w, p)
 	for _, warning := range p.SharedMembers.Warnings() {

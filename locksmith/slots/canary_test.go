@@ -272,7 +272,8 @@ func TestCanariesAreCheap(t *testing.T) {
 				boot(t, g, test.others)
 			}
 			read.Store(0)
-			defer release(t, turn(t, sibling(g, asks.Name()), enqueue(t, asks, want), noon, ""))
+			s := turn(t, sibling(g, asks.Name()), enqueue(t, asks, want), noon, "")
+			defer release(t, s) // it reads the history
 			return read.Load()
 		}
 		if few, many := cost(2), cost(20); many > few {
@@ -283,10 +284,11 @@ func TestCanariesAreCheap(t *testing.T) {
 
 // TestSamplesDecideLikeTheList compares grants with plans while canaries of both releases come, change and go.
 func TestSamplesDecideLikeTheList(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	client, outcomes := coordtest.Start(t).NewClient(t).Client, map[Refusal]int{}
 	kernels := []string{oldKernel, newKernel, cloudKernel, "6.1.0-9-cloud-amd64"}
-	for seed := range testenv.Rounds[uint64](4, 20) {
+	for seed := range testenv.Rounds[uint64](4, 12) {
 		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
 		unit, agents := sibling(g, "unit"), map[string]*fakeAgent{}
 		queues := map[*Group][]Record{

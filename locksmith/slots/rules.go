@@ -19,9 +19,10 @@ type Rules struct {
 }
 
 // Refuses returns why want gets no slot while these machines are down, as a [*RefusedError], or nil if it gets one: see
-// [Snapshot.Down]. It knows no time, and so no schedule. It checks in this order: pauses; a restart and a reboot of the same machine; other members of the store
-// that are down; the limits of the group and of the cluster; their zone limits. Machines without a zone share one zone
-// without a name. A further machine that is down never ends a refusal. For a repair, see [Group.IsRepair].
+// [Snapshot.Down]. It knows no time, and so no schedule. It checks in this order: pauses; a restart and a reboot of the same
+// machine; other members of the store that are down; the limits of the group and of the cluster; their zone limits. Machines
+// without a zone share one zone without a name. A further machine that is down never ends a refusal. For a repair, see
+// [Group.IsRepair].
 func (r *Rules) Refuses(holders []Record, want Record) error {
 	return r.refuses(newDownCounts(holders), &want)
 }

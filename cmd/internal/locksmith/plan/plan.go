@@ -78,6 +78,8 @@ type Plan struct {
 	Damaged  []*slots.DamagedError `json:"damaged,omitempty"`
 	Revision int64                 `json:"revision"`
 
+	// CanaryWarnings names the machines that boot a kernel for which the group has no canary.
+	CanaryWarnings []string `json:"canary_warnings,omitempty"`
 	// Outdated names the machines whose agents are of an earlier release, and may not follow this plan.
 	Outdated []string `json:"outdated,omitempty"`
 	// Unscheduled names the machines whose agents are of an earlier release, and ignore the schedule of the group.
@@ -138,6 +140,7 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	}
 	b.addAlive(Settled)
 	p.Machines = b.machines
+	p.CanaryWarnings = s.CanaryWarnings(group)
 	for _, a := range g.Agents {
 		if !a.Listing && (a.Stage > 0 || g.Policy.CountMissing) {
 			p.Outdated = append(p.Outdated, cmp.Or(a.Hostname, a.ID))

@@ -14,6 +14,15 @@ var noon = time.Date(2020, 1, 1, 12, 0, 0, 0, time.UTC)
 
 func at(n int) *int { return &n }
 
+func TestWarnsWithoutCanary(t *testing.T) {
+	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{
+		"web": {Queue: []slots.Record{{ID: "a", Group: "web", Stage: 1, Kernel: "6.8.0-45-generic"}}},
+	}}
+	if p := Of(s, "web", noon); len(p.CanaryWarnings) != 1 || p.Machines[0].Standing != Next {
+		t.Errorf("the plan is %+v, want that the machine goes with a warning", p)
+	}
+}
+
 func TestOf(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{
 		"web": {

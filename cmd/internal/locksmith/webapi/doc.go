@@ -76,6 +76,8 @@
 //	policy    the limits that were set. Without max, one machine may be down
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
 //	outdated  machines whose agents are of an earlier release, and may not follow the plan
+//	canary_warnings
+//	          sentences about machines that boot a kernel for which the group has no canary
 //	shared_members
 //	          members of the store that several machines name as their own, with those machines
 //	damaged   missing if every record can be read. One with an id stops all grants until unlock with force
