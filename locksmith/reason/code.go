@@ -15,7 +15,7 @@ const (
 	ClusterLimit   Code = "cluster-limit"    // all groups together have reached their limit
 	ZoneLimit      Code = "zone-limit"       // a limit of the zones is reached
 	MemberDown     Code = "member-down"      // the machine of another member of the store is down
-	Canary         Code = "canary"           // an earlier stage comes first, or has not soaked
+	Canary         Code = "canary"           // an earlier stage comes first, has not soaked, or has not run the kernel in the subject
 	Queue          Code = "queue"            // it is another machine's turn
 	Busy           Code = "busy"             // the machine is going down in another way
 )

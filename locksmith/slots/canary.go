@@ -96,7 +96,9 @@ func (all canaries) refuses(want *Record) error {
 	if c.isSilent {
 		remedy = silentRemedy
 	}
-	return refuse(RefusedStage, "no canary has run kernel %s yet: %s of stage %d runs %s%s", want.Kernel, c.Name(), c.Stage, c.Kernel, remedy)
+	refused := refuse(RefusedStage, "no canary has run kernel %s yet: %s of stage %d runs %s%s", want.Kernel, c.Name(), c.Stage, c.Kernel, remedy)
+	refused.kernel = want.Kernel
+	return refused
 }
 
 // warning says that want goes on without a canary, or is "".

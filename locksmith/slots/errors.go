@@ -71,6 +71,7 @@ type RefusedError struct {
 	Max     int
 
 	window string // of RefusedClosed: the detail of its reason
+	kernel string // of RefusedStage: that no canary has run
 }
 
 var refusalCodes = map[Refusal]reason.Code{
@@ -81,7 +82,7 @@ var refusalCodes = map[Refusal]reason.Code{
 
 // Reason returns the refusal as a value. Its sentence is Why.
 func (e *RefusedError) Reason() reason.Reason {
-	return reason.Reason{Code: cmp.Or(refusalCodes[e.Kind], reason.Other), Until: e.Until, Detail: cmp.Or(e.window, e.Why)}
+	return reason.Reason{Code: cmp.Or(refusalCodes[e.Kind], reason.Other), Subject: e.kernel, Until: e.Until, Detail: cmp.Or(e.window, e.Why)}
 }
 
 func refuse(kind Refusal, why string, args ...any) *RefusedError {
