@@ -39,16 +39,21 @@ HOST is a hostname, a machine id, or the beginning of one.`,
 	})
 }
 
-// inRollouts says what the rollouts that are not over still want of a machine.
+// inRollouts says what the rollouts in effect mean for a machine.
 func (s *session) inRollouts(ctx context.Context, m *plan.Machine) (lines []string) {
-	for _, r := range s.openRollouts(ctx) {
+	open, _ := s.reports().InEffect(ctx, s.groupName(), time.Now()) // none without the permission or an answer
+	for _, r := range open {
 		status, err := s.reports().Read(ctx, r)
 		if err != nil {
 			s.warn("cannot tell whether rollout %s includes it: %v", r.ID, err)
 			continue
 		}
 		for _, t := range status.Targets {
-			if t.ID == m.ID && strings.EqualFold(t.Hostname, m.Hostname) && t.State != rollout.Done && t.State != report.Skipped {
+			switch {
+			case !t.Identity().Is(m.Identity()), t.State == report.Skipped:
+			case status.Binds.Code != "" && (t.State == rollout.Done || status.State.IsOver()):
+				lines = append(lines, status.Binds.String())
+			case t.State != rollout.Done:
 				text := fmt.Sprintf("%s (%s) is %s, and this machine is %s", r.ID, r.Action(), status.State, t.State)
 				lines = append(lines, strings.TrimSuffix(text+": "+t.Why, ": "))
 			}
@@ -78,27 +83,33 @@ var keptMeanings = map[string]string{
 	agent.BackingOff.String(): "needs a reboot, and waits for reboot.back_off after its last attempt",
 }
 
+// meaningOf returns the end of the sentence that says how far a machine is.
+func meaningOf(m *plan.Machine, isInRollout bool) string {
+	switch isKept := m.Standing == plan.Kept; {
+	case m.Holder != nil && plan.IsUndone(m.Holder):
+		return "holds a slot, and has not rebooted: its drain has failed or was undone"
+	case m.Holder == nil && m.State == agent.Verifying.String():
+		return "has booted, and checks its health without a slot"
+	case m.Undecided:
+		return "may need a reboot: its agent cannot tell"
+	case m.Failed && !m.IsAbsent():
+		return "is not healthy after its reboot, and has no slot"
+	case m.Standing == plan.Settled && m.Unhealthy:
+		return "needs no reboot, but is not healthy"
+	case m.Standing == plan.Settled && isInRollout:
+		return "is idle, but a rollout includes it"
+	case isKept && keptMeanings[m.State] != "":
+		return keptMeanings[m.State]
+	case isKept && m.Hold != nil:
+		return "needs a reboot, but is on hold"
+	case isKept && m.IsBound():
+		return "needs a reboot, but waits for a rollout"
+	}
+	return meanings[m.Standing]
+}
+
 func printExplanation(w io.Writer, group string, m *plan.Explanation, rollouts []string) {
-	meaning := meanings[m.Standing]
-	if m.Standing == plan.Settled && len(rollouts) > 0 {
-		meaning = "is idle, but a rollout includes it"
-	}
-	if m.Failed && !m.IsAbsent() {
-		meaning = "is not healthy after its reboot, and has no slot"
-	}
-	if m.Undecided {
-		meaning = "may need a reboot: its agent cannot tell"
-	}
-	if m.Holder == nil && m.State == agent.Verifying.String() {
-		meaning = "has booted, and checks its health without a slot"
-	}
-	if instead := keptMeanings[m.State]; meaning == meanings[plan.Kept] && instead != "" {
-		meaning = instead
-	}
-	if meaning == meanings[plan.Kept] && m.Hold != nil {
-		meaning = "needs a reboot, but is on hold"
-	}
-	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaning)
+	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaningOf(&m.Machine, len(rollouts) > 0))
 	for _, field := range []struct{ name, text string }{
 		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
 		{"Kernel", beforeAndAfter(m.KernelBefore, m.Kernel)}, {"System", beforeAndAfter(m.OSBefore, m.OS)},
@@ -131,8 +142,13 @@ func printExplanation(w io.Writer, group string, m *plan.Explanation, rollouts [
 	if m.Hold != nil {
 		fmt.Fprintf(w, "To end its hold, run: locksmithctl --group '%s' unhold '%s'\n", group, line.Printable(m.Name()))
 	}
-	if m.Holder != nil && m.Holder.Failed != "" && m.Holder.Group == group {
+	if m.Holder != nil && plan.IsUndone(m.Holder) {
+		fmt.Fprintf(w, "Repair it; 'journalctl -u locksmithd' there shows what has failed. 'locksmithctl --group %s unlock %s' lets another machine go down.\n", group, m.ID)
+	} else if m.Holder != nil && plan.HasFailed(m.Holder) && m.Holder.Group == group {
 		fmt.Fprintf(w, "It keeps its slot until its health checks and hooks pass, or 'locksmithctl unlock %s'.\n", m.ID)
+	}
+	if m.Unhealthy {
+		fmt.Fprintln(w, "Any later stage waits until its health checks pass. Then its soak begins again.")
 	}
 	if m.IsAbsent() {
 		fmt.Fprintf(w, "It stays listed until its agent returns, or 'locksmithctl --group %s forget %s'.\n", group, line.Printable(m.Name()))

@@ -11,11 +11,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/rogpeppe/go-internal/testscript"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 func TestMain(m *testing.M) {
@@ -27,7 +28,7 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
-	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "missing", "pausecluster", "rollout", "schedule", "typed"} {
+	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "missing", "pausecluster", "reasons", "rollout", "schedule", "typed"} {
 		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
 	}
 }

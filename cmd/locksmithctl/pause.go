@@ -19,10 +19,10 @@ func newPauseCommand(s *session) *cobra.Command {
 	var cluster bool
 	cmd := s.command(&cobra.Command{
 		Use:   "pause --reason WHY",
-		Short: "Stop all reboots until resume",
+		Short: "Stop the reboots of a group, or of all, until resume",
 		Long: `pause stops granting slots, also for restarts on the group's machines. An agent that holds a slot and
-has not yet asked logind undrains its machine and releases the slot. Other holders continue, also
-agents of earlier releases. All waiting machines show the reason.`,
+has not yet asked logind undrains its machine and releases the slot. All waiting machines show the reason.
+Other holders continue, and so do other groups unless you give --cluster; pause names both.`,
 		Example: `  locksmithctl pause --reason 'the new kernel does not boot'
   locksmithctl pause --cluster --reason 'network maintenance'`,
 		Args: cobra.NoArgs,
@@ -30,9 +30,13 @@ agents of earlier releases. All waiting machines show the reason.`,
 		if reason == "" {
 			return &failure{text: "--reason is required, such as --reason 'the new kernel does not boot'."}
 		}
-		what, name := s.scope(cluster)
-		p := slots.Pause{By: operator(), Reason: reason, Since: time.Now().UTC()}
-		return s.did(what.Pause(ctx, p), p, "Would pause "+name+".\n", "Paused "+name+".\n")
+		p, err := s.reports().PauseGroup(ctx, s.group, cluster, slots.Pause{By: operator(), Reason: reason, Since: time.Now().UTC()})
+		if err != nil {
+			return err
+		}
+		s.warnOfEach(p.Warnings)
+		_, name := s.scope(cluster)
+		return s.did(nil, p, "Would pause "+name+".\n", "Paused "+name+".\n")
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown to waiting machines")
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "pause all groups")

@@ -14,8 +14,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
-	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
@@ -26,43 +26,32 @@ func newPlanCommand(s *session) *cobra.Command {
 		Use:   "plan",
 		Short: "Show which machines are down, next or waiting, and why",
 		Long: `plan shows the machines of a group in the order in which they reboot, and what each waits for:
-  holds    has a slot; in parentheses follows the phase, "failed", or "restart" for that of a unit
+  holds    has a slot; in parentheses follows the phase, "failed", or "restart" for that of a unit.
+           "stayed up": its drain has failed or was undone, and its health checks have yet to pass
   next     gets the next slot
   waits    is in the queue
-  blocked  needs a reboot, but a window, a hold or a blocker forbids it ("kept" in JSON)
+  blocked  needs a reboot, but a window, a hold, a rollout or a blocker forbids it ("kept" in JSON)
   missing  its agent does not respond; it stays listed until it returns or is forgotten. SINCE counts
            from when it was last known to be alive; it may have run longer
   silent   likewise, but no other agent has confirmed yet that the store could be reached
   failed   is not healthy after its reboot, and was unlocked; only later stages wait for it
+  unhealthy
+           its health checks fail; later stages wait until it has recovered and soaked again
   unknown  its agent cannot tell whether it needs a reboot
   idle     needs no reboot ("settled" in JSON); listed with --all`,
 		Example: `  locksmithctl plan
   locksmithctl -group web plan --all -o json`,
 		Args: cobra.NoArgs,
 	}, "making the plan", func(ctx context.Context, _ []string) error {
-		p, err := plan.Read(ctx, s.group)
+		p, err := s.reports().Plan(ctx, s.group)
 		if err != nil {
 			return err
 		}
 		s.warnIfFull(ctx)
-		return s.show(p, func(w io.Writer) {
-			printPlan(w, p, all)
-			for _, r := range s.openRollouts(ctx) {
-				fmt.Fprintf(w, "\nRollout %s (%s) is not over, and may include idle machines: locksmithctl rollout status %[1]s\n", r.ID, line.Printable(r.Action()))
-			}
-		})
+		return s.show(p, func(w io.Writer) { printPlan(w, p, all) })
 	})
 	cmd.Flags().BoolVar(&all, "all", false, "also list machines that need no reboot")
 	return cmd
-}
-
-// openRollouts returns the rollouts of the group that are not over. Without the permission or an answer, it returns none.
-func (s *session) openRollouts(ctx context.Context) []*rollout.Rollout {
-	all, err := s.reports().Store().List(ctx, s.groupName())
-	if err != nil {
-		return nil
-	}
-	return slices.DeleteFunc(all, func(r *rollout.Rollout) bool { return !r.IsActive(time.Now()) })
 }
 
 // alarmsTimeout limits the request for alarms. It goes through the log, and a plan must not need that.
@@ -89,7 +78,7 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	}
 	fmt.Fprintf(w, "Group %s: %d of %d slots taken, %d waiting, %d blocked, %d idle", p.Group,
 		count[plan.Holds], p.Policy.MaxOr(slots.DefaultMax), count[plan.Next]+count[plan.Waits], count[plan.Kept], count["idle"])
-	for _, standing := range []plan.Progress{plan.Missing, plan.Silent, "failed", "unknown"} {
+	for _, standing := range []plan.Progress{plan.Missing, plan.Silent, "failed", "unhealthy", "unknown"} {
 		if count[standing] > 0 {
 			fmt.Fprintf(w, ", %d %s", count[standing], standing)
 		}
@@ -132,6 +121,20 @@ func printPlan(w io.Writer, p *plan.Plan, all bool) {
 	}
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
 		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+	}
+	printOpenRollouts(w, p.Rollouts)
+}
+
+func printOpenRollouts(w io.Writer, rollouts []plan.OpenRollout) {
+	for _, r := range rollouts {
+		if r.Binds.Code == reason.RolloutExpired {
+			fmt.Fprintf(w, "\nWarning: %s\n", r.Binds)
+			continue
+		}
+		fmt.Fprintf(w, "\nRollout %s (%s) is not over, and may include idle machines: locksmithctl rollout status %[1]s\n", r.ID, line.Printable(r.Action))
+		if r.Binds.Code != "" {
+			fmt.Fprintf(w, "Its machines do not reboot for their own updates either: %s.\n", r.Binds)
+		}
 	}
 }
 
@@ -176,10 +179,13 @@ func stateText(m plan.Machine) string {
 	if m.Failed && !m.IsAbsent() {
 		return "failed"
 	}
+	if m.Unhealthy && m.Standing == plan.Settled {
+		return "unhealthy"
+	}
 	if m.Undecided {
 		return "unknown"
 	}
-	if m.Holder != nil && m.Holder.Failed != "" && m.Holder.Home == "" {
+	if m.Holder != nil && plan.HasFailed(m.Holder) && m.Holder.Home == "" {
 		return "holds (failed)"
 	}
 	if m.Standing == plan.Holds {
@@ -192,6 +198,9 @@ func stateText(m plan.Machine) string {
 func phaseText(m plan.Machine) string {
 	if m.Holder != nil && m.Holder.Home != "" {
 		return "restart"
+	}
+	if m.Holder != nil && plan.IsUndone(m.Holder) {
+		return "stayed up"
 	}
 	return string(m.Phase)
 }

@@ -150,6 +150,7 @@ func newRolloutStartCommand(s *session) *cobra.Command {
 		Long: `start asks the machines of a group to reboot once, or to restart a unit. Host names, --zone and --kernel
 choose fewer; a machine must match all of them. Machines that are off are included, and act when they return.
 --dry-run shows the machines, those that would refuse, and the expected end.
+Before --at, the machines do not reboot for their own updates either. A restart leaves a stopped unit stopped.
 
 A time is 02:00 or 'sat 2am' (the next one), 'in 2 hours', '2027-01-02 02:00' or RFC 3339. It is in this machine's
 time zone, unless another follows: '02:00 Europe/Berlin'.
@@ -280,9 +281,10 @@ func (s *session) showOutcome(r *report.Report, all bool) error {
 func newRolloutListCommand(s *session) *cobra.Command {
 	var cluster bool
 	cmd := s.rolloutCommand(&cobra.Command{
-		Use:     "list",
-		Short:   "List the rollouts",
-		Long:    `list shows the rollouts, the newest first. Of those that are over, the store keeps the last 20 of each group.`,
+		Use:   "list",
+		Short: "List the rollouts",
+		Long: `list shows the rollouts, the newest first. Of those that are over, the store keeps the last 20 of each group,
+and all that have expired while they were paused and are not canceled.`,
 		Example: `  locksmithctl rollout list --group web -o json`,
 		Args:    cobra.NoArgs,
 	}, "listing the rollouts", func(ctx context.Context, _ []string) error {

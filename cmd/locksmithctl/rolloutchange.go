@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,12 +24,13 @@ func newRolloutPauseCommand(s *session) *cobra.Command {
 		Use:   "pause [ID]",
 		Short: "Let no further machine of a rollout begin",
 		Long: `pause stops a rollout until 'rollout resume'. A machine that drains undoes that; one that is down comes back.
-The rollout still expires, and 'rollout wait' goes on waiting. To stop all reboots of a group, use 'locksmithctl pause'.`,
+The machines of a reboot rollout do not reboot for their own updates either. If the rollout expires meanwhile, that
+lasts until 'rollout cancel'. pause names what reboots anyway. To stop all reboots of a group, use 'locksmithctl pause'.`,
 		Example: `  locksmithctl rollout pause --reason 'the error rate is rising'`,
 		Args:    cobra.MaximumNArgs(1),
 	}, "pausing the rollout", func(ctx context.Context, args []string) error {
-		return s.changeRollout(ctx, args, "Would pause", "Paused", func(id string) (*rollout.Rollout, error) {
-			return s.reports().Store().Pause(ctx, id, decision(reason))
+		return s.stopRollout(ctx, args, "Would pause", "Paused", func(id string) (*report.Stopped, error) {
+			return s.reports().Pause(ctx, id, decision(reason))
 		})
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
@@ -52,9 +52,10 @@ func newRolloutResumeCommand(s *session) *cobra.Command {
 		if r.Paused == nil {
 			return s.say(r, "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group '%[2]s'\n", r.ID, line.Printable(r.Group))
 		}
-		return s.changeRollout(ctx, []string{r.ID}, "Would resume", "Resumed", func(id string) (*rollout.Rollout, error) {
-			return s.reports().Store().Resume(ctx, id, time.Now())
-		})
+		if r, err = s.reports().Store().Resume(ctx, r.ID, time.Now()); err != nil {
+			return err
+		}
+		return s.did(nil, r, "Would resume"+ofRollout(r), "Resumed"+ofRollout(r))
 	})
 }
 
@@ -64,54 +65,42 @@ func newRolloutCancelCommand(s *session) *cobra.Command {
 		Use:   "cancel [ID]",
 		Short: "End a rollout for good",
 		Long: `cancel ends a rollout. A machine that drains undoes that. One that has asked for its reboot or restart
-goes on; cancel names those. Failed machines keep their slots.`,
+goes on; cancel names those. Failed machines keep their slots. Machines with a request of their own, such as
+/run/reboot-required, no longer wait for the rollout: --dry-run names them.`,
 		Example: `  locksmithctl rollout cancel --reason 'the wrong kernel'`,
 		Args:    cobra.MaximumNArgs(1),
 	}, "canceling the rollout", func(ctx context.Context, args []string) error {
-		return s.changeRollout(ctx, args, "Would cancel", "Canceled", func(id string) (*rollout.Rollout, error) {
-			return s.reports().Store().Cancel(ctx, id, decision(reason))
+		return s.stopRollout(ctx, args, "Would cancel", "Canceled", func(id string) (*report.Stopped, error) {
+			return s.reports().Cancel(ctx, id, decision(reason))
 		})
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
 	return cmd
 }
 
-// changeRollout changes the record of a rollout, and says so.
-func (s *session) changeRollout(ctx context.Context, args []string, would, done string, change func(id string) (*rollout.Rollout, error)) error {
+// stopRollout pauses or cancels a rollout, and says what that does not stop.
+func (s *session) stopRollout(ctx context.Context, args []string, would, done string, stop func(id string) (*report.Stopped, error)) error {
 	r, err := s.chooseRollout(ctx, args...)
 	if err != nil {
 		return err
 	}
-	if r, err = change(r.ID); err != nil {
+	stopped, err := stop(r.ID)
+	if err != nil {
 		return err
 	}
-	if r.Canceled != nil || r.Paused != nil {
-		s.warnOfDown(ctx, r)
-	}
-	what := line.Printable(fmt.Sprintf(" rollout %s of group %s.", r.ID, r.Group)) + "\n"
-	return s.did(nil, r, would+what, done+what)
+	s.warnOfEach(stopped.Warnings)
+	s.warnOfSlots(stopped.Slots)
+	return s.did(nil, stopped, would+ofRollout(r), done+ofRollout(r))
 }
 
-// warnOfDown names the machines for which it may be too late to stop a rollout, and the slots that outlast it. A machine
-// counts as down from its last checks on, and those still stop it.
-func (s *session) warnOfDown(ctx context.Context, r *rollout.Rollout) {
-	v, fleet, err := s.reports().View(ctx, r)
-	if err != nil {
-		s.warn("cannot tell which machines have begun: %v", err)
-		return
-	}
-	var names []string
-	for _, m := range v.Targets {
-		if m.Progress.State == rollout.Down {
-			names = append(names, m.Name())
-		}
-	}
-	if len(names) > 0 {
-		s.warn("it may be too late for the %s on %s.", line.Printable(r.Action()), few(names))
-	}
-	if r.Canceled != nil {
-		failed := slices.DeleteFunc(v.Targets, func(m rollout.Machine) bool { return m.Progress.State != rollout.Failed })
-		s.warnOfSlots(report.KeptSlots(r, failed, fleet))
+// ofRollout returns the end of the line that tells of a change.
+func ofRollout(r *rollout.Rollout) string {
+	return line.Printable(fmt.Sprintf(" rollout %s of group %s.", r.ID, r.Group)) + "\n"
+}
+
+func (s *session) warnOfEach(warnings []string) {
+	for _, warning := range warnings {
+		s.warn("%s", line.Printable(warning))
 	}
 }
 
@@ -166,9 +155,7 @@ func (s *session) changeMachines(ctx context.Context, id, would, done string, ch
 		return err
 	}
 	s.warnOfSlots(changed.Slots)
-	for _, warning := range changed.Warnings {
-		s.warn("%s", line.Printable(warning))
-	}
+	s.warnOfEach(changed.Warnings)
 	if s.dryRun {
 		done = would
 	}

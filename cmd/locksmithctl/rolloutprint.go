@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
 )
 
 const (
@@ -54,8 +55,9 @@ func printBeginning(w io.Writer, r *report.Report, title string) {
 		begins = fromNow(r.Begins, r.Now) + ","
 	}
 	fmt.Fprintf(w, "It begins %s and expires %s.\n", begins, r.Expires.Local().Format(minuteLayout))
+	printBinding(w, r)
 	for _, warning := range r.Warnings {
-		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
+		fmt.Fprintf(w, "Warning: %s\n", line.Printable(warning))
 	}
 }
 
@@ -118,7 +120,18 @@ func printProgress(w io.Writer, r *report.Report, withBar bool) {
 	case report.Expired:
 		fmt.Fprintf(w, "It expired %s.\n", r.Expires.Local().Format(minuteLayout))
 	}
+	printBinding(w, r)
 	printExpectedEnd(w, r)
+}
+
+// printBinding says that a rollout holds back other reboots. For one that is over, its problems do.
+func printBinding(w io.Writer, r *report.Report) {
+	if r.Binds.Code == reason.RolloutScheduled {
+		fmt.Fprintln(w, "Until it begins, its machines do not reboot for their own updates either.")
+	}
+	if r.Binds.Code == reason.RolloutPaused {
+		fmt.Fprintln(w, "While it is paused, its machines do not reboot for their own updates either.")
+	}
 }
 
 // bar returns a progress bar: # for done or skipped, ! for failed or stuck, > for in progress. No such machine is rounded away.

@@ -38,7 +38,7 @@ func (s *session) watch(ctx context.Context, interval time.Duration) error {
 	tick := time.Tick(interval)
 	for shown, isSilent := "", false; ; {
 		readCtx, cancel := context.WithTimeout(ctx, s.client.Timeout)
-		p, err := plan.Read(readCtx, s.group)
+		p, err := s.reports().Plan(readCtx, s.group)
 		timedOut := readCtx.Err() != nil
 		cancel()
 		switch {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
@@ -56,6 +57,8 @@ func (k Kind) title() string {
 const (
 	maxProblems = 10
 	maxAdvised  = 3 // problems of one message for which it has commands
+	maxCodes    = 3 // of one problem
+	maxCode     = 30
 	maxName     = 100
 	maxWhy      = 400
 	maxLine     = 700
@@ -73,8 +76,17 @@ func (e *Event) add(problems []report.Problem) {
 		if _, err := p.Since.MarshalJSON(); err != nil { // machines report their own times
 			p.Since = time.Time{}
 		}
+		p.Reasons = codesOf(p.Reasons)
 		e.Problems = append(e.Problems, p)
 	}
+}
+
+// codesOf returns the first reasons with only their codes. The ledger must stay small, and Why has their sentences.
+func codesOf(reasons reason.List) (codes reason.List) {
+	for _, r := range reasons[:min(len(reasons), maxCodes)] {
+		codes = append(codes, reason.Reason{Code: reason.Code(line.Of(string(r.Code), maxCode))})
+	}
+	return codes
 }
 
 // lines returns the message for people, without its title.

@@ -9,6 +9,8 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -19,15 +21,15 @@ type findings struct {
 	facts  []fact
 	scopes map[string]bool // that last
 
-	inRollout map[machine]bool      // a rollout watches their reboots
-	lastIn    map[machine]time.Time // when one last did; it outlasts the round
+	inRollout machine.Index[bool]      // a rollout watches their reboots
+	lastIn    machine.Index[time.Time] // when one last did; it outlasts the round
 }
 
 // leaveTime is how long an agent may take to notice that a rollout no longer asks anything of it.
 const leaveTime = time.Minute
 
-func newFindings(group string, now time.Time, lastIn map[machine]time.Time) *findings {
-	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: map[machine]bool{}, lastIn: lastIn}
+func newFindings(group string, now time.Time, lastIn machine.Index[time.Time]) *findings {
+	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: machine.Index[bool]{}, lastIn: lastIn}
 }
 
 func (f *findings) add(scope, name string, e *Event) {
@@ -39,11 +41,6 @@ func (f *findings) event(kind Kind, rollout, summary string, problems ...report.
 	e.add(problems)
 	return e
 }
-
-// machine identifies a machine. Clones may share an id.
-type machine struct{ id, hostname string }
-
-func machineOf(id, hostname string) machine { return machine{id, strings.ToLower(hostname)} }
 
 // machineScope returns the scope of a problem outside of rollouts. That of a missing machine lasts until it responds, and that
 // of the others until it needs no reboot: a drain that fails every five minutes is told once.
@@ -64,10 +61,10 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 		if m.IsAbsent() {
 			f.scopes[machineScope(report.KindMissing, m.ID, m.Hostname)] = true
 		}
-		if m.Wanted != "" || m.Holder != nil || m.Undecided {
+		if m.Wanted != "" || m.Holder != nil || m.Undecided || m.Unhealthy {
 			f.scopes[machineScope(report.KindFailed, m.ID, m.Hostname)] = true
 		}
-		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn[machineOf(m.ID, m.Hostname)]) < leaveTime
+		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn.Get(m.Identity())) < leaveTime
 		if problem := report.Diagnose(f.group, m, stuckAfter, f.now); problem != nil && !isLeaving {
 			f.addProblem(problem)
 		}
@@ -82,7 +79,7 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 func nameOf(p *report.Problem) string { return string(p.Kind) + p.Step }
 
 func (f *findings) addProblem(p *report.Problem) {
-	if !f.inRollout[machineOf(p.ID, p.Hostname)] {
+	if !f.inRollout.Get(p.Identity()) {
 		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(p), f.event(machineKind(p.Kind), "", "", *p))
 	}
 }
@@ -90,14 +87,17 @@ func (f *findings) addProblem(p *report.Problem) {
 // addHistory adds the failures after a revision, which may have ended between two rounds. It returns the revision of the last.
 func (f *findings) addHistory(events []slots.Event, after int64) (last int64) {
 	for _, e := range events {
-		p := &report.Problem{ID: e.ID, Hostname: e.Hostname, Since: e.Time}
+		p := &report.Problem{Kind: report.KindFailed, ID: e.ID, Hostname: e.Hostname, Since: e.Time}
 		switch {
 		case e.Revision <= after:
 			continue
+		case e.Kind == slots.Failed && e.StayedUp:
+			p.Because(reason.StayedUp, "it has not rebooted: "+e.Reason)
 		case e.Kind == slots.Failed:
-			p.Kind, p.Why = report.KindFailed, "it was not healthy after its reboot: "+e.Reason
+			p.Because(reason.Unhealthy, "it was not healthy after its reboot: "+e.Reason)
 		case e.Kind == slots.Ended:
-			p.Kind, p.Why = report.KindStuck, "the policy "+e.By+" has released its slot: "+e.Reason
+			p.Kind = report.KindStuck
+			p.Because(reason.SlotLost, "the policy "+e.By+" has released its slot: "+e.Reason)
 		default:
 			continue
 		}
@@ -122,7 +122,7 @@ func rolloutScope(id string) string { return digest("rollout", id) }
 // say that the rollout has failed or is stuck.
 func (f *findings) addRollout(r *report.Report, wasTold, isSettled bool) {
 	scope := rolloutScope(r.ID)
-	if r.State.IsOver() && !wasTold && f.now.Sub(r.Ended) > maxAge {
+	if r.State.IsOver() && !wasTold && f.now.Sub(r.Ended) > maxAge && !r.AwaitsCancel(f.now) {
 		f.add(scope, over, nil)
 		return
 	}
@@ -143,18 +143,17 @@ func (f *findings) addRollout(r *report.Report, wasTold, isSettled bool) {
 
 // addTargets adds each problem of a machine once for each attempt.
 func (f *findings) addTargets(r *report.Report) {
-	attempts := map[machine]int{}
+	attempts := machine.Index[int]{}
 	for _, m := range r.Targets {
-		key := machineOf(m.ID, m.Hostname)
-		attempts[key] = m.Attempt
+		attempts.Set(m.Identity(), m.Attempt)
 		if r.Unit == "" && !r.State.IsOver() && m.State != rollout.Done && m.State != report.Skipped {
-			f.inRollout[key], f.lastIn[key] = true, f.now
+			f.inRollout.Set(m.Identity(), true)
+			f.lastIn.Set(m.Identity(), f.now)
 		}
 	}
 	for _, p := range r.Problems {
-		key := machineOf(p.ID, p.Hostname)
-		if attempt, isTarget := attempts[key]; isTarget {
-			f.add(rolloutScope(r.ID), digest(key.id, key.hostname, nameOf(&p), fmt.Sprint(attempt)), f.event(machineKind(p.Kind), r.ID, "", p))
+		if attempt := attempts.Get(p.Identity()); attempt > 0 {
+			f.add(rolloutScope(r.ID), digest(p.ID, strings.ToLower(p.Hostname), nameOf(&p), fmt.Sprint(attempt)), f.event(machineKind(p.Kind), r.ID, "", p))
 			f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(&p), nil)
 		}
 	}

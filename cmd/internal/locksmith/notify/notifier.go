@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
@@ -52,17 +53,17 @@ type Notifier struct {
 	session *recipes.Session // of the notifier's key; nil while another agent has it
 	elected int64            // revision of that key
 
-	halted    map[string]bool       // the rollouts that had failed or were stuck in the last round, by ID
-	lastIn    map[machine]time.Time // see findings
-	accepted  map[string]string     // ID of the last event that the webhook has accepted, by group: the ledger may not know that
-	busyUntil time.Time             // when the events so far would have been sent without a burst
-	failures  int                   // rounds in a row
-	warned    map[string]string     // the last error by the message of its warning
+	halted    map[string]bool          // the rollouts that had failed or were stuck in the last round, by ID
+	lastIn    machine.Index[time.Time] // see findings
+	accepted  map[string]string        // ID of the last event that the webhook has accepted, by group: the ledger may not know that
+	busyUntil time.Time                // when the events so far would have been sent without a burst
+	failures  int                      // rounds in a row
+	warned    map[string]string        // the last error by the message of its warning
 }
 
 // New returns a notifier that is not elected.
 func New(c Config) *Notifier {
-	return &Notifier{Config: c, now: time.Now, lastIn: map[machine]time.Time{}, accepted: map[string]string{}, warned: map[string]string{}}
+	return &Notifier{Config: c, now: time.Now, lastIn: machine.Index[time.Time]{}, accepted: map[string]string{}, warned: map[string]string{}}
 }
 
 // Run works until ctx ends.
@@ -133,7 +134,7 @@ func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*
 	if err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(n.lastIn, func(_ machine, at time.Time) bool { return n.now().Sub(at) >= leaveTime })
+	n.lastIn.DeleteFunc(func(at time.Time) bool { return n.now().Sub(at) >= leaveTime })
 	r := &reviewer{Notifier: n, fleet: fleet, rollouts: rollouts, wasHalted: n.halted}
 	n.halted, saved = map[string]bool{}, map[string]*ledger{}
 	for _, group := range groups {

@@ -43,6 +43,9 @@ func TestNotifier(t *testing.T) {
 	}
 	t.Cleanup(func() { client.Close() })
 	for name, test := range map[string]func(*world){
+		"a rollout expires while paused":     testExpiresPaused,
+		"a drain fails":                      testFailedDrain,
+		"a canary turns unhealthy":           testUnhealthyCanary,
 		"each problem is told once":          testProblems,
 		"a failure between two rounds":       testShortFailure,
 		"a rollout with three problems":      testRollout,

@@ -60,7 +60,8 @@ func (p *Plan) known(events []slots.Event, now time.Time) []Machine {
 	machines := slices.Clone(p.Machines)
 	add := func(id, hostname string) {
 		if id != "" && !slices.ContainsFunc(machines, func(m Machine) bool { return m.ID == id }) {
-			m := Machine{ID: id, Hostname: hostname, Standing: Absent, Why: []string{"its agent does not respond"}}
+			m := Machine{ID: id, Hostname: hostname, Standing: Absent}
+			m.because(noAgent())
 			m.addHold(p.Schedule.HoldOf(id, now))
 			machines = append(machines, m)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -28,6 +29,9 @@ type Turn struct {
 	At       time.Time `json:"at"`
 }
 
+// Identity returns the machine whose turn it is.
+func (t *Turn) Identity() machine.Identity { return machine.Identity{ID: t.ID, Hostname: t.Hostname} }
+
 // ReadForecast simulates the rules of a group from its present state. It assumes that reboots take as long as the recent
 // ones, that a machine's own window stays open once it has opened, and that other groups keep the slots that they have. It leaves out
 // the machines whose turn depends on a person or a blocker, such as those behind a pause or a failed machine.
@@ -46,12 +50,18 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 		return f
 	}
 	s := &simulation{rules: *snapshot.Rules(group), each: each, now: now, closed: behindWindows(g.Agents, group)}
-	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
-		s.queue = append(s.queue, &r)
+	machines, awaitsKernel := Of(snapshot, group, now).Machines, machine.Index[bool]{}
+	for _, m := range machines {
+		awaitsKernel.Set(m.Identity(), m.AwaitsKernel())
 	}
-	s.awaited = heldUp(snapshot, group, now)
+	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
+		if !awaitsKernel.Get(r.Identity()) {
+			s.queue = append(s.queue, &r)
+		}
+	}
+	s.awaited = heldUp(machines, group)
 	for _, r := range snapshot.Down() {
-		if r.Group != group || r.IsAbsent() || r.Failed != "" || each == 0 || now.Sub(r.Since) > Overdue*each {
+		if r.Group != group || r.IsAbsent() || HasFailed(&r) || each == 0 || now.Sub(r.Since) > Overdue*each {
 			s.stuck = append(s.stuck, r)
 			continue
 		}
@@ -74,9 +84,9 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 }
 
 // heldUp returns the machines that want a reboot, and that a blocker or their absence keeps from it.
-func heldUp(s *slots.Snapshot, group string, now time.Time) (found []slots.Record) {
-	for _, m := range Of(s, group, now).Machines {
-		if m.Undecided || m.Failed || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
+func heldUp(machines []Machine, group string) (found []slots.Record) {
+	for _, m := range machines {
+		if m.Undecided || m.Unhealthy || m.Failed || m.AwaitsKernel() || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
 			found = append(found, slots.Record{ID: m.ID, Group: group, Stage: m.Stage})
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -18,7 +20,7 @@ func (p *Plan) addSchedule(g *slots.GroupView, now time.Time) {
 		return
 	}
 	if refused := p.Schedule.Refuses(now); refused != nil {
-		p.Closed = why(refused)
+		p.Closed = refusal(refused).String()
 	}
 	for i := range p.Machines {
 		p.Machines[i].addHold(p.Schedule.HoldOf(p.Machines[i].ID, now))
@@ -39,7 +41,7 @@ func Current(s slots.Schedule, now time.Time) slots.Schedule {
 
 func (m *Machine) addHold(h *slots.MachineHold) {
 	if m.Hold = h; h != nil {
-		m.Why = withoutRepeats(append(m.Why, h.String()))
+		m.because(reason.Reason{Code: reason.OnHold, Until: h.Until, Detail: h.String()})
 	}
 }
 
@@ -94,7 +96,7 @@ func holdWarnings(s *slots.Snapshot, group string, h *slots.MachineHold) (warnin
 		if m.ID != h.ID {
 			continue
 		}
-		if m.Hostname != h.Hostname {
+		if !m.Identity().Is(machine.Identity{ID: h.ID, Hostname: h.Hostname}) {
 			warnings = append(warnings, m.Name()+" has the same machine id, so it is on hold too")
 		}
 		if m.Holder != nil && m.Holder.Home != "" {

@@ -7,12 +7,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -43,9 +44,10 @@ type Machine struct {
 	State    string        `json:"state,omitempty"` // of its agent, "" if the agent is not alive
 	Since    time.Time     `json:"since,omitzero"`  // of the phase, or else of the state
 	Wanted   string        `json:"wanted,omitempty"`
-	Why      []string      `json:"why,omitempty"`    // why it does not continue, for operators
-	Opens    time.Time     `json:"opens,omitzero"`   // when its window opens, if it waits for that
-	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot; that of a restart is of another group
+	Why      []string      `json:"why,omitempty"`     // why it does not continue, for operators
+	Reasons  reason.List   `json:"reasons,omitempty"` // likewise, for programs
+	Opens    time.Time     `json:"opens,omitzero"`    // when its window opens, if it waits for that
+	Holder   *slots.Record `json:"record,omitempty"`  // of a machine that holds a slot; that of a restart is of another group
 
 	Hold *slots.MachineHold `json:"hold,omitempty"` // of a machine that is on hold
 
@@ -59,6 +61,9 @@ type Machine struct {
 	KernelBefore string    `json:"kernel_before,omitempty"` // before the last reboot
 	OSBefore     string    `json:"os_before,omitempty"`
 
+	Unhealthy      bool      `json:"unhealthy,omitempty"`      // its checks fail while it has no slot, so later stages wait
+	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // or earlier
+
 	spent bool // it has had its reboot for Wanted
 }
 
@@ -67,6 +72,11 @@ func (m *Machine) IsAbsent() bool { return m.Standing == Silent || m.Standing ==
 
 // Name returns the host name or, without one, the id.
 func (m *Machine) Name() string { return cmp.Or(m.Hostname, m.ID) }
+
+// Identity returns the machine under its present name.
+func (m *Machine) Identity() machine.Identity {
+	return machine.Identity{ID: m.ID, Hostname: m.Hostname}
+}
 
 // Plan says what the machines of a group do next. In JSON, it is the output of
 // 'locksmithctl plan -o json' and of package webapi.
@@ -90,6 +100,15 @@ type Plan struct {
 	Closed string `json:"closed,omitempty"`
 	// PausedUnits has the pauses of the groups in which restarts take turns, by the name of the group.
 	PausedUnits map[string]*slots.Pause `json:"paused_units,omitempty"`
+	// Rollouts has those of the group that are in effect. [Of] does not know them; package report adds them.
+	Rollouts []OpenRollout `json:"rollouts,omitempty"`
+}
+
+// OpenRollout is a rollout that may still make machines act, or keeps them from it.
+type OpenRollout struct {
+	ID     string        `json:"id"`
+	Action string        `json:"action"`
+	Binds  reason.Reason `json:"binds,omitzero"` // why it keeps its machines from all automatic reboots
 }
 
 // Digest returns the same value for plans that differ only in their revision.
@@ -124,7 +143,8 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	for _, r := range g.Holders {
 		m := holder(r, b.agentOf(r))
 		if why := interruption(s.Groups[r.Home], &r); why != "" {
-			m.Why = []string{why}
+			m.Why, m.Reasons = nil, nil
+			m.because(reason.New(reason.ActionFailed, why))
 		}
 		b.add(m)
 	}
@@ -193,11 +213,9 @@ func newBuilder(g *slots.GroupView) *builder {
 
 // agentOf returns the status of a machine once, or nil if its agent does not respond. The machine may have been renamed.
 func (b *builder) agentOf(r slots.Record) *slots.Status {
-	hasName := func(a *slots.Status) bool { return slots.MayBeSameHost(a.Hostname, r.Hostname) }
-	hasBoot := func(a *slots.Status) bool { return r.BootID != "" && a.BootID == r.BootID }
-	for _, fits := range []func(*slots.Status) bool{hasName, hasBoot} {
+	for _, id := range []machine.Identity{{ID: r.ID, Hostname: r.Hostname}, r.Identity()} { // the name first: containers share a boot id
 		for _, a := range b.agents[r.ID] {
-			if !b.taken[a] && fits(a) {
+			if !b.taken[a] && a.Identity().Is(id) {
 				b.taken[a] = true
 				return a
 			}
@@ -209,28 +227,20 @@ func (b *builder) agentOf(r slots.Record) *slots.Status {
 // add adds a machine, with what the list says about it.
 func (b *builder) add(m Machine) {
 	for _, e := range b.entries[m.ID] {
-		if slots.MayBeSameHost(e.Hostname, m.Hostname) {
+		if e.Identity().Is(m.Identity()) {
 			m.Kernel, m.OS, m.KernelBefore, m.OSBefore, m.Rebooted = e.Kernel, e.OS, e.KernelBefore, e.OSBefore, e.Rebooted
+			if m.Unhealthy && e.Unhealthy {
+				m.UnhealthySince = e.Seen
+			}
 		}
 	}
-	m.Why = withoutRepeats(m.Why)
 	b.machines = append(b.machines, m)
-}
-
-// withoutRepeats leaves out the reasons that an earlier one contains. An agent may give one both as a blocker and as a note.
-func withoutRepeats(reasons []string) (kept []string) {
-	for _, why := range reasons {
-		if !slices.ContainsFunc(kept, func(earlier string) bool { return strings.Contains(earlier, why) }) {
-			kept = append(kept, why)
-		}
-	}
-	return kept
 }
 
 // holding returns the machine of r if it is in the plan with a slot, or nil.
 func (b *builder) holding(r slots.Record) *Machine {
 	for i := 0; i < len(b.machines) && b.machines[i].Holder != nil; i++ {
-		if m := &b.machines[i]; m.ID == r.ID && slots.MayBeSameHost(m.Hostname, r.Hostname) {
+		if m := &b.machines[i]; m.Identity().Is(r.Identity()) {
 			return m
 		}
 	}
@@ -239,20 +249,22 @@ func (b *builder) holding(r slots.Record) *Machine {
 
 // addRestart adds a machine of the group that restarts a unit with a slot of another group.
 func (b *builder) addRestart(r slots.Record) {
-	why := r.Reason + ", with a slot of group " + r.Group
+	why := reason.New(reason.Busy, r.Reason+", with a slot of group "+r.Group)
 	if r.Failed != "" {
-		why = "the " + r.Reason + " has failed: " + r.Failed + "; " + r.HowToRelease()
+		why = reason.New(reason.ActionFailed, "the "+r.Reason+" has failed: "+r.Failed+"; "+r.HowToRelease())
 	} else if broken := interruption(b.group, &r); broken != "" {
-		why = broken
+		why = reason.New(reason.ActionFailed, broken)
 	}
 	if m := b.holding(r); m != nil {
-		m.Why = append(m.Why, why)
+		m.because(why)
 		return
 	}
 	m := of(r, Holds)
-	m.Holder, m.Down, m.Why = &r, true, []string{why}
+	m.Holder, m.Down = &r, true
+	m.because(why)
 	if a := b.agentOf(r); a != nil {
-		m.Stage, m.Priority, m.State, m.Wanted, m.Why = a.Stage, a.Priority, a.State, a.Wanted, append(m.Why, a.Notes...)
+		m.Stage, m.Priority, m.State, m.Wanted = a.Stage, a.Priority, a.State, a.Wanted
+		m.note(a.Notes...)
 	}
 	b.add(m)
 }
@@ -264,7 +276,7 @@ func interruption(home *slots.GroupView, r *slots.Record) string {
 	}
 	remedy := ": run the restart there again or, " + r.HowToRelease()
 	for _, a := range home.Agents {
-		if a.ID != r.ID || !slots.MayBeSameHost(a.Hostname, r.Hostname) {
+		if !a.Identity().Is(r.Identity()) {
 			continue
 		}
 		// An agent appends its count of soft reboots to the boot id. An older status may be left from the boot before the restart.
@@ -273,7 +285,7 @@ func interruption(home *slots.GroupView, r *slots.Record) string {
 		}
 		return ""
 	}
-	if slices.ContainsFunc(home.Machines, func(m slots.Machine) bool { return m.ID == r.ID }) {
+	if slices.ContainsFunc(home.Machines, func(m slots.Machine) bool { return m.Identity().Is(r.Identity()) }) {
 		return "its agent does not respond, so the " + r.Reason + " may never end" + remedy
 	}
 	return ""
@@ -304,17 +316,21 @@ func (b *builder) addAlive(standing Progress) {
 func absent(a slots.Absence, counts bool) Machine {
 	m := Machine{
 		ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Standing: Silent, Wanted: a.Wanted,
-		Down: counts, Failed: a.Failed,
-		Why: []string{"its agent does not respond; no other agent has confirmed yet that it is missing"},
+		Down: counts, Failed: a.Failed, Unhealthy: a.Unhealthy,
 	}
 	if a.Missing {
-		m.Standing, m.Since, m.LastSeen, m.Why = Missing, a.Seen, a.Seen, []string{"its agent does not respond"}
+		m.Standing, m.Since, m.LastSeen = Missing, a.Seen, a.Seen
+		m.because(noAgent())
+	} else {
+		m.because(reason.New(reason.NoAgent, "its agent does not respond; no other agent has confirmed yet that it is missing"))
 	}
-	if a.Failed {
-		m.Why = append(m.Why, "it was not healthy after its reboot")
+	if a.Unhealthy {
+		m.because(reason.New(reason.Unhealthy, "its health checks were failing"))
+	} else if a.Failed {
+		m.because(reason.New(reason.Unhealthy, "it was not healthy after its reboot"))
 	}
 	if counts {
-		m.Why = append(m.Why, "it counts as down")
+		m.note("it counts as down")
 	}
 	return m
 }
@@ -322,39 +338,31 @@ func absent(a slots.Absence, counts bool) Machine {
 func holder(r slots.Record, a *slots.Status) Machine {
 	m := of(r, Holds)
 	m.Holder, m.Wanted, m.Down = &r, r.Reason, true
-	if r.Failed != "" && r.TakenBy == slots.TakenByRestart {
-		m.Why = append(m.Why, "not healthy after its restart: "+r.Failed)
-	} else if r.Failed != "" && NeverWentDown(&r) {
-		m.Why = append(m.Why, "it has not rebooted, but "+r.Failed)
-	} else if r.Failed != "" {
-		m.Why = append(m.Why, "not healthy after its reboot: "+r.Failed)
-	}
+	m.because(slotReasons(&r)...)
 	if a != nil {
-		if !slots.MayBeSameHost(a.Hostname, r.Hostname) {
+		if !m.Identity().Is(a.Identity()) { // it was renamed
 			m.Hostname = a.Hostname
 		}
 		m.State = a.State
-		m.Why = slices.Concat(m.Why, a.Blocked, a.Notes)
+		m.because(a.Reasons...)
+		m.note(a.Notes...)
 	} else if r.TakenBy == slots.TakenByAgent {
-		m.Why = append(m.Why, "its agent does not respond")
+		m.because(noAgent())
 	}
-	if r.Note != "" {
-		m.Why = append(m.Why, r.Note)
-	}
+	m.note(r.Note)
 	return m
 }
-
-// NeverWentDown reports whether the holder of a slot has not asked for its reboot. It can fail in undoing its drain.
-func NeverWentDown(r *slots.Record) bool { return r.Phase == slots.Held || r.Phase == slots.Draining }
 
 func waiting(r slots.Record, a *slots.Status, refused error) Machine {
 	m := of(r, Next)
 	m.Since, m.Wanted = r.Since, r.Reason
 	if refused != nil {
-		m.Standing, m.Why = Waits, []string{why(refused)}
+		m.Standing = Waits
+		m.because(refusal(refused))
 	}
 	if a != nil {
-		m.State, m.Since, m.Why = a.State, a.Since, append(m.Why, a.Notes...)
+		m.State, m.Since, m.Unhealthy = a.State, a.Since, a.Unhealthy
+		m.note(a.Notes...)
 	}
 	return m
 }
@@ -368,28 +376,19 @@ func of(r slots.Record, standing Progress) Machine {
 
 func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
-	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
-	m.spent, m.Failed = a.Spent, a.State == "failed"
-	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed
+	m.State, m.Since, m.Wanted, m.Opens = a.State, a.Since, a.Wanted, a.Opens
+	m.spent, m.Failed, m.Unhealthy = a.Spent, a.State == "failed", a.Unhealthy
+	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed && !m.Unhealthy
+	if m.Unhealthy && !a.Reasons.Has(reason.Unhealthy, reason.Stabilizing) {
+		m.because(reason.New(reason.Unhealthy, "its health checks fail"))
+	}
+	m.because(a.Reasons...)
+	m.note(a.Notes...)
 	if a.State == "gone" && standing == Kept { // the status outlasts the agent
-		m.Why = append(m.Why, "it has gone down for its reboot and is not back, but has no slot anymore")
+		m.because(reason.New(reason.SlotLost, "it has gone down for its reboot and is not back, but has no slot anymore"))
 	}
 	if (a.State == "idle" || a.State == "queued") && standing == Kept && len(m.Why) == 0 { // that takes seconds beside a dead member
-		m.Why = []string{"its agent is still asking the blockers"}
+		m.note("its agent is still asking the blockers")
 	}
 	return m
-}
-
-// why describes a refusal to people.
-func why(refused error) string {
-	if r, ok := errors.AsType[*slots.RefusedError](refused); ok {
-		return r.Why
-	}
-	if d, ok := errors.AsType[*slots.DamagedError](refused); ok {
-		if d.ID != "" {
-			return "no machine gets a slot while this slot record is unreadable: " + d.ID + " of group " + d.Group
-		}
-		return "no machine gets a slot while this policy is unreadable: " + d.Key
-	}
-	return refused.Error()
 }

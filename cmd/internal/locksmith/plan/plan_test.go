@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -30,7 +31,7 @@ func TestOf(t *testing.T) {
 			Queue:   []slots.Record{{ID: "q1", Group: "web", Hostname: "queen"}, {ID: "q2", Group: "web"}},
 			Agents: []slots.Status{
 				{ID: "h", State: "failed"}, {ID: "idle", State: "idle"}, {ID: "q1", State: "queued"},
-				{ID: "kept", State: "closed", Wanted: "a new kernel", Blocked: []string{"window: opens Sat 02:00"}},
+				{ID: "kept", State: "closed", Wanted: "a new kernel", Reasons: reason.List{reason.New(reason.Other, "window: opens Sat 02:00")}},
 			},
 		},
 		"other": {Holders: []slots.Record{{ID: "o", Group: "other"}}},
@@ -99,7 +100,7 @@ func TestFailureWithoutAReboot(t *testing.T) {
 func TestClones(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {
 		Holders: []slots.Record{{ID: "m", Group: "web", Hostname: "a", Phase: slots.Rebooting, TakenBy: slots.TakenByAgent}},
-		Agents:  []slots.Status{{ID: "m", Hostname: "b", State: "queued", Wanted: "a new kernel", Blocked: []string{"a has the same id"}}},
+		Agents:  []slots.Status{{ID: "m", Hostname: "b", State: "queued", Wanted: "a new kernel", Reasons: reason.List{reason.New(reason.Other, "a has the same id")}}},
 	}}}
 	machines := Of(s, "web", noon).Machines
 	if len(machines) != 2 || machines[0].Name() != "a" || machines[0].Why[0] != "its agent does not respond" || machines[1].Name() != "b" || machines[1].Standing != Kept {

@@ -23,7 +23,7 @@ type Scenario struct {
 func (sc *Scenario) Run(snapshot *slots.Snapshot, now time.Time) (turns []Turn, never []Machine) {
 	s := &simulation{rules: *snapshot.Rules(sc.Group), each: sc.Each, now: now, awaited: sc.Awaited}
 	if sc.Home != "" {
-		s.rules.Group.SoakSeconds = snapshot.Rules(sc.Home).Group.SoakSeconds
+		s.rules.Group.SoakSeconds = max(s.rules.Group.SoakSeconds, snapshot.Rules(sc.Home).Group.SoakSeconds)
 	}
 	damage := snapshot.Stops(sc.Group)
 	for i, r := range sc.Asking {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -37,7 +38,8 @@ func (rd *Reader) Start(ctx context.Context, q rollout.Request) (*Report, error)
 	if err != nil {
 		return nil, err
 	}
-	r.Warnings = startWarnings(v, fleet)
+	r.Caveats = rd.rolloutCaveats(ctx, v, fleet, now)
+	r.Warnings = append(r.Warnings, startWarnings(v, fleet)...)
 	return r, nil
 }
 
@@ -80,19 +82,21 @@ type Change struct {
 type KeptSlot struct {
 	Machine string `json:"machine"`
 	Command string `json:"command"` // that releases it
+
+	isUndone bool
 }
 
-// KeptSlots returns those slots of some machines of a rollout.
-func KeptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snapshot) (kept []KeptSlot) {
-	holders := map[string]*slots.Record{}
+// keptSlots returns those slots of some machines of a rollout.
+func keptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snapshot) (kept []KeptSlot) {
+	holders := machine.Index[*slots.Record]{}
 	for _, h := range fleet.Holders() {
 		if h.Group == slotGroup(r) {
-			holders[key(h.ID, h.Hostname)] = &h
+			holders.Set(h.Identity(), &h)
 		}
 	}
 	for _, m := range machines {
-		if h := holders[key(m.ID, m.Hostname)]; h != nil && (h.Failed != "" || m.Progress.State == rollout.Down) {
-			kept = append(kept, KeptSlot{m.Name(), unlock(h)})
+		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || plan.IsUndone(h) || m.Progress.State == rollout.Down) {
+			kept = append(kept, KeptSlot{m.Name(), unlock(h), plan.IsUndone(h)})
 		}
 	}
 	return kept
@@ -109,8 +113,8 @@ func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 		return nil, err
 	}
 	c := changeOf(r, machines)
-	if r.Unit == "" { // a restart is repeated with the slot that it has kept
-		c.Slots = KeptSlots(r, machines, fleet)
+	if r.Unit == "" { // a restart or a drain is repeated with the slot that it has kept
+		c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.isUndone })
 	}
 	if v.Pending == 0 {
 		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
@@ -129,7 +133,7 @@ func (rd *Reader) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 		return nil, err
 	}
 	c := changeOf(r, machines)
-	c.Slots = KeptSlots(r, machines, fleet)
+	c.Slots = keptSlots(r, machines, fleet)
 	for _, m := range machines {
 		if r.Unit == "" && m.Progress.State == rollout.Down && m.Stage < v.Targets[len(v.Targets)-1].Stage {
 			c.Warnings = append(c.Warnings, "later stages wait until "+m.Name()+" is back. If it is lost, unlock it and run: "+forget(r.Group, m.Name()))

@@ -82,7 +82,7 @@ func stageOf(name string) int {
 // agent reports the status of a machine.
 func (f *fleet) agent(name string, edit func(*slots.Status)) {
 	s := slots.Status{
-		ID: "id-" + name, Hostname: name, Stage: stageOf(name), State: "idle", Since: f.now, BootID: "boot-" + name, Kernel: "6.1",
+		ID: "id-" + name, Hostname: name, Stage: stageOf(name), State: "idle", Since: f.now, BootID: "boot-" + name, Kernel: "6.1", Distribution: "debian",
 		Rollouts: &slots.Consent{Reboot: true, Restart: []string{"nginx.service"}, WithoutUsers: true},
 	}
 	edit(&s)

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -28,17 +29,15 @@ type judge struct {
 	stuckAfter time.Duration
 
 	plan      *plan.Plan
-	planned   map[string]*plan.Machine // by key
-	pending   map[string]*Machine      // by key: the machines that are neither done nor skipped
-	openings  map[string]time.Time     // by key: see firstOpenings
+	planned   machine.Index[*plan.Machine]
+	pending   machine.Index[*Machine]  // the machines that are neither done nor skipped
+	openings  machine.Index[time.Time] // see firstOpenings
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
 
 	scenario plan.Scenario
 	goesOn   bool     // some machine needs nobody
 	tooLate  []string // machines that cannot begin before the expiry
 }
-
-func key(id, hostname string) string { return id + "/" + strings.ToLower(hostname) }
 
 // slotGroup returns the group whose slots the machines of a rollout take.
 func slotGroup(r *rollout.Rollout) string {
@@ -51,7 +50,7 @@ func slotGroup(r *rollout.Rollout) string {
 func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 	j := &judge{
 		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
-		plan: plan.Of(fleet, v.Group, r.Now), planned: map[string]*plan.Machine{}, pending: map[string]*Machine{},
+		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{}, pending: machine.Index[*Machine]{},
 	}
 	j.scenario = plan.Scenario{Group: slotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual)}
 	j.openings = firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires)
@@ -60,7 +59,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 	}
 	j.scenario.IsStuck = func(down *slots.Record) bool { return j.diagnoseDown(down) != nil }
 	for i, m := range j.plan.Machines {
-		j.planned[key(m.ID, m.Hostname)] = &j.plan.Machines[i]
+		j.planned.Set(m.Identity(), &j.plan.Machines[i])
 	}
 	for _, g := range fleet.Groups {
 		j.monitored = j.monitored || slices.ContainsFunc(g.Agents, func(a slots.Status) bool { return a.Listing })
@@ -72,8 +71,8 @@ func (j *judge) run() {
 	members := j.members()
 	for i := range j.Targets {
 		if m := &j.Targets[i]; m.State != rollout.Done && m.State != Skipped {
-			j.pending[key(m.ID, m.Hostname)] = m
-			j.add(m, &j.view.Targets[i].Progress, members[key(m.ID, m.Hostname)])
+			j.pending.Set(m.Identity(), m)
+			j.add(m, &j.view.Targets[i].Progress, members.Get(m.Identity()))
 		}
 	}
 	j.doubtOtherHolders()
@@ -97,10 +96,8 @@ func (j *judge) run() {
 
 // expiry returns the problem of the machines that are too late.
 func (j *judge) expiry() Problem {
-	p := Problem{
-		Kind: KindStuck, Why: "the rollout expires before the turn of " + line.Few(j.tooLate, ", ", maxNames),
-		Advice: []Advice{{"to see why", "locksmithctl --group " + word(j.Group) + " plan"}, {"to see a machine's windows, there", "locksmithd config"}},
-	}
+	p := groupProblem(reason.NoWindow, "the rollout expires before the turn of "+line.Few(j.tooLate, ", ", maxNames),
+		Advice{"to see why", "locksmithctl --group " + word(j.Group) + " plan"}, Advice{"to see a machine's windows, there", "locksmithd config"})
 	if j.ID != "" { // not a dry run
 		p.Advice = append(p.Advice, Advice{"to start another with a later --expires", "locksmithctl rollout cancel " + j.ID})
 	}
@@ -111,19 +108,19 @@ func (j *judge) expiry() Problem {
 func (j *judge) doubtOtherHolders() {
 	for _, r := range j.fleet.Down() {
 		isOverdue := r.IsAbsent() || j.Usual > 0 && j.Now.Sub(r.Since) > plan.Overdue*j.Usual
-		if isOverdue && j.pending[key(r.ID, r.Hostname)] == nil && j.competes(&r) && j.diagnoseDown(&r) == nil {
+		if isOverdue && j.pending.Get(r.Identity()) == nil && j.competes(&r) && j.diagnoseDown(&r) == nil {
 			j.Unforeseen = append(j.Unforeseen, r.Name())
 		}
 	}
 }
 
-// members returns which members of the store the machines run, by key. They reboot one at a time.
-func (j *judge) members() map[string]string {
-	members := map[string]string{}
+// members returns which members of the store the machines run. They reboot one at a time.
+func (j *judge) members() machine.Index[string] {
+	members := machine.Index[string]{}
 	if g := j.fleet.Groups[j.Group]; g != nil && j.Unit == "" {
 		for _, m := range g.Machines {
 			if m.Member != "" {
-				members[key(m.ID, m.Hostname)] = m.Member
+				members.Set(m.Identity(), m.Member)
 			}
 		}
 	}
@@ -132,7 +129,7 @@ func (j *judge) members() map[string]string {
 
 // add diagnoses a pending machine, and gives it its part in the scenario.
 func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
-	seen := j.planned[key(m.ID, m.Hostname)]
+	seen := j.planned.Get(m.Identity())
 	r := slots.Record{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: member, Group: j.scenario.Group, Home: j.scenario.Home}
 	m.Held = seen != nil && seen.Hold != nil
 	if p := j.diagnose(m, progress, seen); p != nil {
@@ -140,8 +137,12 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
 		return
 	}
-	if why := strings.Join(seen.Why, "; "); why != "" && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
-		m.Why = why
+	if m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled {
+		m.waitsAs(seen)
+	}
+	if j.awaitsCancel(seen) {
+		j.scenario.Awaited = append(j.scenario.Awaited, r)
+		return
 	}
 	if j.isUnforeseen(m, progress, seen) {
 		j.Unforeseen = append(j.Unforeseen, m.Name)
@@ -152,8 +153,11 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	r.Priority, r.Since, r.PhaseSince = seen.Priority, j.Begins, later(j.Now, j.Begins)
-	if opens := j.openings[key(m.ID, m.Hostname)]; opens.After(r.PhaseSince) {
-		r.PhaseSince, m.Why = opens, cmp.Or(m.Why, "its windows or those of the group are closed")
+	if opens := j.openings.Get(m.Identity()); opens.After(r.PhaseSince) {
+		r.PhaseSince = opens
+		if m.Why == "" {
+			m.because(reason.Window, "closed, on the machine or for the group")
+		}
 	}
 	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" {
 		r.PhaseSince = later(r.PhaseSince, seen.Opens)
@@ -166,12 +170,26 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	j.scenario.Asking = append(j.scenario.Asking, r)
 }
 
+// awaitsCancel reports whether another rollout, which has expired while it was paused, keeps a machine from its reboot. It adds that
+// problem once.
+func (j *judge) awaitsCancel(m *plan.Machine) bool {
+	i := slices.IndexFunc(m.Reasons, func(r reason.Reason) bool { return r.Code == reason.RolloutExpired })
+	if i < 0 || j.Unit != "" || m.Holder != nil {
+		return false
+	}
+	p := diagnoseExpiry(m.Reasons[i].Subject)
+	if !slices.ContainsFunc(j.Problems, func(known Problem) bool { return slices.Equal(known.Reasons, p.Reasons) }) {
+		j.Problems = append(j.Problems, p)
+	}
+	return true
+}
+
 // isUnforeseen reports whether nobody can tell when a machine goes on, although it is not stuck yet.
 func (j *judge) isUnforeseen(m *Machine, progress *rollout.Progress, seen *plan.Machine) bool {
 	if m.IsActive() || seen.Holder != nil {
 		return j.Usual > 0 && j.Now.Sub(j.beginning(m, seen)) > plan.Overdue*j.Usual
 	}
-	return seen.IsAbsent() || !progress.Blocked.IsZero() || j.Unit == "" && seen.Standing == plan.Kept && seen.Opens.IsZero()
+	return seen.IsAbsent() || !progress.Blocked.IsZero() || j.Unit == "" && (seen.AwaitsKernel() || seen.Standing == plan.Kept && seen.Opens.IsZero())
 }
 
 // beginning returns since when a machine acts.
@@ -196,7 +214,9 @@ func (j *judge) expect(end time.Time) {
 func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Machine) *Problem {
 	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname}
 	var general *Problem
-	if seen != nil {
+	if seen != nil && seen.Holder != nil { // of a failed drain, the progress tells: the status may be of an earlier attempt
+		general = j.diagnoseDown(seen.Holder)
+	} else if seen != nil {
 		general = Diagnose(j.Group, seen, j.stuckAfter, j.Now)
 	}
 	switch {
@@ -205,8 +225,12 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 		if general != nil && seen.Holder != nil {
 			p.Advice = general.Advice
 		}
+		if seen != nil && seen.Holder != nil && plan.IsUndone(seen.Holder) {
+			p.Why, p.Reasons, p.Advice = p.Why+"; "+plan.StayedUp().String(), append(p.Reasons, plan.StayedUp()), slotAdvice(seen.Holder)
+		}
 	case seen == nil:
-		p.Kind, p.Why = KindMissing, "it has left group "+j.Group+": it was forgotten, or has another name or group"
+		p.Kind = KindMissing
+		p.Because(reason.NoAgent, "it has left group "+j.Group+": it was forgotten, or has another name or group")
 	case general != nil && seen.Holder != nil:
 		return general
 	case m.IsActive():
@@ -214,14 +238,15 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	case general != nil && general.Kind == KindMissing:
 		return general
 	case m.State == rollout.Refused:
-		p.Kind, p.Why = KindRefused, m.Why
+		p.Kind, p.Why, p.Reasons = KindRefused, m.Why, m.Reasons
 	case seen.Hold != nil && !seen.Hold.Until.Before(j.Expires):
-		p.Why, p.Since = withReasons("it is on hold until after the rollout expires", seen.Hold.Reason), seen.Hold.Since
+		p.Because(reason.OnHold, withReasons("it is on hold until after the rollout expires", seen.Hold.Reason))
+		p.Since = seen.Hold.Since
 		p.Advice = []Advice{{"to end the hold", command("--group "+word(j.Group)+" unhold", m.Name)}}
-	case general != nil && general.Kind == KindStuck && j.Unit == "":
+	case general != nil && general.Kind == KindStuck && j.Unit == "" && seen.Standing != plan.Settled: // the reboot may mend an unhealthy one
 		return general
-	case seen.Holder == nil && j.openings[key(m.ID, m.Hostname)].Equal(j.Expires):
-		p.Why = "no window will open for it: its expected_duration must fit into its own windows and those of the group"
+	case seen.Holder == nil && j.openings.Get(m.Identity()).Equal(j.Expires):
+		p.Because(reason.NoWindow, "no window will open for it: its expected_duration must fit into its own windows and those of the group")
 	default:
 		return j.diagnoseWait(m, progress, seen)
 	}
@@ -237,8 +262,15 @@ func (j *judge) diagnoseStep(m *Machine) *Problem {
 	if !j.Now.After(limit) {
 		return nil
 	}
-	why := withReasons(fmt.Sprintf("it has been %s for more than %s", m.State, Duration(j.stuckAfter)), m.Why)
-	return &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Why: why, Since: limit, Step: stepOf(m)}
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: stepOf(m)}
+	p.overdue(string(m.State), j.stuckAfter, m)
+	return p
+}
+
+// overdue says that a machine has been in a state for too long. Its Why may tell more than its Reasons.
+func (p *Problem) overdue(state string, limit time.Duration, m *Machine) {
+	p.Because(reason.Overdue, fmt.Sprintf("it has been %s for more than %s", state, Duration(limit)))
+	p.Why, p.Reasons = withReasons(p.Why, m.Why), append(p.Reasons, m.Reasons...)
 }
 
 // stepOf returns the phase that the slot of an active machine has, or would have.
@@ -256,15 +288,16 @@ func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.
 	case !j.Now.After(p.Since), seen.Holder != nil:
 		return nil
 	case !progress.Blocked.IsZero():
-		p.Why = withReasons("it has been blocked for more than "+Duration(j.stuckAfter), progress.Why)
+		p.overdue("blocked", j.stuckAfter, m)
 	case seen.Standing == plan.Silent && !j.monitored:
-		p.Kind, p.Why = KindMissing, "its agent does not respond, nor does any other"
+		p.Kind = KindMissing
+		p.Because(reason.NoAgent, "its agent does not respond, nor does any other")
 	case seen.State == agentFailed && (isRecovering(seen) || !j.Now.After(progress.Waiting.Add(j.stuckAfter))): // the latter after a retry
 		return nil
 	case seen.State == agentFailed && j.Unit == "":
-		p.Why = withReasons("it is not healthy since an earlier reboot", seen.Why...)
+		p.Because(reason.Unhealthy, "it is not healthy since an earlier reboot", seen.Reasons...)
 	case seen.Standing == plan.Settled && progress.Waiting.IsZero() && m.Attempt == 1:
-		p.Why = withReasons("its agent does not report on the rollout: see its log", seen.Why...)
+		p.Because(reason.Overdue, "its agent does not report on the rollout: see its log", seen.Reasons...)
 	default:
 		return nil
 	}
@@ -286,18 +319,18 @@ func (j *judge) record(m *Machine, p *Problem) {
 		p.Advice = append(p.Advice, Advice{"so that none waits", forget(j.Group, m.Name)})
 	}
 	p.Advice = append(p.Advice, Advice{"to go on without it", j.command("skip", m)})
-	m.Why = p.Why
+	m.Why, m.Reasons = p.Why, p.Reasons
 	j.Problems = append(j.Problems, *p)
 }
 
 // isAwaitedAfterSkip reports whether the rules of the slots make others wait for a machine that does not respond, until it is forgotten.
 func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
-	seen := j.planned[key(m.ID, m.Hostname)]
+	seen := j.planned.Get(m.Identity())
 	if seen == nil || seen.State != "" && m.State != rollout.Down || p.Kind != KindMissing && j.Unit != "" {
 		return false
 	}
 	isCanary := j.Unit == "" && m.Stage < j.Targets[len(j.Targets)-1].Stage
-	return j.plan.Policy.CountMissing || isCanary && (seen.Holder != nil || seen.Wanted != "" || seen.Failed)
+	return j.plan.Policy.CountMissing || isCanary && (seen.Holder != nil || seen.Wanted != "" || seen.Failed || seen.Unhealthy)
 }
 
 // command returns a command about a machine of the rollout.
@@ -316,8 +349,17 @@ func (j *judge) diagnoseDown(r *slots.Record) *Problem {
 	case r.Phase == slots.Silent:
 		return nil
 	}
-	seen := j.planned[key(r.ID, r.Hostname)]
-	return diagnoseSlot(r, seen == nil || seen.State != "", j.stuckAfter, j.Now)
+	seen := j.planned.Get(r.Identity())
+	hasAgent := seen == nil || seen.State != ""
+	if hasAgent && plan.IsUndone(r) && j.isRetrying(j.pending.Get(r.Identity())) {
+		return nil
+	}
+	return diagnoseSlot(r, hasAgent, j.stuckAfter, j.Now)
+}
+
+// isRetrying reports whether an operator has just let a machine drain again. m may be nil.
+func (j *judge) isRetrying(m *Machine) bool {
+	return m != nil && j.Unit == "" && m.Attempt > 1 && m.State == rollout.Waiting && (m.noticed.IsZero() || j.Now.Sub(m.noticed) <= j.stuckAfter)
 }
 
 // awaited is a machine outside the rollout for which later stages wait.
@@ -326,36 +368,48 @@ type awaited struct {
 	problem *Problem
 }
 
-// awaitOthers adds to the scenario the other machines of the group that have a problem, and want a reboot, are not healthy or have not soaked.
+// awaitOthers adds to the scenario the other machines of the group that have a problem, and for which later stages wait.
 func (j *judge) awaitOthers() (all []awaited) {
-	if j.Unit != "" {
-		return nil
-	}
-	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
-	for i, m := range j.plan.Machines {
-		diedSoaking := m.IsAbsent() && soak > 0 && m.Rebooted.Add(soak).After(j.Begins)
-		if j.pending[key(m.ID, m.Hostname)] != nil || m.Holder != nil || m.Wanted == "" && !m.Failed && !diedSoaking {
+	for i := range j.plan.Machines {
+		m := &j.plan.Machines[i]
+		isLater := func(r slots.Record) bool { return r.Stage > m.Stage }
+		if j.pending.Get(m.Identity()) != nil || !j.isAwaited(m) || !slices.ContainsFunc(j.scenario.Asking, isLater) {
 			continue
 		}
-		p := Diagnose(j.Group, &j.plan.Machines[i], j.stuckAfter, j.Now)
-		if limit := m.Since.Add(j.stuckAfter); m.Failed && !m.IsAbsent() && !isRecovering(&m) && j.Now.After(limit) {
-			p = &Problem{
-				Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit,
-				Why:    withReasons("later stages wait until it passes its health checks, or has their stage", m.Why...),
-				Advice: []Advice{{"for details", command("--group "+word(j.Group)+" explain", m.Name())}},
-			}
-		}
-		isHeldUp := m.Failed || m.IsAbsent() || m.Standing == plan.Kept && m.Opens.IsZero()
-		if p == nil && isHeldUp && slices.ContainsFunc(j.scenario.Asking, func(r slots.Record) bool { return r.Stage > m.Stage }) &&
-			!slices.Contains(j.Unforeseen, m.Name()) {
-			j.Unforeseen = append(j.Unforeseen, m.Name())
-		}
+		p := j.diagnoseAwaited(m)
 		if p != nil {
-			j.scenario.Awaited = append(j.scenario.Awaited, slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.Group, Stage: m.Stage})
 			all = append(all, awaited{m.Stage, p})
+		}
+		isHeldUp := m.Failed || m.Unhealthy || m.IsAbsent() || m.Standing == plan.Kept && m.Opens.IsZero()
+		if p != nil || j.awaitsCancel(m) {
+			r := slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.scenario.Group, Home: j.scenario.Home, Stage: m.Stage}
+			j.scenario.Awaited = append(j.scenario.Awaited, r)
+		} else if isHeldUp && !slices.Contains(j.Unforeseen, m.Name()) {
+			j.Unforeseen = append(j.Unforeseen, m.Name())
 		}
 	}
 	return all
+}
+
+// isAwaited reports whether later stages wait for a machine without a slot: it is not healthy, has not soaked or, for reboots, wants one.
+func (j *judge) isAwaited(m *plan.Machine) bool {
+	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
+	diedSoaking := m.IsAbsent() && soak > 0 && m.Rebooted.Add(soak).After(j.Begins)
+	return m.Holder == nil && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "")
+}
+
+func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {
+	limit := m.Since.Add(j.stuckAfter)
+	switch {
+	case m.IsAbsent():
+	case m.Unhealthy:
+		return diagnoseHealth(j.Group, m, j.stuckAfter, j.Now)
+	case m.Failed && !isRecovering(m) && j.Now.After(limit):
+		p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Advice: []Advice{explain(j.Group, m.Name())}}
+		p.Because(reason.Unhealthy, "later stages wait until it passes its health checks, or has their stage", m.Reasons...)
+		return p
+	}
+	return Diagnose(j.Group, m, j.stuckAfter, j.Now)
 }
 
 // foresee runs the scenario, and returns the machines that get no slot.
@@ -363,7 +417,7 @@ func (j *judge) foresee() (never []plan.Machine) {
 	turns, never := j.scenario.Run(j.fleet, j.Now)
 	if len(turns) > 0 && !turns[0].At.Before(j.Expires) {
 		for _, t := range turns {
-			j.tooLate = append(j.tooLate, j.pending[key(t.ID, t.Hostname)].Name)
+			j.tooLate = append(j.tooLate, j.pending.Get(t.Identity()).Name)
 		}
 		return never
 	}
@@ -371,12 +425,11 @@ func (j *judge) foresee() (never []plan.Machine) {
 		j.goesOn = true
 		j.expect(t.At.Add(j.Usual))
 		if j.Usual > 0 && j.State != Paused {
-			j.pending[key(t.ID, t.Hostname)].Expected = t.At
+			j.pending.Get(t.Identity()).Expected = t.At
 		}
 	}
 	for _, n := range never {
-		m := j.pending[key(n.ID, n.Hostname)]
-		m.Why = cmp.Or(strings.Join(n.Why, "; "), m.Why)
+		j.pending.Get(n.Identity()).waitsAs(&n)
 	}
 	return never
 }
@@ -385,7 +438,7 @@ func (j *judge) foresee() (never []plan.Machine) {
 func (j *judge) blame(never []plan.Machine, others []awaited) {
 	j.Problems = append(j.Problems, j.groupProblems()...)
 	for _, r := range j.fleet.Down() {
-		if p := j.diagnoseDown(&r); p != nil && j.pending[key(r.ID, r.Hostname)] == nil && j.competes(&r) {
+		if p := j.diagnoseDown(&r); p != nil && j.pending.Get(r.Identity()) == nil && j.competes(&r) {
 			j.Problems = append(j.Problems, *p)
 		}
 	}
@@ -396,10 +449,9 @@ func (j *judge) blame(never []plan.Machine, others []awaited) {
 		}
 	}
 	if len(j.Problems) == 0 && len(j.tooLate) == 0 {
-		j.Problems = append(j.Problems, Problem{
-			Kind: KindStuck, Why: withReasons(never[0].Name()+" gets no slot", never[0].Why...),
-			Advice: []Advice{{"to see the limits", "locksmithctl --group " + word(j.Group) + " policy"}},
-		})
+		p := Problem{Kind: KindStuck, Advice: []Advice{{"to see the limits", "locksmithctl --group " + word(j.Group) + " policy"}}}
+		p.Because(reason.Other, never[0].Name()+" gets no slot", never[0].Reasons...)
+		j.Problems = append(j.Problems, p)
 	}
 }
 
@@ -411,10 +463,8 @@ func (j *judge) competes(r *slots.Record) bool {
 // groupProblems returns the pauses and the damage that stop all grants.
 func (j *judge) groupProblems() (all []Problem) {
 	if d := j.fleet.Stops(j.scenario.Group); d != nil {
-		all = append(all, Problem{
-			Kind: KindStuck, Why: "no machine gets a slot while this key is unreadable: " + d.Key,
-			Advice: []Advice{{"for details", "locksmithctl --group " + word(j.Group) + " plan"}},
-		})
+		all = append(all, groupProblem(reason.Damaged, "no machine gets a slot while this key is unreadable: "+d.Key,
+			Advice{"for details", "locksmithctl --group " + word(j.Group) + " plan"}))
 	}
 	if pause := j.fleet.Standing.Pause; pause != nil {
 		all = append(all, DiagnosePause("", pause))

@@ -4,17 +4,18 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
-// firstOpenings returns, by key, the first moment from a time on at which both a machine's own schedule and that of its group are
+// firstOpenings returns the first moment from a time on at which both a machine's own schedule and that of its group are
 // open. That is never if there is none. Machines that do not tell their schedule are left out.
-func firstOpenings(g *slots.GroupView, from, never time.Time) map[string]time.Time {
+func firstOpenings(g *slots.GroupView, from, never time.Time) machine.Index[time.Time] {
 	if g == nil {
 		return nil
 	}
-	openings, bySchedule := map[string]time.Time{}, map[string]time.Time{} // thousands of machines have few schedules
+	openings, bySchedule := machine.Index[time.Time]{}, map[string]time.Time{} // thousands of machines have few schedules
 	for _, a := range g.Agents {
 		if a.Rollouts == nil || a.Rollouts.Schedule == nil {
 			continue
@@ -23,7 +24,7 @@ func firstOpenings(g *slots.GroupView, from, never time.Time) map[string]time.Ti
 		if _, isKnown := bySchedule[text]; !isKnown {
 			bySchedule[text] = firstOpening(&g.Schedule, a.Rollouts, from, never)
 		}
-		openings[key(a.ID, a.Hostname)] = bySchedule[text]
+		openings.Set(a.Identity(), bySchedule[text])
 	}
 	return openings
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -22,22 +24,41 @@ const (
 	KindStuck   Kind = "stuck"   // a step takes too long, or cannot begin
 	KindMissing Kind = "missing" // the agent does not respond
 	KindRefused Kind = "refused" // the agent does not follow the rollout
-	KindPaused  Kind = "paused"  // the group or the cluster is paused
+	KindPaused  Kind = "paused"  // the group, the cluster or another rollout is paused
 )
 
 // Problem is something that needs a person. Its texts do not change with the time. They may be other people's.
 type Problem struct {
-	Kind     Kind      `json:"kind"`
-	ID       string    `json:"id,omitempty"` // of the machine; "" if the problem is the group's
-	Hostname string    `json:"hostname,omitempty"`
-	Why      string    `json:"why"`
-	Since    time.Time `json:"since,omitzero"` // zero if that is unknown
-	Advice   []Advice  `json:"advice,omitempty"`
-	Step     string    `json:"-"` // in which the machine is stuck. To get stuck in another one is news
+	Kind     Kind        `json:"kind"`
+	ID       string      `json:"id,omitempty"` // of the machine; "" if the problem is the group's
+	Hostname string      `json:"hostname,omitempty"`
+	Why      string      `json:"why"`
+	Reasons  reason.List `json:"reasons,omitempty"` // those in Why: the finding, then its causes
+	Since    time.Time   `json:"since,omitzero"`    // zero if that is unknown
+	Advice   []Advice    `json:"advice,omitempty"`
+	Step     string      `json:"-"` // in which the machine is stuck. To get stuck in another one is news
 }
 
 // Name returns the machine's host name or id, or "" if the problem is the group's.
 func (p *Problem) Name() string { return cmp.Or(p.Hostname, p.ID) }
+
+// Identity returns the machine that has the problem.
+func (p *Problem) Identity() machine.Identity {
+	return machine.Identity{ID: p.ID, Hostname: p.Hostname}
+}
+
+// Because sets Why and Reasons.
+func (p *Problem) Because(code reason.Code, finding string, causes ...reason.Reason) {
+	p.Reasons = append(reason.List{reason.New(code, finding)}, causes...)
+	p.Why = withReasons(p.Reasons[0].String(), p.Reasons[1:].Sentences()...)
+}
+
+// groupProblem returns a problem of no single machine.
+func groupProblem(code reason.Code, finding string, advice ...Advice) Problem {
+	p := Problem{Kind: KindStuck, Advice: advice}
+	p.Because(code, finding)
+	return p
+}
 
 // Advice is a command that helps.
 type Advice struct {
@@ -54,69 +75,115 @@ const (
 )
 
 // isRecovering reports whether a machine that has failed only waits for health.stable_for.
-func isRecovering(m *plan.Machine) bool {
-	return slices.ContainsFunc(m.Why, func(why string) bool { return strings.HasPrefix(why, "all checks pass") })
-}
+func isRecovering(m *plan.Machine) bool { return m.Reasons.Has(reason.Stabilizing) }
 
 // Diagnose returns why a machine of a group needs a person, or nil. It needs no rollout. stuckAfter is how long one step may take.
 func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
-	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: m.Since}
-	isLate := now.Sub(m.Since) > stuckAfter
-	explain := []Advice{{"for details", command("--group "+word(group)+" explain", m.Name())}}
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: m.Since, Advice: []Advice{explain(group, m.Name())}}
 	switch {
+	case m.Holder != nil && plan.IsUndone(m.Holder) && m.Reasons.Has(reason.DrainFailed, reason.DrainLoop):
+		p.Kind, p.Why, p.Reasons, p.Advice = KindFailed, strings.Join(m.Why, "; "), m.Reasons, slotAdvice(m.Holder)
 	case m.Holder != nil:
 		return diagnoseSlot(m.Holder, m.State != "", stuckAfter, now)
 	case m.Standing == plan.Missing:
-		p.Kind, p.Why = KindMissing, "its agent does not respond: the machine is off or cut off"
-		p.Advice = []Advice{{"if it is gone for good", forget(group, m.Name())}}
-	case m.Standing != plan.Kept:
+		p.Kind, p.Advice = KindMissing, []Advice{{"if it is gone for good", forget(group, m.Name())}}
+		p.Because(reason.NoAgent, "its agent does not respond: the machine is off or cut off")
+	case m.Standing == plan.Settled:
+		return diagnoseHealth(group, m, stuckAfter, now)
+	case m.AwaitsKernel() && now.Sub(m.Since) > stuckAfter:
+		p.Because(reason.Overdue, "it has been waiting for more than "+Duration(stuckAfter), m.Reasons...)
+		p.Since = m.Since.Add(stuckAfter)
+	case m.Standing != plan.Kept, m.IsBound():
 		return nil
 	case m.State == agentBackingOff:
-		p.Kind, p.Why, p.Advice = KindFailed, withReasons("its attempt to reboot has failed", m.Why...), explain
-	case m.State == agentBlocked && isLate:
-		p.Why, p.Advice = withReasons("it has been blocked for more than "+Duration(stuckAfter), m.Why...), explain
+		p.Kind = KindFailed
+		p.Because(reason.ActionFailed, "its attempt to reboot has failed", m.Reasons...)
+	case m.State == agentBlocked && now.Sub(m.Since) > stuckAfter:
+		p.Because(reason.Overdue, "it has been blocked for more than "+Duration(stuckAfter), m.Reasons...)
 		p.Since = m.Since.Add(stuckAfter)
 	case m.State == agentClosed && m.Opens.IsZero():
-		p.Why, p.Advice = withReasons("no window will open for it", m.Why...), explain
+		p.Because(reason.NoWindow, "no window will open for it", m.Reasons...)
 	default:
 		return nil
 	}
 	return p
 }
 
-// diagnoseSlot is Diagnose for the holder of a slot.
-func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
-	p := &Problem{Kind: KindStuck, ID: r.ID, Hostname: r.Hostname, Since: r.PhaseSince.Add(stuckAfter)}
-	p.Advice = []Advice{{"to free its slot", unlock(r)}}
-	action := "reboot"
-	if r.TakenBy == slots.TakenByRestart {
-		action = cmp.Or(r.Reason, "restart")
+// diagnoseHealth finds a machine without a slot whose checks have been failing for too long.
+func diagnoseHealth(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
+	limit := later(m.Since, m.UnhealthySince).Add(stuckAfter)
+	if !m.Unhealthy || isRecovering(m) || !now.After(limit) {
+		return nil
 	}
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: "soak", Advice: []Advice{explain(group, m.Name()), readLog()}}
+	p.Because(reason.Unhealthy, "it has been unhealthy for more than "+Duration(stuckAfter)+
+		", and any later stage waits until it has recovered and soaked again", m.Reasons...)
+	return p
+}
+
+// diagnoseSlot finds a slot that will not be released without a person.
+func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
+	p := &Problem{Kind: KindStuck, ID: r.ID, Hostname: r.Hostname, Since: r.PhaseSince.Add(stuckAfter), Advice: slotAdvice(r)}
+	isRestart := r.TakenBy == slots.TakenByRestart
 	switch limit := Duration(stuckAfter); {
-	case r.Failed != "" && action == "reboot" && plan.NeverWentDown(r):
-		p.Kind, p.Why, p.Since = KindFailed, "it has not rebooted, but "+r.Failed, r.PhaseSince
-	case r.Failed != "":
-		p.Kind, p.Why, p.Since = KindFailed, "it is not healthy after its "+action+": "+r.Failed, r.PhaseSince
+	case plan.HasFailed(r):
+		p.Kind, p.Since = KindFailed, r.PhaseSince
+		p.Because(slotFailure(r))
+		return p
 	case !now.After(p.Since):
 		return nil
 	case r.TakenBy == slots.TakenByOperator:
-		p.Why = withReasons("it has had a slot for more than "+limit, r.Reason)
-	case action != "reboot":
-		p.Why = "its " + action + " has not ended within " + limit
+		p.Because(reason.Overdue, withReasons("it has had a slot for more than "+limit, r.Reason))
+	case isRestart:
+		p.Because(reason.Overdue, "its "+cmp.Or(r.Reason, "restart")+" has not ended within "+limit)
 	case r.Phase == slots.Rebooting: // the status of its agent may outlast it by a minute
-		p.Why = "it has not come back within " + limit + " of its reboot"
+		p.Because(reason.Overdue, "it has not come back within "+limit+" of its reboot")
 	case r.TakenBy == slots.TakenByAgent && !hasAgent:
-		p.Why = "it has a slot, and its agent does not respond"
+		p.Because(reason.NoAgent, "it has a slot, and its agent does not respond")
+	case plan.IsUndone(r):
+		p.Because(reason.StayedUp, withReasons("it has not rebooted, and is not healthy "+limit+" after its drain ended", r.Note))
 	default:
-		p.Why = withReasons(fmt.Sprintf("its slot has been in phase %s for more than %s", r.Phase, limit), r.Note)
+		p.Because(reason.Overdue, withReasons(fmt.Sprintf("its slot has been in phase %s for more than %s", r.Phase, limit), r.Note))
 	}
-	if p.Kind == KindStuck {
-		p.Step = string(r.Phase)
-	}
+	p.Step = string(r.Phase)
 	return p
 }
 
-func forget(group, machine string) string { return command("--group "+word(group)+" forget", machine) }
+func slotFailure(r *slots.Record) (code reason.Code, finding string) {
+	switch {
+	case r.TakenBy == slots.TakenByRestart:
+		return reason.Unhealthy, "it is not healthy after its " + cmp.Or(r.Reason, "restart") + ": " + r.Failed
+	case r.StayedUp:
+		return reason.StayedUp, plan.StayedUp().String() + ": " + r.Failed
+	case plan.NeverWentDown(r):
+		return reason.Unhealthy, "it has not rebooted, but " + r.Failed
+	}
+	return reason.Unhealthy, "it is not healthy after its reboot: " + r.Failed
+}
+
+// slotAdvice returns what helps a machine that keeps its slot. After a failed drain, the next machine's may fail too.
+func slotAdvice(r *slots.Record) []Advice {
+	if plan.IsUndone(r) {
+		return []Advice{readLog(), {"to let another go down", unlock(r)}}
+	}
+	return []Advice{{"to free its slot", unlock(r)}}
+}
+
+func readLog() Advice { return Advice{"to see why, there", "journalctl -u locksmithd"} }
+
+func explain(group, name string) Advice {
+	return Advice{"for details", command("--group "+word(group)+" explain", name)}
+}
+
+// diagnoseExpiry returns the problem that a rollout has expired while it was paused.
+func diagnoseExpiry(id string) Problem {
+	return Problem{
+		Kind: KindPaused, Why: "rollout " + id + " has expired while it was paused, so its machines do not reboot, not even for their own updates",
+		Reasons: reason.List{{Code: reason.RolloutExpired, Subject: id}}, Advice: []Advice{{"to let them reboot", command("rollout cancel", id)}},
+	}
+}
+
+func forget(group, name string) string { return command("--group "+word(group)+" forget", name) }
 
 func unlock(r *slots.Record) string { return command("--group "+word(r.Group)+" unlock", r.Name()) }
 
@@ -126,15 +193,14 @@ func DiagnosePause(group string, pause *slots.Pause) Problem {
 	if group != "" {
 		what, flags = "group "+group, "--group "+word(group)
 	}
-	return Problem{
-		Kind: KindPaused, Why: withReasons(what+" is paused by "+pause.By, pause.Reason), Since: pause.Since,
-		Advice: []Advice{{"to go on", "locksmithctl resume " + flags}},
-	}
+	p := Problem{Kind: KindPaused, Since: pause.Since, Advice: []Advice{{"to go on", "locksmithctl resume " + flags}}}
+	p.Because(reason.Paused, withReasons(what+" is paused by "+pause.By, pause.Reason))
+	return p
 }
 
 // failure returns the problem of a machine that has reported a failure.
 func failure(m *Machine) *Problem {
-	p := &Problem{Kind: KindFailed, ID: m.ID, Hostname: m.Hostname, Why: m.Why}
+	p := &Problem{Kind: KindFailed, ID: m.ID, Hostname: m.Hostname, Why: m.Why, Reasons: m.Reasons}
 	if len(m.Steps) > 0 {
 		p.Since = m.Steps[len(m.Steps)-1].At
 	}
@@ -161,11 +227,11 @@ func Duration(d time.Duration) string {
 }
 
 // command returns a command of locksmithctl about a machine. People paste it into a shell, and machines choose their names.
-func command(words, machine string) string {
-	if strings.HasPrefix(machine, "-") {
+func command(words, name string) string {
+	if strings.HasPrefix(name, "-") {
 		words += " --"
 	}
-	return "locksmithctl " + words + " " + word(machine)
+	return "locksmithctl " + words + " " + word(name)
 }
 
 var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
@@ -107,4 +108,31 @@ func (rd *Reader) List(ctx context.Context, group string) ([]Brief, error) {
 		briefs = append(briefs, report.Brief)
 	}
 	return briefs, nil
+}
+
+// InEffect returns the rollouts of a group that may still make machines act, or keep them from it, the oldest first.
+func (rd *Reader) InEffect(ctx context.Context, group string, now time.Time) ([]*rollout.Rollout, error) {
+	all, err := rd.store.List(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(r *rollout.Rollout) bool { return !r.IsInEffect(now) }), nil
+}
+
+// Plan is [plan.Read] with the rollouts of the group. A user who may not read those gets the plan without them.
+func (rd *Reader) Plan(ctx context.Context, g *slots.Group) (*plan.Plan, error) {
+	p, err := plan.Read(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	open, err := rd.InEffect(ctx, g.Name(), now)
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil, err
+	}
+	for _, r := range open {
+		why, _ := r.Binds(now)
+		p.Rollouts = append(p.Rollouts, plan.OpenRollout{ID: r.ID, Action: r.Action(), Binds: why})
+	}
+	return p, nil
 }

@@ -11,7 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -42,6 +45,8 @@ type Brief struct {
 	State   State     `json:"state"`
 	Summary string    `json:"summary"` // such as "47 of 50 done, 1 failed, 2 stuck"
 	Begins  time.Time `json:"begins"`  // the later one of Started and NotBefore
+	// Binds says why the rollout keeps its machines from all automatic reboots. One that is over may still do so.
+	Binds reason.Reason `json:"binds,omitzero"`
 }
 
 // Report is the status of a rollout. In JSON, it is the output of 'locksmithctl rollout status -o json' and of package webapi.
@@ -61,7 +66,8 @@ type Report struct {
 	Targets  []Machine `json:"targets"`           // by stage, then in the order in which they begin
 	Kernels  []Kernel  `json:"kernels,omitempty"` // with an outcome
 	LeftOut  []LeftOut `json:"left_out,omitempty"`
-	Warnings []string  `json:"warnings,omitempty"` // only at the start
+
+	Caveats // only at the start
 }
 
 // Counts has each machine of a rollout once.
@@ -72,6 +78,8 @@ type Counts struct {
 	Stuck   int `json:"stuck"`  // also missing, or refusing
 	Active  int `json:"active"` // draining, down or checking
 	Waiting int `json:"waiting"`
+
+	Stopped int `json:"stopped,omitempty"` // of those that are done: their unit was not running, and was not restarted
 }
 
 // Skipped is the state of a machine that an operator has taken out of the rollout.
@@ -93,11 +101,37 @@ type Machine struct {
 	Stuck    bool          `json:"stuck,omitempty"` // it has not failed, but has a problem
 	Held     bool          `json:"held,omitempty"`
 	Why      string        `json:"why,omitempty"`
+	Reasons  reason.List   `json:"reasons,omitempty"` // those in Why, or the first of them
 	Steps    []Step        `json:"steps,omitempty"`   // after the wait; each lasts until the next
 	Expected time.Time     `json:"expected,omitzero"` // when it will probably get its slot
 
 	Kernel       string `json:"kernel,omitempty"` // "" while it is down for its reboot
 	KernelBefore string `json:"kernel_before,omitempty"`
+
+	noticed time.Time // when its agent saw the attempt; zero if it has not
+}
+
+// Identity returns the machine under the name with which the rollout lists it.
+func (m *Machine) Identity() machine.Identity {
+	return machine.Identity{ID: m.ID, Hostname: m.Hostname}
+}
+
+// because sets Why and Reasons.
+func (m *Machine) because(code reason.Code, detail string) {
+	m.Reasons = reason.List{reason.New(code, detail)}
+	m.Why = m.Reasons.String()
+}
+
+// waitsAs takes over the reasons from a plan, if that has any.
+func (m *Machine) waitsAs(planned *plan.Machine) {
+	if len(planned.Why) > 0 {
+		m.Why, m.Reasons = strings.Join(planned.Why, "; "), planned.Reasons
+	}
+}
+
+// isLeftStopped reports whether the machine is done without a restart, because its unit was not running.
+func (m *Machine) isLeftStopped() bool {
+	return m.State == rollout.Done && m.Reasons.Has(reason.UnitStopped)
 }
 
 // IsActive reports whether the machine is between its drain and the end of its checks.
@@ -146,6 +180,12 @@ func Of(v *rollout.View, fleet *slots.Snapshot, usual time.Duration, now time.Ti
 func briefOf(r *rollout.Rollout, now time.Time) Brief {
 	b := Brief{Rollout: *r, State: Running, Begins: later(r.Started, r.NotBefore)}
 	b.Summary = fmt.Sprintf("%d of %d done or skipped", r.Machines-r.Pending, r.Machines)
+	if why, binds := r.Binds(now); binds {
+		b.Binds = why
+	}
+	if r.AwaitsCancel(now) {
+		b.Summary += "; still paused"
+	}
 	switch {
 	case r.Canceled != nil, r.Restored && r.Pending > 0:
 		b.State = Canceled
@@ -179,8 +219,8 @@ func machinesOf(v *rollout.View) []Machine {
 		t, m := &v.Targets[i], &machines[i]
 		*m = Machine{
 			Name: t.Name(), ID: t.ID, Hostname: t.Hostname, Zone: t.Zone, Stage: t.Stage, Attempt: t.Attempt,
-			State: t.Progress.State, Why: t.Progress.Why, Steps: stepsOf(&t.Progress),
-			Kernel: cmp.Or(t.Progress.Kernel, t.Kernel), KernelBefore: t.Kernel,
+			State: t.Progress.State, Why: t.Progress.Why, Reasons: reasonsOf(&t.Progress), Steps: stepsOf(&t.Progress),
+			Kernel: cmp.Or(t.Progress.Kernel, t.Kernel), KernelBefore: t.Kernel, noticed: t.Progress.Waiting,
 		}
 		if uses[strings.ToLower(m.Name)] > 1 {
 			m.Name = t.ID
@@ -189,11 +229,22 @@ func machinesOf(v *rollout.View) []Machine {
 			m.Kernel = ""
 		}
 		if t.Skipped != nil && m.State != rollout.Done {
-			m.State, m.Why = Skipped, Decided("skipped", t.Skipped)
+			m.State = Skipped
+			m.because(reason.Skipped, Decided("skipped", t.Skipped))
 			m.Steps = append(m.Steps, Step{Skipped, t.Skipped.At})
 		}
 	}
 	return machines
+}
+
+func reasonsOf(p *rollout.Progress) reason.List {
+	switch {
+	case p.Why == "":
+		return nil
+	case p.Reason.Code == "":
+		return reason.FromSentences([]string{p.Why})
+	}
+	return reason.List{p.Reason}
 }
 
 // Decided returns a text such as "canceled by root@laptop: the wrong group".
@@ -211,6 +262,9 @@ func stepsOf(p *rollout.Progress) []Step {
 
 // end completes the report of a rollout that is over. What its machines do now has nothing to do with it.
 func (r *Report) end() {
+	if r.AwaitsCancel(r.Now) {
+		r.Problems = append(r.Problems, diagnoseExpiry(r.ID))
+	}
 	r.Ended = r.Started
 	for i := range r.Targets {
 		m := &r.Targets[i]
@@ -218,7 +272,8 @@ func (r *Report) end() {
 			r.Ended = later(r.Ended, s.At)
 		}
 		if m.Attempt > 1 && (m.State == rollout.Waiting || m.State == rollout.Refused) {
-			m.State, m.Why = rollout.Failed, "its last attempt has failed, and the rollout ended before the retry"
+			m.State = rollout.Failed
+			m.because(reason.RolloutEnded, "its last attempt has failed, and the rollout ended before the retry")
 		}
 		if m.State == rollout.Failed {
 			r.Problems = append(r.Problems, *failure(m))
@@ -236,6 +291,9 @@ func (r *Report) count() {
 	c := &r.Counts
 	for _, m := range r.Targets {
 		switch {
+		case m.isLeftStopped():
+			c.Done++
+			c.Stopped++
 		case m.State == rollout.Done:
 			c.Done++
 		case m.State == Skipped:
@@ -255,6 +313,9 @@ func (r *Report) count() {
 		rest = "not begun"
 	}
 	r.Summary = fmt.Sprintf("%d of %d done", c.Done, len(r.Targets))
+	if c.Stopped > 0 {
+		r.Summary += fmt.Sprintf(" (%d left stopped)", c.Stopped)
+	}
 	for _, part := range []struct {
 		n    int
 		what string
@@ -298,7 +359,7 @@ func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
 	}
 	tooLate := "the rollout ended before its " + v.Action() + ": " + v.Ended(r.Now)
 	for _, m := range r.Targets {
-		if m.State == Skipped {
+		if m.State == Skipped || m.isLeftStopped() {
 			names[m.Why] = append(names[m.Why], m.Name)
 		} else if r.State.IsOver() && (m.State == rollout.Waiting || m.State == rollout.Refused) {
 			names[tooLate] = append(names[tooLate], m.Name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,7 +25,7 @@ func (s *emptyStore) Range(context.Context, *pb.RangeRequest, ...grpc.CallOption
 }
 
 func (s *emptyStore) Txn(_ context.Context, r *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
-	if len(r.Success) > 1 { // the first request for the fleet; the others read one page each
+	if len(r.Success) > 1 && strings.HasPrefix(string(r.Success[0].GetRequestRange().Key), keys) { // the first request for the fleet
 		s.reads++
 	}
 	answer := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: int64(s.reads)}}

@@ -70,9 +70,12 @@
 //	kernel    its release, and os that of the system; kernel_before and os_before are from before the reboot at "rebooted"
 //	state     what its agent does; missing if the agent does not respond
 //	why       reasons why it does not continue, as sentences: slots, windows, blockers, failed health checks
+//	reasons   the same for programs: {"code":"rollout-paused", "subject":"4f2e81a06f"}. Package locksmith/reason has the codes
+//	unhealthy true if its health checks fail while it has no slot; later stages wait for it
 //	opens     when its window opens, if it waits for that
 //	record    its slot. "failed" says why the machine was not healthy after the reboot. The slot of a restart
-//	          is of another group: give that one to unlock
+//	          is of another group: give that one to unlock. "stayed_up" says that a drain was undone, without a reboot
+//	rollouts  those in effect; "binds" is the reason why one keeps its machines from rebooting
 //	policy    the limits that were set. Without max, one machine may be down
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
 //	outdated  machines whose agents are of an earlier release, and may not follow the plan
@@ -158,7 +161,12 @@
 //	 "targets":[{"name":"web-1", "stage":0, "state":"done", "steps":[{"step":"draining", "at":"…"}, …], "kernel":"6.12.9"}, …]}
 //
 // list returns the first fields of each report, up to the summary. pause, resume and cancel return the rollout's record,
-// retry and skip the names of the machines.
+// retry and skip the names of the machines. Targets and problems have "reasons" beside "why".
+//
+// start, pause and cancel, and the pause of a group, also name what may go down anyway:
+//
+//	{…, "warnings":["…"],
+//	 "unaffected":{"groups":["db"], "begun":[…], "own_requests":[…], "earlier_agents":[…], "not_following":[…], "fleetlock":[…]}}
 //
 // # Errors
 //

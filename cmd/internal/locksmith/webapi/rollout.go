@@ -125,7 +125,7 @@ func (q *request) pauseRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Store().Pause(ctx, r.ID, q.decision())
+	return q.reports().Pause(ctx, r.ID, q.decision())
 }
 
 func (q *request) resumeRollout(ctx context.Context) (any, error) {
@@ -141,7 +141,7 @@ func (q *request) cancelRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Store().Cancel(ctx, r.ID, q.decision())
+	return q.reports().Cancel(ctx, r.ID, q.decision())
 }
 
 func (q *request) retry(ctx context.Context) (any, error) {

@@ -27,7 +27,7 @@ func (q *request) groups(ctx context.Context) (any, error) {
 }
 
 func (q *request) plan(ctx context.Context) (any, error) {
-	return plan.Read(ctx, q.in)
+	return q.reports().Plan(ctx, q.in)
 }
 
 func (q *request) turns(ctx context.Context) (any, error) {
@@ -53,7 +53,7 @@ func (q *request) pause(ctx context.Context) (any, error) {
 		return nil, errNoReason
 	}
 	p := slots.Pause{By: q.by, Reason: q.Reason, Since: time.Now().UTC()}
-	return p, q.of.Pause(ctx, p)
+	return q.reports().PauseGroup(ctx, q.in, q.Cluster, p)
 }
 
 func (q *request) resume(ctx context.Context) (any, error) {

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -19,7 +18,7 @@ func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) 
 	defer context.AfterFunc(h.Client.Ctx(), cancel)()
 	shown := "" // digest of the last plan that was sent
 	for err == nil {
-		err = h.next(ctx, w, q.in, &shown)
+		err = h.next(ctx, w, q, &shown)
 	}
 	if ctx.Err() == nil && shown == "" {
 		return err
@@ -31,8 +30,8 @@ func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) 
 }
 
 // next sends the plan if it has changed since shown, and returns after the next change.
-func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.Group, shown *string) error {
-	changed, stop, err := h.Changed(keys) // before the plan is read, so that no change is missed
+func (h *Handler) next(ctx context.Context, w http.ResponseWriter, q *request, shown *string) error {
+	changed, stop, err := h.Changed(slots.DefaultPrefix) // with the rollouts; before the plan is read, so that no change is missed
 	if err != nil {
 		return err
 	}
@@ -40,7 +39,7 @@ func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.
 	intervalOver := time.After(minPlanInterval)
 	var digest string
 	err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
-		p, err := plan.Read(ctx, group)
+		p, err := q.reports().Plan(ctx, q.in)
 		if err != nil {
 			return nil, err
 		}

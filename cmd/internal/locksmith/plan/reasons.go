@@ -1,0 +1,96 @@
+package plan
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// because adds reasons. It leaves out what the machine's others say already: an agent may give one both as a blocker and as a note.
+func (m *Machine) because(reasons ...reason.Reason) {
+	for _, r := range reasons {
+		sentence := r.String()
+		isNew := !slices.ContainsFunc(m.Why, func(earlier string) bool { return strings.Contains(earlier, sentence) })
+		if isNew {
+			m.Why = append(m.Why, sentence)
+		}
+		if isNew || r.Code != reason.Other && !m.Reasons.Has(r.Code) {
+			m.Reasons = append(m.Reasons, r)
+		}
+	}
+}
+
+// note adds reasons that have no code of their own.
+func (m *Machine) note(texts ...string) {
+	for _, text := range texts {
+		if text != "" {
+			m.because(reason.New(reason.Other, text))
+		}
+	}
+}
+
+// IsBound reports whether the machine waits for a rollout that is scheduled or paused.
+func (m *Machine) IsBound() bool {
+	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired)
+}
+
+// AwaitsKernel reports whether the machine waits for a kernel that no canary has run, and none is about to.
+func (m *Machine) AwaitsKernel() bool {
+	return m.Standing == Waits && slices.ContainsFunc(m.Reasons, func(r reason.Reason) bool { return r.Code == reason.Canary && r.Subject != "" })
+}
+
+func noAgent() reason.Reason { return reason.New(reason.NoAgent, "its agent does not respond") }
+
+// IsUndone reports whether the holder of a slot has given up its reboot, and keeps the slot until its checks pass.
+func IsUndone(r *slots.Record) bool { return r.StayedUp && r.Phase == slots.Verifying }
+
+// HasFailed reports whether the holder of a slot has failed, and has not begun another drain since.
+func HasFailed(r *slots.Record) bool { return r.Failed != "" && (!r.StayedUp || IsUndone(r)) }
+
+// NeverWentDown reports whether the holder of a slot has not asked for its reboot. An earlier agent can fail there in undoing its drain.
+func NeverWentDown(r *slots.Record) bool { return r.Phase == slots.Held || r.Phase == slots.Draining }
+
+// StayedUp returns the reason of a slot that [IsUndone].
+func StayedUp() reason.Reason {
+	return reason.New(reason.StayedUp, "it has not rebooted, and keeps its slot until its health checks pass")
+}
+
+// slotReasons returns what the record of a slot tells.
+func slotReasons(r *slots.Record) (all reason.List) {
+	if IsUndone(r) {
+		all = append(all, StayedUp())
+	}
+	lead := "not healthy after its reboot: "
+	switch {
+	case r.Failed == "":
+		return all
+	case IsUndone(r):
+		lead = ""
+	case r.StayedUp:
+		lead = "it tries again after this failure: "
+	case r.TakenBy == slots.TakenByRestart:
+		lead = "not healthy after its restart: "
+	case NeverWentDown(r):
+		lead = "it has not rebooted, but "
+	}
+	return append(all, reason.New(reason.Unhealthy, lead+r.Failed))
+}
+
+// refusal returns why the rules refuse a slot.
+func refusal(refused error) reason.Reason {
+	if r, ok := errors.AsType[*slots.RefusedError](refused); ok {
+		return r.Reason()
+	}
+	d, ok := errors.AsType[*slots.DamagedError](refused)
+	if !ok {
+		return reason.Of(refused, reason.Other)
+	}
+	r := reason.Reason{Code: reason.Damaged, Subject: d.Key, Detail: "no machine gets a slot while this policy is unreadable: " + d.Key}
+	if d.ID != "" {
+		r.Detail = "no machine gets a slot while this slot record is unreadable: " + d.ID + " of group " + d.Group
+	}
+	return r
+}
