@@ -24,6 +24,7 @@ const standings = {
   missing: ["missing", "bad", "Its agent does not respond."],
   silent: ["silent", "warn", "Its agent does not respond. That may be due to the store."],
   failed: ["failed", "bad", "It is not healthy after its reboot."],
+  unhealthy: ["unhealthy", "bad", "Its health checks fail. Later stages wait until it has recovered and soaked again."],
   unknown: ["unknown", "warn", "Its agent cannot tell whether it needs a reboot."],
   absent: ["absent", "", "Only the history knows it."],
 };
@@ -95,6 +96,8 @@ function summary(plan) {
   const later = waiting.length === 0 ? "None waits." : `${many(waiting.length, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return [
     paused("The whole cluster is", plan.cluster?.standing?.pause), paused("Reboots are", plan.standing?.pause),
+    plan.rollouts?.filter(awaitsCancel).map(({id}) => el("p", {class: "summary warn"},
+      el("a", {href: link("rollouts", fromText(plan.group), {id})}, `Rollout ${id}`), " has expired while it was paused. Its machines do not reboot until you cancel it.")),
     missing.length > 0 && el("p", {class: "summary warn"}, `${many(missing.length, "machine is", "machines are")} missing. `,
       `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`),
     el("p", {class: "summary"}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once. `, stopOf(plan)),
@@ -125,8 +128,18 @@ function machines({group, machines: all = []}, chosen, forecast) {
   }));
 }
 
-const standingOf = (m) => standings[m.undecided ? "unknown" : m.failed && !isAbsent(m) ? "failed" : m.standing] ?? [m.standing, "", ""];
-const phaseOf = ({phase, record}) => record?.home ? "restarts a service" : phases[phase] ?? phase;
+
+function standingOf(m) {
+  if (m.undecided) return standings.unknown;
+  if (m.failed && !isAbsent(m)) return standings.failed;
+  if (m.unhealthy && m.standing === "settled") return standings.unhealthy;
+  return standings[m.standing] ?? [m.standing, "", ""];
+}
+
+function phaseOf({phase, record}) {
+  if (record?.home) return "restarts a service";
+  return record?.stayed_up && phase === "verifying" ? "has not rebooted, checks its health" : phases[phase] ?? phase;
+}
 const release = (name, now, before) => now && el("p", {}, `${name}: `, el("bdi", {}, now),
   before && el("span", {class: "note"}, "; before its last reboot ", el("bdi", {}, before)));
 const reasons = ({why = [], opens}) => opens ? [...why, `it opens ${when(opens)}`] : why;
@@ -163,6 +176,9 @@ function actions(group, plan) {
 
 export const planOf = (group) => call("locksmith/v1/plan", {group});
 
+export const awaitsCancel = ({binds}) => binds?.code === "rollout-expired";
+export const notesOf = ({warnings = []}) => warnings.map((warning) => `Note: ${warning}.`);
+
 // stopOf says what keeps all machines of a plan from rebooting, if anything does.
 export function stopOf(plan) {
   const stops = [
@@ -197,7 +213,7 @@ const pause = (group, isCluster) => ask({
   title: `Pause reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Pause", fields: {reason: reasonField},
   text: "No further machine reboots. Those that are down come back as usual.",
   run: changing(group, "pause", scopeOf(group, isCluster), (plan) => pauseIn(plan, isCluster),
-    (plan) => pauseIn(plan, isCluster) ? "Reboots are paused." : "Somebody has ended the pause already."),
+    (plan, answer) => pauseIn(plan, isCluster) ? ["Reboots are paused.", ...notesOf(answer)].join(" ") : "Somebody has ended the pause already."),
 });
 
 const resume = (group, isCluster) => ask({

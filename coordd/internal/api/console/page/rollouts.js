@@ -6,7 +6,7 @@ import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {readFuture, readList} from "./fields.js";
 import {many, moment, when} from "./format.js";
-import {choice, holdButton, planOf, stopOf} from "./reboots.js";
+import {awaitsCancel, choice, holdButton, notesOf, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {begin, empty, followChanges, load, toRead} from "./state.js";
 import {term} from "./terms.js";
@@ -50,10 +50,10 @@ export function show(main, {place, options}) {
   const changing = (route, request, isDone, done) => (fields, {change}) => change({
     send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
     check: async () => isDone(await statusOf(request.id)),
-    news: () => {
+    news: async (answer) => {
       chosen.reload();
       all.reload();
-      return news(request.id, done);
+      return [await news(request.id, done), ...notesOf(answer)].join(" ");
     },
   });
 
@@ -152,10 +152,11 @@ function actions(group, r, changing) {
   const resume = whole("resume", ({state}) => state !== "paused", {title: "Resume this rollout?", action: "Resume", text: "The next machine may begin at once."});
   const cancel = whole("cancel", ({canceled}) => canceled, {
     title: "Cancel this rollout?", action: "Cancel the rollout", danger: true, fields: {reason: reasonField},
-    text: "No further machine begins, and this cannot be undone. Those that are down come back as usual.",
+    text: "No further machine begins, and this cannot be undone. Those that are down come back as usual. Those with a request of their own may reboot.",
   });
   return el("div", {class: "actions"},
     r && !r.ended && [r.state === "paused" ? button("Resume…", resume, "primary") : button("Pause…", pause), button("Cancel…", cancel, "danger")],
+    r && awaitsCancel(r) && button("Cancel…", cancel, "danger"),
     button("Start…", () => start(group), (!r || r.ended) && "primary"));
 }
 
@@ -203,7 +204,7 @@ async function start(group) {
   await ask({
     title: `${preview.unit ? `Restart ${preview.unit} on` : "Reboot"} ${many(preview.machines, "machine")}?`, action: "Start", danger: true,
     text: [few(preview.targets.map(nameOf)), `It begins ${when(preview.begins)}.`,
-      ...(preview.warnings ?? []).map((warning) => `Note: ${warning}.`),
+      ...notesOf(preview),
       ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
     async run(_, {signal, change}) {
       const {id} = await change({
