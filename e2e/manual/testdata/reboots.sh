@@ -35,14 +35,16 @@ locksmithctl() {
 		command locksmithctl "$@"
 	fi
 }
-example ROLLOUTS 'locksmithctl rollout start --group web --dry-run' | has web-1
-example ROLLOUTS 'locksmithctl rollout start --group web --at'
+example ROLLOUTS '$ locksmithctl rollout start --group web --dry-run' | has web-1
+example ROLLOUTS '$ locksmithctl rollout start --group web --at'
+export LOCKSMITHCTL_GROUP=web
+example ROLLOUTS '$ locksmithctl rollout status' || [ $? = 4 ]
+example ROLLOUTS 'locksmithctl rollout start --group web --restart'
 example README 'locksmithctl rollout start'
 (! locksmithctl --group web rollout status) | has 'expires before' # the agent's blackout
 locksmithctl --group web explain web-1 | has 'Rollout:'
 locksmithctl --group web plan | has 'is not over'
-export LOCKSMITHCTL_GROUP=web
-example ROLLOUTS 'locksmithctl rollout pause'
+example ROLLOUTS '$ locksmithctl rollout pause'
 locksmithctl rollout list | has canceled
 
 curl() { if [ "$1" = -N ]; then command curl -m 2 "$@" || [ $? = 28 ]; else command curl "$@"; fi; }
