@@ -12,8 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -29,9 +29,9 @@ func (r request) discover() error {
 	if err := r.discoverSRV(); err != nil {
 		return err
 	}
-	if !r.isProtected() && !r.hasTLSFlags() && !environment.HasPlain(r.endpoints) && environment.IsReadable(environment.SecretFile) &&
-		!awaitsSecret(r.ctx, r.endpoints, environment.SecretFile, packagedMemberDir) {
-		r.secretFile = environment.SecretFile
+	if !r.isProtected() && !r.hasTLSFlags() && !setting.HasPlain(r.endpoints) && setting.IsReadable(secret.DefaultFile) &&
+		!awaitsSecret(r.ctx, r.endpoints, secret.DefaultFile, packagedMemberDir) {
+		r.secretFile = secret.DefaultFile
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ const packagedMemberDir = "/var/lib/coordd/member"
 // awaitsSecret reports whether the secret is there for a move, and an endpoint does not have it yet. Only a machine whose
 // member has never been protected asks that: no other ever falls back from TLS.
 func awaitsSecret(ctx context.Context, endpoints []string, file, memberDir string) bool {
-	if _, err := os.Stat(filepath.Join(memberDir, "protected")); !errors.Is(err, fs.ErrNotExist) || !environment.IsReadable(memberDir) {
+	if _, err := os.Stat(filepath.Join(memberDir, "protected")); !errors.Is(err, fs.ErrNotExist) || !setting.IsReadable(memberDir) {
 		return false
 	}
 	secure, err := secret.ClientConfig(file)
@@ -84,7 +84,7 @@ func (s *session) readAccess(cfg *clientv3.Config) (err error) {
 		return badArguments("give either --credentials or --secret-file")
 	case s.secure.Cacert+s.secure.Cert+s.secure.Key != "" || s.secure.InsecureSkipVerify:
 		return badArguments("--credentials and --secret-file exclude --cacert, --cert, --key and --insecure-skip-tls-verify")
-	case environment.HasPlain(s.endpoints):
+	case setting.HasPlain(s.endpoints):
 		return badArguments("--credentials and --secret-file need TLS: write https:// in --endpoints")
 	case s.folder != "":
 		folder, err := credentials.Read(s.folder)

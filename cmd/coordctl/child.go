@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -58,7 +58,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 	signal.Notify(received, signals...)
 	defer signal.Stop(received)
 	if err := c.Start(); err != nil {
-		if cause := diagnose.Script(c.Args); cause != nil {
+		if cause := setting.Script(c.Args); cause != nil {
 			return fmt.Errorf("%w; %w", err, cause)
 		}
 		return err

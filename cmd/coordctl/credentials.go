@@ -20,7 +20,6 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/locksmith/setting"
@@ -130,7 +129,7 @@ func (i *issuer) check(r request) error {
 	case r.changed("dir") && r.cmd.Flag("dir").Value.String() == "":
 		return badArguments("--dir is empty; name a folder or leave the flag out")
 	case !r.isProtected():
-		return &advisedError{badArguments("credentials are for a cluster with a secret, and %s is not in use", environment.SecretFile),
+		return &advisedError{badArguments("credentials are for a cluster with a secret, and %s is not in use", secret.DefaultFile),
 			"run this as root on a member, or give --secret-file; for other clusters, use `coordctl user add`"}
 	}
 	for _, url := range i.folder.endpoints {

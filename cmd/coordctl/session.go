@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes"
@@ -59,7 +60,7 @@ func (s *session) bind(fs *pflag.FlagSet) {
 	fs.IntVar(&s.spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "largest response to accept, in bytes; 0 means no limit")
 
 	fs.StringVar(&s.folder, "credentials", "", "`folder` from 'coordctl credentials new', with a user, its password, the CA and the endpoints")
-	fs.StringVar(&s.secretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default "+environment.SecretFile+" if it can be read, unless TLS flags or http:// name another store)")
+	fs.StringVar(&s.secretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default "+secret.DefaultFile+" if it can be read, unless TLS flags or http:// name another store)")
 	fs.BoolVar(&s.secure.InsecureTransport, "insecure-transport", true, "allow connections without TLS; false uses TLS with the system's CAs even without --cacert")
 	fs.BoolVar(&s.secure.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify the server's certificate; for tests only")
 	fs.StringVar(&s.secure.Cert, "cert", "", "file with the client's TLS certificate")

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/coordd/secret"
 )
 
 const noLeaderAdvice = "the server reaches no leader: it is cut off, or most members are down or cannot reach each other; `coordctl member list --consistency s` lists them, and `coordctl member plan` says who is missing, or has another secret"
@@ -72,7 +72,7 @@ func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 		return "" // the same settings worked before
 	}
 	answering, problems := diagnose.ProbeAll(ctx, s.endpoints, cfg.TLS)
-	if len(answering) == 0 && s.secretFile == environment.SecretFile {
+	if len(answering) == 0 && s.secretFile == secret.DefaultFile {
 		return problems + "; coordctl uses " + s.secretFile + ", unless --endpoints begin with http://"
 	}
 	if len(answering) == 0 {

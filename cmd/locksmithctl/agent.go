@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/credentials"
 )
@@ -105,7 +106,7 @@ func (s *session) useOwnAccess() error {
 // because they accept only members of their own cluster.
 func (s *session) useAgentsAccess() {
 	c, store := &s.client, &s.agent.Store
-	if c.CAFile != "" || c.CertFile != "" || environment.HasPlain(c.Endpoints) {
+	if c.CAFile != "" || c.CertFile != "" || setting.HasPlain(c.Endpoints) {
 		return
 	}
 	c.Credentials, c.SecretFile = store.Credentials, store.SecretFile
@@ -127,7 +128,7 @@ func (s *session) useCredentials() {
 	if c.CertFile != "" || c.KeyFile != "" {
 		return
 	}
-	if environment.IsReadable(store.CertFile) && environment.IsReadable(store.KeyFile) {
+	if setting.IsReadable(store.CertFile) && setting.IsReadable(store.KeyFile) {
 		c.CertFile, c.KeyFile = store.CertFile, store.KeyFile
 	} else if store.CertFile != "" {
 		s.withheld = forbidden

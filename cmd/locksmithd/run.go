@@ -17,12 +17,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/coordd/coordd/cmd/internal/build"
-	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
@@ -122,7 +122,7 @@ func missingPrograms(c *config.Config) (missing []string) {
 	check := func(name string, argv []string) {
 		if _, err := exec.LookPath(argv[0]); err != nil {
 			missing = append(missing, name+": "+err.Error())
-		} else if err := diagnose.Script(argv); err != nil {
+		} else if err := setting.Script(argv); err != nil {
 			missing = append(missing, name+": "+err.Error())
 		}
 	}

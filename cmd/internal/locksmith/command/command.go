@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/locksmith/setting"
 )
 
 // waitDelay is how long Run waits for output from processes that have left the process
@@ -42,7 +42,7 @@ type Result struct {
 
 // Run runs a program and waits for its end. It returns an error if the program could not
 // be started, was killed, or had not ended when ctx did. An exit code other than 0 is not
-// an error, unless [diagnose.Script] explains it.
+// an error, unless [setting.Script] explains it.
 func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	if err := Validate(argv); err != nil {
 		return Result{ExitCode: -1}, fmt.Errorf("command: %w", err)
@@ -55,7 +55,7 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	cmd.Cancel = func() error { return killGroup(cmd.Process.Pid) }
 	cmd.WaitDelay = waitDelay
 	if err := startGroup(cmd); err != nil {
-		if cause := diagnose.Script(argv); cause != nil {
+		if cause := setting.Script(argv); cause != nil {
 			err = cause
 		}
 		return Result{ExitCode: -1}, fmt.Errorf("command: start: %w", err)
@@ -70,7 +70,7 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	stderr.flush()
 	r := Result{ExitCode: cmd.ProcessState.ExitCode(), Stdout: stdout.kept.String(), Stderr: stderr.kept.String()}
 	if r.ExitCode > 1 { // 1 is an answer of triggers and blockers
-		if cause := diagnose.Script(argv); cause != nil {
+		if cause := setting.Script(argv); cause != nil {
 			return r, fmt.Errorf("command: exit code %d: %w", r.ExitCode, cause)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -62,7 +62,7 @@ func (s *Store) validateProtected(f *setting.Errors) {
 	}
 	if s.IsProtected() {
 		f.If(s.hasOwnAccess(), name, "it replaces store.ca_file, store.cert_file and store.username: remove those")
-		f.If(environment.HasPlain(s.Endpoints), name, "it needs TLS: write https:// in store.endpoints")
+		f.If(setting.HasPlain(s.Endpoints), name, "it needs TLS: write https:// in store.endpoints")
 	}
 }
 
@@ -80,12 +80,12 @@ const LocalMember = "https://127.0.0.1:2379"
 func (d *decoder) completeStore(root string) {
 	s := &d.Config.Store
 	_, hasEndpoints := d.Origins["store.endpoints"]
-	folder, secretFile := filepath.Join(root, defaultCredentials), filepath.Join(root, environment.SecretFile)
+	folder, secretFile := filepath.Join(root, defaultCredentials), filepath.Join(root, secret.DefaultFile)
 	switch {
-	case s.IsProtected(), s.hasOwnAccess(), hasEndpoints && environment.HasPlain(s.Endpoints):
+	case s.IsProtected(), s.hasOwnAccess(), hasEndpoints && setting.HasPlain(s.Endpoints):
 	case !isMissing(folder):
 		s.Credentials = folder
-	case environment.IsReadable(secretFile):
+	case setting.IsReadable(secretFile):
 		s.SecretFile = secretFile
 	}
 	if !s.IsProtected() && !isMissing(folder) {

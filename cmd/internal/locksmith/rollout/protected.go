@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
@@ -16,7 +16,7 @@ import (
 // servesOnlyRoot reports whether a store without users is a cluster that serves only the holders of its secret.
 func (s *Store) servesOnlyRoot(ctx context.Context) (bool, error) {
 	conn := s.client.ActiveConnection()
-	if conn == nil || environment.HasPlain(s.client.Endpoints()) {
+	if conn == nil || setting.HasPlain(s.client.Endpoints()) {
 		return false, nil
 	}
 	view, err := recipes.Hedge(ctx, s.client, func(ctx context.Context) (*coordv1.ObserveMembersResponse, error) {

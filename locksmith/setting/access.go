@@ -1,4 +1,4 @@
-package environment
+package setting
 
 import (
 	"os"
@@ -6,10 +6,6 @@ import (
 	"strings"
 	"syscall"
 )
-
-// SecretFile is where a member keeps the cluster's secret. Clients use it if they can read it, unless their settings
-// describe another store.
-const SecretFile = "/etc/coordd/secret" //nolint:gosec // a path
 
 // IsReadable reports whether this process can open a file.
 func IsReadable(path string) bool {
