@@ -44,7 +44,7 @@ Without a machine, hold lists the holds of the group.`,
 		return s.hold(ctx, args[0], slots.MachineHold{By: operator(), Reason: reason, Since: now, Until: now.Add(length)}, force)
 	})
 	cmd.Flags().Func("for", "how long, as a `duration` such as 12h or 7d; at most 366d", func(text string) (err error) {
-		length, err = input.Retention(text)
+		length, err = input.RetentionUpTo(text, slots.MaxDuration)
 		return err
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the plan and the history")

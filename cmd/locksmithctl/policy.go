@@ -26,7 +26,9 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 	countMissing := f.Bool("count-missing", false, "machines whose agent does not respond count as down; =false: they do not")
 	var forgetAfter time.Duration
 	f.Func("forget-after", "`duration` after which a missing machine leaves the list, such as 30d; 0: never", func(text string) (err error) {
-		forgetAfter, err = input.Signed(text, input.Retention)
+		forgetAfter, err = input.Signed(text, func(length string) (time.Duration, error) {
+			return input.RetentionUpTo(length, slots.MaxDuration)
+		})
 		return err
 	})
 	return func(p *slots.Policy) (given bool) {

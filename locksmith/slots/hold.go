@@ -36,7 +36,7 @@ func (h *MachineHold) check() error {
 	if err := setting.Name(h.Reason); err != nil {
 		return fmt.Errorf("slots: reason of the hold: %w: %w", ErrPolicy, err)
 	}
-	if d := h.Until.Sub(h.Since); d < time.Second || d > maxSeconds*time.Second {
+	if d := h.Until.Sub(h.Since); d < time.Second || d > MaxDuration {
 		return fmt.Errorf("slots: length of the hold: %w: it must be from a second to 366 days", ErrPolicy)
 	}
 	return nil
@@ -112,3 +112,6 @@ func (t *operation) changeHolds(event *Event, change func(Schedule) (Schedule, e
 	}
 	return err
 }
+
+// MaxDuration is the longest hold, and the longest duration in a policy.
+const MaxDuration = maxSeconds * time.Second

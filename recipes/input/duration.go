@@ -152,13 +152,17 @@ func Seconds(text string) (int64, error) {
 
 // Retention is [UnambiguousDuration] for how long something is kept, where months are as likely as minutes. It refuses 6m and 36m.
 // Half an hour or more in steps of five, such as 90m, is minutes.
-func Retention(text string) (time.Duration, error) {
+func Retention(text string) (time.Duration, error) { return RetentionUpTo(text, 100*year) }
+
+// RetentionUpTo is [Retention] for a setting with a limit, which the caller checks. Where so many months would exceed it, m is minutes.
+func RetentionUpTo(text string, limit time.Duration) (time.Duration, error) {
 	d, err := UnambiguousDuration(text)
 	if err != nil {
 		return 0, err
 	}
 	cleaned, _ := value(text, wantDuration) // Duration has checked it
-	if p := minutesPattern().FindStringSubmatch(cleaned); p != nil && d > 0 && (d < 30*time.Minute || d%(5*time.Minute) != 0) {
+	mayBeMonths := d > 0 && d/time.Minute <= limit/month
+	if p := minutesPattern().FindStringSubmatch(cleaned); p != nil && mayBeMonths && (d < 30*time.Minute || d%(5*time.Minute) != 0) {
 		return 0, minutesOrMonths(text, p[1])
 	}
 	return d, nil

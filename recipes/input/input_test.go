@@ -65,7 +65,11 @@ var durations = examples{
 func TestDuration(t *testing.T) {
 	check(t, Duration, durations)
 	check(t, Seconds, examples{"60": "60", "5m": "300", "99999999999": "99999999999", "1.5": "!whole number of seconds", "5M": "!5 months"})
+	check(t, func(text string) (time.Duration, error) { return RetentionUpTo(text, 366*day) }, examples{
+		"12m": "!12 months", "13m": "13m0s", "15m": "15m0s", "36m": "36m0s",
+	})
 	check(t, Retention, examples{
+		"15m": "!15 months", "1441m": "24h1m0s",
 		"6m": "!6 minutes or 6 months", "36m": "!36 months", "6min": "6m0s", "90m": "1h30m0s", "1h6m": "1h6m0s", "6mo": "4320h0m0s",
 		"1.000h": "!1h or 1000h", "86.400s": "!86.4s or 86400s", "0.125h": "7m30s", "1y6m": "!mo for months", "1m15d": "!mo for months",
 	})

@@ -18,7 +18,7 @@ type scheduleFields struct {
 }
 
 func (q *request) hold(ctx context.Context) (any, error) {
-	length, err := input.Retention(q.For)
+	length, err := input.RetentionUpTo(q.For, slots.MaxDuration)
 	switch {
 	case q.Machine == "":
 		return nil, errNoMachine
