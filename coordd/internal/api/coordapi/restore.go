@@ -26,14 +26,26 @@ const (
 
 // coordinationKey matches the keys that say who may act now. An earlier state of them would let two act at once, or nobody.
 // Recipes with a prefix of their own are not among them: names such as "limit" and "count" are too common.
-var coordinationKey = regexp.MustCompile(`^/coordd/|^locksmith/` +
+var coordinationKey = regexp.MustCompile(`^/coordd/|^locksmith(-rollouts)?/` +
 	// The keys of recipes in a namespace.
 	`|/coordd/(epoch$|(locks|semaphores|elections|queues|barriers|double-barriers|latches)/)` +
 	// The keys of locksmith in a namespace, or with another prefix.
-	`|/slots/(cluster/(policy|standing)|groups/[^/]+/(policy|standing)|holders/[^/]+/[^/]+)$` +
+	`|/slots/(cluster/(policy|standing)|groups/[^/]+/(policy|standing)|holders/[^/]+/[^/]+|(missing|schedules)/[^/]+)$` +
+	`|-rollouts/((records/[^/]+|drafts)/[0-9a-f]+|targets/[0-9a-f]+/[^/]+/[^/]*)$` +
+	`|/rollouts/[0-9a-f]+/(progress|pending/\d+)/[^/]+/[^/]*$` +
 	`|/history/[^/]+/[0-9a-f]{16}-[a-z]+-[^/]*$` +
 	// The reboot lock in the v2 API.
 	`|/coreos\.com/updateengine/rebootlock`)
+
+// Other programs may have keys like those of locksmith's machines and notifications, so there the value must match too.
+var (
+	fleetKey   = regexp.MustCompile(`/((machines|missing)/[^/]+/[^/]+/[^/]*|notifications/[^/]+)$`)
+	fleetValue = regexp.MustCompile(`^\{("id":".*","group":".*,"seen":"|"outbox":\[\{"id":"\w+","event":|"told":\{|"history":\d+[,}])`)
+)
+
+func isCoordination(kv *mvccpb.KeyValue) bool {
+	return coordinationKey.Match(kv.GetKey()) || fleetKey.Match(kv.GetKey()) && fleetValue.Match(kv.GetValue())
+}
 
 func (s *server) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*coordv1.RestoreResponse, error) {
 	if err := validateRestore(r); err != nil {
@@ -112,7 +124,7 @@ func sameState(a, b *mvccpb.KeyValue) bool {
 // plan returns what to do with a key that differs: its outcome, and its transaction unless it is skipped.
 func (p keyPair) plan() (coordv1.RestoreOutcome, *pb.TxnRequest) {
 	switch {
-	case coordinationKey.Match(p.key()):
+	case isCoordination(p.wanted), isCoordination(p.base):
 		return coordv1.RestoreOutcome_RESTORE_OUTCOME_COORDINATION, nil
 	case p.wanted.GetLease() != 0 || p.base.GetLease() != 0:
 		return coordv1.RestoreOutcome_RESTORE_OUTCOME_LEASED, nil

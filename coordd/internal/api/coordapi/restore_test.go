@@ -160,6 +160,19 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 		if _, err := group.Acquire(t.Context(), slots.Record{ID: "a/b", TakenBy: slots.TakenByAgent}); err != nil {
 			t.Fatal(err)
 		}
+		if err := group.Report(t.Context(), clientv3.NoLease, slots.Status{ID: "a", Hostname: "h", State: "idle"}); err != nil {
+			t.Fatal(err)
+		}
+		for _, leased := range []string{"/agents/", "/present/"} {
+			r.do(t, clientv3.OpDelete(prefix+leased, clientv3.WithPrefix()))
+		}
+		for _, key := range []string{
+			"/slots/schedules/web", "/slots/missing/web", "-rollouts/records/web/1f2e3d", "-rollouts/drafts/1f2e3d",
+			"-rollouts/targets/1f2e3d/a/h", "/rollouts/1f2e3d/progress/a/h", "/rollouts/1f2e3d/pending/00/a/",
+		} {
+			r.Put(t, prefix+key, "v")
+		}
+		r.Put(t, prefix+"/notifications/web", `{"told":{"a":["b"]}}`)
 		for _, scope := range []*slots.Scope{&group.Scope, slots.NewFleet(r.Client, prefix)} {
 			if err := scope.Pause(t.Context(), slots.Pause{By: "me", Reason: "test", Since: time.Now()}); err != nil {
 				t.Fatal(err)
@@ -175,7 +188,8 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 	}
 	r.Put(t, "/v2/keys/coreos.com/updateengine/rebootlock/semaphore", "v")
 	want := r.values(t)
-	settings := []string{"/config/coordd/port", "/config/limit", "/config/locksmith/window", "/coordd.yaml", "/game/slots/1", "/shop/history/2026/1"}
+	settings := []string{"/config/coordd/port", "/config/limit", "/config/locksmith/window", "/coordd.yaml", "/game/slots/1", "/shop/history/2026/1",
+		"/shop/machines/a/b/c", "/shop/notifications/ann", "/app/rollouts/1/progress", "/argo-rollouts/config"}
 	for _, key := range settings {
 		r.Put(t, key, "v")
 	}
