@@ -51,13 +51,25 @@ func getAlerts(ctx context.Context, c *config.Prometheus, path string, parameter
 	return fetch.Get(ctx, fetch.Request{URL: u.String(), CAFile: c.CAFile, TokenFile: c.TokenFile, MaxBody: maxAlerts})
 }
 
+// ownAlerts are those of docs/prometheus-rules.yaml. Slots, pauses and the policy act on their causes already, and many end only
+// with a reboot or restart. They are known by name, because operators have copies of the rules.
+var ownAlerts = []string{
+	"RebootFailed", "RebootMachineMissing", "RebootsPaused", "RebootSlotHeldForLong", "RebootQueueStands",
+	"RebootOverdue", "RebootTriggerFails", "RebootRefused", "RebootAgentCutOff",
+}
+
+// isExempt reports whether an alert is one of ours that the setting only does not spell out.
+func isExempt(c *config.Prometheus, name string) bool {
+	return slices.Contains(ownAlerts, name) && !strings.Contains(strings.ToLower(c.Only), strings.ToLower(name))
+}
+
 // describeAlerts returns one reason for each name of a firing alert that the settings do not leave out.
 func describeAlerts(c *config.Prometheus, names []string) (why []string) {
 	ignore, _ := input.Pattern(c.Ignore) // Validate has checked both
 	only, _ := input.WidePattern(cmp.Or(c.Only, ".*"))
 	count := map[string]int{}
 	for _, name := range names {
-		if isIgnored := c.Ignore != "" && ignore.MatchString(name); !isIgnored && only.MatchString(name) {
+		if isIgnored := c.Ignore != "" && ignore.MatchString(name); !isIgnored && !isExempt(c, name) && only.MatchString(name) {
 			count[name]++
 		}
 	}

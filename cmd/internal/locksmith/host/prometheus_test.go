@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -106,6 +107,22 @@ func TestPrometheusProtected(t *testing.T) {
 	} {
 		if len(got) != 1 || !strings.Contains(got[0], "so it blocks") || !strings.Contains(got[0], text) {
 			t.Errorf("the reasons are %q, want one with %q", got, text)
+		}
+	}
+}
+
+func TestShippedAlertsBlockOnlyByName(t *testing.T) {
+	rules, err := os.ReadFile("../../../../docs/prometheus-rules.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	names := []string{"RebootOfTheSwitch"}
+	for _, rule := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
+		names = append(names, rule[1])
+	}
+	for only, want := range map[string]int{"": 1, "Reboot.*": 1, ".*|RebootFailed": 2} {
+		if got := describeAlerts(&config.Prometheus{Only: only}, names); len(got) != want {
+			t.Errorf("with only: %q, these block: %v; want %d", only, got, want)
 		}
 	}
 }
