@@ -63,10 +63,14 @@ func testNotification(ctx context.Context, c *config.Config, by string) control.
 	}
 	hostname, _ := os.Hostname() // the message does without
 	e := notify.Test(c.Machine.Group, cmp.Or(c.Machine.Hostname, hostname), time.Now())
-	if err := notify.Send(ctx, &c.Notify, e); err != nil {
-		return control.Report{Failed: err.Error()}
+	warnings := ""
+	for _, warning := range c.Notify.URLWarnings() {
+		warnings += "\nWarning: " + warning
 	}
-	return control.Report{Text: fmt.Sprintf("The webhook has accepted event %s, sent by %s.\n", e.ID, by)}
+	if err := notify.Send(ctx, &c.Notify, e); err != nil {
+		return control.Report{Failed: err.Error() + warnings}
+	}
+	return control.Report{Text: fmt.Sprintf("The webhook has accepted event %s, sent by %s.%s\n", e.ID, by, warnings)}
 }
 
 // notifier returns the configuration of the machine's notifier, or nil if it has none.

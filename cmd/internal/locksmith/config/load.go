@@ -99,6 +99,7 @@ func Load(in Input) (*Loaded, error) {
 	}
 	maps.DeleteFunc(d.Origins, func(name, _ string) bool { return strings.Contains(name, "[") }) // a list is one setting
 	d.warnOfDoubts()
+	d.warnOfIgnored()
 	d.warnOfSecrets()
 	d.warnOfWebhook()
 	return &d.Loaded, nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -59,16 +60,53 @@ func (n *Notify) validate(f *setting.Errors) {
 
 const maxURLFileBytes = 8 << 10
 
-// ReadURL returns the URL of the webhook. Its errors do not contain it.
-func (n *Notify) ReadURL() (*url.URL, error) {
+// URLSetting returns the name of the setting that gives the URL.
+func (n *Notify) URLSetting() string {
+	if n.URLFile != "" {
+		return "notify.url_file"
+	}
+	return "notify.url"
+}
+
+// urlText returns the line with the URL, and the rest of its file.
+func (n *Notify) urlText() (first, rest string, err error) {
 	if n.URLFile == "" {
-		return parseSecretURL(string(n.URL))
+		return string(n.URL), "", nil
 	}
 	content, _, err := fetch.File(n.URLFile, maxURLFileBytes)
+	first, rest, _ = strings.Cut(string(content), "\n")
+	return first, rest, err
+}
+
+// comment matches a comment up to the end of its line.
+var comment = regexp.MustCompile(`(^|[\s\pZ])#.*`)
+
+// URLWarnings says what is ignored in the text of the URL, or was probably meant otherwise. They do not contain it.
+func (n *Notify) URLWarnings() (warnings []string) {
+	first, rest, _ := n.urlText() // ReadURL reports the error
+	warn := func(text string) { warnings = append(warnings, n.URLSetting()+": "+text) }
+	if comment.MatchString(first) {
+		warn("# and what follows are ignored as a comment: give the URL a line of its own")
+	}
+	address, _ := setting.Clean(comment.ReplaceAllString(first, "")) // likewise
+	if doubt := checkURL(address); doubt != nil {
+		warn(doubt.Error())
+	}
+	if strings.TrimSpace(comment.ReplaceAllString(rest, "")) != "" {
+		warn("only the first line of " + n.URLFile + " is used")
+	}
+	return warnings
+}
+
+// ReadURL returns the URL of the webhook. Its errors do not contain it.
+func (n *Notify) ReadURL() (*url.URL, error) {
+	first, _, err := n.urlText()
 	if err != nil {
 		return nil, fmt.Errorf("notify.url_file: %w", err)
 	}
-	first, _, _ := strings.Cut(string(content), "\n")
+	if n.URLFile == "" {
+		return parseSecretURL(first)
+	}
 	u, err := parseSecretURL(first)
 	if err != nil {
 		return nil, fmt.Errorf("notify.url_file: the first line of %s: %w", n.URLFile, err)
@@ -77,7 +115,7 @@ func (n *Notify) ReadURL() (*url.URL, error) {
 }
 
 func parseSecretURL(text string) (*url.URL, error) {
-	text, err := setting.Clean(text)
+	text, err := setting.Clean(comment.ReplaceAllString(text, ""))
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +128,7 @@ func parseSecretURL(text string) (*url.URL, error) {
 
 func (d *decoder) warnOfWebhook() {
 	n := &d.Config.Notify
+	d.Warnings = append(d.Warnings, n.URLWarnings()...)
 	if n.IsSet() && d.Config.Strategy != StrategySlot {
 		d.Warnings = append(d.Warnings, "notify has no effect: only agents with the strategy etcd-lock send notifications")
 	}

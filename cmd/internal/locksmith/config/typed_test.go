@@ -1,6 +1,8 @@
 package config
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -49,6 +51,55 @@ func TestDoubtfulTexts(t *testing.T) {
 		l := load(t, Input{Root: tree(t, map[string]string{unitVariables: line})})
 		if len(l.Warnings) != 1 || !strings.Contains(l.Warnings[0], want) {
 			t.Errorf("%s: the warnings are %q, want %q", line, l.Warnings, want)
+		}
+	}
+}
+
+func TestMisreadAndIgnoredSettingsAreNamed(t *testing.T) {
+	token := filepath.Join(tree(t, map[string]string{"token": "s3cret # ops\n"}), "token")
+	for _, c := range [][2]string{
+		{"rollouts: {restart: true}", `:1: rollouts.restart: true is read as the name "true.service"`},
+		{"rollouts: {restart: [ceph-mon@]}", "is a template"},
+		{"health: {units: all}", "health.units: all is read as"},
+		{"kubernetes: {blocking_pods: [yes]}", "kubernetes.blocking_pods: yes is read as"},
+		{"machine: {store_member: false}", "turns nothing on or off"},
+		{"blockers: {prometheus: {url: 'http://p', only: all}}", "turns nothing on or off"},
+		{"blockers: {prometheus: {url: 'http://a:s3cret@p/ # ops'}}", "blockers.prometheus.url: a space"},
+		{"blockers: {prometheus: {url: 'http://p', token_file: " + token + "}}", "several words"},
+		{"health: {http: [{url: 'http://p/#/health'}]}", "health.http[0].url: # and what follows are not sent"},
+		{"health: {http: [{url: 'http://p', ca_file: /ca}]}", ":1: health.http[0].ca_file has no effect"},
+		{"machine: {id: a, id_file: /id}", "machine.id_file has no effect"},
+		{"strategy: reboot\nmachine: {stage: 1}", ":2: machine.stage has no effect"},
+		{"blockers: {users: {block: false, grace: 1h}}", "blockers.users.grace has no effect"},
+		{"blockers: {users: {grace: 0s, message: bye}}", "blockers.users.message has no effect"},
+		{"rollouts: {without_users: true}", "rollouts.without_users has no effect"},
+	} {
+		l := load(t, Input{Root: tree(t, map[string]string{etc: c[0]})})
+		if len(l.Warnings) != 1 || !strings.Contains(l.Warnings[0], c[1]) || strings.Contains(l.Warnings[0], "s3cret") {
+			t.Errorf("%s: the warnings are %q, want %q", c[0], l.Warnings, c[1])
+		}
+	}
+}
+
+func TestDoubtfulURLFile(t *testing.T) {
+	for _, c := range []struct{ end, path, warning string }{
+		{"\r\n# ops\r\n", "/s3cret", ""},
+		{" # ops\n", "/s3cret", "notify.url_file: # and what follows are ignored"},
+		{"\t#ops", "/s3cret", "ignored as a comment"},
+		{" (ops)", "/s3cret (ops)", "a space"},
+		{"/${KEY}", "/s3cret/${KEY}", "a variable"},
+		{"\nhttp://b/s3cret", "/s3cret", "only the first line"},
+	} {
+		file := filepath.Join(t.TempDir(), "webhook")
+		if err := os.WriteFile(file, []byte("http://a/s3cret"+c.end), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		l := load(t, Input{Root: tree(t, map[string]string{etc: "notify: {format: json, url_file: " + file + "}"})})
+		if u, err := l.Config.Notify.ReadURL(); err != nil || u.Path != c.path {
+			t.Errorf("%q: the URL is %v, %v; want the path %s", c.end, u, err, c.path)
+		}
+		if said := strings.Join(l.Warnings, "\n"); !strings.Contains(said, c.warning) || c.warning == "" && said != "" || strings.Contains(said, "s3cret") {
+			t.Errorf("%q: the warnings are %q, want %q", c.end, said, c.warning)
 		}
 	}
 }
