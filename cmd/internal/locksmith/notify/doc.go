@@ -8,7 +8,8 @@
 //
 // In each round a notifier derives facts from the store, as package report judges it. Those that the ledger does not have
 // become events in its outbox. Only then are they sent, oldest first, and an event leaves the outbox after the webhook has
-// accepted it. So it arrives at least once, always with the same ID, whichever agent crashes.
+// accepted it. So it arrives at least once, always with the same ID, whichever agent crashes. The exception is an event
+// that the webhook refuses while it accepts others: those pass it, and it ends in the log.
 //
 // Nothing here is read by an agent's state machine or compared by a grant. The URL never leaves [Send].
 package notify

@@ -17,6 +17,8 @@ type ledger struct {
 	Told map[string][]string `json:"told,omitempty"`
 	// History is the revision up to which the failures in the history have been considered.
 	History int64 `json:"history,omitempty"`
+	// NotBefore is the end of a Retry-After of the webhook, which the next notifier must obey too.
+	NotBefore time.Time `json:"not_before,omitzero"`
 
 	modified int64 // mod revision of the key; 0: there is none
 }
@@ -85,6 +87,7 @@ func join(waiting []Event, e *Event) bool {
 	for i := range slices.Backward(waiting) {
 		if waiting[i].topic() == e.topic() {
 			waiting[i].add(e.Problems)
+			waiting[i].ID = digest(rand.Text()) // it may have been sent past a refused event
 			return true
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
@@ -56,6 +55,8 @@ type Notifier struct {
 	halted    map[string]bool          // the rollouts that had failed or were stuck in the last round, by ID
 	lastIn    machine.Index[time.Time] // see findings
 	accepted  map[string]string        // ID of the last event that the webhook has accepted, by group: the ledger may not know that
+	refusals  map[string]int           // how often the webhook has refused the events that wait, by ID
+	notBefore time.Time                // the end of the last Retry-After
 	busyUntil time.Time                // when the events so far would have been sent without a burst
 	failures  int                      // rounds in a row
 	warned    map[string]string        // the last error by the message of its warning
@@ -102,12 +103,7 @@ func (n *Notifier) round(ctx context.Context) (rest time.Duration, err error) {
 	began := time.Now()
 	ledgers, err := n.review(ctx, isFirst)
 	rest = min(max(minRest, restFactor*time.Since(began)), maxRest)
-	for _, group := range slices.Sorted(maps.Keys(ledgers)) {
-		if failed := n.deliver(ctx, group, ledgers[group]); failed != nil {
-			err = errors.Join(err, failed)
-			break
-		}
-	}
+	err = errors.Join(err, n.deliverAll(ctx, ledgers))
 	if err == nil {
 		n.failures = 0
 	} else if n.failures++; n.failures >= maxFailures {
@@ -234,27 +230,6 @@ func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) e
 	events = slices.DeleteFunc(events, func(e slots.Event) bool { return e.Revision > r.fleet.Revision }) // the next plan has them
 	if last := found.addHistory(events, after); last != 0 || l.History == 0 && len(events) > 0 {
 		l.History = max(last, after)
-	}
-	return nil
-}
-
-// deliver sends the outbox of a group, as far as the rate allows.
-func (n *Notifier) deliver(ctx context.Context, group string, l *ledger) error {
-	for len(l.Outbox) > 0 && n.session.Valid() == nil && n.busyUntil.Sub(n.now()) < burst*sendInterval {
-		if e := &l.Outbox[0]; e.ID != n.accepted[group] {
-			if err := Send(ctx, n.Settings, e); err != nil {
-				return err
-			}
-			if n.busyUntil.Before(n.now()) {
-				n.busyUntil = n.now()
-			}
-			n.accepted[group], n.busyUntil = e.ID, n.busyUntil.Add(sendInterval)
-			n.Log.Info("sent a notification", "event", string(e.Kind), "id", e.ID, "other_group", group)
-		}
-		l.Outbox = l.Outbox[1:]
-		if err := n.save(ctx, group, l); err != nil {
-			return err
-		}
 	}
 	return nil
 }

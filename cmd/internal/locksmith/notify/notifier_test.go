@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -51,6 +52,10 @@ func TestNotifier(t *testing.T) {
 		"a rollout with three problems":      testRollout,
 		"scheduled, canceled and old ones":   testOtherRollouts,
 		"an agent has yet to see a cancel":   testSlowToLeave,
+		"the webhook refuses some events":    testRefusedEvents,
+		"the webhook refuses all events":     testDeletedHook,
+		"the webhook fails for one event":    testFaultyHandler,
+		"the webhook asks to wait":           testRetryAfter,
 		"the webhook fails":                  testFailingWebhook,
 		"a sent event cannot be recorded":    testUnrecorded,
 		"a group without a notifier":         testOrphans,
@@ -75,6 +80,13 @@ func (w *world) ServeHTTP(answer http.ResponseWriter, r *http.Request) {
 	var e Event
 	if err := json.NewDecoder(r.Body).Decode(&e); err != nil {
 		w.Error(err)
+	}
+	if status, err := strconv.Atoi(e.Summary); err == nil { // see enqueue
+		answer.WriteHeader(status)
+		return
+	}
+	if w.status == http.StatusTooManyRequests {
+		answer.Header().Set("Retry-After", "120")
 	}
 	w.received = append(w.received, e)
 	answer.WriteHeader(w.status)

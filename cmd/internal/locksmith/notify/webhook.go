@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 
 const (
 	sendTimeout   = 10 * time.Second
+	maxRetryAfter = time.Hour // a wrong header must not silence a group for long
 	maxTokenBytes = 16 << 10
 )
 
@@ -51,7 +53,10 @@ func Send(ctx context.Context, c *config.Notify, e *Event) error {
 		return fmt.Errorf("cannot reach the webhook: %s", line.Of(strings.ReplaceAll(err.Error(), request.URL.Hostname(), "HOST"), maxWhy))
 	}
 	defer response.Body.Close()
-	return checkStatus(response.StatusCode)
+	if response.StatusCode >= http.StatusOK && response.StatusCode < http.StatusMultipleChoices {
+		return nil
+	}
+	return &statusError{status: response.StatusCode, retryAfter: retryAfter(response.Header, time.Now()), urlSetting: c.URLSetting()}
 }
 
 func newRequest(ctx context.Context, c *config.Notify, e *Event) (*http.Request, error) {
@@ -98,17 +103,51 @@ func newTransport(c *config.Notify) (*http.Transport, error) {
 	return transport, nil
 }
 
-func checkStatus(status int) error {
+// statusError is an answer of the webhook that does not accept an event.
+type statusError struct {
+	status     int
+	retryAfter time.Duration // 0: the answer does not say
+	urlSetting string
+}
+
+func (e *statusError) Error() string {
 	advice := ""
 	switch {
-	case status >= http.StatusOK && status < http.StatusMultipleChoices:
-		return nil
-	case status == http.StatusBadRequest, status == http.StatusUnsupportedMediaType:
-		advice = ": check notify.format"
-	case status < http.StatusBadRequest:
+	case e.retryAfter > 0:
+		advice = fmt.Sprintf(": try again in %v", e.retryAfter.Round(time.Second))
+	case e.status < http.StatusBadRequest:
 		advice = ": use the URL to which it redirects"
-	case status < http.StatusInternalServerError && status != http.StatusTooManyRequests:
-		advice = ": check the URL and its credentials"
+	case e.blamesContent(): // Mattermost also answers 400 for a deleted hook
+		advice = ": check notify.format, and that the webhook of " + e.urlSetting + " still exists"
+	case e.status < http.StatusInternalServerError && e.mayAcceptOthers():
+		advice = ": check the URL in " + e.urlSetting + " and its credentials"
 	}
-	return fmt.Errorf("the webhook answers %d %s%s", status, http.StatusText(status), advice)
+	return fmt.Sprintf("the webhook answers %d %s%s", e.status, http.StatusText(e.status), advice)
+}
+
+func (e *statusError) blamesContent() bool {
+	return e.status == http.StatusBadRequest || e.status == http.StatusRequestEntityTooLarge ||
+		e.status == http.StatusUnsupportedMediaType || e.status == http.StatusUnprocessableEntity
+}
+
+// mayAcceptOthers reports whether the cause may be in the event. Firewalls answer 403 for that, and faulty handlers 500.
+func (e *statusError) mayAcceptOthers() bool {
+	isBusy := e.retryAfter > 0 || e.status == http.StatusTooManyRequests || e.status == http.StatusRequestTimeout
+	return !isBusy && e.status >= http.StatusBadRequest && e.status <= http.StatusInternalServerError
+}
+
+// retryAfter returns how long an answer asks to wait, in seconds or by a date, up to maxRetryAfter.
+func retryAfter(header http.Header, now time.Time) time.Duration {
+	text := header.Get("Retry-After")
+	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 {
+		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
+	}
+	until, err := http.ParseTime(text)
+	if err != nil {
+		return 0
+	}
+	if date, err := http.ParseTime(header.Get("Date")); err == nil { // the clocks may differ
+		now = date
+	}
+	return min(max(until.Sub(now), 0), maxRetryAfter)
 }

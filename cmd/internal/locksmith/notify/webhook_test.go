@@ -157,7 +157,7 @@ func TestErrorsHideTheURL(t *testing.T) {
 	gone := fmt.Sprintf("http://127.0.0.1:%d", unused[0])
 	for url, want := range map[string]string{
 		server.URL + "/s3cret":          "404 Not Found: check the URL",
-		server.URL + "/s3cret?bad":      "400 Bad Request: check notify.format",
+		server.URL + "/s3cret?bad":      "400 Bad Request: check notify.format, and that the webhook of notify.url_file still exists",
 		server.URL + "/s3cret?redirect": "307 Temporary Redirect: use the URL to which",
 		server.URL + "/s3cret?echo":     "does not answer in HTTP",
 		gone + "/s3cret":                "dial tcp HOST:",
