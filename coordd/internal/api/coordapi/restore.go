@@ -31,6 +31,7 @@ var coordinationKey = regexp.MustCompile(`^/coordd/|^locksmith(-rollouts)?/` +
 	`|/coordd/(epoch$|(locks|semaphores|elections|queues|barriers|double-barriers|latches)/)` +
 	// The keys of locksmith in a namespace, or with another prefix.
 	`|/slots/(cluster/(policy|standing)|groups/[^/]+/(policy|standing)|holders/[^/]+/[^/]+|(missing|schedules)/[^/]+)$` +
+	`|/slots/(cluster/require-claims$|members/[0-9a-f]+/[0-9a-f]+(/|$))|/canary-hints/[^/]+/` +
 	`|-rollouts/((records/[^/]+|drafts)/[0-9a-f]+|targets/[0-9a-f]+/[^/]+/[^/]*)$` +
 	`|/rollouts/[0-9a-f]+/(progress|pending/\d+)/[^/]+/[^/]*$` +
 	`|/history/[^/]+/[0-9a-f]{16}-[a-z]+-[^/]*$` +

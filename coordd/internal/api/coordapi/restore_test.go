@@ -167,6 +167,7 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 			r.do(t, clientv3.OpDelete(prefix+leased, clientv3.WithPrefix()))
 		}
 		for _, key := range []string{
+			"/slots/cluster/require-claims", "/slots/members/1f/2e/web/a", "/canary-hints/web/a",
 			"/slots/schedules/web", "/slots/missing/web", "-rollouts/records/web/1f2e3d", "-rollouts/drafts/1f2e3d",
 			"-rollouts/targets/1f2e3d/a/h", "/rollouts/1f2e3d/progress/a/h", "/rollouts/1f2e3d/pending/00/a/",
 		} {
