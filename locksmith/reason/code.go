@@ -31,6 +31,7 @@ const (
 	Kubernetes   Code = "kubernetes"
 	SoftReboot   Code = "soft-reboot"
 	Quorum       Code = "quorum"
+	Settings     Code = "settings"  // the agent cannot use its files
 	Spent        Code = "spent"     // the machine has had its reboot for this request
 	Cancelled    Code = "cancelled" // somebody has run shutdown -c
 	DrainLoop    Code = "drain"     // a blocker has objected after each of several drains

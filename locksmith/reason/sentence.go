@@ -24,6 +24,7 @@ var sentences = map[Code]string{
 	Kubernetes:   "kubernetes: {detail}",
 	SoftReboot:   "soft-reboot: {detail}",
 	Quorum:       "quorum: {detail}",
+	Settings:     "settings: {detail}",
 	Spent:        "the machine has already rebooted for this request: {detail}",
 	Cancelled:    "somebody has cancelled the reboot with shutdown -c; the agent waits until {until}",
 

@@ -85,6 +85,19 @@ var waivers = map[Way]struct{ warns, ignores []Rule }{
 	},
 }
 
+// RepairIgnores reports whether a restart passes a rule because its machine is out of service already. The alert that
+// would block it may be about what it repairs.
+func RepairIgnores(rule Rule) bool {
+	return slices.Contains([]Rule{GroupWindow, Window, Canaries, Blockers}, rule)
+}
+
+// Waived returns the rules of which some command only warns.
+func Waived() []Rule {
+	return slices.DeleteFunc(All(), func(rule Rule) bool {
+		return !slices.ContainsFunc(Ways(), func(w Way) bool { return w.Treats(rule) == Warns })
+	})
+}
+
 // Treats returns what the way does about a rule by default.
 func (w Way) Treats(rule Rule) Treatment {
 	switch {
@@ -96,7 +109,7 @@ func (w Way) Treats(rule Rule) Treatment {
 	return Obeys
 }
 
-// Of returns the rule that gives a reason. What belongs to no other rule counts as a limit, which no way with a slot passes.
+// Of returns the rule that gives a reason, or "" if no way may pass the reason.
 func Of(code reason.Code) Rule {
 	switch code {
 	case reason.Paused, reason.OnHold:
@@ -111,7 +124,7 @@ func Of(code reason.Code) Rule {
 		return Canaries
 	case reason.Inhibitor:
 		return Inhibitors
-	case reason.Users, reason.Command, reason.Prometheus, reason.Alertmanager, reason.Kubernetes:
+	case reason.Users, reason.Command, reason.Prometheus, reason.Alertmanager, reason.Kubernetes, reason.Settings:
 		return Blockers
 	case reason.Uptime, reason.SoftReboot:
 		return Uptime
@@ -119,6 +132,8 @@ func Of(code reason.Code) Rule {
 		return Quorum
 	case reason.NotDrained:
 		return Drain
+	case reason.Full, reason.ClusterLimit, reason.ZoneLimit:
+		return Limits
 	}
-	return Limits
+	return ""
 }
