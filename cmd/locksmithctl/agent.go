@@ -53,7 +53,8 @@ func groupUseOf(cmd *cobra.Command) groupUse {
 
 // follow takes from the machine's agent what no flag or variable has set.
 func (s *session) follow(environ []string) error {
-	s.agent, s.agentErr = control.Find(s.cmd.Context(), config.Input{Environ: environ})
+	s.agentInput = config.Input{Environ: environ}
+	s.agent, s.agentErr = control.Find(s.cmd.Context(), s.agentInput)
 	flags, store := s.cmd.Flags(), &s.agent.Store
 	if use := groupUseOf(s.cmd); use == showsGroup || use == namesGroup {
 		s.usualGroup = s.agent.Machine.Group

@@ -8,48 +8,57 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 func newLockCommand(s *session) *cobra.Command {
-	return s.command(&cobra.Command{
+	return &cobra.Command{
 		Use:   "lock [ID]",
 		Short: "Take a slot for this machine or another",
 		Long: `lock takes a slot for this machine, or for the machine ID. It fails at once if no slot is free. It
 succeeds if the machine already holds a slot.
 
-The machine keeps this slot until 'unlock', so others cannot use it.`,
+The machine keeps this slot until 'unlock', also through a reboot. 'locksmithctl reboot' takes a slot
+that locksmithd releases. Of windows, blockers, canaries, rollouts and the quorum, lock only warns,
+unless the agent's setting commands.obey names them.`,
 		Example: `  locksmithctl lock
   locksmithctl lock 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1`,
 		Args: cobra.MaximumNArgs(1),
-	}, "locking", func(ctx context.Context, args []string) error {
-		id, err := s.machineID(args)
-		if err != nil {
-			return err
-		}
-		record := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + operator(), Since: time.Now().UTC()}
-		if len(args) == 0 {
-			record.Hostname = s.hostname()
-		}
-		if err := copyAgentStatus(ctx, s.group, &record); err != nil {
-			return err
-		}
-		return s.lock(ctx, record)
-	})
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return s.connected(cmd, "locking", func() error { return s.lock(args) })
+		},
+	}
 }
 
-func (s *session) lock(ctx context.Context, want slots.Record) error {
-	switch slot, err := s.group.Acquire(ctx, want); {
-	case err != nil:
+func (s *session) lock(args []string) error {
+	id, err := s.machineID(args)
+	if err != nil {
 		return err
-	case !s.dryRun:
-		return s.say(map[string]any{"id": want.ID, "fence": slot.Fence()}, "")
-	case slot.Fence() != 0: // a slot that a dry run grants has no fence
-		return s.say(slot.Record, "%s already holds a slot.\n", want.ID)
 	}
-	return s.say(want, "%s would get a slot.\n", want.ID)
+	slot, err := s.machine().Lock(s.cmd.Context(), id, operator())
+	if err != nil {
+		return err
+	}
+	s.warnIfEmpty()
+	if len(args) == 0 && s.agent.Source == control.FromAgent && slot.Record.TakenBy == slots.TakenByOperator {
+		fmt.Fprintf(s.cmd.ErrOrStderr(), "This slot stays taken after a reboot, until you run: %s\n"+
+			"To reboot with a slot that locksmithd releases, use 'locksmithctl reboot' instead of lock.\n", s.unlockCommand())
+	}
+	return s.sayLocked(slot)
+}
+
+func (s *session) sayLocked(slot *slots.Slot) error {
+	switch id := slot.Record.ID; {
+	case !s.dryRun:
+		return s.say(map[string]any{"id": id, "fence": slot.Fence()}, "")
+	case slot.Fence() != 0: // a slot that a dry run grants has no fence
+		return s.say(slot.Record, "%s already holds a slot.\n", id)
+	default:
+		return s.say(slot.Record, "%s would get a slot.\n", id)
+	}
 }
 
 func newUnlockCommand(s *session) *cobra.Command {

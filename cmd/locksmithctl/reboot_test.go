@@ -12,12 +12,12 @@ import (
 	"github.com/godbus/dbus/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/journal"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -117,7 +117,7 @@ func TestReboot(t *testing.T) {
 	if h := r.holders(); len(h) != 1 || !strings.HasSuffix(h[0].Reason, ": a new disk") {
 		t.Errorf("after the reboot request, the holders are %+v; want this machine with the reason", h)
 	}
-	if boots := agent.Boots(r.session.stateDir); !slices.Equal(boots, []string{boot}) {
+	if boots := journal.Boots(r.session.stateDir); !slices.Equal(boots, []string{boot}) {
 		t.Errorf("the machine remembers the boots %q, want %q", boots, boot)
 	}
 }

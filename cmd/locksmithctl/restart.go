@@ -2,22 +2,17 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
-	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
-	"github.com/coordd/coordd/locksmith/slots"
 )
 
 func newRestartCommand(s *session) *cobra.Command {
@@ -38,10 +33,11 @@ set-max changes it. Instances of a template take turns too: the limit of unit-ce
 all ceph-mon@HOST together.
 
 On a machine with an agent, a restart counts as down in the agent's group: it waits for the limits and
-the pause of that group, and the machine does not reboot meanwhile. Restarts of coordd and etcd also
-wait until the other members of the store are a healthy quorum, and none is down for a restart or reboot.
+the pause of that group, and the machine does not reboot meanwhile. The agent's health checks must pass
+afterwards. Of its window, blockers and canaries, restart only warns, unless its setting commands.obey
+names them. On the machine of a member of the store, restart waits until the others are a healthy quorum.
 
-If the restart fails, the unit does not stay active, or --check does not pass within --deadline, this
+If the restart fails, the unit does not stay active, or a check does not pass within --deadline, this
 machine keeps its slot and all others wait. Repair the unit and run restart on this machine again, or
 release the slot:
   locksmithctl -group unit-nginx.service unlock
@@ -76,7 +72,7 @@ Exit codes:
 			if c.Check, err = s.parseCheck(check); err != nil && !release {
 				return fmt.Errorf("--check: %w", err)
 			}
-			c.Unit, c.Zone = unitname.Full(args[0]), cmp.Or(c.Zone, s.agent.Machine.Zone)
+			c.Unit = unitname.Full(args[0])
 			c.Resolve(cmd.Context(), bus.Systemd{})
 			s.groupFlag = cmp.Or(s.groupFlag, unitname.Group(c.Unit))
 			return s.connected(cmd, "restarting "+c.Unit, func() error { return s.restartFailure(&c, s.restart(&c, release)) })
@@ -88,7 +84,7 @@ Exit codes:
 	f.DurationVar(&c.Deadline, "deadline", 10*time.Minute, "time for the restart, --stable-for and --check together")
 	f.StringVar(&check, "check", "", `command that must exit with 0, repeated until --deadline; split at spaces, or a list: [/bin/sh, -c, "a | b"]`)
 	f.StringVar(&c.Zone, "zone", "", "failure domain of this machine, if the policy limits zones (default the agent's)")
-	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default auto for coordd and etcd, else none)")
+	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default: restart finds out)")
 	f.BoolVar(&release, "release", false, "restart nothing; clean up after a killed restart of the unit")
 	return cmd
 }
@@ -99,108 +95,19 @@ func (s *session) restart(c *restart.Config, release bool) error {
 		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
 		fmt.Fprintln(s.cmd.ErrOrStderr(), line)
 	}
-	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // systemd sets it
-	c.Group, c.Boots = s.group, agent.Boots(s.stateDir)
-	if err := s.thisMachine(&c.Record); err != nil {
-		return err
-	}
-	if release || s.dryRun { // with a short timeout, because a unit has ended or an operator waits
-		short, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
-		defer cancel()
-		if err := s.findGroups(short, c); err != nil {
-			return err
-		}
-		if s.dryRun {
-			return s.dryRestart(short, c)
-		}
-		return restart.Release(short, *c)
-	}
-	extendTimeout(c.Wait + c.Deadline)
-	if err := s.addRules(c); err != nil {
-		return err
-	}
-	if err := s.awaitGroups(c); err != nil {
-		return err
-	}
-	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})
-}
-
-func (s *session) site() *restart.Site {
-	return &restart.Site{
-		Store: s.store, Prefix: s.prefix(), Timeout: s.client.Timeout,
-		StoreMember: s.agent.Machine.StoreMember, Quorum: s.agent.Quorum && s.agent.Source != control.FromDefaults,
-	}
-}
-
-func (s *session) addRules(c *restart.Config) error {
-	if err := s.site().AddRules(s.cmd.Context(), c); err != nil {
-		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
-	}
-	return nil
-}
-
-// awaitGroups is findGroups as a part of the wait for a slot. It says which groups it has found.
-func (s *session) awaitGroups(c *restart.Config) error {
-	end := time.Now().Add(c.Wait)
-	ctx, cancel := context.WithDeadline(s.cmd.Context(), end)
-	defer cancel()
-	switch err := s.findGroups(ctx, c); {
-	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("%w of %s: the store has not answered: %w", restart.ErrNoSlot, s.groupName(), err)
-	case err != nil:
-		return err
-	case c.Home != "":
-		c.Report(fmt.Sprintf("takes its turn in group %s, and counts as down in group %s", s.groupName(), c.Home))
-	default:
-		c.Report("takes its turn in group " + s.groupName())
-	}
-	c.Wait = time.Until(end)
-	return nil
-}
-
-// findGroups sets the groups that limit a restart, beside its own.
-func (s *session) findGroups(ctx context.Context, c *restart.Config) error {
-	if err := s.site().AddTemplate(c); err != nil {
-		return err
-	}
-	if err := s.site().AddFormer(ctx, c, s.cmd.Flags().Changed("prefix")); err != nil {
-		return err
-	}
-	isAtHome := s.agent.Source == control.FromAgent
-	if s.agent.Source == control.FromFiles { // the package may be there only for its restarts
-		home, err := slots.NewGroup(s.store, s.prefix(), s.agent.Machine.Group)
+	ctx, m := s.cmd.Context(), s.machine()
+	switch {
+	case s.dryRun:
+		slot, err := m.TryRestart(ctx, c)
 		if err != nil {
 			return err
 		}
-		if isAtHome, err = home.HasMachines(ctx); err != nil {
-			return err
-		}
+		return s.sayLocked(slot)
+	case release:
+		return m.CleanUpRestart(ctx, c)
 	}
-	if isAtHome {
-		c.Home = s.agent.Machine.Group
-	}
-	return nil
-}
-
-// dryRestart says whether the restart would begin now.
-func (s *session) dryRestart(ctx context.Context, c *restart.Config) error {
-	if err := s.addRules(c); err != nil {
-		return err
-	}
-	err := s.lock(ctx, c.Want())
-	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
-		return errors.New(refused.Why)
-	}
-	if err != nil {
-		return err
-	}
-	if err := c.CheckUnit(ctx, bus.Systemd{}); errors.Is(err, restart.ErrNoUnit) { // a dry run also works without systemd
-		s.warn("the restart would fail: %v", err)
-	}
-	if why := c.WhyBlocked(s.cmd.Context()); why != "" {
-		s.warn("the restart would wait: %s", why)
-	}
-	return nil
+	extendTimeout(c.Wait + c.Deadline)
+	return m.Restart(ctx, c)
 }
 
 func (s *session) restartFailure(c *restart.Config, err error) error {

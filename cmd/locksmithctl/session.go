@@ -10,7 +10,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -21,10 +20,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/locksmith/action"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/pipeline"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -40,6 +43,7 @@ type session struct {
 	stateDir   host.StateDir // of the agent on this machine
 
 	agent      control.Settings // of the agent on this machine, or the defaults
+	agentInput config.Input     // where they come from
 	agentErr   error            // why those are incomplete
 	usualGroup string           // of the command, without --group; "": the default one
 	withheld   string           // why the agent's credentials are not used; "": they are, or it has none
@@ -173,7 +177,10 @@ func (s *session) explain(doing string, err error) error {
 	refused, isRefused := errors.AsType[*slots.RefusedError](err)
 	damaged, isDamaged := errors.AsType[*slots.DamagedError](err)
 	_, isDown := errors.AsType[*diagnose.RefusedError](err)
+	notAdmitted, isNotAdmitted := errors.AsType[*pipeline.RefusedError](err)
 	switch {
+	case isNotAdmitted:
+		text, hint = line.Printable(text), refusalHint(notAdmitted.Why)
 	case errors.Is(err, slots.ErrFull):
 		text = "semaphore is at 0"
 		if len(refused.Holders) > refused.Max {
@@ -254,17 +261,26 @@ func (s *session) machineID(args []string) (string, error) {
 	return s.agent.Machine.ReadID()
 }
 
-// hostname returns the name of this machine, as its agent has it. It may be empty.
-func (s *session) hostname() string {
-	name, _ := os.Hostname()
-	return cmp.Or(s.agent.Machine.Hostname, name)
+// machine returns this machine, for the commands that take it down.
+func (s *session) machine() *action.Machine {
+	return &action.Machine{
+		Store: s.store, Prefix: s.prefix(), IsPrefixGiven: s.cmd.Flags().Changed("prefix"), Group: s.group,
+		Timeout: s.client.Timeout, DryRun: s.dryRun, Agent: s.agent, Input: s.agentInput, StateDir: s.stateDir,
+		Warn: func(text string) { s.warn("%s", text) },
+	}
 }
 
-// thisMachine sets the id, the boot id and the host name.
-func (s *session) thisMachine(r *slots.Record) (err error) {
-	r.Hostname = s.hostname()
-	if r.ID, err = s.machineID(nil); err == nil {
-		r.BootID, err = config.ReadID(s.agent.Machine.BootIDFile)
+// refusalHint says what to do about a request that was not admitted.
+func refusalHint(why reason.List) string {
+	switch {
+	case why.Has(reason.Quorum):
+		return "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"
+	case why.Has(reason.NotDrained):
+		return "Ask locksmithd for the reboot: create its sentinel file, or start a rollout."
+	case why.Has(reason.Inhibitor):
+		return "Wait for that program. 'systemd-inhibit --list' shows its lock."
+	case slices.Contains(rules.Waived(), rules.Of(why[0].Code)):
+		return "The setting commands.obey of locksmithd makes this command obey the rule " + string(rules.Of(why[0].Code)) + "."
 	}
-	return err
+	return ""
 }

@@ -1,21 +1,24 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/locksmith/admission"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -111,7 +114,7 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 		say("wanted", "no")
 	}
 	say("window", "%s", p.Schedule.At(time.Now(), time.Time{}).Why)
-	blocks := p.Machine.Blocks(ctx)
+	blocks := slices.Concat(p.Machine.Blocks(ctx, rules.All()), p.Machine.Quorum(ctx))
 	for _, b := range blocks {
 		say("blocked", "%s", b)
 	}
@@ -176,7 +179,17 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 		say("slot", "paused by %s: %s", state.Pause.By, state.Pause.Reason)
 	}
 	if !state.Schedule.IsZero() {
-		say("schedule", "with that of the group: %s", agent.Window(p.Schedule, &state.Schedule, p.Self.ID, time.Now(), time.Time{}).Why)
+		verdict, why := admission.Window(p.Schedule, &state.Schedule, p.Self.ID, time.Now(), time.Time{})
+		text := cmp.Or(why.String(), verdict.Why)
+		if opens, _ := admission.Opens(why); !opens.IsZero() {
+			text += "; opens " + opens.Local().Format(time.RFC3339)
+		}
+		say("schedule", "with that of the group: %s", text)
+	}
+	self := p.Self
+	self.Group = p.Group.Name()
+	if why, _ := p.Rollouts.Binding(ctx, self, time.Now()); len(why) > 0 { // the store has just answered
+		say("rollout", "no reboot begins: %s", why)
 	}
 	if pause := state.Schedule.PauseBetweenSeconds; pause > 0 {
 		say("schedule", "the group waits %v between machines", time.Duration(pause)*time.Second)

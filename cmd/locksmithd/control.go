@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/locksmith/rules"
 )
 
 // maxControlClients limits the connections of each socket. Further clients wait.
@@ -55,7 +56,30 @@ func (c *controller) private() http.Handler {
 		return testNotification(ctx, current.Settings, "the running agent")
 	}))
 	mux.Handle("POST /check", answer(func(ctx context.Context) any { return c.check(ctx) }))
+	mux.Handle("POST /health", answer(func(ctx context.Context) any { return c.health(ctx) }))
+	mux.HandleFunc("POST /blockers", c.blockers)
 	return mux
+}
+
+func (c *controller) health(ctx context.Context) control.Health {
+	instances, err := c.settings.current.Load().host.HealthAfterRestart(ctx)
+	if err != nil {
+		return control.Health{Instances: instances, Failed: err.Error()}
+	}
+	return control.Health{Instances: instances}
+}
+
+func (c *controller) blockers(w http.ResponseWriter, r *http.Request) {
+	var asked []rules.Rule
+	for _, rule := range r.URL.Query()["rule"] {
+		asked = append(asked, rules.Rule(rule))
+	}
+	current, invalid := c.settings.refresh()
+	machine := current.Machine
+	if invalid != nil {
+		machine = blockedHost{current.host, whyInvalid(invalid)}
+	}
+	answer(func(ctx context.Context) any { return machine.Blocks(ctx, asked) })(w, r)
 }
 
 // public serves every user.

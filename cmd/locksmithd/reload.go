@@ -21,6 +21,8 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/credentials"
 )
@@ -221,21 +223,21 @@ func (r *reloader) closeRetired(inUse *slots.Group, next *store) {
 
 // whyInvalid is the reason against a reboot with invalid settings. The agent would not start after it, so the machine
 // would keep its slot. And the invalid setting may be a blackout.
-func whyInvalid(err error) host.Reason {
+func whyInvalid(err error) reason.Reason {
 	text := line.Of(strings.ReplaceAll(err.Error(), "\n", "; "), maxLine/2)
 	if errors.Is(err, errNoLogin) {
-		return host.Reason{Blocker: "settings", Why: text}
+		return reason.Reason{Code: reason.Settings, Detail: text}
 	}
-	return host.Reason{Blocker: "settings", Why: "the agent keeps its last valid settings and begins no reboot, because of: " + text}
+	return reason.Reason{Code: reason.Settings, Detail: "the agent keeps its last valid settings and begins no reboot, because of: " + text}
 }
 
 // blockedHost is a host with one more reason against a reboot.
 type blockedHost struct {
 	*host.Host
-	why host.Reason
+	why reason.Reason
 }
 
 // Blocks returns that reason, and those of the blockers.
-func (h blockedHost) Blocks(ctx context.Context) []host.Reason {
-	return append([]host.Reason{h.why}, h.Host.Blocks(ctx)...)
+func (h blockedHost) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
+	return append(reason.List{h.why}, h.Host.Blocks(ctx, asked)...)
 }

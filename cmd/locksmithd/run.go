@@ -21,7 +21,9 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/journal"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
@@ -109,10 +111,13 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup) (*ag
 		h.Follow(earlier.host)
 	}
 	return &agentSetup{agent.Config{
-		Settings: c, Group: s.group, Machine: h, Schedule: schedule, StateDir: h.StateDir, Log: log, Changed: h.Changed,
-		Self:    slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
-		Version: build.Version(), Notes: host.RebootingUpdaters("/"), Boots: agent.Boots(host.DefaultStateDir),
-		Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Units: unitsOf(c, s), ChecksGroupName: true,
+		Setup: setup.Setup{
+			Settings: c, Group: s.group, Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Machine: h, Schedule: schedule,
+			StateDir: h.StateDir, Log: log,
+			Self: slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
+		},
+		Version: build.Version(), Notes: host.RebootingUpdaters("/"), Boots: journal.Boots(host.DefaultStateDir),
+		Units: unitsOf(c, s, log), ChecksGroupName: true, Changed: h.Changed,
 	}, h, s}, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
@@ -14,14 +15,15 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// units is [agent.Units] for this machine. Its restarts take turns with those of locksmithctl restart.
+// units is [follower.Units] for this machine. Its restarts take turns with those of locksmithctl restart.
 type units struct {
 	bus.Systemd
 	site restart.Site
+	log  *slog.Logger
 }
 
-func unitsOf(c *config.Config, s *store) *units {
-	return &units{site: restart.Site{
+func unitsOf(c *config.Config, s *store, log *slog.Logger) *units {
+	return &units{log: log, site: restart.Site{
 		Store: s.client, Prefix: c.Store.Prefix, Timeout: c.Store.Timeout, StoreMember: c.Machine.StoreMember, Quorum: c.Blockers.Quorum,
 	}}
 }
@@ -29,6 +31,9 @@ func unitsOf(c *config.Config, s *store) *units {
 // Prepare does what locksmithctl restart does without flags.
 func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
 	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // the unit sets it
+	if err := u.followFiles(c); err != nil {
+		return err
+	}
 	c.Resolve(ctx, u)
 	if c.Group, err = slots.NewGroup(u.site.Store, u.site.Prefix, unitname.Group(c.Unit)); err != nil {
 		return err
@@ -40,4 +45,16 @@ func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
 		return err
 	}
 	return u.site.AddFormer(ctx, c, false)
+}
+
+// followFiles adds what the files of lock-restart@ say about the unit.
+func (u *units) followFiles(c *restart.Config) error {
+	own, err := config.ReadRestart("/", c.Unit)
+	for _, warning := range own.Warnings {
+		u.log.Warn(warning)
+	}
+	c.Check, c.Member = own.Check, own.Member
+	longer := max(0, own.StableFor-c.StableFor)
+	c.StableFor, c.Deadline = c.StableFor+longer, max(c.Deadline+longer, own.Deadline)
+	return err
 }

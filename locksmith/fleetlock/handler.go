@@ -30,6 +30,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/admission"
+	"github.com/coordd/coordd/locksmith/pipeline"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -147,11 +150,14 @@ func (h *Handler) preReboot(ctx context.Context, g *slots.Group, id string) erro
 	if !slices.Contains(h.Groups, g.Name()) && !slices.Contains(h.Groups, AnyGroup) {
 		return fmt.Errorf("%w: %q; this server has %s", errGroup, g.Name(), strings.Join(h.Groups, ", "))
 	}
-	slot, err := g.Acquire(ctx, slots.Record{ID: id, TakenBy: TakenBy, Since: time.Now().UTC()})
-	if err != nil {
+	p := pipeline.Pipeline{
+		Request:   admission.Request{Way: rules.FleetLock, Record: slots.Record{ID: id, TakenBy: TakenBy, Since: time.Now().UTC()}},
+		Admission: admission.Controller{Group: g},
+	}
+	if err := p.Enter(ctx, h.Timeout); err != nil {
 		return withHolders(err)
 	}
-	h.Logger.Info("machine may reboot", "group", g.Name(), "id", id, "fence", slot.Fence())
+	h.Logger.Info("machine may reboot", "group", g.Name(), "id", id, "fence", p.Slot().Fence())
 	return nil
 }
 

@@ -21,9 +21,12 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes"
@@ -39,7 +42,7 @@ type simulated struct {
 	uptime      time.Duration
 	uptimeErr   error
 	wantErr     error
-	blocks      []host.Reason
+	blocks      reason.List
 	sessions    []bus.Session
 	sick        string // why the health checks fail
 	before      error
@@ -71,7 +74,9 @@ func (m *simulated) bootID() string                                { return fmt.
 func (m *simulated) BootID(context.Context) (string, error)        { return m.bootID(), nil }
 func (m *simulated) Uptime(context.Context) (time.Duration, error) { return m.uptime, m.uptimeErr }
 func (m *simulated) Member(context.Context) (string, error)        { return m.member, nil }
-func (m *simulated) Blocks(context.Context) []host.Reason {
+func (m *simulated) Quorum(context.Context) reason.List            { return nil }
+
+func (m *simulated) Blocks(context.Context, []rules.Rule) reason.List {
 	if m.onBlocks != nil {
 		m.onBlocks()
 	}
@@ -165,17 +170,17 @@ func (w *world) restart() {
 		Health: w.health, Blockers: config.Blockers{Users: w.users}, Poll: time.Second, Reboot: config.Reboot{BackOff: time.Minute, Reason: w.reason},
 		Rollouts: w.allowed,
 	}
-	w.agent = New(Config{
-		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Units: w.units,
+	w.agent = New(Config{Units: w.units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
+		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts,
 		Self: slots.Record{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
-		Log:  slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), schedule), StateDir: host.StateDir(w.state),
-	})
+		Log:  slog.New(slog.DiscardHandler), StateDir: host.StateDir(w.state),
+	}})
 }
 
 // kill ends the agent like a crash: the agent does not tell the store.
 func (w *world) kill() {
 	if w.agent != nil {
-		w.agent.waiter.Detach()
+		w.agent.presence.Waiter.Detach()
 	}
 }
 
@@ -226,7 +231,7 @@ func (w *world) neverRebooted() {
 // why checks that a text is in the reasons that keep the agent in its state.
 func (w *world) why(want string) {
 	w.Helper()
-	if got := strings.Join(w.agent.why, "; "); !strings.Contains(got, want) {
+	if got := w.agent.why.String(); !strings.Contains(got, want) {
 		w.Errorf("the agent is %s because of %q, want %q among the reasons", w.agent.state, got, want)
 	}
 }

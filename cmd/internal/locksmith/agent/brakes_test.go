@@ -229,7 +229,7 @@ func TestUndrainThatKeepsFailing(t *testing.T) {
 			if _, err := w.agent.Step(t.Context(), w.now); err == nil {
 				t.Fatal("the step has succeeded")
 			}
-			if got := w.phases(slots.Draining).Holders[0].Failed; got != want {
+			if got := w.phases(slots.Verifying).Holders[0].Failed; got != want {
 				t.Errorf("the failure in the record is %q, want %q", got, want)
 			}
 			w.now = w.now.Add(time.Minute)

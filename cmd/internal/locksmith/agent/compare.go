@@ -9,7 +9,13 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// slotAction is what an agent does about the slot that the store has for its machine.
+// comparison is what the agent found when it last compared the machine with the store.
+type comparison struct {
+	compared time.Time
+	foreign  string // who else has a slot with the machine's id
+}
+
+// action is what an agent does about the slot that the store has for its machine.
 type action int
 
 const (
@@ -26,26 +32,28 @@ const (
 // as one of another program.
 func (a *Agent) owns(r *slots.Record) bool {
 	switch {
-	case r.BootID != "" && r.BootID == a.bootID:
+	case r.BootID != "" && r.BootID == a.BootID:
 		return true
 	case r.Claim != "":
-		return r.Claim == a.claim || slices.Contains(a.persisted.Claims, r.Claim)
-	case r.BootID != "" && slices.Contains(slices.Concat(a.persisted.Boots, a.Boots), r.BootID):
+		return r.Claim == a.journal.Claim || slices.Contains(a.journal.Claims, r.Claim)
+	case r.BootID != "" && slices.Contains(slices.Concat(a.journal.Boots, a.Boots), r.BootID):
 		return true
 	}
-	return a.state == Starting && (r.Hostname == "" || slots.SameHost(r.Hostname, a.Self.Hostname))
+	self := a.Self.Identity()
+	self.Group = r.Group
+	return a.state == Starting && self.Is(r.Identity())
 }
 
 // compare compares the machine with the record of its slot; nil is no slot. why is for operators.
 // TestCompare has the table of all combinations.
 func (a *Agent) compare(r *slots.Record) (do action, why string) {
 	switch {
-	case r == nil && a.isDrained():
+	case r == nil && a.journal.IsDrained():
 		return undrain, "the machine is drained, and somebody has released its slot"
 	case r == nil:
 		return noAction, ""
 	}
-	sameBoot := r.BootID == a.bootID
+	sameBoot := r.BootID == a.BootID
 	isBack := r.Phase == slots.Back || r.Phase == slots.Verifying
 	byAgent := r.TakenBy == slots.TakenByAgent
 	switch {
@@ -53,6 +61,8 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 		why = fmt.Sprintf("%s holds the slot of this machine: %s", r.TakenBy, r.Reason)
 	case !a.owns(r):
 		why = fmt.Sprintf("%s has the same machine id and holds a slot: %s", r.Name(), r.Reason)
+	case r.StayedUp && sameBoot && a.state == Starting:
+		return resume, "only the agent was restarted"
 	case isBack, !sameBoot:
 		return verifyAndRelease, "the machine has booted"
 	case r.Claim == "" && a.state != Starting && a.state != Queued: // locksmithctl reboot may be running
@@ -61,7 +71,7 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 		return resume, "only the agent was restarted"
 	}
 	why += "; " + r.HowToRelease()
-	if a.isDrained() {
+	if a.journal.IsDrained() {
 		return undrain, why
 	}
 	return leaveAlone, why
@@ -71,7 +81,7 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 // counts that the agent took in another group.
 func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why string, err error) {
 	var found []*slots.Slot
-	err = a.inStore(ctx, func(ctx context.Context) error {
+	err = a.InStore(ctx, func(ctx context.Context) error {
 		found, err = a.Group.FindAll(ctx, a.Self.ID)
 		return err
 	})
@@ -107,8 +117,8 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		return false, nil
 	}
 	a.compared = now
-	a.endPlaceholder(ctx, now) // of an earlier agent
-	a.checkScheduledShutdown(ctx)
+	a.notice.EndPlaceholder(ctx, now) // of an earlier agent
+	a.notice.CheckScheduledShutdown(ctx)
 	if a.Group == nil {
 		return false, nil
 	}
@@ -127,20 +137,20 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		case BackingOff:
 			return false, a.releaseOld(ctx, slot, now)
 		}
-		a.slot = slot
+		a.pipeline.Hold(slot)
 		if err := a.record(ctx, slots.Held, ""); err != nil {
-			a.slot = nil
+			a.pipeline.Drop()
 			return false, err
 		}
-		a.begin(Holding, now, "the store has a slot of this machine")
+		a.begin(Holding, now, note("the store has a slot of this machine"))
 		return true, nil
 	case verifyAndRelease:
-		if !a.isDrained() { // the machine returned long ago
+		if !a.journal.IsDrained() { // the machine returned long ago
 			return false, a.releaseOld(ctx, slot, now)
 		}
 	}
 	if a.state == Queued {
-		if err := a.leaveQueue(ctx); err != nil {
+		if err := a.presence.LeaveQueue(ctx); err != nil {
 			return false, err
 		}
 	}
@@ -150,7 +160,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 // releaseOld releases a slot that a restored store has brought back.
 func (a *Agent) releaseOld(ctx context.Context, slot *slots.Slot, now time.Time) error {
 	a.Log.Info("releases an old slot; the store was restored", "fence", slot.Fence())
-	return slots.UnlessEnded(a.inStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) }))
+	return slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) }))
 }
 
 // foreignInQueue returns why the agent must not use a slot that was granted to its

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/journal"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -88,10 +89,11 @@ func combinations() (all []combination) {
 func TestCompare(t *testing.T) {
 	used := map[int]bool{}
 	for _, c := range combinations() {
-		a := &Agent{state: c.state, bootID: "this", persisted: persistedState{Boots: []string{"earlier", "this"}, Claims: []string{"own"}}}
-		a.Self.Hostname = "web-3"
+		a := &Agent{state: c.state}
+		a.BootID, a.Self.ID, a.Self.Hostname = "this", "m1", "web-3"
+		a.journal.State = journal.State{Boots: []string{"earlier", "this"}, Claims: []string{"own"}}
 		if c.drained {
-			a.persisted.Drained = "earlier"
+			a.journal.Drained = "earlier"
 		}
 		var r *slots.Record
 		if c.slot {
@@ -171,7 +173,7 @@ func TestRestoredSlot(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, %d boots ago", phase, boots), func(t *testing.T) {
 				withState(t, func(w *world) {
 					w.steps(Idle, Queued, Holding)
-					backup := w.agent.slot.Record
+					backup := w.agent.slot().Record
 					backup.Phase = phase
 					w.machine.wanted = nil
 					w.steps(GivingUp, Idle)
@@ -204,8 +206,8 @@ func TestRestoredSlot(t *testing.T) {
 func TestRestoredSlotWhileBackingOff(t *testing.T) {
 	withState(t, func(w *world) {
 		w.steps(Idle, Queued, Holding)
-		backup := w.agent.slot.Record
-		w.machine.blocks = []host.Reason{{Blocker: "inhibitors", Why: "a backup runs"}}
+		backup := w.agent.slot().Record
+		w.machine.blocks = reason.List{{Code: reason.Inhibitor, Detail: "a backup runs"}}
 		w.steps(GivingUp, BackingOff)
 		w.restore(backup)
 		w.now = w.now.Add(comparePoll)
@@ -297,7 +299,7 @@ func TestHooksWithoutASlot(t *testing.T) {
 // TestDamagedMemory: the machine may be drained.
 func TestDamagedMemory(t *testing.T) {
 	withState(t, func(w *world) {
-		if err := os.WriteFile(w.state+"/"+machineFile, []byte("{"), 0o600); err != nil {
+		if err := os.WriteFile(w.state+"/"+"machine", []byte("{"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		w.steps(Verifying, Idle)

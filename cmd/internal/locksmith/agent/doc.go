@@ -24,6 +24,8 @@
 //	  ├──► Verifying ──► Failed      the machine was booted
 //	  └──────────────────► │         both end in Idle
 //
+// A machine that is still out of service in GivingUp keeps its slot, and goes back to Holding when it may try again.
+//
 // An agent that waits also compares the machine with the store. If the store has a slot of the
 // machine, or somebody has released one, it goes to Verifying or Holding: see compare.
 //
@@ -32,14 +34,14 @@
 //   - The machine never reboots without its slot: the agent verifies the slot's fence
 //     right before it asks logind.
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
-//   - It asks logind or systemd at most once for each attempt of a rollout: see commitTo.
-//   - It does not drain or reboot a machine without end: see refusesRepeat.
-//   - The agent releases a slot when the machine stays up, with the reason, or when the
-//     machine is healthy under another boot id; never in between.
+//   - It asks logind or systemd at most once for each attempt of a rollout: see [follower.Follower.Commit].
+//   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
+//   - The agent releases a slot only if the drain has not begun, or if the machine has passed its
+//     checks since: see package pipeline.
 //   - While the machine may still go down, it keeps the slot.
 //   - The agent does not release a slot that somebody else took for this machine, unless
 //     the record says that the machine reboots.
 //   - The agent may crash between any two writes: the next agent continues.
 //
-// [Machine] is the interface to the machine, package host. Package slots stores the slots.
+// The states take the steps of package pipeline. The other parts of [Agent] each own what they know.
 package agent

@@ -13,8 +13,8 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -96,7 +96,7 @@ var inputs = [...]struct {
 		if e.machine.blocks != nil {
 			e.machine.blocks = nil
 		} else {
-			e.machine.blocks = []host.Reason{{Blocker: "inhibitors", Why: "apt"}}
+			e.machine.blocks = reason.List{{Code: reason.Inhibitor, Detail: "apt"}}
 		}
 		return true
 	}},
@@ -172,7 +172,7 @@ func (e *explorer) step() bool {
 		return false
 	}
 	before, had := e.record()
-	owned := e.agent.slot != nil
+	owned := e.agent.slot() != nil
 	_, err := e.agent.Step(e.Context(), e.now)
 	for err == nil && e.agent.checked { // the reboot follows its last check at once
 		_, err = e.agent.Step(e.Context(), e.now)
@@ -233,7 +233,7 @@ func (e *explorer) checkAction(call string) {
 	case call == "reboot":
 		r, held := e.record()
 		switch {
-		case !held || r.TakenBy != slots.TakenByAgent || r.Fence != e.agent.slot.Fence():
+		case !held || r.TakenBy != slots.TakenByAgent || r.Fence != e.agent.slot().Fence():
 			e.addViolation("the agent asked logind for a reboot without the slot")
 		case r.Phase != slots.Rebooting || r.BootID != e.machine.bootID():
 			e.addViolation("the agent asked logind for a reboot that is not in the record: %+v", r)
@@ -281,9 +281,9 @@ func (e *explorer) situation() string {
 		e.Fatalf("%d machines hold the only slot: %v", len(state.Holders), err)
 	}
 	return fmt.Sprint(
-		a.state, a.wanted != "", a.slot != nil, a.slot != nil && held && a.slot.Fence() == r.Fence,
-		a.persisted.Drained == "", a.persisted.Drained == a.bootID, a.drained, a.checked, a.leaving, a.over, a.failure != nil, a.afterAbort, a.until.After(e.now),
-		min(e.now.Sub(a.since), 4*time.Second), a.bootID == m.bootID(),
+		a.state, a.requests.Wanted != "", a.slot() != nil, a.slot() != nil && held && a.slot().Fence() == r.Fence,
+		a.journal.Drained == "", a.journal.Drained == a.BootID, a.drained, a.checked, a.leaving, a.over, a.failure != nil, a.afterAbort, a.until.After(e.now),
+		min(e.now.Sub(a.since), 4*time.Second), a.BootID == m.bootID(),
 		m.wanted != nil, m.blocks != nil, m.sick, m.refuse, m.before != nil, m.down, e.closed, e.paused, e.cancelled, e.going, e.drained,
 		held, r.Phase, r.Failed != "", r.BootID == m.bootID(), e.taken != nil, state.Waiting,
 	)
@@ -412,12 +412,12 @@ func TestExplorerReportsViolations(t *testing.T) {
 			{steps(4), func(e *explorer) { e.checkAction("reboot") }, "not in the record"},
 			{steps(5), func(e *explorer) { e.machine.wanted = nil; e.checkAction("reboot") }, "without a request"},
 			{steps(5), func(e *explorer) { e.closed = true; e.checkAction("reboot") }, "outside the window"},
-			{steps(5), func(e *explorer) { e.machine.blocks = []host.Reason{{}}; e.checkAction("reboot") }, "a blocker forbids"},
+			{steps(5), func(e *explorer) { e.machine.blocks = reason.List{{}}; e.checkAction("reboot") }, "a blocker forbids"},
 			{steps(5), func(e *explorer) { e.paused = true; e.checkAction("reboot") }, "during a pause"},
 			{steps(5), func(e *explorer) { e.cancelled = true; e.checkAction("reboot") }, "after shutdown -c"},
 			{steps(6), func(e *explorer) {
 				e.going = true
-				e.release(e.agent.slot)
+				e.release(e.agent.slot())
 				e.checkRelease(slots.Record{Phase: slots.Rebooting})
 			}, "while the machine goes down"},
 			{steps(6), func(e *explorer) { e.checkRelease(slots.Record{Phase: slots.Held}) }, "of a drained machine"},

@@ -9,8 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -134,10 +138,10 @@ func TestWarningAfterASlowCheck(t *testing.T) {
 		const long = time.Second
 		w.machine.onWanted = func() { time.Sleep(long) } // simulates a slow blocker
 		w.steps(Holding)
-		if w.agent.grace.until.IsZero() {
+		if !w.agent.why.Has(reason.LoggedIn) {
 			t.Fatal("the agent did not warn the user")
 		}
-		if left := w.agent.grace.until.Sub(w.now); left < time.Minute+long {
+		if left := w.agent.why[0].Until.Sub(w.now); left < time.Minute+long {
 			t.Errorf("the reboot is %v after the start of a check that took %v; users need a minute more", left, long)
 		}
 	})
@@ -146,13 +150,14 @@ func TestWarningAfterASlowCheck(t *testing.T) {
 // TestLongestAllowsEachStep: every call in a step may take its full timeout, and the
 // watchdog must allow for that.
 func TestLongestAllowsEachStep(t *testing.T) {
-	a := New(Config{Settings: &config.Config{Hooks: config.Hooks{After: [][]string{{"undrain"}}, Timeout: time.Hour}}})
+	a := New(Config{Metrics: NewMetrics(prometheus.NewRegistry(), nil)})
+	a.Settings = &config.Config{Hooks: config.Hooks{After: [][]string{{"undrain"}}, Timeout: time.Hour}}
 	for state, want := range map[State]time.Duration{
-		Holding:   2*checkTimeout + 4*storeTimeout, // the check, the users; phase, member, lease and status
-		Queued:    2*checkTimeout + 8*storeTimeout, // the check, the member; find, lease, enter, acquire, leave or count, member, lease and status
-		Rebooting: max(2*checkTimeout, storeTimeout+time.Hour) + 3*storeTimeout,
-		Verifying: checkTimeout + time.Hour + 5*storeTimeout,
-		GivingUp:  checkTimeout + time.Hour + 5*storeTimeout,
+		Holding:   2*setup.CheckTimeout + 4*setup.StoreTimeout, // the check, the users; phase, member, lease and status
+		Queued:    2*setup.CheckTimeout + 8*setup.StoreTimeout, // the check, the member; find, lease, enter, acquire, leave or count, member, lease and status
+		Rebooting: max(2*setup.CheckTimeout, setup.StoreTimeout+time.Hour) + 3*setup.StoreTimeout,
+		Verifying: setup.CheckTimeout + time.Hour + 5*setup.StoreTimeout,
+		GivingUp:  setup.CheckTimeout + time.Hour + 5*setup.StoreTimeout,
 	} {
 		if a.state = state; a.stepTimeout() < want {
 			t.Errorf("%s may take %v, but stepTimeout returns %v", state, want, a.stepTimeout())

@@ -37,7 +37,7 @@ type node struct {
 	service *slots.Slot // it restarts a service
 }
 
-func (n *node) isDown() bool { return n.off || n.service != nil || n.agent.slot != nil }
+func (n *node) isDown() bool { return n.off || n.service != nil || n.agent.slot() != nil }
 
 // fleet rolls out a kernel to the machines of a group with canaries, while they crash and restart services.
 type fleet struct {
@@ -146,7 +146,7 @@ func (f *fleet) powerOff(n *node) bool {
 	if n.off {
 		return false
 	}
-	_, err := f.client.Revoke(f.Context(), n.agent.waiter.Session.Lease())
+	_, err := f.client.Revoke(f.Context(), n.agent.presence.Waiter.Session.Lease())
 	f.check(err)
 	n.kill()
 	n.off = true
@@ -179,7 +179,9 @@ func (f *fleet) beginRestart(n *node) bool {
 		return false
 	}
 	f.check(err)
-	f.checkLimit(n)
+	if !n.isDown() { // otherwise it is a repair
+		f.checkLimit(n)
+	}
 	n.service = slot
 	return true
 }

@@ -63,7 +63,7 @@ func TestFullStoreAfterTheReboot(t *testing.T) {
 					w.steps(Verifying, Verifying)
 					w.phases(slots.Verifying)
 				case "an operator unlocks":
-					if err := w.agent.slot.Unlock(t.Context(), "ann", "", time.Now()); err != nil {
+					if err := w.agent.slot().Unlock(t.Context(), "ann", "", time.Now()); err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/presence"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -146,7 +147,7 @@ func TestEntryAfterARestore(t *testing.T) {
 		if _, err := w.client.Delete(t.Context(), "test/"+t.Name()+"/machines/", clientv3.WithPrefix()); err != nil {
 			t.Fatal(err)
 		}
-		w.now = w.now.Add(reportPoll)
+		w.now = w.now.Add(presence.ReportPoll)
 		w.listed()
 	})
 }

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/journal"
+	"github.com/coordd/coordd/cmd/internal/locksmith/trigger"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -18,11 +21,11 @@ func (w *world) tripsBlocker() {
 	w.machine.did = func(call string) {
 		w.machine.blocks = nil
 		if call == "before" {
-			w.machine.blocks = []host.Reason{{Blocker: "command", Why: "noout flag set"}}
+			w.machine.blocks = reason.List{{Code: reason.Command, Detail: "noout flag set"}}
 		}
 	}
 	w.steps(Idle)
-	for range maxUndoneDrains - 1 {
+	for range trigger.MaxUndoneDrains - 1 {
 		w.steps(Queued, Holding, Draining, Rebooting, GivingUp, BackingOff)
 		w.now = w.now.Add(time.Minute)
 		w.steps(Idle)
@@ -82,7 +85,7 @@ func TestUndoneDrainsAreCounted(t *testing.T) {
 // TestBlockerBeforeTheDrain: attempts that have drained nothing are not limited.
 func TestBlockerBeforeTheDrain(t *testing.T) {
 	inWorld(t, func(w *world) {
-		for range maxUndoneDrains + 1 {
+		for range trigger.MaxUndoneDrains + 1 {
 			w.steps(Idle, Queued, Holding)
 			w.machine.blocks = inhibited
 			w.steps(GivingUp, BackingOff)
@@ -137,13 +140,13 @@ func TestRebootLoops(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withState(t, func(w *world) {
 				w.runFor(time.Hour, 30*time.Second, func() { boot(w) })
-				if w.machine.reboots != maxRebootsInARow || w.machine.isDrained() {
-					t.Fatalf("%d reboots, want %d and an undrain: %q", w.machine.reboots, maxRebootsInARow, w.machine.calls)
+				if w.machine.reboots != trigger.MaxRebootsInARow || w.machine.isDrained() {
+					t.Fatalf("%d reboots, want %d and an undrain: %q", w.machine.reboots, trigger.MaxRebootsInARow, w.machine.calls)
 				}
 				w.phases()
 				w.restart()
 				w.steps(Idle, Blocked)
-				file := filepath.Join(w.state, rebootsFile)
+				file := filepath.Join(w.state, journal.RebootsFile)
 				w.why("delete " + file)
 				if err := os.Remove(file); err != nil {
 					t.Fatal(err)
@@ -159,7 +162,7 @@ func TestRebootLoopOverTheNetwork(t *testing.T) {
 	withState(t, func(w *world) {
 		w.runFor(time.Hour, 30*time.Second, func() {
 			w.state = t.TempDir()
-			if err := host.StateDir(w.state).Write(claimFile, w.agent.claim); err != nil { // in memory, it would have made no claim
+			if err := host.StateDir(w.state).Write("slot", w.agent.journal.Claim); err != nil { // in memory, it would have made no claim
 				t.Fatal(err)
 			}
 			w.boot()
@@ -169,8 +172,8 @@ func TestRebootLoopOverTheNetwork(t *testing.T) {
 			_, _ = w.agent.Step(t.Context(), w.now) // the first step fails
 			w.client.KV = alive
 		})
-		if w.machine.reboots != maxRebootsInARow {
-			t.Errorf("%d reboots, want %d", w.machine.reboots, maxRebootsInARow)
+		if w.machine.reboots != trigger.MaxRebootsInARow {
+			t.Errorf("%d reboots, want %d", w.machine.reboots, trigger.MaxRebootsInARow)
 		}
 	})
 }
@@ -183,12 +186,12 @@ func TestNoRebootLoop(t *testing.T) {
 		w.runFor(time.Hour, 30*time.Second, nil)
 		w.machine.refuse = nil
 		w.runFor(time.Hour, 30*time.Second, w.boot)
-		for range maxRebootsInARow {
+		for range trigger.MaxRebootsInARow {
 			w.machine.wanted = []string{"a new kernel"}
 			w.steps(Queued, Holding, Draining, Rebooting, Rebooting, Gone)
 			w.boot()
 			w.steps(Verifying, Idle)
-			w.now = w.now.Add(quietPeriod)
+			w.now = w.now.Add(trigger.QuietPeriod)
 			w.steps(Idle)
 		}
 	})

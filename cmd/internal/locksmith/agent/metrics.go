@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
@@ -85,6 +86,17 @@ func (m *Metrics) became(was, next State, holds bool) {
 func (m *Metrics) wants(wanted bool) {
 	m.blocked.Reset()
 	m.wanted.WithLabelValues().Set(number(wanted))
+}
+
+// isBlockedBy counts the reasons against a reboot. All schedules have one label.
+func (m *Metrics) isBlockedBy(why reason.List) {
+	for _, r := range why {
+		switch r.Code {
+		case reason.GroupWindow, reason.NoCommonWindow, reason.OnHold:
+			r.Code = reason.Window
+		}
+		m.blocked.WithLabelValues(string(r.Code)).Inc()
+	}
 }
 
 func number(b bool) float64 {

@@ -1,195 +1,71 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/journal"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// check checks the triggers, the window and the blockers, in this order. It returns the
-// state in which a machine without a slot waits now, and why: Idle, Closed or Blocked, or
-// Queued if nothing on the machine forbids the reboot. The same check runs before the
-// queue, with the slot, and right before the reboot.
-func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []string, err error) {
-	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	err = a.askTriggers(checkCtx, now)
-	switch {
-	case ctx.Err() != nil:
-		return 0, nil, ctx.Err()
-	case err != nil && a.wanted == "":
-		return 0, nil, err
-	case err != nil:
-		return Blocked, []string{"cannot find out whether the reboot is still requested: " + err.Error()}, nil
-	case a.wanted == "":
-		return Idle, []string{"the reboot is no longer requested"}, nil
-	}
-	if r := a.refusesRepeat(now); r.Why != "" {
-		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
-		return Blocked, []string{r.Why}, nil
-	}
-	a.readGroupSchedule(ctx, now)
-	if why := a.whyClosed(now); why != "" {
-		return Closed, []string{why}, nil
-	}
-	if a.state == Idle { // later stages must not pass while slow blockers are asked
-		a.announceWish(ctx, now)
-	}
-	for _, r := range a.Machine.Blocks(checkCtx) {
-		why = append(why, r.String())
-		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
-	}
-	if len(why) > 0 {
-		return Blocked, why, ctx.Err()
-	}
-	return Queued, nil, ctx.Err()
-}
-
-// askTriggers finds out whether a reboot is wanted. It returns an error if no trigger requests one but some
-// have not answered. Then the last answer stays, and later stages wait for the next.
-func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
-	requests, err := a.Machine.Wanted(ctx)
-	ofRollouts := a.askRollouts(now)
-	if a.decided = len(requests)+len(ofRollouts) > 0 || err == nil; !a.decided {
-		if a.wanted == "" {
-			a.Metrics.wanted.Reset()
-		}
-		return err
-	}
-	a.warn("cannot check all triggers", err)
-	a.review(ctx, requests, err, now)
-	requests = append(requests, ofRollouts...)
-	a.undone.review(requests, now, a.Settings)
-	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
-		a.wantedSince = now
-	}
-	a.requests, a.wanted = reasonsOf(requests), ""
-	if a.requests == "" {
-		a.endRowIfQuiet(now)
-	} else {
-		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
-	}
-	a.expect(requests, err)
-	a.Metrics.wants(a.wanted != "")
-	return nil
-}
-
-// wait is the step of Idle, Closed, Blocked and Queued.
-func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
-	clock := clockFrom(now)
-	next, why, err := a.check(ctx, now)
-	if err == nil && a.state == Queued && next != Queued {
-		err = a.leaveQueue(ctx)
-	}
-	switch {
-	case err != nil:
-		return 0, err
-	case next == Queued && a.state == Queued:
-		return a.acquire(ctx, clock()) // the previous holder may have returned while the blockers ran
-	case next == Queued && a.Group == nil:
-		a.begin(Holding, now)
-		return 0, nil
-	case next == Queued:
-		a.newClaim()
-		a.transition(Queued, now)
-		return 0, nil
-	case next != a.state:
-		a.transition(next, now, why...)
-	case next != Idle:
-		a.waits(why...)
-	}
-	if opens := a.opens.Sub(now); a.state == Closed && opens > 0 {
-		return min(a.Settings.Poll, opens), nil
-	}
-	return a.Settings.Poll, nil
-}
-
-// acquire takes a slot if it is the machine's turn.
-func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
-	if a.waiter.CanSleep(now) {
-		return a.Settings.Poll, nil
-	}
-	if a.isForRollout() && now.Sub(a.follower.readAt).Abs() > maxBackoff { // no watch reports a restore
-		return 0, a.readInbox(ctx, now)
-	}
-	if err := a.checkGroupName(ctx); err != nil {
-		return 0, err
-	}
-	if err := a.findMember(ctx, now, checkTimeout); err != nil {
-		return 0, err
-	}
-	want := a.Self
-	want.Member, want.BootID, want.TakenBy, want.Claim = a.member, a.bootID, slots.TakenByAgent, a.claim
-	want.Reason, want.Since, want.InARow = a.wanted, a.wantedSince.UTC(), a.rebootsInARow()
-	err := a.inStore(ctx, func(ctx context.Context) (err error) {
-		a.slot, err = a.waiter.Acquire(ctx, want, now)
-		return err
-	})
-	switch {
-	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the key
-		return 0, nil
-	case errors.Is(err, slots.ErrRefused):
-		a.waits(err.Error())
-		a.doubtGroupSchedule(err)
-		a.countQueue(ctx)
-		return a.Settings.Poll, nil
-	case err != nil:
-		return 0, err
-	}
-	a.rememberClaim(a.slot.Record.Claim)
-	a.begin(Holding, now)
-	return 0, nil
-}
-
 // begin begins an attempt to reboot, or continues one after a restart of the agent.
-func (a *Agent) begin(at State, now time.Time, why ...string) {
+func (a *Agent) begin(at State, now time.Time, why ...reason.Reason) {
 	a.attempt = attempt{}
-	if at != Holding && !a.isDrained() {
-		a.setDrained(a.bootID)
+	if at != Holding && !a.journal.IsDrained() {
+		a.journal.SetDrained(a.BootID)
+	}
+	// Agents of earlier releases record no outage.
+	if a.journal.Outage.BootID == a.BootID || at != Holding && len(a.Settings.HooksOf("before")) > 0 {
+		a.touch()
 	}
 	a.transition(at, now, why...)
+}
+
+// touch records that the machine may be out of service from now on. Without a slot, nobody counts that.
+func (a *Agent) touch() {
+	if a.slot() == nil {
+		return
+	}
+	if a.journal.Outage.BootID != a.BootID {
+		a.journal.SetOutage(journal.Outage{BootID: a.BootID})
+	}
+	a.pipeline.Touch()
 }
 
 // ready reports whether the machine may continue towards its reboot. If not, it either
 // waits for idle, because logged-in users have time left, or gives up.
 func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time.Duration, err error) {
-	if a.slot != nil && a.slot.Record.Group != a.Group.Name() {
-		a.abort(now, Idle, errors.New("the machine is in group "+a.Group.Name()+" now"))
+	if a.slot() != nil && a.slot().Record.Group != a.Group.Name() {
+		a.abort(now, Idle, reason.New(reason.Moved, "the machine is in group "+a.Group.Name()+" now"))
 		return false, 0, nil
 	}
-	clock := clockFrom(now)
-	a.setPlaceholder(ctx)
+	clock := setup.ClockFrom(now)
+	a.notice.SetPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
 	if err == nil && next == Queued {
 		if stopped, err := a.isStopped(ctx, clock); stopped {
 			return false, 0, err
 		}
-		next, why, idle, err = a.warnUsers(ctx, clock()) // the time that users get begins after the checks above
+		why, idle = a.notice.WarnUsers(ctx, a.requests.Wanted, clock()) // the time that users get begins after the checks above
+		next, err = Blocked, ctx.Err()
 	}
 	switch {
 	case err != nil:
 		return false, 0, err
-	case next == Queued && idle == 0:
+	case len(why) == 0:
 		return true, 0, nil
-	case next == Queued:
+	case idle > 0:
 		a.waits(why...)
-	case next == Blocked:
-		a.abortBlocked(now, strings.Join(why, "; "))
+	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired):
+		a.abortBlocked(now, why)
 	default:
-		a.abort(now, Idle, errors.New(strings.Join(why, "; ")))
+		a.abort(now, Idle, why...)
 	}
-	return false, idle, nil
-}
-
-// clockFrom returns the time during a step that began at now, in whole seconds.
-func clockFrom(now time.Time) func() time.Time {
-	began := time.Now()
-	return func() time.Time { return now.Add(time.Since(began).Truncate(time.Second)) }
+	return false, min(idle, a.Settings.Poll), nil
 }
 
 // advance records a phase, and then enters its state. If the grant has ended, the machine
@@ -212,16 +88,16 @@ func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) 
 // drain is the step of Draining. It records the reboot before the machine goes down:
 // without the record, a reboot could look like a restart of the agent.
 func (a *Agent) drain(ctx context.Context, now time.Time) error {
-	clock := clockFrom(now)
+	clock := setup.ClockFrom(now)
 	if !a.drained { // otherwise the store has not answered since
-		a.setPlaceholder(ctx)
-		a.setDrained(a.bootID)
+		a.notice.SetPlaceholder(ctx)
+		a.journal.SetDrained(a.BootID)
 		s := a.runBefore(ctx, clock)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case s != nil:
-			a.abort(clock(), s.next, s.why)
+			a.abort(clock(), s.next, s.why...)
 			return nil
 		}
 		a.drained = true
@@ -237,15 +113,17 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop) {
 	err := a.runHooks(ctx, "before", func() (err error) {
 		if s, err = a.brakes(ctx, clock); s != nil {
-			return s.why
+			return s.why[0]
 		}
-		a.warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
+		a.Warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
+		a.touch()
 		return nil
 	})
 	if s == nil && err != nil && ctx.Err() == nil {
-		a.failRollouts("the drain has failed: "+err.Error(), clock())
+		why := reason.Of(err, reason.DrainFailed)
+		a.follower.Fail(why, clock())
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
-		return &stop{BackingOff, err}
+		return &stop{BackingOff, reason.List{why}}
 	}
 	return s
 }
@@ -256,17 +134,17 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 	if !a.checked {
 		ready, idle, err := a.ready(ctx, now)
 		if a.checked = ready; ready {
-			a.recordReboot()
+			a.requests.RecordReboot()
 		}
 		return idle, err
 	}
 	a.checked = false
-	if stopped, err := a.isStopped(ctx, clockFrom(now)); stopped {
+	if stopped, err := a.isStopped(ctx, setup.ClockFrom(now)); stopped {
 		return 0, err
 	}
-	a.removePlaceholder(ctx)
-	if err := a.commitTo(a.follower.requested, now); err != nil {
-		a.abort(now, BackingOff, err)
+	a.notice.RemovePlaceholder(ctx)
+	if err := a.follower.Commit(now); err != nil {
+		a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
 		return 0, nil
 	}
 	return 0, a.ask(ctx, now)
@@ -288,11 +166,36 @@ func (a *Agent) ask(ctx context.Context, now time.Time) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, bus.ErrUncertain):
-		a.failure, a.until = err, now.Add(uncertainTimeout)
-		a.transition(Asked, now, err.Error())
+		a.failure, a.until = reason.List{reason.Of(err, reason.ActionFailed)}, now.Add(uncertainTimeout)
+		a.transition(Asked, now, a.failure...)
 	default:
-		a.Metrics.reboots.WithLabelValues("refused").Inc()
-		a.abort(now, BackingOff, err)
+		a.abortRefused(now, err)
 	}
 	return nil
+}
+
+const askedPoll = time.Second // between two checks whether the machine goes down
+
+// goDown is the step of Asked and of Gone. It notices when the machine stays up: after an
+// uncertain answer, or because an operator cancels the shutdown while logind delays it. If
+// a program reboots the machine, logind may not know about the shutdown.
+func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error) {
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	down, err := a.Machine.GoingDown(checkCtx)
+	switch {
+	case err != nil:
+		return 0, err
+	case down, a.state == Asked && now.Before(a.until):
+		a.leaving = down
+		return askedPoll, nil
+	case a.state == Gone && !a.leaving:
+		a.over = true
+		return 0, nil
+	case a.state == Gone:
+		a.abortRefused(now, bus.ErrCancelled)
+	default:
+		a.abortRefused(now, a.failure[0])
+	}
+	return 0, nil
 }

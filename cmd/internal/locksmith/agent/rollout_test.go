@@ -12,8 +12,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/follower"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
+	"github.com/coordd/coordd/cmd/internal/locksmith/trigger"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
@@ -32,7 +36,7 @@ func (w *world) follows() {
 	w.rollouts, w.units = rollout.NewStore(w.client, "test/"+w.Name()), &simulatedUnits{w: w, lockDir: w.TempDir()}
 	w.allowed = config.Rollouts{Reboot: true, Restart: []string{web}, WithoutUsers: true}
 	w.state, w.machine.wanted, w.machine.member, w.machine.running = w.TempDir(), nil, "", oldRelease
-	w.Cleanup(func() { w.agent.endFollowing() })
+	w.Cleanup(func() { w.agent.follower.End(shutdownTimeout) })
 	w.restart()
 	w.settle()
 }
@@ -56,7 +60,7 @@ func (w *world) step() (idle time.Duration) {
 // settle steps as after a change of the rollouts, until the agent waits or the machine goes down.
 func (w *world) settle() {
 	w.Helper()
-	w.agent.follower.isStale.Store(true)
+	w.agent.follower.Expire()
 	for w.step() == 0 && w.agent.State() != Gone {
 	}
 }
@@ -64,7 +68,7 @@ func (w *world) settle() {
 // stepUntil is settle up to a state.
 func (w *world) stepUntil(want State) {
 	w.Helper()
-	w.agent.follower.isStale.Store(true)
+	w.agent.follower.Expire()
 	for w.agent.State() != want {
 		if w.step() > 0 {
 			w.Fatalf("the agent waits in state %s, want %s: %v", w.agent.State(), want, w.agent.why)
@@ -143,8 +147,8 @@ func TestRolloutReboots(t *testing.T) {
 		w.stepUntil(Draining)
 		w.reported(r, rollout.Draining, "")
 		w.machine.did = func(call string) {
-			var j journal
-			if j.load(w.agent.StateDir); call == "reboot" && !j.find(r.ID).Acted {
+			next := follower.Follower{Setup: &w.agent.Setup}
+			if next.Load(); call == "reboot" && !next.Tasks[0].Acted {
 				t.Error("the agent asks logind before the rollout is on its disk")
 			}
 		}
@@ -175,7 +179,7 @@ func TestRolloutsAreNoLoop(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		w.reason, w.machine.wanted = "updates", []string{"a file that stays"}
 		w.restart()
-		for n := 1; n <= maxRebootsInARow+2; n++ {
+		for n := 1; n <= trigger.MaxRebootsInARow+2; n++ {
 			w.rebooted(n)
 			w.boot()
 			w.machine.wanted = []string{"a file that stays"}
@@ -185,20 +189,12 @@ func TestRolloutsAreNoLoop(t *testing.T) {
 	})
 }
 
-// TestReasonStaysText: somebody has written the record without locksmithctl.
-func TestReasonStaysText(t *testing.T) {
-	r := task{Assignment: rollout.Assignment{Rollout: rollout.Rollout{Reason: "a\x00\n\x1b[2J"}}}
-	if got := r.reason(); strings.ContainsAny(got, "\x00\n\x1b") {
-		t.Errorf("hooks and terminals get %q", got)
-	}
-}
-
 func TestRolloutNeedsConsent(t *testing.T) {
 	for why, withdraw := range map[string]func(w *world){
 		"set rollouts.reboot":        func(w *world) { w.allowed.Reboot = false },
 		"set rollouts.without_users": func(w *world) { w.allowed.WithoutUsers = false },
 		"STATE_DIRECTORY":            func(w *world) { w.state = "" },
-		"cannot tell what it has":    func(w *world) { testenv.Must(w, os.WriteFile(filepath.Join(w.state, tasksFile), []byte("{"), 0o600)) },
+		"cannot tell what it has":    func(w *world) { testenv.Must(w, os.WriteFile(filepath.Join(w.state, "rollouts"), []byte("{"), 0o600)) },
 	} {
 		t.Run(why, func(t *testing.T) {
 			inRollouts(t, func(w *world) {
@@ -267,7 +263,7 @@ func TestEndedRolloutTakesNoSlot(t *testing.T) {
 		w.settle()
 		w.cancel(r)
 		w.release(other)
-		w.now = w.now.Add(inboxPoll / 2)
+		w.now = w.now.Add(follower.InboxPoll / 2)
 		w.steps(Queued, Idle)
 	})
 }
@@ -292,7 +288,7 @@ func TestRolloutFailsUntilRetry(t *testing.T) {
 					w.machine.blocks = inhibited
 				}
 			}
-			for range maxUndoneDrains {
+			for range trigger.MaxUndoneDrains {
 				w.now = w.now.Add(time.Hour)
 				w.settle()
 			}
@@ -332,7 +328,7 @@ func TestRolloutNeedsItsDisk(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		r := w.startRollout(rollout.Request{})
 		w.stepUntil(Rebooting)
-		testenv.Must(w, os.Mkdir(filepath.Join(w.state, tasksFile+".new"), 0o700))
+		testenv.Must(w, os.Mkdir(filepath.Join(w.state, "rollouts"+".new"), 0o700))
 		w.rebooted(0)
 		w.reported(r, rollout.Failed, "cannot record the rollout")
 	})
@@ -342,7 +338,7 @@ func TestRolloutOutlastsALostStateDirectory(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		r := w.startRollout(rollout.Request{})
 		w.rebooted(1)
-		testenv.Must(w, os.Remove(filepath.Join(w.state, tasksFile)))
+		testenv.Must(w, os.Remove(filepath.Join(w.state, "rollouts")))
 		w.boot()
 		w.rebooted(1)
 		w.reported(r, rollout.Done, "")
@@ -494,8 +490,34 @@ func TestRolloutNeedsTheStoreAtTheLastMoment(t *testing.T) {
 		w.stepUntil(Rebooting)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		if s, err := w.agent.rolloutBrake(ended, clockFrom(w.now)); err == nil {
+		if s, err := w.agent.follower.Brake(ended, setup.ClockFrom(w.now)); err == nil {
 			t.Errorf("without an answer the brake returns %v and no error", s)
 		}
+	})
+}
+
+// TestRolloutBindsTheSentinel: it does so also on a machine that follows no rollouts, and in the middle of its drain.
+func TestRolloutBindsTheSentinel(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		r := w.startRollout(rollout.Request{NotBefore: w.now.Add(time.Hour)})
+		w.allowed, w.machine.wanted = config.Rollouts{}, []string{"a new kernel"}
+		w.restart()
+		w.rebooted(0)
+		if s := w.agent.status(); !s.Reasons.Has(reason.RolloutScheduled) || !s.Opens.Equal(r.NotBefore) {
+			t.Errorf("the status is %+v, want that the machine waits for the rollout", s)
+		}
+
+		w.now = r.NotBefore
+		w.stepUntil(Rebooting)
+		_, err := w.rollouts.Pause(t.Context(), r.ID, rollout.Decision{At: w.now})
+		testenv.Must(w, err)
+		w.rebooted(0)
+		w.phases()
+
+		w.now = r.Expires
+		w.rebooted(0)
+		w.why("has expired while it was paused")
+		w.cancel(r)
+		w.rebooted(1)
 	})
 }

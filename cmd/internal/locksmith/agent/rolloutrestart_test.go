@@ -8,11 +8,14 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/follower"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/admission"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -23,8 +26,9 @@ type simulatedUnits struct {
 	w         *world
 	lockDir   string
 	isMissing bool
-	busErr    error    // of Unit
-	quorum    []string // why the store cannot spare the unit
+	isStopped bool
+	busErr    error       // of Unit
+	quorum    reason.List // why the store cannot spare the unit
 	onRestart func(context.Context) error
 	restarts  atomic.Int32
 }
@@ -36,7 +40,7 @@ func (u *simulatedUnits) group() *slots.Group {
 
 func (u *simulatedUnits) Prepare(_ context.Context, c *restart.Config) error {
 	c.Group, c.LockDir = u.group(), u.lockDir
-	c.Blocked = func(context.Context) ([]string, error) { return u.quorum, nil }
+	c.Admission.Quorum = func(context.Context) reason.List { return u.quorum }
 	return nil
 }
 
@@ -49,6 +53,9 @@ func (u *simulatedUnits) Restart(ctx context.Context, _ string) error {
 }
 
 func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
+	if u.isStopped {
+		return bus.Unit{Load: "loaded", Active: "inactive"}, nil
+	}
 	if u.isMissing {
 		return bus.Unit{Load: "not-found"}, nil
 	}
@@ -59,7 +66,7 @@ func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
 func (w *world) awaitJob() {
 	w.Helper()
 	select {
-	case <-w.agent.follower.wake:
+	case <-w.agent.follower.Wake:
 	case <-time.After(time.Minute):
 		w.Fatal("the restart does not go on")
 	}
@@ -68,7 +75,7 @@ func (w *world) awaitJob() {
 // restarted steps until the agent has no job, and checks how often it has asked systemd.
 func (w *world) restarted(times int32) {
 	w.Helper()
-	for w.settle(); w.agent.follower.job != nil; w.step() {
+	for w.settle(); w.agent.follower.IsRestarting(); w.step() {
 		w.awaitJob()
 	}
 	if got := w.units.restarts.Load(); got != times {
@@ -96,8 +103,8 @@ func TestRolloutRestarts(t *testing.T) {
 		w.reported(r, rollout.Waiting, "the window is")
 		w.agent.Schedule, w.machine.blocks = open, inhibited
 		w.restarted(0)
-		w.reported(r, rollout.Waiting, inhibited[0].Why)
-		w.machine.blocks = []host.Reason{{Blocker: "uptime"}, {Blocker: "inhibitor", Why: restart.Inhibitor + " (pid 1) blocks shutdown"}}
+		w.reported(r, rollout.Waiting, inhibited[0].Detail)
+		w.machine.blocks = reason.List{{Code: reason.Uptime}, {Code: reason.Inhibitor, Subject: admission.RestartInhibitor}}
 		w.restarted(1)
 		w.reported(r, rollout.Done, "")
 		w.unitHolders(0)
@@ -150,12 +157,12 @@ func TestRestartIsNotRepeatedAfterACrash(t *testing.T) {
 		r, disk := w.startRollout(rollout.Request{Unit: web}), host.StateDir(w.state)
 		var saved []byte
 		w.units.onRestart = func(context.Context) (err error) {
-			saved, _, err = disk.Read(tasksFile)
+			saved, _, err = disk.Read("rollouts")
 			return err
 		}
 		w.restarted(1)
-		testenv.Must(w, disk.Write(tasksFile, string(saved)))
-		want := restart.Config{Record: w.agent.Self, Unit: web}
+		testenv.Must(w, disk.Write("rollouts", string(saved)))
+		want := restart.Config{Request: admission.Request{Record: slots.Record{ID: "m1", Hostname: "one", Unit: web}}}
 		slot, err := w.units.group().Acquire(t.Context(), want.Want())
 		testenv.Must(w, err)
 		testenv.Must(w, slot.SetPhase(t.Context(), slots.Rebooting, w.machine.bootID(), ""))
@@ -187,15 +194,18 @@ func TestRestartAsksWithItsSlot(t *testing.T) {
 func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		late := w.peer("late", 1)
-		_, _, err := w.group.ChangePolicy(t.Context(), func(p *slots.Policy) { p.SoakSeconds = 60 })
+		_, _, err := w.group.ChangePolicy(t.Context(), func(p *slots.Policy) { p.SoakSeconds = 3600 })
 		testenv.Must(w, err)
 		r := w.startRollout(rollout.Request{Unit: web})
 		late.restarted(0)
 		late.reported(r, rollout.Waiting, "stage 0 comes first")
 		w.restarted(1)
-		late.restarted(0)
-		late.reported(r, rollout.Waiting, "stage 1 waits 1m0s")
-		late.now = late.now.Add(time.Minute)
+		for late.settle(); late.agent.follower.Tasks[0].Progress.Why == ""; late.step() {
+			late.awaitJob()
+		}
+		late.reported(r, rollout.Waiting, "stage 1 waits 1h0m0s")
+		_, _, err = w.group.ChangePolicy(t.Context(), func(p *slots.Policy) { p.SoakSeconds = 0 })
+		testenv.Must(w, err)
 		late.restarted(1)
 	})
 }
@@ -203,16 +213,16 @@ func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
 // TestRestartSaysSinceWhenItIsBlocked: by that, the status tells a machine that is stuck from one that waits for its turn.
 func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
 	for why, block := range map[string]func(w *world){
-		inhibited[0].Why: func(w *world) { w.machine.blocks = inhibited },
-		"no bus":         func(w *world) { w.units.busErr = errors.New("no bus") },
-		"no quorum":      func(w *world) { w.units.quorum = []string{"no quorum"} },
+		inhibited[0].Detail: func(w *world) { w.machine.blocks = inhibited },
+		"no bus":            func(w *world) { w.units.busErr = errors.New("no bus") },
+		"no quorum":         func(w *world) { w.units.quorum = reason.List{reason.New(reason.Quorum, "no quorum")} },
 	} {
 		t.Run(why, func(t *testing.T) {
 			inRollouts(t, func(w *world) {
 				r := w.startRollout(rollout.Request{Unit: web})
 				block(w)
 				for range 3 {
-					for w.settle(); w.agent.follower.job != nil && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
+					for w.settle(); w.agent.follower.IsRestarting() && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
 						w.awaitJob()
 					}
 					if p := w.reported(r, rollout.Waiting, why); !p.Blocked.Equal(noon) {
@@ -227,19 +237,19 @@ func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
 
 // fragileQuorum is units whose store can lose its quorum while a job runs.
 type fragileQuorum struct {
-	Units
+	follower.Units
 	checks atomic.Int32
 	isLost atomic.Bool
 }
 
 func (f *fragileQuorum) Prepare(ctx context.Context, c *restart.Config) error {
 	err := f.Units.Prepare(ctx, c)
-	c.Blocked = func(context.Context) ([]string, error) {
+	c.Admission.Quorum = func(context.Context) reason.List {
 		defer f.checks.Add(1)
 		if f.isLost.Load() {
-			return []string{"no quorum"}, nil
+			return reason.List{reason.New(reason.Quorum, "no quorum")}
 		}
-		return nil, nil
+		return nil
 	}
 	return err
 }
@@ -248,11 +258,11 @@ func (f *fragileQuorum) Prepare(ctx context.Context, c *restart.Config) error {
 func TestQuorumIsCheckedAfterTheBlockersOfARestart(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		const checksOfTheJob = 2 // before it takes the slot, and with it
-		units := &fragileQuorum{Units: w.agent.Units}
-		w.agent.Units = units
+		units := &fragileQuorum{Units: w.agent.follower.Units}
+		w.agent.follower.Units = units
 		w.machine.onBlocks = func() { units.isLost.Store(units.checks.Load() >= checksOfTheJob) }
 		r := w.startRollout(rollout.Request{Unit: web})
-		for w.settle(); w.agent.follower.job != nil && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
+		for w.settle(); w.agent.follower.IsRestarting() && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
 			w.awaitJob()
 		}
 		if got := w.units.restarts.Load(); got != 0 {
@@ -260,5 +270,36 @@ func TestQuorumIsCheckedAfterTheBlockersOfARestart(t *testing.T) {
 		}
 		w.reported(r, rollout.Waiting, "no quorum")
 		w.unitHolders(0)
+	})
+}
+
+func TestRolloutLeavesAStoppedUnitAlone(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		w.units.isStopped = true
+		r := w.startRollout(rollout.Request{Unit: web})
+		w.restarted(0)
+		if p := w.reported(r, rollout.Done, "left stopped"); p.Reason.Code != reason.UnitStopped {
+			t.Errorf("the reason is %+v", p.Reason)
+		}
+		w.unitHolders(0)
+	})
+}
+
+// TestRolloutRepairs: the machine has the group's only slot, and an alert fires because it is out of service.
+func TestRolloutRepairs(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		w.machine.wanted = []string{"a new kernel"}
+		w.breakDrain()
+		w.settle()
+		w.machine.blocks = reason.List{reason.New(reason.Prometheus, "WebIsDown")}
+		w.pause(&w.group.Scope)
+		r := w.startRollout(rollout.Request{Unit: web})
+		w.restarted(0)
+		w.reported(r, rollout.Waiting, "paused")
+
+		w.units.onRestart = func(context.Context) error { return errors.New("the repair has begun") }
+		testenv.Must(w, w.group.Resume(t.Context(), "ann", w.now))
+		w.restarted(1)
+		w.reported(r, rollout.Failed, "the repair has begun")
 	})
 }

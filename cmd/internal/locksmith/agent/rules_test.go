@@ -10,15 +10,16 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/presence"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
-var inhibited = []host.Reason{{Blocker: "inhibitor", Why: "apt (pid 4) blocks shutdown"}}
+var inhibited = reason.List{{Code: reason.Inhibitor, Detail: "apt (pid 4) blocks shutdown"}}
 
-// rules are the promises to an operator, by name.
-var rules = map[string]func(*world){
+// promises are what an operator relies on, by name.
+var promises = map[string]func(*world){
 	"reboots, and releases the slot when it is back":                    reboots,
 	"waits for its turn in the queue":                                   waitsForItsTurn,
 	"does not reboot without its slot":                                  lostSlot,
@@ -63,7 +64,7 @@ var rules = map[string]func(*world){
 }
 
 func TestRules(t *testing.T) {
-	for name, test := range rules {
+	for name, test := range promises {
 		t.Run(name, func(t *testing.T) { inWorld(t, test) })
 	}
 }
@@ -88,7 +89,7 @@ func reboots(w *world) {
 	if r := w.phases(slots.Back).Holders[0]; r.BootID != "boot-1" {
 		w.Errorf("the record is %+v, want the new boot id", r)
 	}
-	fence := fmt.Sprint(w.agent.slot.Fence())
+	fence := fmt.Sprint(w.agent.slot().Fence())
 	w.steps(Idle)
 	w.phases()
 	w.history(slots.Returned, "")
@@ -114,12 +115,12 @@ func waitsForItsTurn(w *world) {
 
 func lostSlot(w *world) {
 	w.steps(Idle, Queued, Holding)
-	w.release(w.agent.slot)
+	w.release(w.agent.slot())
 	w.steps(GivingUp, BackingOff)
 
 	w.now = w.now.Add(time.Minute)
 	w.steps(Idle, Queued, Holding, Draining)
-	w.release(w.agent.slot)
+	w.release(w.agent.slot())
 	w.take("m1", "locksmithd") // the same machine, another fence
 	w.steps(GivingUp, BackingOff)
 	w.phases(slots.Held)
@@ -170,7 +171,7 @@ func blockerComesLate(w *world) {
 func slotLostLate(w *world) {
 	w.toLastMoment()
 	w.steps(Rebooting)
-	w.release(w.agent.slot)
+	w.release(w.agent.slot())
 	w.take("m1", "locksmithd")
 	w.steps(GivingUp, BackingOff)
 	w.phases(slots.Held) // the slot with the other fence
@@ -267,7 +268,7 @@ func undrainFails(w *world) {
 			w.Fatalf("a step led to %s, %v, want giving up and the hook's error", w.agent.State(), err)
 		}
 	}
-	w.phases(slots.Draining)
+	w.phases(slots.Verifying)
 	w.machine.after = nil
 	w.steps(BackingOff)
 	w.phases()
@@ -333,11 +334,11 @@ func usersWithoutLimit(w *world) {
 
 func restartWhileHolding(w *world) {
 	w.steps(Idle, Queued, Holding)
-	fence := w.agent.slot.Fence()
+	fence := w.agent.slot().Fence()
 	w.restart()
 	w.steps(Holding, Draining, Rebooting, Rebooting, Gone)
-	if w.agent.slot.Fence() != fence || w.machine.reboots != 1 {
-		w.Errorf("fence %d before the restart and %d after it; %d reboots, want 1", fence, w.agent.slot.Fence(), w.machine.reboots)
+	if w.agent.slot().Fence() != fence || w.machine.reboots != 1 {
+		w.Errorf("fence %d before the restart and %d after it; %d reboots, want 1", fence, w.agent.slot().Fence(), w.machine.reboots)
 	}
 }
 
@@ -454,7 +455,7 @@ func unlockedWhileVerifying(w *world) {
 	w.machine.sick = "no network"
 	w.boot()
 	w.steps(Verifying, Verifying)
-	w.release(w.agent.slot)
+	w.release(w.agent.slot())
 	w.steps(Verifying)
 	w.machine.sick = ""
 	w.steps(Idle)
@@ -508,7 +509,7 @@ func clonedID(w *world) {
 	w.take("m1", "locksmithd")
 	w.machine.boot = 7 // the record is of boot-0
 	w.restart()
-	w.agent.bootID, w.agent.state = "boot-7", Queued
+	w.agent.BootID, w.agent.state = "boot-7", Queued
 	w.steps(Queued)
 	w.why("has the same machine id")
 	w.phases(slots.Held)
@@ -518,7 +519,7 @@ func clonedID(w *world) {
 func lostLease(w *world) {
 	w.take("m0", "locksmithd")
 	w.steps(Idle, Queued, Queued)
-	if _, err := w.client.Revoke(w.Context(), w.agent.waiter.Session.Lease()); err != nil {
+	if _, err := w.client.Revoke(w.Context(), w.agent.presence.Waiter.Session.Lease()); err != nil {
 		w.Fatal(err)
 	}
 	w.waiting(0)
@@ -557,7 +558,7 @@ func unansweredGrant(w *world) {
 
 func unansweredGrantLate(w *world) {
 	w.toUnansweredGrant()
-	w.agent.waiter.Detach() // its lease has ended
+	w.agent.presence.Waiter.Detach() // its lease has ended
 	w.machine.blocks = inhibited
 	w.steps(Blocked)
 	w.phases()
@@ -608,7 +609,7 @@ func reportsStatus(w *world) {
 	if revision() != was {
 		w.Error("the agent wrote a status that had not changed")
 	}
-	w.machine.member, w.now = "", w.now.Add(memberPoll)
+	w.machine.member, w.now = "", w.now.Add(presence.MemberPoll)
 	if s := status(); s.Member != "" {
 		w.Errorf("the status names a member, but none runs: %+v", s)
 	}

@@ -3,11 +3,12 @@ package agent
 import (
 	"context"
 	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 )
 
 const (
 	minBackoff = 100 * time.Millisecond
-	maxBackoff = 10 * time.Second
 	// slack is how much longer than planned a step or a sleep may take.
 	slack = 30 * time.Second
 )
@@ -18,14 +19,14 @@ const (
 // most 10 s. It logs a failure only if it differs from the last one.
 func (a *Agent) Run(ctx context.Context) {
 	defer a.end()
-	defer func() { a.waiter.Unwatch() }()
+	defer func() { a.presence.Waiter.Unwatch() }()
 	retry := minBackoff
 	for !a.over && ctx.Err() == nil {
 		a.notifyStatus(a.stepTimeout())
 		if a.reload(ctx, time.Now()) {
 			continue
 		}
-		a.watchRollouts(ctx)
+		a.follower.Watch(ctx)
 		was, lastError := a.state, a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {
@@ -38,15 +39,15 @@ func (a *Agent) Run(ctx context.Context) {
 				a.Log.Warn("step failed, retrying", "state", was.String(), "in", retry, "error", err)
 			}
 			a.idleFor(ctx, retry, nil)
-			retry = min(2*retry, maxBackoff)
+			retry = min(2*retry, setup.MaxBackoff)
 			continue
 		}
 		retry = minBackoff
 		var changed <-chan error
-		if a.state == Queued || a.state == Holding && a.slot != nil { // it waits for a slot or for users
-			changed = a.waiter.Watch(ctx)
+		if a.state == Queued || a.state == Holding && a.slot() != nil { // it waits for a slot or for users
+			changed = a.presence.Waiter.Watch(ctx)
 		} else {
-			a.waiter.Unwatch()
+			a.presence.Waiter.Unwatch()
 		}
 		if a.state != Queued {
 			a.Metrics.waiting.Set(0)
@@ -68,29 +69,25 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 	if d <= 0 {
 		return
 	}
-	d = min(d, max(a.Settings.Poll, maxBackoff)) // look at the machine also during a wait of hours
-	if a.follower.hasOpenTasks() {
-		d = min(d, maxBackoff)
+	d = min(d, max(a.Settings.Poll, setup.MaxBackoff)) // look at the machine also during a wait of hours
+	if a.follower.HasOpenTasks() {
+		d = min(d, setup.MaxBackoff)
 	}
 	a.notifyStatus(d)
 	for end := time.After(d); ; {
 		select {
-		case <-time.After(maxBackoff):
+		case <-time.After(setup.MaxBackoff):
 			a.reportOrWarn(ctx, time.Now())
 			continue
 		case <-ctx.Done():
 		case <-end:
 		case err := <-group:
-			a.warn("cannot watch the group", err)
+			a.Warn("cannot watch the group", err)
 		case <-a.Changed:
-		case <-a.follower.wake:
+		case <-a.follower.Wake:
 		}
 		return
 	}
-}
-
-func (a *Agent) leaveQueue(ctx context.Context) error {
-	return a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Leave(ctx, a.Self) })
 }
 
 // shutdownTimeout limits the last requests of an agent that ends. It leaves time to try another member.
@@ -99,15 +96,15 @@ const shutdownTimeout = 3 * time.Second
 // end cleans up in the store: the machine leaves the queue at once. If it goes down or has a slot, its status remains
 // until the lease ends, because a holder without one may lose its slot. The placeholder remains for the next agent.
 func (a *Agent) end() {
-	a.endFollowing()
-	if a.waiter.Session == nil || a.state == Gone || a.slot != nil {
-		a.waiter.Detach()
+	a.follower.End(shutdownTimeout)
+	if a.presence.Waiter.Session == nil || a.state == Gone || a.slot() != nil {
+		a.presence.Waiter.Detach()
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if a.state == Queued {
-		a.warn("cannot leave the queue; the entry ends with its lease", a.leaveQueue(ctx))
+		a.Warn("cannot leave the queue; the entry ends with its lease", a.presence.LeaveQueue(ctx))
 	}
-	a.warn("cannot revoke the lease; it will expire", a.waiter.Session.Close())
+	a.presence.Close()
 }

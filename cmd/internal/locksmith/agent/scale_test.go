@@ -24,8 +24,10 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/presence"
 	"github.com/coordd/coordd/cmd/internal/locksmith/report"
 	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -124,8 +126,11 @@ func (c *crowd) run(i int, settings *config.Config, stateDir string, queued *ato
 	isCounted := self.Stage == 0
 	for ; c.ctx.Err() == nil; m.boot++ {
 		a := New(Config{
-			Settings: settings, Group: c.groupOf(i), Rollouts: rollout.NewStore(c.clients[i%len(c.clients)], c.prefix), Machine: m, Schedule: schedule,
-			Self: self, StateDir: host.StateDir(stateDir), Log: slog.New(slog.DiscardHandler), Metrics: metrics,
+			Setup: setup.Setup{
+				Settings: settings, Group: c.groupOf(i), Rollouts: rollout.NewStore(c.clients[i%len(c.clients)], c.prefix), Machine: m, Schedule: schedule,
+				Self: self, StateDir: host.StateDir(stateDir), Log: slog.New(slog.DiscardHandler),
+			},
+			Metrics: metrics,
 			OnStatus: func(s slots.Status, _ time.Duration) {
 				if !isCounted && s.State == Queued.String() && len(s.Blocked) > 0 {
 					isCounted = true
@@ -145,7 +150,7 @@ func (c *crowd) run(i int, settings *config.Config, stateDir string, queued *ato
 // runFrozen is Run without its timers.
 func (c *crowd) runFrozen(a *Agent, signal <-chan struct{}) {
 	defer a.end()
-	defer a.waiter.Unwatch()
+	defer a.presence.Waiter.Unwatch()
 	for a.State() != Gone && c.ctx.Err() == nil {
 		c.permits <- struct{}{}
 		idle, err := a.Step(c.ctx, c.frozen)
@@ -154,9 +159,9 @@ func (c *crowd) runFrozen(a *Agent, signal <-chan struct{}) {
 		a.notifyStatus(idle)
 		var changed <-chan error
 		if a.State() == Queued {
-			changed = a.waiter.Watch(c.ctx)
+			changed = a.presence.Waiter.Watch(c.ctx)
 		} else {
-			a.waiter.Unwatch()
+			a.presence.Waiter.Unwatch()
 		}
 		if idle == 0 || err != nil {
 			continue
@@ -164,7 +169,7 @@ func (c *crowd) runFrozen(a *Agent, signal <-chan struct{}) {
 		select {
 		case <-changed:
 		case <-signal:
-			a.follower.isStale.Store(true)
+			a.follower.Expire()
 		case <-c.ctx.Done():
 		}
 	}
@@ -281,7 +286,7 @@ func BenchmarkRollout(b *testing.B) {
 			c := newCrowd(b, store.Members[0].ClientURL, scaleConnections)
 			c.pid, c.frozen = store.Members[0].PID(), time.Now()
 			r := c.start(n, slots.Policy{Max: new(scaleZones), PerZone: 1, CountMissing: true})
-			idle := c.measure(func() { time.Sleep(sessionTTLSeconds * time.Second / 3) })
+			idle := c.measure(func() { time.Sleep(presence.SessionTTLSeconds * time.Second / 3) })
 			status := c.measure(func() {
 				_, err := report.NewReader(c.clients[0], c.prefix).Read(c.ctx, r)
 				testenv.Must(c.tb, err)

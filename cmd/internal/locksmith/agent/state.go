@@ -26,10 +26,10 @@ var states = [...]struct {
 	name, means string
 	next        []State
 }{
-	Starting:   {"starting", "the agent looks for a slot of this machine", []State{Idle, Holding, Draining, Rebooting, Verifying, Failed}},
+	Starting:   {"starting", "the agent looks for a slot of this machine", []State{Idle, Holding, Draining, Rebooting, Verifying, Failed, GivingUp}},
 	Idle:       {"idle", "no reboot is requested", []State{Closed, Blocked, Queued, Holding, Verifying}},
-	Closed:     {"closed", "a reboot is requested; the window is closed or the jitter is not over", []State{Idle, Blocked, Queued, Holding, Verifying}},
-	Blocked:    {"blocked", "a blocker forbids the reboot, or the agent has stopped trying", []State{Idle, Closed, Queued, Holding, Verifying}},
+	Closed:     {"closed", "a reboot is requested; the window is closed, the jitter is not over, or a rollout begins later", []State{Idle, Blocked, Queued, Holding, Verifying}},
+	Blocked:    {"blocked", "a blocker or a paused rollout forbids the reboot, or the agent has stopped trying", []State{Idle, Closed, Queued, Holding, Verifying}},
 	Queued:     {"queued", "the machine waits for a slot", []State{Idle, Closed, Blocked, Holding, Verifying}},
 	Holding:    {"holding", "the machine has a slot; logged-in users get their warning", []State{Draining, GivingUp}},
 	Draining:   {"draining", "the hooks before the reboot run", []State{Rebooting, GivingUp}},
@@ -38,7 +38,7 @@ var states = [...]struct {
 	Gone:       {"gone", "the machine shuts down", []State{GivingUp}},
 	Verifying:  {"verifying", "the machine is back; health checks and the hooks after the reboot run", []State{Idle, Failed}},
 	Failed:     {"failed", "the machine was not healthy in time, or runs the old kernel; it keeps its slot and the checks go on", []State{Idle}},
-	GivingUp:   {"giving up", "the reboot was cancelled; the hooks after the reboot run, then the slot is released", []State{Idle, BackingOff}},
+	GivingUp:   {"giving up", "the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy", []State{Idle, BackingOff, Holding}},
 	BackingOff: {"backing off", "the reboot failed; the agent waits before it tries again", []State{Idle, Verifying}},
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
@@ -85,7 +86,7 @@ func TestTransitions(t *testing.T) {
 			t.Errorf("no transition leads to %s", State(s))
 		}
 	}
-	a := &Agent{Config: Config{Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), nil)}}
+	a := &Agent{Config: Config{Setup: setup.Setup{Log: slog.New(slog.DiscardHandler)}, Metrics: NewMetrics(prometheus.NewRegistry(), nil)}}
 	defer func() {
 		if recover() == nil {
 			t.Error("the agent changed from starting to gone, which the table forbids")

@@ -64,7 +64,7 @@ func TestEndsOfAFallback(t *testing.T) {
 			w.boot()
 			w.steps(Verifying)
 		},
-		"an operator accepts the old one": func(w *world) { w.release(w.agent.slot) },
+		"an operator accepts the old one": func(w *world) { w.release(w.agent.slot()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withState(t, func(w *world) {
@@ -132,7 +132,7 @@ func TestRebootByHand(t *testing.T) {
 			if r := w.phases(slots.Verifying).Holders[0]; r.Failed == "" || !w.listed().Failed {
 				t.Errorf("the record is %+v, want a failed machine", r)
 			}
-			w.release(w.agent.slot)
+			w.release(w.agent.slot())
 			w.restart()
 			w.steps(Verifying, Idle)
 			w.phases()
@@ -193,12 +193,12 @@ func TestCrashedMachineIsDownUntilHealthy(t *testing.T) {
 func TestFailureAfterUnlock(t *testing.T) {
 	withState(t, func(w *world) {
 		w.goesDown()
-		w.release(w.agent.slot)
+		w.release(w.agent.slot())
 		w.machine.sick, w.machine.uptime, w.health.Deadline = "no network", time.Hour, time.Minute
 		w.boot()
 		w.steps(Verifying, Failed, Failed)
 		w.phases(slots.Verifying)
-		w.release(w.agent.slot)
+		w.release(w.agent.slot())
 		w.restart()
 		w.steps(Verifying, Failed, Failed)
 		w.phases()

@@ -46,6 +46,7 @@ type Config struct {
 
 	Kubernetes Kubernetes `yaml:"kubernetes"`
 	Rollouts   Rollouts   `yaml:"rollouts"`
+	Commands   Commands   `yaml:"commands"`
 	Notify     Notify     `yaml:"notify"`
 }
 

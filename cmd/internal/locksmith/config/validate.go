@@ -34,6 +34,7 @@ func (c *Config) Validate() error {
 	c.Blockers.validate(&f)
 	f.If(c.Hooks.Timeout <= 0, "hooks.timeout", "%v must be above 0", c.Hooks.Timeout)
 	c.Health.validate(&f)
+	c.Commands.validate(&f)
 	c.Notify.validate(&f)
 	c.Kubernetes.validate(&f, c.Hooks.Timeout)
 	for name, argv := range c.Programs {

@@ -1,7 +1,7 @@
 // Package control is how other programs on a machine ask its running agent: HTTP on two Unix sockets in the agent's
 // runtime directory.
 //
-//	agent.sock     for root and the agent's user    GET /settings, POST /check, /reload and /test-notification
+//	agent.sock     for root and the agent's user    GET /settings, POST /blockers, /health, /check, /reload and /test-notification
 //	settings.sock  for every user                   GET /settings, without the password
 package control
 
@@ -30,6 +30,8 @@ const maxAnswerBytes = 1 << 20
 
 // ErrNoAgent says that no agent listens, or that this user may not ask it.
 var ErrNoAgent = errors.New("cannot reach the agent")
+
+var errEarlierAgent = errors.New("the running agent is of an earlier release: restart it")
 
 // Report is the answer to a POST.
 type Report struct {
@@ -96,6 +98,9 @@ func call(ctx context.Context, environ []string, socket, method, path string, an
 		return fmt.Errorf("ask the agent: %w", err)
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusNotFound {
+		return errEarlierAgent
+	}
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("ask the agent: %s", response.Status)
 	}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/locksmith/rules"
 )
 
 // Settings are those settings of an agent that other programs on its machine follow.
@@ -15,9 +17,17 @@ type Settings struct {
 	Store    config.Store   `json:"store"`              // without its password, which is never encoded
 	Password string         `json:"password,omitempty"` // "": there is none, it is in a file, or this user may not know it
 	Machine  config.Machine `json:"machine"`
-	Quorum   bool           `json:"quorum"` // blockers.quorum
+	Quorum   bool           `json:"quorum"`          // blockers.quorum
+	Rules    *Rules         `json:"rules,omitempty"` // agents of earlier releases send none; Find then reads the files
 
 	Source Source `json:"-"`
+}
+
+// Rules is what commands need to know before they take the machine down.
+type Rules struct {
+	Window   config.Window `json:"window"`
+	Obey     []rules.Rule  `json:"obey,omitempty"`
+	HasHooks bool          `json:"has_hooks,omitempty"` // before a reboot
 }
 
 // Source is where [Find] has found the settings.
@@ -34,6 +44,7 @@ const (
 func SettingsOf(c *config.Config) Settings {
 	s := Settings{Store: c.Store, Password: string(c.Store.Password), Machine: c.Machine, Quorum: c.Blockers.Quorum}
 	s.Store.Password = ""
+	s.Rules = &Rules{Window: c.Window, Obey: c.Commands.Obeyed(), HasHooks: len(c.HooksOf("before")) > 0}
 	return s
 }
 
@@ -47,13 +58,15 @@ func Find(ctx context.Context, in config.Input) (Settings, error) {
 	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
 	running := Settings{Source: FromAgent}
+	files, err := read(in)
 	if call(ctx, in.Environ, PrivateSocket, http.MethodGet, "/settings", &running) == nil {
+		running.Rules = cmp.Or(running.Rules, files.Rules)
 		return running, nil
 	}
-	files, err := read(in)
 	if call(ctx, in.Environ, PublicSocket, http.MethodGet, "/settings", &running) != nil {
 		return files, err
 	}
+	running.Rules = cmp.Or(running.Rules, files.Rules)
 	if files.Store.Username == running.Store.Username && slices.Equal(files.Store.Endpoints, running.Store.Endpoints) {
 		running.Password = files.Password // this user may read it
 	}

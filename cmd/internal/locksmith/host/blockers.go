@@ -4,85 +4,97 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/command"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/rules"
 )
-
-// Reason is one reason not to reboot now.
-type Reason struct{ Blocker, Why string }
-
-func (r Reason) String() string { return r.Blocker + ": " + r.Why }
 
 const (
 	maxReasons = 10  // of one blocker
 	maxReason  = 500 // bytes
 )
 
-// Blocks asks all blockers what forbids a reboot now. A blocker that fails or exceeds its
+// Blocks asks the blockers of some rules at once what forbids a reboot now. A blocker that fails or exceeds its
 // timeout forbids it too. Logged-in users who only delay a reboot are not a blocker.
-//
-// The blockers run at once, except for the quorum: it comes last, because a member may fail while the others run.
-func (h *Host) Blocks(ctx context.Context) []Reason {
+func (h *Host) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
 	c := &h.Settings.Blockers
 	var all probes
-	if c.Inhibitors {
-		all.add("inhibitor", h.askInhibitors)
+	add := func(code reason.Code, ask func(context.Context) ([]string, error)) {
+		if slices.Contains(asked, rules.Of(code)) {
+			all.add(string(code), ask)
+		}
 	}
 	if c.Users.Block && c.Users.Grace == 0 {
-		all.add("users", h.askUsers)
+		add(reason.Users, h.askUsers)
 	}
 	if c.MinUptime > 0 {
-		all.add("uptime", h.askUptime)
+		add(reason.Uptime, h.askUptime)
 	}
 	for _, argv := range c.Commands {
-		all.add("command", func(ctx context.Context) ([]string, error) { return askProgram(ctx, argv) })
+		add(reason.Command, func(ctx context.Context) ([]string, error) { return askProgram(ctx, argv) })
 	}
 	if c.Prometheus.URL != "" {
-		all.add("prometheus", h.askPrometheus)
+		add(reason.Prometheus, h.askPrometheus)
 	}
 	if c.Alertmanager.URL != "" {
-		all.add("alertmanager", h.askAlertmanager)
+		add(reason.Alertmanager, h.askAlertmanager)
 	}
 	if h.Settings.Kubernetes.IsUsed() {
-		all.add("kubernetes", h.node().askBlockers)
+		add(reason.Kubernetes, h.node().askBlockers)
 	}
 	if h.Settings.Reboot.Method == config.MethodSoftReboot && h.StateDir == "" {
-		all.add("soft-reboot", h.askSoftReboots)
+		add(reason.SoftReboot, h.askSoftReboots)
 	}
 	reasons := all.reasons(ctx, c.Timeout)
-	for _, r := range h.Quorum(ctx) {
-		reasons = append(reasons, Reason{string(r.Code), r.Detail})
+	if c.Inhibitors && slices.Contains(asked, rules.Inhibitors) {
+		return append(Inhibitors(ctx, c.Timeout), reasons...)
 	}
 	return reasons
 }
 
-func (all probes) reasons(ctx context.Context, timeout time.Duration) (reasons []Reason) {
+func (all probes) reasons(ctx context.Context, timeout time.Duration) (reasons reason.List) {
 	all.run(ctx, len(all), timeout)
 	for _, p := range all {
-		if more := len(p.found) - maxReasons; more > 0 {
-			p.found = append(p.found[:maxReasons], fmt.Sprintf("and %d more", more))
-		}
-		for _, why := range p.found {
-			reasons = append(reasons, Reason{p.name, line.Of(why, maxReason)})
-		}
-		if p.err != nil {
-			reasons = append(reasons, Reason{p.name, "no answer, so it blocks: " + line.Of(p.err.Error(), maxReason)})
-		}
+		reasons = append(reasons, answerOf(reason.Code(p.name), p.found, p.err)...)
 	}
 	return reasons
 }
 
-// askInhibitors asks logind for locks that block a shutdown. logind checks them too, but
+// answerOf returns the answer of one blocker. It begins with the first maxReasons of found.
+func answerOf(code reason.Code, found []string, err error) (reasons reason.List) {
+	if more := len(found) - maxReasons; more > 0 {
+		found = append(found[:maxReasons], fmt.Sprintf("and %d more", more))
+	}
+	for _, why := range found {
+		reasons = append(reasons, reason.New(code, line.Of(why, maxReason)))
+	}
+	if err != nil {
+		reasons = append(reasons, reason.New(code, "no answer, so it blocks: "+line.Of(err.Error(), maxReason)))
+	}
+	return reasons
+}
+
+// Inhibitors asks logind for locks that block a shutdown. logind checks them too, but
 // before systemd 257 it lets root ignore at least root's own locks.
-func (h *Host) askInhibitors(ctx context.Context) (why []string, err error) {
-	held, err := h.Inhibitors(ctx)
+func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
+	ctx, cancel := withTimeout(ctx, timeout)
+	defer cancel()
+	held, err := bus.Logind{}.Inhibitors(ctx)
+	var why []string
 	for _, i := range held {
 		why = append(why, fmt.Sprintf("%s (pid %d) blocks shutdown: %s", cmp.Or(i.Who, "somebody"), i.PID, cmp.Or(i.Why, "no reason given")))
 	}
-	return why, err
+	reasons := answerOf(reason.Inhibitor, why, err)
+	for i := range min(len(held), maxReasons) {
+		reasons[i].Subject = line.Of(held[i].Who, maxReason)
+	}
+	return reasons
 }
 
 // askUsers asks logind for logged-in users. They block a reboot until they log out.

@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/locksmith/rules"
 )
 
 type sources struct {
@@ -32,7 +33,7 @@ func blocks(t *testing.T, c config.Blockers, s sources) (text []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range h.Blocks(t.Context()) {
+	for _, r := range slices.Concat(h.Blocks(t.Context(), rules.All()), h.Quorum(t.Context())) {
 		text = append(text, r.String())
 	}
 	return text
@@ -180,8 +181,8 @@ func TestReasonsAreBounded(t *testing.T) {
 		t.Errorf("the last reasons are %+v", r[min(len(r), maxReasons):])
 	}
 	for _, reason := range r {
-		if len(reason.Why) > maxReason || strings.ContainsRune(reason.Why, '\uFFFD') {
-			t.Errorf("a reason has %d bytes or invalid UTF-8", len(reason.Why))
+		if len(reason.Detail) > maxReason || strings.ContainsRune(reason.Detail, '\uFFFD') {
+			t.Errorf("a reason has %d bytes or invalid UTF-8", len(reason.Detail))
 		}
 	}
 }

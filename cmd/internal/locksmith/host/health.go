@@ -40,6 +40,13 @@ func (h *Host) Health(ctx context.Context) (instances string, err error) {
 	return instances, err
 }
 
+// HealthAfterRestart is Health without the check that waits for the end of the boot: the restart may be a part of it.
+func (h *Host) HealthAfterRestart(ctx context.Context) (instances string, err error) {
+	settings := *h.Settings
+	settings.Health.BootComplete = false
+	return (&Host{Settings: &settings, StateDir: h.StateDir, Log: h.Log}).Health(ctx)
+}
+
 func (h *Host) check(ctx context.Context) (all probes) {
 	c := &h.Settings.Health
 	add := func(name string, check func(context.Context) error) {

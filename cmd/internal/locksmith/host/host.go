@@ -22,7 +22,7 @@ import (
 )
 
 // Host is this machine. logind or a program reboots it. Only one goroutine may use it, beside the
-// one of Listen.
+// one of Listen. Blocks and the health checks change nothing, and may run beside both.
 type Host struct {
 	bus.Logind // asks and warns logged-in users
 

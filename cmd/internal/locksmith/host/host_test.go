@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/locksmith/rules"
 )
 
 func TestBootIDFile(t *testing.T) {
@@ -83,11 +84,11 @@ func TestSoftRebootsWithoutACount(t *testing.T) {
 	c.Reboot = config.Reboot{Method: config.MethodSoftReboot, Timeout: 100 * time.Millisecond}
 	write(t, c.Machine.BootIDFile, "b00t\n")
 	h := &Host{Settings: &c}
-	if blocks := h.Blocks(t.Context()); len(blocks) != 1 || !strings.Contains(blocks[0].Why, "does not count soft reboots") {
+	if blocks := h.Blocks(t.Context(), rules.All()); len(blocks) != 1 || !strings.Contains(blocks[0].Detail, "does not count soft reboots") {
 		t.Errorf("without a state directory, %v blocks the reboot", blocks)
 	}
 	h.StateDir = StateDir(t.TempDir())
-	if blocks := h.Blocks(t.Context()); len(blocks) != 0 {
+	if blocks := h.Blocks(t.Context(), rules.All()); len(blocks) != 0 {
 		t.Errorf("%v blocks the reboot", blocks)
 	}
 	want := func(want string) {

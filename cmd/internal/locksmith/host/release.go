@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"regexp"
@@ -15,13 +16,16 @@ import (
 type Release struct {
 	Kernel string `json:"kernel,omitempty"` // as uname -r prints it
 	OS     string `json:"os,omitempty"`     // name and version
+
+	Distribution string `json:"-"` // the ID of os-release(5); only of a running system
 }
 
 const maxRelease = 100 // bytes
 
 // Running returns what the machine runs. If needrestart is a trigger, it names the kernel, as it does in its requests.
 func (h *Host) Running(ctx context.Context) Release {
-	r := Release{Kernel: runningKernel(), OS: osName(osRelease())}
+	system := osRelease()
+	r := Release{Kernel: runningKernel(), OS: osName(system), Distribution: line.Of(cmp.Or(system["ID"], "linux"), maxRelease)}
 	if h.Settings.Triggers.Needrestart {
 		if _, err := h.needrestart.Wanted(ctx); err == nil && h.needrestart.last.running != "" {
 			r.Kernel = line.Of(h.needrestart.last.running, maxRelease)

@@ -1,7 +1,10 @@
 package host
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,4 +62,17 @@ func (d StateDir) Write(name, content string) error {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// ReadJSON decodes a file, and returns when it was written. That is zero for
+// a missing file, which is no error.
+func (d StateDir) ReadJSON(name string, value any) (written time.Time, err error) {
+	b, written, err := d.Read(name)
+	if err == nil {
+		err = json.Unmarshal(b, value)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return time.Time{}, fmt.Errorf("agent: %s: %w", name, err)
+	}
+	return written, nil
 }

@@ -23,6 +23,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/admission"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -40,23 +42,32 @@ type Systemd interface {
 // Config describes one restart of one unit. Zone, Home, Member, Check and the fields after
 // Report are optional.
 type Config struct {
-	slots.Record                   // the machine: ID, Hostname, Zone, BootID, and Member if the restart takes that member down
-	Group        *slots.Group      // whose slots are used; unitname.Group returns the default
-	Boots        []string          // earlier boot ids of the machine, as far as they are known
-	Unit         string            // full name, see unitname.Full
-	LockDir      string            // directory for lock files, which keep restarts on one machine apart; created if needed
-	Wait         time.Duration     // longest wait for a slot
-	StableFor    time.Duration     // how long the unit must stay active
-	Deadline     time.Duration     // limit for the restart and until the unit is stable; above StableFor
-	Check        []string          // program and arguments that must exit with 0 at the end; empty: no check
-	Report       func(line string) // gets the progress for operators, one line per call
+	// Request has the unit by its full name, and the machine. Member is set if the restart takes that member down.
+	admission.Request
 
-	// Blocked returns why the unit must not stop now, or nil. The restart waits for nil, within Wait.
-	Blocked func(context.Context) ([]string, error)
-	// Proceed is the last check, with the slots. After an error nothing is restarted.
-	Proceed func(context.Context) error
-	// Health must pass at the end, like Check.
-	Health func(context.Context) error
+	Group     *slots.Group      // whose slots are used; unitname.Group returns the default
+	Boots     []string          // earlier boot ids of the machine, as far as they are known
+	LockDir   string            // directory for lock files, which keep restarts on one machine apart; created if needed
+	Wait      time.Duration     // longest wait for a slot
+	StableFor time.Duration     // how long the unit must stay active
+	Deadline  time.Duration     // limit for the restart and until the unit is stable; above StableFor
+	Check     []string          // program and arguments that must exit with 0 at the end; empty: no check
+	Report    func(line string) // gets the progress for operators, one line per call
+
+	// Admission has the rules of the machine. The restart waits until it is admitted, within Wait.
+	Admission admission.Controller
+	// OnlyIfRunning leaves a unit alone that somebody has stopped, as systemctl try-restart does.
+	OnlyIfRunning bool
+	// OnWait gets what the restart waits for, when that changes.
+	OnWait func(reason.List)
+	// OnWarning gets the objections of the rules that the restart passes.
+	OnWarning func(reason.List)
+	// Proceed comes last, with the slots, and must call confirm. After an error nothing is restarted.
+	Proceed func(ctx context.Context, confirm func(context.Context) reason.List) error
+	// Health runs the checks of the machine, which must pass for StableFor.
+	Health func(context.Context) (instances string, failed error)
+	// IsShuttingDown reports whether the machine is known to shut down.
+	IsShuttingDown func(context.Context) bool
 	// Inhibit keeps the machine from shutting down until release is called.
 	Inhibit func(context.Context) (release func(), err error)
 	// Template is the group of the unit's template, whose instances take turns.
@@ -70,14 +81,13 @@ type Config struct {
 	FormerPrefix string
 }
 
-// Waits begins the lines of Config.Report that say what a restart waits for.
-const Waits = "waits: "
-
 var (
 	// ErrNoSlot says that no slot became free in time. Nothing was restarted.
 	ErrNoSlot = errors.New("no slot")
 	// ErrNoUnit says that systemd has not loaded the unit.
 	ErrNoUnit = errors.New("cannot restart")
+	// ErrStopped says that the unit was left alone: see Config.OnlyIfRunning.
+	ErrStopped = errors.New("the unit is not running")
 	// ErrKept says that the unit may not be healthy. The machine keeps its slot.
 	ErrKept = errors.New("keeps its slot")
 )
@@ -109,13 +119,30 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 	if err != nil {
 		return err
 	}
-	if c.Proceed != nil {
-		if err := c.Proceed(ctx); err != nil {
-			return errors.Join(err, c.yield(ctx, t))
-		}
+	if err := c.lastCheck(ctx, t, systemd); err != nil {
+		return errors.Join(err, c.yield(ctx, t))
 	}
 	defer t.allowShutdown()
 	return c.begin(ctx, t, systemd)
+}
+
+// lastCheck returns why the unit must not be restarted although it is its turn. Only then does a stopped unit tell that
+// somebody wants it so: before, a drain may have stopped it.
+func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error {
+	if c.OnlyIfRunning && !t.wasKept() {
+		u, err := systemd.Unit(ctx, c.Unit)
+		if err != nil {
+			return fmt.Errorf("status of %s: %w", c.Unit, err)
+		}
+		if !u.OneShot && (u.Active == "inactive" || u.Active == "deactivating") {
+			return ErrStopped
+		}
+	}
+	if c.Proceed == nil {
+		return nil
+	}
+	own := t.Pipeline // confirm may run in another goroutine
+	return c.Proceed(ctx, own.Confirm)
 }
 
 // CheckUnit returns [ErrNoUnit] if the unit cannot be restarted, and another error if that is unknown.
@@ -138,20 +165,18 @@ func (c *Config) CheckUnit(ctx context.Context, systemd Systemd) error {
 // begin restarts the unit, and releases the slots if the unit is healthy. It writes the
 // records first, so a machine that has lost a slot restarts nothing.
 func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
-	err := t.each(func(slot *slots.Slot) error { return slot.SetPhase(ctx, slots.Rebooting, c.BootID, c.progressNote()) })
-	switch before := &t.slots[0].Record; {
+	err := t.Record(ctx, slots.Rebooting, c.progressNote())
+	switch before := &t.Slot().Record; {
 	case err == nil:
 	case t.wasKept():
 		return c.kept(fmt.Errorf("%w; before that: %s", err, cmp.Or(before.Failed, before.Note)))
 	default:
 		return errors.Join(err, c.yield(ctx, t))
 	}
-	if err := c.restartUnit(ctx, systemd); err != nil {
+	if err := c.restartUnit(ctx, t, systemd); err != nil {
 		return c.keep(ctx, t, err)
 	}
-	err = t.each(func(slot *slots.Slot) error {
-		return c.release(ctx, func(ctx context.Context) error { return slot.ReleaseReturned(ctx, time.Now()) })
-	})
+	err = c.release(ctx, func(ctx context.Context) error { return t.Release(ctx, time.Now()) })
 	if err != nil {
 		return c.kept(fmt.Errorf("%s is healthy, but its slot was not released: %w", c.Unit, err))
 	}
@@ -160,14 +185,15 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 }
 
 // restartUnit restarts the unit and watches it. nil means that it is healthy.
-func (c *Config) restartUnit(ctx context.Context, systemd Systemd) error {
+func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) error {
 	c.Report(c.progressNote())
 	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
 	defer cancel()
+	t.Touch()
 	err := systemd.Restart(bounded, c.Unit)
 	if err == nil {
 		c.Report("watches " + c.Unit)
-		err = c.awaitStable(bounded, systemd)
+		err = c.awaitHealthy(bounded, t, systemd)
 	}
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("interrupted before %s was healthy: %w", c.Unit, err)
@@ -178,7 +204,7 @@ func (c *Config) restartUnit(ctx context.Context, systemd Systemd) error {
 func (c *Config) keep(ctx context.Context, t *turn, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
-	err := t.each(func(slot *slots.Slot) error { return slot.Fail(ctx, why.Error(), time.Now()) })
+	err := t.Fail(ctx, why.Error(), time.Now())
 	if errors.Is(err, slots.ErrNotHeld) {
 		return fmt.Errorf("%w; somebody had released the slot", why)
 	}

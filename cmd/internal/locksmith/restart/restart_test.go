@@ -13,6 +13,9 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
+	"github.com/coordd/coordd/locksmith/admission"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -69,8 +72,8 @@ func (f *fleet) config(id string) Config {
 		f.t.Fatal(err)
 	}
 	return Config{
-		Record: slots.Record{ID: id, Hostname: "host-" + id, BootID: "boot"},
-		Group:  g, Unit: unit, LockDir: f.t.TempDir(), Report: func(string) {},
+		Request: admission.Request{Way: rules.Restart, Record: slots.Record{ID: id, Hostname: "host-" + id, BootID: "boot", Unit: unit}},
+		Group:   g, LockDir: f.t.TempDir(), Report: func(string) {},
 		Wait: time.Hour, StableFor: 10 * time.Second, Deadline: 10 * time.Minute,
 	}
 }
@@ -350,9 +353,10 @@ func testCheckPasses(t *testing.T, f *fleet) {
 
 func testDiesDuringCheck(t *testing.T, f *fleet) {
 	c, systemd := f.config("a"), &fake{}
-	c.Health = func(context.Context) error {
+	c.StableFor = 0
+	c.Health = func(context.Context) (string, error) {
 		systemd.after = []bus.Unit{{Load: "loaded", Active: "active", Invocation: "2"}}
-		return nil
+		return "", nil
 	}
 	isKept(t, Run(t.Context(), c, systemd), "systemd started it again")
 }
@@ -386,7 +390,9 @@ func testInterruptedTakeOver(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 	cancel()
-	isKept(t, c.begin(ctx, &turn{slots: []*slots.Slot{slot}, allowShutdown: func() {}}, &fake{}), "before that: bad")
+	turn := c.newTurn()
+	turn.Hold(slot)
+	isKept(t, c.begin(ctx, turn, &fake{}), "before that: bad")
 	f.kept(c, "bad")
 }
 
@@ -642,11 +648,11 @@ func testStoreSilent(t *testing.T, f *fleet) {
 // testBlocked: a restart waits without a slot while it is blocked, and asks again when it has got one.
 func testBlocked(t *testing.T, f *fleet) {
 	c, systemd := f.config("a"), &fake{}
-	c.Blocked = func(context.Context) ([]string, error) {
+	c.Admission.Quorum = func(context.Context) reason.List {
 		if f.record(c).ID == "" {
-			return nil, nil
+			return nil
 		}
-		return []string{"no quorum"}, nil
+		return reason.List{reason.New(reason.Quorum, "no quorum")}
 	}
 	c.Wait = time.Minute
 	if err := Run(t.Context(), c, systemd); !errors.Is(err, ErrNoSlot) || !strings.Contains(err.Error(), "no quorum") || systemd.began > 0 {
@@ -655,13 +661,13 @@ func testBlocked(t *testing.T, f *fleet) {
 	f.free(c)
 
 	failures := 5
-	c.Blocked = func(context.Context) ([]string, error) {
+	c.Admission.Quorum = func(context.Context) reason.List {
 		if failures == 0 {
-			return nil, nil
+			return nil
 		}
 		failures--
 		f.free(c)
-		return nil, errors.New("no answer")
+		return reason.List{reason.New(reason.Quorum, "no answer")}
 	}
 	if err := Run(t.Context(), c, systemd); err != nil || failures > 0 || systemd.began != 1 {
 		t.Fatalf("%d restarts with %d failures to come: %v; want one restart after the last", systemd.began, failures, err)

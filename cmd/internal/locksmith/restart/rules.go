@@ -11,11 +11,9 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/quorum"
 	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
+	"github.com/coordd/coordd/locksmith/admission"
 	"github.com/coordd/coordd/locksmith/slots"
 )
-
-// Inhibitor is the name under which a restart blocks shutdowns.
-const Inhibitor = "locksmithctl restart"
 
 // Resolve replaces an alias in c.Unit by the unit's own name, so that all names of a unit have the same rules. If systemd does
 // not answer, [Run] says so.
@@ -47,11 +45,10 @@ func (s *Site) AddRules(ctx context.Context, c *Config) (err error) {
 	if c.Member, err = guard.Member(ctx); err != nil {
 		return err
 	}
-	c.Blocked = func(ctx context.Context) ([]string, error) {
-		if down, err := (bus.Logind{}).IsShuttingDown(ctx); err == nil && down { // not every machine has logind
-			return []string{"this machine shuts down"}, nil
-		}
-		return guard.Check(ctx).Sentences(), nil
+	c.Admission.Quorum = guard.Check
+	c.IsShuttingDown = func(ctx context.Context) bool {
+		down, err := bus.Logind{}.IsShuttingDown(ctx)
+		return err == nil && down // not every machine has logind
 	}
 	unit := c.Unit
 	c.Inhibit = func(ctx context.Context) (func(), error) { return s.inhibit(ctx, unit) }
@@ -62,7 +59,7 @@ func (s *Site) AddRules(ctx context.Context, c *Config) (err error) {
 func (s *Site) inhibit(ctx context.Context, unit string) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	lock, err := bus.Logind{}.Inhibit(ctx, Inhibitor, unit+" is being restarted")
+	lock, err := bus.Logind{}.Inhibit(ctx, admission.RestartInhibitor, unit+" is being restarted")
 	if err != nil {
 		return nil, err
 	}

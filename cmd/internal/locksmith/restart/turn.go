@@ -16,7 +16,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
-	"github.com/coordd/coordd/cmd/internal/locksmith/quorum"
+	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/pipeline"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -63,19 +66,18 @@ const blockedInterval = 2 * time.Second
 
 // turn is what a restart holds while it runs.
 type turn struct {
-	slots         []*slots.Slot // of Group, then of Former; their records are as they were granted
-	allowShutdown func()
+	pipeline.Pipeline // has the slots of Group and of Former; their records are as they were granted
+	allowShutdown     func()
+}
+
+func (c *Config) newTurn() *turn {
+	t := &turn{Pipeline: pipeline.Pipeline{Request: c.Request, Admission: c.Admission}, allowShutdown: func() {}}
+	t.Request.TakenBy, t.Admission.Group = slots.TakenByRestart, c.Group
+	return t
 }
 
 // wasKept reports whether an earlier restart has kept the slot.
-func (t *turn) wasKept() bool { return t.slots[0].Record.Phase != slots.Held }
-
-func (t *turn) each(do func(*slots.Slot) error) (err error) {
-	for _, slot := range t.slots {
-		err = errors.Join(err, do(slot))
-	}
-	return err
-}
+func (t *turn) wasKept() bool { return t.Slot().Record.Phase != slots.Held }
 
 // takeTurn waits for the slots, and then keeps the machine up.
 func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
@@ -83,12 +85,13 @@ func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &turn{slots: []*slots.Slot{slot}, allowShutdown: func() {}}
+	t := c.newTurn()
+	t.Hold(slot)
 	if c.Former != nil {
 		if slot, err = c.former().awaitTurn(ctx); err != nil {
 			return nil, errors.Join(err, c.yield(ctx, t))
 		}
-		t.slots = append(t.slots, slot)
+		t.Hold(slot)
 	}
 	if c.Inhibit != nil {
 		if release, err := c.Inhibit(ctx); err == nil {
@@ -103,7 +106,7 @@ func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
 // former returns the configuration for the slot of Former.
 func (c *Config) former() *Config {
 	f := *c
-	f.Group, f.Unit = c.Former, cmp.Or(c.Alias, c.Unit)
+	f.Group, f.Unit, f.Stage = c.Former, cmp.Or(c.Alias, c.Unit), 0
 	where := "group " + c.Former.Name()
 	if c.FormerPrefix != "" {
 		f.Home, where = "", "prefix "+c.FormerPrefix
@@ -115,12 +118,7 @@ func (c *Config) former() *Config {
 // yield ends a turn without a restart. A slot that an earlier restart kept stays kept.
 func (c *Config) yield(ctx context.Context, t *turn) error {
 	t.allowShutdown()
-	return t.each(func(slot *slots.Slot) error {
-		if slot.Record.Phase != slots.Held {
-			return nil
-		}
-		return c.release(ctx, slot.Release)
-	})
+	return c.release(ctx, t.Yield)
 }
 
 // awaitClearTurn is takeTurn for a moment at which nothing blocks the restart. While it is blocked, it holds no slot: the
@@ -128,25 +126,24 @@ func (c *Config) yield(ctx context.Context, t *turn) error {
 func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 	for reported := ""; ; {
 		why := c.WhyBlocked(ctx)
-		if why == "" {
+		if len(why) == 0 {
 			t, err := c.takeTurn(ctx)
 			if errors.Is(err, ErrNoSlot) && reported != "" {
 				return nil, fmt.Errorf("%w; before that: %s", err, reported)
 			}
-			if err != nil || t.wasKept() { // a kept slot came at once
-				return t, err
+			if err != nil {
+				return nil, err
 			}
-			why = c.WhyBlocked(ctx)
-			if why == "" {
+			if why = c.confirm(ctx, t); len(why) == 0 {
 				return t, nil
 			}
 			if err := c.yield(ctx, t); err != nil {
 				return nil, err
 			}
 		}
-		if why != reported && (reported == "" || ctx.Err() == nil) {
-			reported = why
-			c.Report(Waits + why)
+		if why.String() != reported && (reported == "" || ctx.Err() == nil) {
+			reported = why.String()
+			c.waits(why...)
 		}
 		select {
 		case <-time.After(blockedInterval):
@@ -156,22 +153,50 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 	}
 }
 
-// WhyBlocked returns why the unit must not stop now, or "". An error is such a reason.
-func (c *Config) WhyBlocked(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, quorum.DefaultTimeout)
+func (c *Config) waits(why ...reason.Reason) {
+	c.Report("waits: " + reason.List(why).String())
+	if c.OnWait != nil {
+		c.OnWait(why)
+	}
+}
+
+// WhyBlocked returns why the unit must not stop now, or nothing.
+func (c *Config) WhyBlocked(ctx context.Context) reason.List {
+	if why := c.whyBusy(ctx); len(why) > 0 {
+		return why
+	}
+	return c.newTurn().Admit(ctx, time.Now())
+}
+
+// Warn gives the objections of the rules that the restart passes to OnWarning.
+func (c *Config) Warn(ctx context.Context) {
+	if c.OnWarning != nil {
+		c.OnWarning(c.newTurn().Warnings(ctx))
+	}
+}
+
+// confirm is WhyBlocked with the slots.
+func (c *Config) confirm(ctx context.Context, t *turn) reason.List {
+	if why := c.whyBusy(ctx); len(why) > 0 {
+		return why
+	}
+	c.Warn(ctx)
+	return t.Confirm(ctx)
+}
+
+// whyBusy returns what comes first: other instances of the template, or a shutdown.
+func (c *Config) whyBusy(ctx context.Context) reason.List {
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
-	others, err := c.otherInstances(ctx)
-	if err != nil {
-		return err.Error()
+	switch others, err := c.otherInstances(ctx); {
+	case err != nil:
+		return reason.List{reason.Of(err, reason.StepFailed)}
+	case others != "":
+		return reason.List{reason.New(reason.Full, others)}
+	case c.IsShuttingDown != nil && c.IsShuttingDown(ctx):
+		return reason.List{reason.New(reason.Busy, "this machine shuts down")}
 	}
-	if others != "" || c.Blocked == nil {
-		return others
-	}
-	why, err := c.Blocked(ctx)
-	if err != nil {
-		return err.Error()
-	}
-	return strings.Join(why, "; ")
+	return nil
 }
 
 // awaitTurn takes a slot when it is the machine's turn, or takes over the slot that an earlier
@@ -213,9 +238,10 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 	if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return slot, err
 	}
-	if isRefused && c.whyNot(refused) != *reported {
-		*reported = c.whyNot(refused)
-		c.Report(Waits + *reported)
+	if isRefused && whyNot(c.Group, refused).String() != *reported {
+		why := whyNot(c.Group, refused)
+		*reported = why.String()
+		c.waits(why)
 	}
 	return nil, nil
 }
@@ -223,16 +249,18 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 // Want returns the record for the slot.
 func (c *Config) Want() slots.Record {
 	want := c.Record
-	want.TakenBy, want.Reason, want.Since = slots.TakenByRestart, c.reason(), time.Now().UTC()
+	want.TakenBy, want.Reason, want.Since = slots.TakenByRestart, "restart of "+c.Unit, cmp.Or(c.Since, time.Now().UTC())
+	if c.Treats(rules.Canaries) != rules.Obeys { // the grant applies the stage
+		want.Stage = 0
+	}
 	return want
 }
-
-func (c *Config) reason() string { return "restart of " + c.Unit }
 
 // isOurs reports whether a record belongs to a restart of this unit on this machine, and
 // not on a clone with the same id.
 func (c *Config) isOurs(r slots.Record) bool {
-	return r.ID == c.ID && r.TakenBy == slots.TakenByRestart && r.Reason == c.reason() && r.IsOf(c.Hostname, append(c.Boots, c.BootID)...)
+	self := machine.Identity{ID: c.ID, Hostname: c.Hostname, BootID: c.BootID, Boots: c.Boots}
+	return r.TakenBy == slots.TakenByRestart && r.RestartedUnit() == c.Unit && self.Is(r.Identity())
 }
 
 // foreign returns why a slot with this machine's id does not belong to a restart of this
@@ -244,17 +272,19 @@ func (c *Config) foreign(r slots.Record) string {
 	return describe(r) + "; " + r.HowToRelease()
 }
 
-// whyNot tells operators why there is no slot.
-func (c *Config) whyNot(refused *slots.RefusedError) string {
-	var reported []string
+// whyNot tells operators why a group has no slot.
+func whyNot(g *slots.Group, refused *slots.RefusedError) reason.Reason {
+	why := refused.Reason()
+	var holders []string
 	for _, r := range refused.Holders {
-		if r.Group != c.Group.Name() || r.Fence == 0 { // it is down for another reason
-			return refused.Why
+		if r.Group != g.Name() || r.Fence == 0 { // it is down for another reason
+			return why
 		}
-		reported = append(reported, describe(*r))
+		holders = append(holders, describe(*r))
 	}
-	slices.Sort(reported)
-	return cmp.Or(strings.Join(reported, "; "), refused.Why)
+	slices.Sort(holders)
+	why.Detail = cmp.Or(strings.Join(holders, "; "), why.Detail)
+	return why
 }
 
 func describe(r slots.Record) string {

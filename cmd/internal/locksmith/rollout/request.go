@@ -95,7 +95,7 @@ func (q *Request) view(fleet *slots.Snapshot, now time.Time) (*View, error) {
 		v.Unit = unitname.Full(q.Unit)
 	}
 	for _, t := range targets {
-		if q.Kernel != "" && RunsKernel(t.Kernel, q.Kernel) {
+		if q.Kernel != "" && machine.RunsKernel(t.Kernel, q.Kernel) {
 			t.LeftOut = "it runs " + t.Kernel + " already"
 		}
 		v.add(t, nil)

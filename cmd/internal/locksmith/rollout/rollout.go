@@ -18,7 +18,7 @@ type Rollout struct {
 	ID     string `json:"id"` // random
 	Group  string `json:"group"`
 	Unit   string `json:"unit,omitempty"`   // full name of the unit to restart; "": the machines reboot
-	Kernel string `json:"kernel,omitempty"` // that the machines must run afterwards, see RunsKernel; "": any
+	Kernel string `json:"kernel,omitempty"` // that the machines must run afterwards, see machine.RunsKernel; "": any
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
 
@@ -80,9 +80,6 @@ func (r *Rollout) Ended(now time.Time) string {
 
 // IsActive reports whether a machine may still act for the rollout.
 func (r *Rollout) IsActive(now time.Time) bool { return r.Pending > 0 && r.Ended(now) == "" }
-
-// RunsKernel is [machine.RunsKernel].
-func RunsKernel(release, wanted string) bool { return machine.RunsKernel(release, wanted) }
 
 // Refusal returns why an agent with this consent does not follow the rollout, and what to change, or "".
 func (r *Rollout) Refusal(c *slots.Consent, storeHasUsers bool) string {

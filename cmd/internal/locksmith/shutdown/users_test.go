@@ -1,4 +1,4 @@
-package agent
+package shutdown
 
 import (
 	"testing"
@@ -69,3 +69,5 @@ func TestGrace(t *testing.T) {
 		t.Error("all users have left, but the warning is still active")
 	}
 }
+
+var noon = time.Date(2020, 1, 1, 12, 0, 0, 0, time.UTC)

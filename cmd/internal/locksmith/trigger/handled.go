@@ -1,4 +1,4 @@
-package agent
+package trigger
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 )
 
 // handledRequests are requests that the last reboot completed but that still exist, such as a
@@ -20,33 +21,35 @@ type handledRequests struct {
 
 func (s *handledRequests) isZero() bool { return s.reasons == "" && !s.all }
 
-// isSpent reports whether the last reboot has completed all requests.
-func (a *Agent) isSpent() bool { return !a.handled.isZero() && !a.isForRollout() }
+// IsSpent reports whether the last reboot has completed all requests.
+func (q *Requests) IsSpent() bool { return !q.handled.isZero() && !q.IsForRollout }
 
-// handledBy returns the requests that a reboot completed from its reason for operators. The
-// setting reboot.reason says nothing about them.
-func (a *Agent) handledBy(reason string, went time.Time) handledRequests {
-	return handledRequests{reasons: reason, all: a.Settings.Reboot.Reason != "" && reason == a.Settings.Reboot.Reason, wentDown: went}
+// Completed notes a reboot of which only its reason for operators is known, unless Load has found more. The
+// setting reboot.reason says nothing about the requests.
+func (q *Requests) Completed(why string, went time.Time) {
+	if q.handled.isZero() {
+		q.handled = handledRequests{reasons: why, all: q.Settings.Reboot.Reason != "" && why == q.Settings.Reboot.Reason, wentDown: went}
+	}
 }
 
 // review forgets completed requests that have ended. If there is a new request, it forgets
 // all of them. failed is the error of the triggers that did not answer.
-func (a *Agent) review(ctx context.Context, requests []host.Request, failed error, now time.Time) {
-	if a.handled.isZero() || len(requests) == 0 && failed != nil {
+func (q *Requests) review(ctx context.Context, requests []host.Request, failed error, now time.Time) {
+	if q.handled.isZero() || len(requests) == 0 && failed != nil {
 		return
 	}
 	// The time of the boot by the current clock. If no service manager knows it, the time
 	// when the machine went down is close enough.
-	booted := a.handled.wentDown
-	if uptime, err := a.Machine.Uptime(ctx); err == nil {
+	booted := q.handled.wentDown
+	if uptime, err := q.Machine.Uptime(ctx); err == nil {
 		booted = now.Add(-uptime)
 	}
-	isNew := func(r host.Request) bool { return !a.handled.completed(r, booted, now) }
+	isNew := func(r host.Request) bool { return !q.handled.completed(r, booted, now) }
 	switch {
 	case len(requests) == 0, slices.ContainsFunc(requests, isNew):
-		a.handled = handledRequests{}
+		q.handled = handledRequests{}
 	case failed == nil:
-		a.handled.reasons, a.handled.all = reasonsOf(requests), false
+		q.handled.reasons, q.handled.all = reasonsOf(requests), false
 	}
 }
 
@@ -59,18 +62,18 @@ func (s *handledRequests) completed(r host.Request, booted, now time.Time) bool 
 	return s.all || strings.Contains("; "+s.reasons+"; ", "; "+r.Why+"; ")
 }
 
-// reviewMeanwhile is review during the verification of a return. It notices when a
+// ReviewMeanwhile is review during the verification of a return. It notices when a
 // request is gone, so that the next one with the same text counts as new.
-func (a *Agent) reviewMeanwhile(ctx context.Context, now time.Time) {
-	if a.handled.isZero() || now.Sub(a.handled.lastCheck) < a.Settings.Poll {
+func (q *Requests) ReviewMeanwhile(ctx context.Context, now time.Time) {
+	if q.handled.isZero() || now.Sub(q.handled.lastCheck) < q.Settings.Poll {
 		return
 	}
-	a.handled.lastCheck = now
-	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
+	q.handled.lastCheck = now
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
-	requests, err := a.Machine.Wanted(checkCtx)
+	requests, err := q.Machine.Wanted(checkCtx)
 	if ctx.Err() == nil {
-		a.review(checkCtx, requests, err, now)
+		q.review(checkCtx, requests, err, now)
 	}
 }
 

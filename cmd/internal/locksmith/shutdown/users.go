@@ -1,4 +1,4 @@
-package agent
+package shutdown
 
 import (
 	"cmp"
@@ -10,7 +10,9 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/setup"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
 )
 
 // gracePeriod is the time that logged-in users have between a warning and the reboot:
@@ -71,44 +73,45 @@ func (g *gracePeriod) nextReminder(now time.Time) time.Time {
 	return g.until
 }
 
-// warnUsers warns logged-in users and returns how long they still have.
-func (a *Agent) warnUsers(ctx context.Context, now time.Time) (next State, why []string, idle time.Duration, err error) {
-	users := &a.Settings.Blockers.Users
+// WarnUsers tells logged-in users why the machine reboots, and returns who delays that. If left is above 0, ask again after it.
+// Otherwise the reasons block the reboot.
+func (n *Notice) WarnUsers(ctx context.Context, wanted string, now time.Time) (why reason.List, left time.Duration) {
+	users := &n.Settings.Blockers.Users
 	if !users.Block {
-		return Queued, nil, 0, nil
+		return nil, 0
 	}
-	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
-	sessions, err := a.Machine.Sessions(checkCtx)
+	sessions, err := n.Machine.Sessions(ctx)
 	if err != nil {
-		return Blocked, []string{"cannot find out who is logged in: " + err.Error()}, 0, ctx.Err()
+		return reason.List{reason.New(reason.LoggedIn, "cannot find out who is logged in: "+err.Error())}, 0
 	}
-	who, warn := a.grace.observe(now, users.Grace, sessions)
+	who, warn := n.grace.observe(now, users.Grace, sessions)
 	switch {
 	case who == "":
-		return Queued, nil, 0, nil
+		return nil, 0
 	case users.Grace == 0:
-		return Blocked, []string{who}, 0, nil
+		return reason.List{reason.New(reason.LoggedIn, who)}, 0
 	case warn:
-		if err := a.Machine.Warn(checkCtx, cmp.Or(users.Message, "This machine reboots: "+a.wanted), a.grace.until); err != nil {
-			return Blocked, []string{"cannot warn logged-in users: " + err.Error()}, 0, ctx.Err()
+		if err := n.Machine.Warn(ctx, cmp.Or(users.Message, "This machine reboots: "+wanted), n.grace.until); err != nil {
+			return reason.List{reason.New(reason.LoggedIn, "cannot warn logged-in users: "+err.Error())}, 0
 		}
 	}
-	return Queued, []string{who}, min(a.grace.until.Sub(now), a.Settings.Poll), nil
+	return reason.List{{Code: reason.LoggedIn, Detail: who, Until: n.grace.until.UTC()}}, n.grace.until.Sub(now)
 }
 
-// unwarn tells users who were warned that the reboot is cancelled.
-func (a *Agent) unwarn(ctx context.Context) error {
-	if a.grace.until.IsZero() {
+// Unwarn tells users who were warned that the reboot is cancelled.
+func (n *Notice) Unwarn(ctx context.Context) error {
+	if n.grace.until.IsZero() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
-	err := a.Machine.Unwarn(ctx, a.grace.until)
+	err := n.Machine.Unwarn(ctx, n.grace.until)
 	if _, refused := errors.AsType[dbus.Error](err); err != nil && !refused {
 		return err // the warning may have left a scheduled shutdown that logind would execute
 	}
-	a.warn("cannot cancel the reboot warning", err)
-	a.grace = gracePeriod{}
+	n.Warn("cannot cancel the reboot warning", err)
+	n.grace = gracePeriod{}
 	return nil
 }

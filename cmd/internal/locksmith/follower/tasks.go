@@ -1,4 +1,4 @@
-package agent
+package follower
 
 import (
 	"cmp"
@@ -36,8 +36,8 @@ func (t *task) isOver() bool {
 	return !t.Began && (t.Progress.State == rollout.Done || t.Ended != "" && (isWaiting || t.Progress.State == rollout.Failed))
 }
 
-// reason says what the machine acts for.
-func (t *task) reason() string {
+// purpose says what the machine acts for.
+func (t *task) purpose() string {
 	if t.Rollout.Reason == "" {
 		return "rollout " + t.Rollout.ID
 	}
@@ -65,12 +65,12 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 }
 
 const (
-	tasksFile = "rollouts" // in the state directory: a journal
+	tasksFile = "rollouts" // in the state directory: a taskList
 	maxTasks  = 500        // keeps the file below its limit
 )
 
-// journal has the tasks of the machine, oldest first.
-type journal struct {
+// taskList has the tasks of the machine, oldest first.
+type taskList struct {
 	Tasks    []*task `json:"tasks"`
 	Revision int64   `json:"revision"` // the highest of the store; it is saved only with a change of the tasks
 
@@ -78,28 +78,28 @@ type journal struct {
 	saved  string // the tasks in the file
 }
 
-func (j *journal) load(dir host.StateDir) {
-	*j = journal{}
-	_, err := readJSON(dir, tasksFile, j)
-	if err == nil && slices.Contains(j.Tasks, nil) {
+func (l *taskList) load(dir host.StateDir) {
+	*l = taskList{}
+	_, err := dir.ReadJSON(tasksFile, l)
+	if err == nil && slices.Contains(l.Tasks, nil) {
 		err = fmt.Errorf("agent: %s: a task is empty", tasksFile)
 	}
 	if err != nil {
-		*j = journal{damage: err}
+		*l = taskList{damage: err}
 	}
-	j.saved = encode(j.Tasks)
+	l.saved = encode(l.Tasks)
 }
 
 // save makes the tasks durable, if they have changed.
-func (j *journal) save(dir host.StateDir) error {
-	tasks := encode(j.Tasks)
-	if tasks == j.saved || j.damage != nil {
-		return j.damage
+func (l *taskList) save(dir host.StateDir) error {
+	tasks := encode(l.Tasks)
+	if tasks == l.saved || l.damage != nil {
+		return l.damage
 	}
-	if err := dir.Write(tasksFile, encode(j)+"\n"); err != nil {
+	if err := dir.Write(tasksFile, encode(l)+"\n"); err != nil {
 		return err
 	}
-	j.saved = tasks
+	l.saved = tasks
 	return nil
 }
 
@@ -108,28 +108,28 @@ func encode(value any) string {
 	return string(b)
 }
 
-func (j *journal) find(id string) *task {
-	if i := slices.IndexFunc(j.Tasks, func(t *task) bool { return t.Rollout.ID == id }); i >= 0 {
-		return j.Tasks[i]
+func (l *taskList) find(id string) *task {
+	if i := slices.IndexFunc(l.Tasks, func(t *task) bool { return t.Rollout.ID == id }); i >= 0 {
+		return l.Tasks[i]
 	}
 	return nil
 }
 
 // observe notes the revision of the store. A lower one than before shows a restore that has kept the epoch.
-func (j *journal) observe(revision int64) {
-	if revision < j.Revision {
-		for _, t := range j.Tasks {
+func (l *taskList) observe(revision int64) {
+	if revision < l.Revision {
+		for _, t := range l.Tasks {
 			t.Ended, t.isCurrent = cmp.Or(t.Ended, "the store was restored since it was started"), false
 		}
 	}
-	j.Revision = revision
+	l.Revision = revision
 }
 
 // prune forgets tasks that the store no longer has, once a restore could not revive them.
-func (j *journal) prune(now time.Time) {
-	j.Tasks = slices.DeleteFunc(j.Tasks, func(t *task) bool { return !t.isCurrent && !t.Began && now.After(t.Rollout.Expires) })
-	for len(j.Tasks) > maxTasks {
-		i := max(0, slices.IndexFunc(j.Tasks, func(t *task) bool { return !t.isCurrent }))
-		j.Tasks = slices.Delete(j.Tasks, i, i+1)
+func (l *taskList) prune(now time.Time) {
+	l.Tasks = slices.DeleteFunc(l.Tasks, func(t *task) bool { return !t.isCurrent && !t.Began && now.After(t.Rollout.Expires) })
+	for len(l.Tasks) > maxTasks {
+		i := max(0, slices.IndexFunc(l.Tasks, func(t *task) bool { return !t.isCurrent }))
+		l.Tasks = slices.Delete(l.Tasks, i, i+1)
 	}
 }
