@@ -14,12 +14,13 @@
 package coordv1
 
 import (
-	etcdserverpb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	etcdserverpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -503,7 +504,10 @@ type MemberState struct {
 	// version is the release of coordd that the member runs. Earlier releases leave it empty.
 	Version string `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
 	// stuck says that the member's disk hangs, or that it has applied no committed entry for three election timeouts.
-	Stuck         bool `protobuf:"varint,20,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	Stuck bool `protobuf:"varint,20,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	// host_id is a hash of the boot ID and the network namespace in which the member runs; empty if they are unknown. With it, a
+	// reboot agent finds the member on its machine, whatever addresses that advertises.
+	HostId        string `protobuf:"bytes,21,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -676,6 +680,13 @@ func (x *MemberState) GetStuck() bool {
 		return x.Stuck
 	}
 	return false
+}
+
+func (x *MemberState) GetHostId() string {
+	if x != nil {
+		return x.HostId
+	}
+	return ""
 }
 
 // SecretState is what a machine with --secret-file reports about it.
@@ -2562,7 +2573,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xf3\x06\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\x8c\a\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2584,7 +2595,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\bhas_room\x18\x12 \x01(\bR\ahasRoom\x12A\n" +
 	"\x0fauto_compaction\x18\x13 \x01(\v2\x18.coord.v1.AutoCompactionR\x0eautoCompaction\x12\x18\n" +
 	"\aversion\x18\x11 \x01(\tR\aversion\x12\x14\n" +
-	"\x05stuck\x18\x14 \x01(\bR\x05stuck\x1a?\n" +
+	"\x05stuck\x18\x14 \x01(\bR\x05stuck\x12\x17\n" +
+	"\ahost_id\x18\x15 \x01(\tR\x06hostId\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
