@@ -87,7 +87,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
 		newWatchCommand(s), newHistoryCommand(s), newSimulateCommand(s))
 	addGroup(root, "change", "Change state:", newLockCommand(s), newUnlockCommand(s), newForgetCommand(s), newSetMaxCommand(s),
 		newRolloutCommand(s), newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s), newHoldCommand(s), newUnholdCommand(s),
-		linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
+		newMembersCommand(s), linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
 	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
 	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
 	s.completeFlags(root)

@@ -154,12 +154,14 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*c.Store.Timeout)
 	defer cancel()
-	member, err := p.host.Member(ctx)
+	here, err := p.host.Placement(ctx)
 	switch {
 	case err != nil:
 		say("member", "no answer: %v", err)
-	case member != "":
-		say("member", "this machine runs member %s of the store", member)
+	case here.Member != "":
+		say("member", "this machine runs member %s of the store", here.Member)
+	case len(here.Unclaimed) > 0:
+		say("member", "%s", here.Warning())
 	}
 	state, err := p.Group.State(ctx)
 	if err != nil {

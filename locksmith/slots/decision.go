@@ -39,7 +39,7 @@ const maxPredecessors = 4
 // view reads what a grant compares: the terms and the holders. It also executes further reads.
 func (d *decision) view(t *operation, also ...clientv3.Op) (*Snapshot, error) {
 	g := d.group
-	also = append(also, clientv3.OpGet(g.prefix+missingPolicies, clientv3.WithPrefix()))
+	also = append(also, clientv3.OpGet(g.prefix+missingPolicies, clientv3.WithPrefix()), g.getClaims())
 	if d.want.Home != "" {
 		also = append(also, groupOf(g.client, g.prefix, d.want.Home).gets()...)
 	}
@@ -50,6 +50,7 @@ func (d *decision) view(t *operation, also ...clientv3.Op) (*Snapshot, error) {
 	if damage := v.Stops(d.want.Home); damage != nil {
 		return nil, t.wrap(damage)
 	}
+	v.nameMember(&d.want)
 	return v, nil
 }
 

@@ -11,6 +11,8 @@
 //	<prefix>/slots/groups/<group>/policy      {"max":1,"breaker":3}    set by the operator
 //	<prefix>/slots/groups/<group>/standing    {"failures":1}           pause, failed and good returns
 //	<prefix>/slots/holders/<group>/<id>       {"id":…,"phase":"held"}  a [Record]
+//	<prefix>/slots/members/<cluster>/<member>/…  {"machine":…}         a [MemberClaim]; earlier releases ignore it
+//	<prefix>/slots/cluster/require-claims                              every voter needs a claim; likewise
 //	<prefix>/queue/<group>/<rank>/<id>        {…,"phase":"waiting"}    with the lease of the machine's agent
 //	<prefix>/agents/<group>/<id>              {"state":"idle",…}       a [Status], with the same lease
 //	<prefix>/history/<group>/<time>-…         {"event":"granted",…}    an [Event]

@@ -30,6 +30,7 @@ type Snapshot struct {
 	modified int64 // revision of the last change to a policy, a standing or the history; 1 if there was none
 	more     bool  // a limited read has left out keys
 
+	claims       []MemberClaim
 	hasOnlyHints bool // of the list, so it cannot show that no canary runs a kernel
 }
 
@@ -100,7 +101,7 @@ const snapshotPage = 1000 // keys
 
 // Snapshot reads the whole fleet, whichever scope s is. It reads in pages, all at one revision.
 func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
-	return s.begin(ctx, "read fleet").readParts(termsOfGroups, missingPolicies, schedules, holders, queues, agents, entries, missingMarks)
+	return s.begin(ctx, "read fleet").readParts(memberClaims, termsOfGroups, missingPolicies, schedules, holders, queues, agents, entries, missingMarks)
 }
 
 // readParts reads the terms of the cluster and some parts of the key space.
@@ -169,11 +170,12 @@ func (t *operation) readInto(s *Snapshot, ops ...clientv3.Op) error {
 }
 
 // sort sorts holders by id, because old clients use a binary search. Their keys are
-// escaped and so in another order.
+// escaped and so in another order. As the last step of each read, it also applies the claims.
 func (s *Snapshot) sort() {
 	for _, g := range s.Groups {
 		slices.SortFunc(g.Holders, func(a, b Record) int { return cmp.Compare(a.ID, b.ID) })
 		slices.SortStableFunc(g.Queue, CompareInQueue)
+		s.applyClaims(g)
 	}
 }
 
@@ -188,6 +190,9 @@ func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
 }
 
 func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
+	if strings.HasPrefix(path, memberClaims) {
+		return s.addClaim(path, kv)
+	}
 	parts := []string{termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, schedules, entries, missingMarks}
 	part := parts[slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(path, part) })]
 	escaped, _, _ := strings.Cut(path[len(part):], "/")

@@ -1,6 +1,9 @@
 package slots
 
 // refusesMember prevents two members of the store from being down at once. The same member on the same machine does not count.
+//
+// A restart passes a failed one, or nothing could restart a dead member then. Each restart checks the quorum while it holds its
+// slot, and counts the members of other slots as down.
 func refusesMember(down []*Record, want *Record) error {
 	if want.Member == "" {
 		return nil
@@ -8,6 +11,7 @@ func refusesMember(down []*Record, want *Record) error {
 	for _, h := range down {
 		switch isHere := h.ID == want.ID || h.Hostname != "" && SameHost(h.Hostname, want.Hostname); {
 		case h.Member == want.Member && isHere:
+		case want.isRestart() && h.IsFailedRestart():
 		case h.IsAbsent():
 			return refuse(RefusedMember, "%s also runs a member of the store and is %s", h.Name(), h.Phase)
 		default:
@@ -16,3 +20,6 @@ func refusesMember(down []*Record, want *Record) error {
 	}
 	return nil
 }
+
+// IsFailedRestart reports whether a restart has failed and kept this slot. It may be repeated at any moment.
+func (r *Record) IsFailedRestart() bool { return r.isRestart() && r.Failed != "" }

@@ -181,6 +181,7 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 			continue
 		}
 		want := Record{ID: id, Group: g.group, TakenBy: takenByV2, Reason: "taken through the v2 API", Phase: Held, Since: now.UTC(), PhaseSince: now.UTC()}
+		v.nameMember(&want)
 		if err := want.Check(); err != nil {
 			return nil, err
 		}

@@ -37,6 +37,7 @@ type Host struct {
 	engine      *updateEngine
 	needrestart needrestart
 	dnf         dnf
+	claimant    claimant
 	leaving     bool // logind's last answer was that a shutdown is in progress
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
@@ -30,14 +30,49 @@ const (
 	maxSlowRounds = 2
 )
 
-// observation is the state of the store's members at one time.
-type observation struct {
-	view  *coordv1.ObserveMembersResponse // nil if local is empty
-	local []uint64                        // the members that go down with this machine
-	took  time.Duration                   // the age of the oldest answer, at most
+// observer asks the members of a store, each at its own URLs.
+type observer struct {
+	store    *clientv3.Client
+	probeKey string        // a key that may be written, and does not exist
+	timeout  time.Duration // for each member to answer
 }
 
-func (o observation) whyNotStop() []string { return o.view.WhyNotStop(o.local...) }
+// observation is the state of the store's members at one time.
+type observation struct {
+	local      []uint64          // the members that go down with this machine
+	maybeLocal []uint64          // if none is known: those of which one may
+	leaving    map[uint64]string // the members that other slots may take down, and why
+
+	listed []*pb.Member
+	view   *coordv1.ObserveMembersResponse // nil before the first round
+	took   time.Duration                   // the age of the oldest answer, at most
+}
+
+func (o observation) whyNotStop() []string {
+	for _, id := range o.maybeLocal {
+		if why := o.view.WhyNotStop(id); why != nil {
+			return why
+		}
+	}
+	serves := func(m *coordv1.MemberView) bool {
+		return slices.Contains(o.local, m.GetId()) && m.GetAnswered() && m.GetState().GetStatus().GetLeader() != 0
+	}
+	if slices.ContainsFunc(o.voters(), serves) { // otherwise the other slots cannot count on this machine either
+		o = o.without(o.leaving)
+	}
+	return o.view.WhyNotStop(o.local...)
+}
+
+// without returns o with these members as silent ones, each for its reason.
+func (o observation) without(faults map[uint64]string) observation {
+	o.view = proto.CloneOf(o.view)
+	for _, m := range o.view.GetMembers() {
+		if fault := faults[m.GetId()]; fault != "" && m.GetAnswered() {
+			m.Answered, m.Error = false, fault
+		}
+	}
+	return o
+}
 
 func (o observation) voters() []*coordv1.MemberView {
 	return slices.DeleteFunc(slices.Clone(o.view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
@@ -63,7 +98,7 @@ func (o observation) showsElection() bool {
 	return len(terms) > 1
 }
 
-// observe asks the members of the store for their state. setting is as for [Member]. It asks again in three cases:
+// observe asks the members of o.listed for their state. It asks again in three cases:
 //
 //   - The local members must not stop, but an election shows. Healthy members look unhealthy then, and coordd starts one when
 //     the leader's machine holds a slot. The election has timeout to end, counted from the end of the first round.
@@ -71,20 +106,16 @@ func (o observation) showsElection() bool {
 //   - They may stop, but the round was slow. While it waited for one member, another may have failed.
 //
 // A member that was silent once stays so, and is not asked again. All other answers are those of the last round.
-func observe(ctx context.Context, store *clientv3.Client, setting string, timeout time.Duration) (observation, error) {
-	all, local, err := membersHere(ctx, store, setting)
-	if err != nil || len(local) == 0 {
-		return observation{}, err
-	}
-	o := observation{local: slices.Collect(maps.Keys(local))}.next(ctx, store, all, timeout)
-	electionDeadline := time.Now().Add(timeout)
+func (s observer) observe(ctx context.Context, o observation) (observation, error) {
+	o = s.round(ctx, o)
+	electionDeadline := time.Now().Add(s.timeout)
 	var settled time.Time
 	for slowRounds := 0; ; {
-		switch mayStop := o.whyNotStop() == nil; {
-		case !mayStop && o.showsElection() && time.Now().Before(electionDeadline):
+		switch isSafe := o.whyNotStop() == nil; {
+		case !isSafe && o.showsElection() && time.Now().Before(electionDeadline):
 			settled = time.Now().Add(settleTime)
-		case mayStop && time.Now().Before(settled):
-		case mayStop && o.took > maxAnswerAge && slowRounds < maxSlowRounds:
+		case isSafe && time.Now().Before(settled):
+		case isSafe && o.took > maxAnswerAge && slowRounds < maxSlowRounds:
 			slowRounds++
 		default:
 			return o, nil
@@ -92,21 +123,23 @@ func observe(ctx context.Context, store *clientv3.Client, setting string, timeou
 		if !retry.Sleep(ctx, roundInterval) {
 			return observation{}, fmt.Errorf("ask the members of the store again: %w", context.Cause(ctx))
 		}
-		if all, err = listMembers(ctx, store); err != nil {
+		list, err := listMembers(ctx, s.store)
+		if err != nil {
 			return observation{}, err
 		}
-		o = o.next(ctx, store, all, timeout)
+		o.listed = list.Members
+		o = s.round(ctx, o)
 	}
 }
 
-// next returns the result of another round, which asks all members except those that are silent in o.
-func (o observation) next(ctx context.Context, store *clientv3.Client, all []*pb.Member, timeout time.Duration) observation {
+// round returns the result of another round, which asks all members except those that are silent in o.
+func (s observer) round(ctx context.Context, o observation) observation {
 	silent := o.silent()
 	var ask []*pb.Member
 	var skipped []*coordv1.MemberView
-	for _, m := range all {
+	for _, m := range o.listed {
 		// A learner that was promoted meanwhile is asked again, so that it counts as a voter.
-		isSame := func(s *coordv1.MemberView) bool { return s.Id == m.ID && s.IsLearner == m.IsLearner }
+		isSame := func(v *coordv1.MemberView) bool { return v.Id == m.ID && v.IsLearner == m.IsLearner }
 		if i := slices.IndexFunc(silent, isSame); i >= 0 {
 			skipped = append(skipped, silent[i])
 		} else {
@@ -114,9 +147,10 @@ func (o observation) next(ctx context.Context, store *clientv3.Client, all []*pb
 		}
 	}
 	start := time.Now()
-	view := viewOf(ctx, store, ask, timeout)
+	view := viewOf(ctx, s.store, ask, s.timeout)
 	view.Members = append(view.Members, skipped...)
-	return observation{view: view, local: o.local, took: time.Since(start)}
+	o.view, o.took = view, time.Since(start)
+	return o
 }
 
 // viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.

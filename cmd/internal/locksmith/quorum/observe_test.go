@@ -69,7 +69,10 @@ func (s *scriptedStore) MemberList(ctx context.Context, _ ...clientv3.OpOption) 
 	list := &clientv3.MemberListResponse{}
 	for i, m := range s.members() {
 		url := strconv.Itoa(i + 1)
-		list.Members = append(list.Members, &pb.Member{ID: uint64(i + 1), Name: "n" + url, ClientURLs: []string{url}, IsLearner: m.isLearner})
+		list.Members = append(list.Members, &pb.Member{
+			ID: uint64(i + 1), Name: "n" + url, IsLearner: m.isLearner,
+			ClientURLs: []string{url}, PeerURLs: []string{"http://203.0.113." + url},
+		})
 	}
 	return list, nil
 }
@@ -145,6 +148,10 @@ func TestQuorumWhileMembersChange(t *testing.T) {
 			scenes: []scene{at(0, after, after, after, raftState{isSilent: true, isLearner: true}), at(time.Second, after, after, after, dead)},
 			want:   []string{twoLeft, "n4: no answer in 5s from 4"},
 		},
+		"a healthy voter is added meanwhile": {
+			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after, after)},
+			want:   []string{"the voters of the store have just changed"},
+		},
 		"a voter is added meanwhile": {
 			scenes: []scene{at(0, after, after, leaderless), at(time.Second, after, after, after, dead)},
 			want:   []string{twoLeft, "n4: no answer in 5s from 4"},
@@ -163,7 +170,7 @@ func TestQuorumWhileMembersChange(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), DefaultTimeout)
 				defer cancel()
-				why, err := whyNotRestart(ctx, newScriptedStore(c.scenes), "n1", true, statusTimeout)
+				why, err := (&Guard{Store: newScriptedStore(c.scenes), Unit: "store.service", Stops: "n1", Strict: true}).check(ctx, statusTimeout)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -188,7 +195,7 @@ func TestOldAnswersAllowNothing(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), statusTimeout)
 		defer cancel()
 		store := newScriptedStore([]scene{at(0, after, after, after, after, dead)})
-		if why, err := whyNotRestart(ctx, store, "n1", true, statusTimeout); !errors.Is(err, context.DeadlineExceeded) {
+		if why, err := (&Guard{Store: store, Unit: "store.service", Stops: "n1", Strict: true}).check(ctx, statusTimeout); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the reasons are %q, %v; want a timeout", why, err)
 		}
 	})

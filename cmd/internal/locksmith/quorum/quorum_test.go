@@ -257,7 +257,7 @@ func TestWhyNotRestart(t *testing.T) {
 	awaitReasons := func(want ...string) {
 		t.Helper()
 		await(func() error {
-			got, err := whyNotRestart(ctx, client, c.Members[0].Name, false, time.Second)
+			got, err := (&Guard{Store: client, Unit: "store.service", Stops: c.Members[0].Name}).check(ctx, time.Second)
 			if err == nil && !slices.EqualFunc(got, want, strings.HasPrefix) {
 				return fmt.Errorf("the reasons are %q, want %q", got, want)
 			}

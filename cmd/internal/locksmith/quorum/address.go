@@ -12,62 +12,10 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
 )
-
-// nameOf returns the name of a member, or its id if it has no name of its own.
-func nameOf(m *pb.Member, all []*pb.Member) string {
-	if m.Name == "" || slices.ContainsFunc(all, func(other *pb.Member) bool { return other != m && other.Name == m.Name }) {
-		return fmt.Sprintf("%x", m.ID)
-	}
-	return m.Name
-}
-
-// membersHere returns the members of the store, and the ids of those that go down with this
-// machine. setting is as for [Member].
-func membersHere(ctx context.Context, store *clientv3.Client, setting string) (all []*pb.Member, local map[uint64]bool, err error) {
-	if store == nil || setting == config.MemberNone {
-		return nil, nil, nil
-	}
-	all, err = listMembers(ctx, store)
-	if err != nil {
-		return nil, nil, err
-	}
-	if setting == config.MemberAuto {
-		self, err := thisMachine()
-		if err != nil {
-			return nil, nil, err
-		}
-		local, err = self.members(ctx, all)
-		return all, local, err
-	}
-	named := slices.DeleteFunc(slices.Clone(all), func(m *pb.Member) bool {
-		return m.Name != setting && fmt.Sprintf("%x", m.ID) != setting
-	})
-	switch len(named) {
-	case 0:
-		return nil, nil, fmt.Errorf("the store has no member named %q: correct the name, or give %s on an observer", setting, config.MemberAuto)
-	case 1:
-		if self, err := thisMachine(); err == nil && named[0].Name == setting { // a sandbox may hide the addresses
-			if err := self.checkNamed(ctx, named[0], all); err != nil {
-				return nil, nil, err
-			}
-		}
-		return all, map[uint64]bool{named[0].ID: true}, nil
-	}
-	return nil, nil, fmt.Errorf("%d members of the store are named %q: give %s, or the id of one", len(named), setting, config.MemberAuto)
-}
-
-func listMembers(ctx context.Context, store *clientv3.Client) ([]*pb.Member, error) {
-	response, err := store.MemberList(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list the members of the store: %w", err)
-	}
-	return response.Members, nil
-}
 
 type machine struct {
 	hostname  string

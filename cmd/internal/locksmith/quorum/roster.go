@@ -1,0 +1,185 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Roster has the members of the store, and the claims that say which machines run them.
+type Roster struct {
+	Members  []Member            `json:"members"`
+	Stale    []slots.MemberClaim `json:"stale,omitempty"` // claims of former members, or of the cluster before a restore
+	Required bool                `json:"required"`        // a machine waits while it may run a voter that has no claim
+
+	fleet     *slots.Scope // nil: claims cannot be read
+	clusterID string
+	listed    []*pb.Member
+}
+
+// Member is a voter or a learner of the store.
+type Member struct {
+	ID        string              `json:"id"`
+	Name      string              `json:"name"` // the id, if it has no name of its own
+	IsLearner bool                `json:"is_learner,omitempty"`
+	Claims    []slots.MemberClaim `json:"claims,omitempty"`
+
+	listed *pb.Member
+}
+
+// ReadRoster reads the members of a store and, unless fleet is nil, their claims.
+func ReadRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope) (*Roster, error) {
+	list, err := listMembers(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	r := &Roster{fleet: fleet, clusterID: hex(list.Header.GetClusterId()), listed: list.Members}
+	for _, m := range list.Members {
+		r.Members = append(r.Members, Member{ID: hex(m.ID), Name: nameOf(m, list.Members), IsLearner: m.IsLearner, listed: m})
+	}
+	if fleet == nil {
+		return r, nil
+	}
+	var claims []slots.MemberClaim
+	if claims, r.Required, err = fleet.MemberClaims(ctx); err != nil {
+		return nil, err
+	}
+	for _, c := range claims {
+		if i := slices.IndexFunc(r.Members, func(m Member) bool { return m.ID == c.MemberID }); i >= 0 && c.ClusterID == r.clusterID {
+			r.Members[i].Claims = append(r.Members[i].Claims, c)
+		} else {
+			r.Stale = append(r.Stale, c)
+		}
+	}
+	return r, nil
+}
+
+// Unclaimed returns the names of the voters that have no claim.
+func (r *Roster) Unclaimed() (names []string) {
+	for _, m := range r.Members {
+		if m.isUnclaimed() {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (m *Member) isUnclaimed() bool { return !m.IsLearner && len(m.Claims) == 0 }
+
+// canSpare reports whether a healthy store keeps its quorum without n voters.
+func (r *Roster) canSpare(n int) bool {
+	voters := len(votersOf(r.listed))
+	return voters-n > voters/2
+}
+
+// Claim records an operator's word that the machine with this id runs a member.
+func (r *Roster) Claim(ctx context.Context, member, machine string) ([]slots.MemberClaim, error) {
+	if err := (slots.Record{ID: machine}).Check(); err != nil {
+		return nil, err
+	}
+	return r.declare(ctx, []string{member}, machine)
+}
+
+// DeclareExternal records an operator's word that no machine of the fleet runs these members.
+func (r *Roster) DeclareExternal(ctx context.Context, members []string) ([]slots.MemberClaim, error) {
+	return r.declare(ctx, members, "")
+}
+
+func (r *Roster) declare(ctx context.Context, members []string, machine string) (added []slots.MemberClaim, err error) {
+	var replaced []slots.MemberClaim
+	for _, name := range members {
+		m, err := r.find(name)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range m.Claims {
+			if c.Machine == "" {
+				replaced = append(replaced, c)
+			} else if machine == "" {
+				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: locksmithctl members forget %s", cmp.Or(c.Hostname, c.Machine), m.Name, m.ID)
+			}
+		}
+		c := r.claim(m, &slots.Record{ID: machine}, slots.ClaimOperator)
+		c.IsLearner = false // nobody would renew it after a promotion
+		if !slices.Contains(added, c) {
+			added = append(added, c)
+		}
+	}
+	return added, r.fleet.ChangeMemberClaims(ctx, replaced, added)
+}
+
+// Forget removes all claims of a present or former member. Agents that run it claim it again.
+func (r *Roster) Forget(ctx context.Context, member string) ([]slots.MemberClaim, error) {
+	removed := slices.DeleteFunc(r.claims(), func(c slots.MemberClaim) bool { return c.Member != member && c.MemberID != member })
+	if len(removed) == 0 {
+		return nil, fmt.Errorf("no claim names a member %q", member)
+	}
+	return removed, r.fleet.ChangeMemberClaims(ctx, removed, nil)
+}
+
+func (r *Roster) claims() []slots.MemberClaim {
+	all := slices.Clone(r.Stale)
+	for _, m := range r.Members {
+		all = append(all, m.Claims...)
+	}
+	return all
+}
+
+func (r *Roster) claim(m *Member, machine *slots.Record, source slots.ClaimSource) slots.MemberClaim {
+	return slots.MemberClaim{
+		ClusterID: r.clusterID, MemberID: m.ID, Member: m.Name, IsLearner: m.IsLearner,
+		Machine: machine.ID, Hostname: machine.Hostname, Source: source,
+	}
+}
+
+var errNoMember = errors.New("the store has no member")
+
+// find returns the member with a name or an id.
+func (r *Roster) find(name string) (*Member, error) {
+	named := slices.DeleteFunc(slices.Clone(r.Members), func(m Member) bool { return m.listed.Name != name && m.ID != name })
+	switch len(named) {
+	case 0:
+		return nil, fmt.Errorf("%w named %q", errNoMember, name)
+	case 1:
+		return &named[0], nil
+	}
+	return nil, fmt.Errorf("%d members of the store are named %q: give the id of one", len(named), name)
+}
+
+// nameOf returns the name of a member, or its id if it has no name of its own.
+func nameOf(m *pb.Member, all []*pb.Member) string {
+	if m.Name == "" || slices.ContainsFunc(all, func(other *pb.Member) bool { return other != m && other.Name == m.Name }) {
+		return hex(m.ID)
+	}
+	return m.Name
+}
+
+func hex(id uint64) string { return strconv.FormatUint(id, 16) }
+
+func listMembers(ctx context.Context, store *clientv3.Client) (*clientv3.MemberListResponse, error) {
+	list, err := store.MemberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the members of the store: %w", err)
+	}
+	return list, nil
+}
+
+// votersOf returns the ids of the voters in ascending order.
+func votersOf(all []*pb.Member) (ids []uint64) {
+	for _, m := range all {
+		if !m.IsLearner {
+			ids = append(ids, m.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}

@@ -1,0 +1,136 @@
+package slots
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/url"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/machine"
+)
+
+const (
+	memberClaims   = "/slots/members/"
+	claimsRequired = termsOfCluster + "require-claims" // only its existence counts
+)
+
+// ClaimSource says how a [MemberClaim] is known.
+type ClaimSource string
+
+// Agents keep their own claims up to date. A claim of an operator stays until an operator removes it.
+const (
+	ClaimDetected ClaimSource = "detected" // by an agent
+	ClaimSetting  ClaimSource = "setting"  // machine.store_member of an agent
+	ClaimOperator ClaimSource = "operator"
+)
+
+// MemberClaim says which machine runs a member of the store. It has no lease: it matters most while that machine is down.
+// A member may have several claims, as of a virtual machine and its host, and a machine may claim several members.
+type MemberClaim struct {
+	ClusterID string      `json:"cluster_id"` // hexadecimal
+	MemberID  string      `json:"member_id"`  // hexadecimal
+	Member    string      `json:"member"`     // as in Record.Member
+	IsLearner bool        `json:"is_learner,omitempty"`
+	Machine   string      `json:"machine,omitempty"` // its id, in any group; "": the member runs outside this fleet
+	Hostname  string      `json:"hostname,omitempty"`
+	Source    ClaimSource `json:"source"`
+}
+
+// IsOf reports whether the claim names the machine of a record.
+func (c *MemberClaim) IsOf(r *Record) bool {
+	return c.Machine != "" && r.Identity().Is(machine.Identity{ID: c.Machine, Hostname: c.Hostname})
+}
+
+// path returns the key of the claim, without the prefix.
+func (c *MemberClaim) path() string {
+	parts := []string{c.ClusterID, c.MemberID, string(c.Source), c.Machine, strings.ToLower(c.Hostname)}
+	for i := range parts {
+		parts[i] = url.QueryEscape(parts[i])
+	}
+	return memberClaims + strings.Join(parts, "/")
+}
+
+// MemberClaims reads the claims of all groups, and whether every voter must have one. It leaves out damaged claims.
+func (s *Scope) MemberClaims(ctx context.Context) (claims []MemberClaim, areRequired bool, err error) {
+	found, revision, err := s.begin(ctx, "read the claims of members").read(s.getClaims(), clientv3.OpGet(s.prefix+claimsRequired))
+	if err != nil {
+		return nil, false, err
+	}
+	seen := newSnapshot(revision)
+	seen.add(s.prefix, found[0])
+	return seen.claims, first(found[1]) != nil, nil
+}
+
+// ChangeMemberClaims removes and adds claims in one transaction.
+func (s *Scope) ChangeMemberClaims(ctx context.Context, remove, add []MemberClaim) error {
+	var ops []clientv3.Op
+	for _, c := range remove {
+		if !slices.ContainsFunc(add, func(other MemberClaim) bool { return other.path() == c.path() }) {
+			ops = append(ops, clientv3.OpDelete(s.prefix+c.path()))
+		}
+	}
+	for _, c := range add {
+		ops = append(ops, putJSON(s.prefix+c.path(), c))
+	}
+	return s.begin(ctx, "change the claims of members").change(func() ([]clientv3.Op, error) { return ops, nil })
+}
+
+// RequireMemberClaims sets whether a machine that may run a voter without a claim must wait. Agents and commands apply that,
+// because a grant does not know the voters.
+func (s *Scope) RequireMemberClaims(ctx context.Context, areRequired bool) error {
+	op := clientv3.OpDelete(s.prefix + claimsRequired)
+	if areRequired {
+		op = putJSON(s.prefix+claimsRequired, true)
+	}
+	return s.begin(ctx, "require claims").change(func() ([]clientv3.Op, error) { return []clientv3.Op{op}, nil })
+}
+
+// MemberHolders reads the slots of all groups that take a voter of the store down.
+func (s *Scope) MemberHolders(ctx context.Context) ([]Record, error) {
+	seen, err := s.begin(ctx, "read the slots of members").readSnapshot(s.getClaims(), clientv3.OpGet(s.prefix+holders, clientv3.WithPrefix()))
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(seen.Holders(), func(r Record) bool { return r.Member == "" }), nil
+}
+
+func (s *Scope) getClaims() clientv3.Op {
+	return clientv3.OpGet(s.prefix+memberClaims, clientv3.WithPrefix())
+}
+
+func (s *Snapshot) addClaim(path string, kv *mvccpb.KeyValue) *DamagedError {
+	var c MemberClaim
+	if err := json.Unmarshal(kv.Value, &c); err != nil {
+		return damaged(kv, err)
+	}
+	if c.path() != path {
+		return damaged(kv, errors.New("it is the claim of another member or machine"))
+	}
+	s.claims = append(s.claims, c)
+	return nil
+}
+
+// applyClaims names the members of holders and waiters that did not know theirs: the claim came later, or an earlier release
+// wrote the record.
+func (s *Snapshot) applyClaims(g *GroupView) {
+	for _, records := range [][]Record{g.Holders, g.Queue} {
+		for i := range records {
+			s.nameMember(&records[i])
+		}
+	}
+}
+
+// nameMember sets r.Member from the claims, unless it is set. A restart knows by itself whether its unit runs the member.
+func (s *Snapshot) nameMember(r *Record) {
+	for _, c := range s.claims {
+		if c.IsOf(r) && !c.IsLearner && !r.isRestart() {
+			r.Member = cmp.Or(r.Member, c.Member)
+		}
+	}
+}
