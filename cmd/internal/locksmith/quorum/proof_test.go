@@ -111,6 +111,28 @@ func TestProof(t *testing.T) {
 	})
 }
 
+// TestProofWithoutRoot: a user who may not move the leader must not wait for ever.
+func TestProofWithoutRoot(t *testing.T) {
+	forEachStore(t, func(s *trio) {
+		s.await(0, "")
+		leader := max(0, slices.IndexFunc([]int{0, 1, 2}, s.leads))
+		ctx, keys := s.Context(), slots.DefaultPrefix+"/"
+		do := func(_ any, err error) { testenv.Must(s.T, err) }
+		do(s.store.RoleAdd(ctx, "agent"))
+		do(s.store.UserAdd(ctx, "agent", "secret"))
+		do(s.store.UserGrantRole(ctx, "agent", "agent"))
+		do(s.store.RoleGrantPermission(ctx, "agent", keys, clientv3.GetPrefixRangeEnd(keys), clientv3.PermissionType(clientv3.PermReadWrite)))
+		settings := cluster.Config(s.Endpoints()...)
+		settings.Username, settings.Password = "agent", "secret"
+		agent, err := clientv3.New(settings)
+		testenv.Must(s.T, err)
+		s.store.Close()
+		s.store = agent
+		s.take(leader)
+		s.await(leader, "")
+	})
+}
+
 // TestOnlyADeadMemberPassesAFailedRestart: the failed restart may be repeated at any moment.
 func TestOnlyADeadMemberPassesAFailedRestart(t *testing.T) {
 	forEachStore(t, func(s *trio) {
