@@ -3,10 +3,13 @@
 package upgrade
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"go.etcd.io/etcd/api/v3/authpb"
 
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
@@ -43,6 +46,7 @@ func testMixedGroup(t *testing.T, release string) {
 			g.holdByRestart()
 			g.holdEverybody()
 			g.rebootInTurn()
+			failDrain(t, g.machines[0], g.machines[1], func() { g.wantRefusals("a drain has failed") })
 			g.upgradeDuringReboot()
 			for _, command := range g.commands {
 				if plan := g.run(command, "plan", "--all"); !harness.ContainsAll(plan, []string{"0 of 1 slots taken", "old ", "new "}) {
@@ -75,6 +79,7 @@ func newMixedGroup(t *testing.T, release, program string) *mixedGroup {
 	}
 	g.machines = []*agenttest.Machine{agenttest.New(t, "old"), agenttest.New(t, "new")}
 	g.machines[0].Program = g.release + "/locksmithd"
+	g.machines[1].Configure(drainSettings)
 	for _, m := range g.machines {
 		m.Set("store.endpoints", "['"+g.store+"']")
 		m.Boot()
@@ -187,4 +192,80 @@ func (g *mixedGroup) upgradeDuringReboot() {
 		m.AwaitLog("state=verifying")
 		m.AwaitLog("state=idle")
 	}
+}
+
+// drainSettings let a drain fail while the file "broken" exists. The machine is then unhealthy while the file "out" exists.
+const drainSettings = `
+hooks: {before: [[/bin/sh, -c, "if [ -e DIR/broken ]; then touch DIR/out; exit 1; fi"]]}
+health: {exec: [[test, "!", -e, DIR/out]]}
+reboot: {back_off: 1h}
+`
+
+// failDrain lets the drain of a new agent fail halfway. The old agent must wait until that machine is healthy again.
+func failDrain(t *testing.T, old, current *agenttest.Machine, meanwhile func()) {
+	t.Helper()
+	harness.WriteFile(t, current.Path("broken"), nil)
+	current.Want()
+	current.AwaitLog(`state="giving up"`)
+	old.Want()
+	old.AwaitLog("every slot is taken")
+	meanwhile()
+	if old.IsDown() {
+		t.Fatalf("%s reboots while %s is half drained", old.Name, current.Name)
+	}
+	harness.RemoveAll(t, current.Path("wanted"), current.Path("broken"), current.Path("out"))
+	old.AwaitDown()
+	current.Stop() // a boot ends its back-off
+	for _, m := range []*agenttest.Machine{old, current} {
+		m.Boot()
+		m.AwaitLog("state=idle")
+	}
+}
+
+// TestMixedGroupWithReleasedCredentials checks that new agents need no more permissions than the last release has given them.
+func TestMixedGroupWithReleasedCredentials(t *testing.T) {
+	t.Parallel()
+	for name, program := range map[string]string{"coordd": harness.Coordd, "released coordd": harness.Released} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			file := harness.NewSecretFile(t)
+			c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, SecretFile: file})
+			p := harness.Protected{Cluster: c, SecretFile: file, Dir: t.TempDir()}
+			create := p.Command(t, "bin/released/coordctl", append(p.AsRoot(), "credentials", "new", "web", "--role", "reboots")...)
+			if out, err := create.CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			harness.RestartWith(t, c.Members[0], program)
+			testMixedAgents(t, fmt.Sprintf("{credentials: %q}", filepath.Join(p.Dir, "web")))
+		})
+	}
+	t.Run("etcd", func(t *testing.T) {
+		t.Parallel()
+		store := harness.StartSpec(t, cluster.Spec{Program: harness.Etcd, Plain: true}).Endpoints()[0]
+		client := harness.NewClient(t, store)
+		harness.AddUser(t, client, "web", "locksmith/", authpb.READWRITE)
+		harness.EnableAuth(t, client)
+		testMixedAgents(t, fmt.Sprintf("{endpoints: [%q], username: web, password: web}", store))
+	})
+}
+
+// testMixedAgents runs an old and a new agent with these settings of the store. A drain fails, and then both reboot.
+func testMixedAgents(t *testing.T, store string) {
+	old, current := agenttest.New(t, "old"), agenttest.New(t, "new")
+	old.Program = "bin/released/locksmithd"
+	current.Configure(drainSettings)
+	current.Set("machine.store_member", "auto") // so it claims the member
+	for _, m := range []*agenttest.Machine{old, current} {
+		m.Set("store", store)
+		m.Boot()
+		m.AwaitLog("state=idle")
+	}
+	failDrain(t, old, current, func() {})
+	current.Want()
+	current.AwaitDown()
+	if strings.Contains(current.Log(), "permission denied") {
+		t.Error("the new agent lacks a permission")
+	}
+	current.Boot()
+	current.AwaitLog("state=idle")
 }
