@@ -59,7 +59,7 @@ linters:
             - github.com/coordd/coordd/recipes/fence
         locksmith: # locksmith is a client.
           list-mode: lax
-          files: ["!$test", "${config-path}/locksmith/**", "${config-path}/cmd/locksmith*/**", "${config-path}/cmd/internal/locksmith/**"]
+          files: ["!$test", "${config-path}/locksmith/**", "${config-path}/cmd/locksmith*/**"]
           deny:
             - pkg: github.com/coordd/coordd/coordd
             - pkg: github.com/coordd/coordd/kvcore

@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -125,7 +124,7 @@ func (w *rights) roles() (all []role) {
 }
 
 func (w *rights) named(name string) role {
-	named, keys, rollouts := role{name: name}, w.locksmithPrefix+"/", rollout.Prefix(w.locksmithPrefix)
+	named, keys, rollouts := role{name: name}, w.locksmithPrefix+"/", slots.RolloutPrefix(w.locksmithPrefix)
 	switch name {
 	case roleReboots:
 		prefixes, policies := slots.OperatorKeys(w.locksmithPrefix)

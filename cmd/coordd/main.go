@@ -24,9 +24,9 @@ import (
 	"github.com/coordd/coordd/cmd/internal/build"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/environment"
-	"github.com/coordd/coordd/cmd/internal/locksmith/webapi"
 	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -62,7 +62,7 @@ func newCommand(stderr io.Writer) *cobra.Command {
 	cfg.FleetLock.Open = openFleetLock
 	cfg.OpenRebootLock = openRebootLock
 	cfg.RebootSlots = rebootSlots()
-	cfg.OpenReboots = func(r coordd.Reboots) http.Handler { return webapi.New(webapi.Config(r)) }
+	cfg.OpenReboots = func(r coordd.Reboots) http.Handler { return app.NewHandler(app.HandlerConfig(r)) }
 	cmd := &cobra.Command{
 		Use:   "coordd [flags]",
 		Short: "A member of a replicated key-value store that speaks the etcd v3 API",

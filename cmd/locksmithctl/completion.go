@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -31,14 +31,14 @@ func (s *session) completeFlags(root *cobra.Command) {
 
 // completeMachines completes the first argument with machines of the group: by
 // name and, after the first character, also by id.
-func (s *session) completeMachines(wanted func(*plan.Machine) bool) cobra.CompletionFunc {
+func (s *session) completeMachines(wanted func(app.Candidate) bool) cobra.CompletionFunc {
 	return s.complete(1, func(snapshot *slots.Snapshot, typed string) (found []string) {
-		for _, m := range plan.Of(snapshot, s.groupName(), time.Now()).Machines {
-			if !wanted(&m) {
+		for _, m := range app.Candidates(snapshot, s.groupName()) {
+			if !wanted(m) {
 				continue
 			}
-			found = append(found, m.Name())
-			if typed != "" && m.ID != m.Name() {
+			found = append(found, m.Name)
+			if typed != "" && m.ID != m.Name {
 				found = append(found, m.ID)
 			}
 		}
@@ -70,3 +70,5 @@ func (s *session) complete(maxArgs int, list func(snapshot *slots.Snapshot, type
 		}), cobra.ShellCompDirectiveNoFileComp
 	}
 }
+
+func anyMachine(app.Candidate) bool { return true }

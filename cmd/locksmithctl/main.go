@@ -15,6 +15,7 @@ import (
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/locksmith/app"
 )
 
 // Exit codes. Success is 0.
@@ -29,6 +30,10 @@ const (
 	exitRolloutEnded  = 5 // canceled or expired
 	exitRolloutGoesOn = 6
 )
+
+var outcomeCodes = map[app.Outcome]int{
+	app.Failed: exitRolloutFailed, app.Stuck: exitRolloutStuck, app.Ended: exitRolloutEnded, app.GoesOn: exitRolloutGoesOn,
+}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

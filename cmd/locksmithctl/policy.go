@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -94,65 +92,14 @@ and 'reboot'. The days are as in locksmithd's settings, and the time zone is req
   locksmithctl policy --cluster --zones 1`,
 		Args: cobra.NoArgs,
 	}, "setting the policy", func(ctx context.Context, _ []string) error {
-		what, _ := s.scope(cluster)
-		t, err := what.Terms(ctx)
-		if err != nil {
-			return err
-		}
-		if apply(&t.Policy) || applySchedule(&t.Schedule) {
-			var old slots.Terms
-			if old, t, err = what.ChangeTerms(ctx, func(p *slots.Policy, s *slots.Schedule) { apply(p); applySchedule(s) }); err != nil {
-				return err
-			}
-			s.noteReplaced(&old.Schedule, &t.Schedule)
-		}
-		shown := shownPolicy{t.Policy, plan.Current(t.Schedule, time.Now())}
-		s.warnIfUnscheduled(ctx, shown.Schedule)
-		return s.show(shown, func(w io.Writer) { printPolicy(w, shown, cluster) })
+		return s.print(s.fleet().Policy(ctx, cluster, func(p *slots.Policy, schedule *slots.Schedule) bool {
+			setsLimits, setsSchedule := apply(p), applySchedule(schedule)
+			return setsLimits || setsSchedule
+		}))
 	})
 	apply, applySchedule = policyFlags(cmd.Flags()), scheduleFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "limits of all groups together")
 	return cmd
-}
-
-// shownPolicy is all that policy sets.
-type shownPolicy struct {
-	slots.Policy
-	Schedule slots.Schedule `json:"schedule,omitzero"`
-}
-
-func printPolicy(w io.Writer, p shownPolicy, cluster bool) {
-	count := func(n int) string {
-		if n == 0 {
-			return "no limit"
-		}
-		return fmt.Sprint(n)
-	}
-	limit := fmt.Sprint(p.MaxOr(slots.DefaultMax))
-	if cluster && p.Max == nil {
-		limit = "no limit"
-	}
-	fmt.Fprintf(w, "Machines at once:\t%s\nIn one zone:\t%s\nZones at once:\t%s\n", limit, count(p.PerZone), count(p.Zones))
-	if cluster {
-		return
-	}
-	dead, breaker := string(slots.Hold), "never pauses"
-	if p.DeadAfterSeconds > 0 {
-		dead = fmt.Sprintf("%s %v", p.DeadHolder, time.Duration(p.DeadAfterSeconds)*time.Second)
-	}
-	if n := p.BreakerOr(slots.DefaultBreaker); n > 0 {
-		breaker = fmt.Sprintf("pauses after %d failed returns in a row", n)
-	}
-	fmt.Fprintf(w, "Dead holders:\t%s\nBreaker:\t%s\nSoak between stages:\t%v\n", dead, breaker, time.Duration(p.SoakSeconds)*time.Second)
-	missing, forgotten := "do not count", "never"
-	if p.CountMissing {
-		missing = "count as down"
-	}
-	if p.ForgetAfterSeconds > 0 {
-		forgotten = fmt.Sprint("after ", time.Duration(p.ForgetAfterSeconds)*time.Second)
-	}
-	fmt.Fprintf(w, "Missing machines:\t%s\nForgotten:\t%s\n", missing, forgotten)
-	printSchedule(w, &p.Schedule)
 }
 
 func newSetMaxCommand(s *session) *cobra.Command {

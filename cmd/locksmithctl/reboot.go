@@ -6,10 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/action"
-	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
-	"github.com/coordd/coordd/locksmith/pipeline"
+	"github.com/coordd/coordd/locksmith/app"
 )
 
 func newRebootCommand(s *session) *cobra.Command {
@@ -34,48 +31,16 @@ After the reboot locksmithd releases the slot when the machine is healthy. Witho
 			}
 			return s.connected(cmd, "locking", func() error {
 				s.warnIfEmpty()
-				return s.reboot(reason)
+				result, err := s.machine.Reboot(cmd.Context(), s.fleet(), reason)
+				if errors.Is(err, app.ErrNotRebooted) {
+					return s.explain("rebooting", err)
+				}
+				return s.print(result, err)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")
 	return cmd
-}
-
-func (s *session) reboot(note string) error {
-	why := "locksmithctl reboot by " + operator()
-	if note != "" {
-		why += ": " + note
-	}
-	slot, err := s.machine().Reboot(s.cmd.Context(), why)
-	switch {
-	case err != nil:
-		return s.rebootFailure(err)
-	case s.dryRun:
-		return s.say(slot.Record, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", slot.Record.ID)
-	}
-	return s.sayLocked(slot)
-}
-
-func (s *session) rebootFailure(err error) error {
-	stayedUp, hadSlot := errors.AsType[*action.RebootError](err)
-	_, isRefused := errors.AsType[*pipeline.RefusedError](err)
-	switch {
-	case errors.Is(err, action.ErrClone):
-		return &failure{text: "Error locking: " + err.Error() + ".",
-			hint: "Each machine needs its own id: see machine-id(5). If it is this machine, run: " + s.unlockCommand()}
-	case errors.Is(err, action.ErrNotVerified):
-		return &failure{text: "Error rebooting: " + err.Error() + ".",
-			hint: "It still has its slot. To reboot it again, run 'systemctl reboot'; locksmithd releases the slot when the machine is healthy."}
-	case errors.Is(err, bus.ErrUncertain):
-		return &failure{text: "Error rebooting: " + err.Error(),
-			hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: " + s.unlockCommand()}
-	case hadSlot && stayedUp.Kept != nil:
-		return &failure{text: "Error rebooting: " + err.Error(), hint: "The slot was not released: " + stayedUp.Kept.Error() + "\nRun: " + s.unlockCommand()}
-	case hadSlot, isRefused:
-		return s.explain("rebooting", err)
-	}
-	return err
 }
 
 func newSendNeedRebootCommand(s *session) *cobra.Command {
@@ -93,7 +58,7 @@ agent received the signal. It needs root.`,
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), s.client.Timeout)
 			defer cancel()
-			if err := host.SendNeedReboot(ctx); err != nil {
+			if err := app.SendNeedReboot(ctx); err != nil {
 				return &failure{text: "Error sending need-reboot: " + err.Error()}
 			}
 			return s.say(map[string]bool{"sent": true}, "")

@@ -1,278 +1,39 @@
 package main
 
 import (
-	"bytes"
 	"errors"
-	"os"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/godbus/dbus/v5"
-	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
-	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
-	"github.com/coordd/coordd/cmd/internal/locksmith/control"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
-	"github.com/coordd/coordd/cmd/internal/locksmith/journal"
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// rebooting is this machine with a fake logind and a store.
-type rebooting struct {
-	*testing.T
-	logind  *bustest.Logind
-	session *session
-	store   *clientv3.Client
-	group   *slots.Group
-	id      string
-}
+// The tests with a logind are in locksmith/app. These are for what the command adds.
 
-func newRebooting(t *testing.T) *rebooting {
-	var usual config.Config
-	usual.Defaults()
-	id, err := usual.Machine.ReadID()
-	testenv.Need(t, err) // some containers have no machine ID
-	r := &rebooting{T: t, logind: bustest.StartLogind(t), id: id, session: &session{
-		client: slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}, Timeout: 10 * time.Second},
-		agent:  control.SettingsOf(&usual), output: "text", euid: func() int { return 0 }, stateDir: host.StateDir(t.TempDir() + "/state"),
-	}}
-	client, err := slots.NewClient(r.session.client)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.store = client
-	t.Cleanup(func() { client.Close() })
-	if r.group, err = slots.NewGroup(client, slots.DefaultPrefix, slots.DefaultGroup); err != nil {
-		t.Fatal(err)
-	}
-	// The reboot is announced and cancelled, so that the command does not have to wait for a cancellation.
-	r.logind.OnReboot(func() {
-		r.logind.Prepare(true)
-		time.AfterFunc(2*time.Second, func() { r.logind.Prepare(false) })
-	})
-	return r
-}
-
-// run runs reboot and returns its output and its error.
-func (r *rebooting) run(args ...string) (out string, err error) {
-	r.Helper()
-	var b bytes.Buffer
-	cmd := newRebootCommand(r.session)
-	cmd.SetArgs(args)
-	cmd.SetOut(&b)
-	cmd.SetErr(r.Output())
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
-	err = cmd.ExecuteContext(r.Context())
-	return b.String(), err
-}
-
-// says checks the text and the exit code of a failure.
-func (r *rebooting) says(err error, want string) {
-	r.Helper()
-	if _, ok := errors.AsType[*failure](err); !ok || !strings.Contains(err.Error(), want) {
-		r.Errorf("error %v, want a failure with %q", err, want)
+func TestRebootNeedsRoot(t *testing.T) {
+	cmd := newRebootCommand(&session{euid: func() int { return 1000 }})
+	if f, ok := errors.AsType[*failure](cmd.RunE(cmd, nil)); !ok || f.text != "Must be root to initiate reboot." {
+		t.Errorf("the failure is %v, want one that asks for root", f)
 	}
 }
 
-func (r *rebooting) holders() []slots.Record {
-	r.Helper()
-	s, err := r.group.State(r.Context())
-	if err != nil {
-		r.Fatal(err)
-	}
-	return s.Holders
-}
-
-func TestReboot(t *testing.T) {
-	r := newRebooting(t)
-	boot, err := config.ReadID("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		t.Fatal(err)
-	}
-	boot += "+1"               // as the agent reports it after a soft reboot
-	r.logind.OnReboot(func() { // the machine shuts down, which ends the bus
-		h := r.holders()
-		if len(h) != 1 || h[0].ID != r.id || h[0].Phase != slots.Rebooting || h[0].BootID != boot || h[0].Hostname != "as the agent says" || h[0].Zone != "east" || h[0].Member != "one" {
-			t.Errorf("at the request to logind, the holders are %+v; want this machine with its location", h)
+func TestCommandsWithoutABus(t *testing.T) {
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+t.TempDir()+"/no-bus")
+	environ := []string{"RUNTIME_DIRECTORY=" + agentless(t), "LOCKSMITHD_MACHINE_ID=m1", "LOCKSMITHCTL_ENDPOINT=" + coorddtest.Start(t)}
+	for _, test := range []struct {
+		args, variable string
+		code           int
+		want           string
+	}{
+		{"reboot -dry-run", "", exitError, "Error rebooting: "},
+		{"reboot -dry-run", "LOCKSMITHD_MACHINE_BOOT_ID_FILE=" + t.TempDir() + "/none", exitError, "Error locking: "},
+		{"send-need-reboot -dry-run", "", 0, "Would request a reboot."},
+		{"send-need-reboot", "", exitError, "Error sending need-reboot: "},
+	} {
+		var out strings.Builder
+		code := run(t.Context(), strings.Fields(test.args), append(environ, test.variable), &out, &out)
+		if code != test.code || !strings.Contains(out.String(), test.want) {
+			t.Errorf("%s %s: exit code %d and %q, want %d and %q", test.variable, test.args, code, &out, test.code, test.want)
 		}
-		r.logind.Prepare(true)
-		time.AfterFunc(time.Second, r.logind.Bus.Stop)
-	})
-	lease, err := r.store.Grant(t.Context(), 60)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := r.group.Report(t.Context(), lease.ID, slots.Status{ID: r.id, Hostname: "as the agent says", Zone: "east", Member: "one", BootID: boot}); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := r.run("--reason", "a new disk"); err != nil || out != "" {
-		t.Fatalf("reboot wrote %q, %v", out, err)
-	}
-	if h := r.holders(); len(h) != 1 || !strings.HasSuffix(h[0].Reason, ": a new disk") {
-		t.Errorf("after the reboot request, the holders are %+v; want this machine with the reason", h)
-	}
-	if boots := journal.Boots(r.session.stateDir); !slices.Equal(boots, []string{boot}) {
-		t.Errorf("the machine remembers the boots %q, want %q", boots, boot)
-	}
-}
-
-func TestRebootRefused(t *testing.T) {
-	r := newRebooting(t)
-	r.logind.Refuse("RebootWithFlags", "org.freedesktop.DBus.Error.AccessDenied", "not today")
-	_, err := r.run()
-	r.says(err, "Error rebooting: ")
-	r.says(err, "not today")
-	if h := r.holders(); len(h) != 0 {
-		t.Errorf("the machine still holds its slot: %+v", h)
-	}
-	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, TakenBy: slots.TakenByOperator}); err != nil {
-		t.Fatal(err)
-	}
-	_, err = r.run()
-	r.says(err, "not today")
-	if h := r.holders(); len(h) != 1 || h[0].Phase != slots.Held {
-		t.Errorf("the machine does not keep the slot that it had before: %+v", h)
-	}
-}
-
-func TestRebootCancelled(t *testing.T) {
-	r := newRebooting(t)
-	_, err := r.run()
-	r.says(err, "cancelled")
-	if h := r.holders(); len(h) != 0 {
-		t.Errorf("the machine still holds its slot: %+v", h)
-	}
-}
-
-func TestRebootNotAsked(t *testing.T) {
-	r := newRebooting(t)
-	r.session.dryRun = true
-	if out, err := r.run(); err != nil || !strings.Contains(out, "Would take a slot") {
-		t.Errorf("the dry run wrote %q, %v", out, err)
-	}
-	r.logind.Set(func(s *bustest.State) {
-		s.Inhibitors = []bus.Inhibitor{{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
-	})
-	_, err := r.run()
-	r.says(err, "Error rebooting: backup blocks it: is writing")
-	r.session.dryRun = false
-	_, err = r.run()
-	r.says(err, "Error rebooting: backup blocks it: is writing")
-	r.logind.Set(func(s *bustest.State) { s.Inhibitors = nil })
-	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: "other"}); err != nil {
-		t.Fatal(err)
-	}
-	_, err = r.run()
-	r.says(err, "Error locking: semaphore is at 0")
-	r.session.dryRun = true
-	_, err = r.run()
-	r.says(err, "Error locking: semaphore is at 0")
-	r.session.dryRun, r.session.euid = false, func() int { return 1000 }
-	_, err = r.run()
-	r.says(err, "Must be root to initiate reboot.")
-	if n := len(r.logind.State().Reboots); n != 0 {
-		t.Errorf("logind got %d requests, want none", n)
-	}
-	if h := r.holders(); len(h) != 1 || h[0].ID != "other" {
-		t.Errorf("the holders are %+v, want only the other machine", h)
-	}
-}
-
-// TestRebootOfAClone lets another machine with the same machine ID hold the slot. The reboot must be refused.
-func TestRebootOfAClone(t *testing.T) {
-	r := newRebooting(t)
-	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, Hostname: "twin", BootID: "twin's", TakenBy: slots.TakenByAgent}); err != nil {
-		t.Fatal(err)
-	}
-	lease, err := r.store.Grant(t.Context(), 60)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := r.group.Report(t.Context(), lease.ID, slots.Status{ID: r.id, Hostname: "twin", BootID: "twin's"}); err != nil {
-		t.Fatal(err)
-	}
-	_, err = r.run()
-	r.says(err, "twin has the same machine id and holds a slot")
-	if n := len(r.logind.State().Reboots); n != 0 {
-		t.Errorf("logind got %d requests, want none", n)
-	}
-}
-
-// TestRebootOfUnhealthy checks that a machine that is back but not healthy keeps its slot. The error must say how to
-// reboot it again.
-func TestRebootOfUnhealthy(t *testing.T) {
-	r := newRebooting(t)
-	slot, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, TakenBy: slots.TakenByAgent})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, phase := range []slots.Phase{slots.Back, slots.Verifying} {
-		if err := slot.SetPhase(t.Context(), phase, "boot", ""); err != nil {
-			t.Fatal(err)
-		}
-		for _, r.session.dryRun = range []bool{true, false} {
-			_, err := r.run()
-			r.says(err, "not healthy yet")
-			if f, ok := errors.AsType[*failure](err); ok && !strings.Contains(f.hint, "systemctl reboot") {
-				t.Errorf("the hint is %q, want one with \"systemctl reboot\"", f.hint)
-			}
-		}
-		if h := r.holders(); len(h) != 1 || h[0].Phase != phase {
-			t.Errorf("the holders are %+v, want this machine in the same phase", h)
-		}
-	}
-	if n := len(r.logind.State().Reboots); n != 0 {
-		t.Errorf("logind got %d requests, want none", n)
-	}
-}
-
-func TestSendNeedReboot(t *testing.T) {
-	b := bustest.Start(t)
-	conn := b.Connect()
-	if err := conn.AddMatchSignal(dbus.WithMatchInterface("com.coreos.update1.Manager"), dbus.WithMatchMember("StatusUpdate")); err != nil {
-		t.Fatal(err)
-	}
-	heard := make(chan *dbus.Signal, 1)
-	conn.Signal(heard)
-	var out, complaints bytes.Buffer
-	if code := run(t.Context(), []string{"send-need-reboot", "-dry-run"}, nil, &out, &complaints); code != 0 || len(heard) != 0 {
-		t.Errorf("the dry run sent a signal or failed: exit code %d, %s", code, &complaints)
-	}
-	out.Reset()
-	if code := run(t.Context(), []string{"send-need-reboot"}, nil, &out, &complaints); code != 0 || out.Len() != 0 {
-		t.Errorf("exit code %d, output %s%s", code, &out, &complaints)
-	}
-	select {
-	case s := <-heard:
-		if len(s.Body) != 5 || s.Body[2] != "UPDATE_STATUS_UPDATED_NEED_REBOOT" {
-			t.Errorf("the signal has the body %v", s.Body)
-		}
-	case <-t.Context().Done():
-	}
-	b.Stop()
-	if code := run(t.Context(), []string{"send-need-reboot"}, os.Environ(), &out, &complaints); code != exitError || !strings.Contains(complaints.String(), "Error sending need-reboot: ") {
-		t.Errorf("without a bus: exit code %d, %s", code, &complaints)
-	}
-}
-
-func TestRebootKeepsTheQuorum(t *testing.T) {
-	r := newRebooting(t)
-	r.session.agent.Source = control.FromAgent
-	r.session.dryRun = true
-	if _, err := r.run(); err != nil {
-		t.Errorf("on the only member, where waiting cannot help: %v", err)
-	}
-	r.session.dryRun = false
-	r.session.agent.Machine.StoreMember = "unknown"
-	_, err := r.run()
-	r.says(err, `the store has no member named "unknown"`)
-	if h, asked := r.holders(), r.logind.State().Reboots; len(h) > 0 || len(asked) > 0 {
-		t.Errorf("without an answer about the quorum: holders %v, reboots %v", h, asked)
 	}
 }

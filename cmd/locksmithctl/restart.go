@@ -4,19 +4,16 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
-	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
-	"github.com/coordd/coordd/cmd/internal/locksmith/unitname"
+	"github.com/coordd/coordd/locksmith/app"
 )
 
 func newRestartCommand(s *session) *cobra.Command {
-	var c restart.Config
+	var c app.RestartRequest
 	var check string
 	var release bool
 	cmd := &cobra.Command{
@@ -72,9 +69,8 @@ Exit codes:
 			if c.Check, err = s.parseCheck(check); err != nil && !release {
 				return fmt.Errorf("--check: %w", err)
 			}
-			c.Unit = unitname.Full(args[0])
-			c.Resolve(cmd.Context(), bus.Systemd{})
-			s.groupFlag = cmp.Or(s.groupFlag, unitname.Group(c.Unit))
+			c.Unit, c.IsPrefixGiven = args[0], cmd.Flags().Changed("prefix")
+			s.groupFlag = cmp.Or(s.groupFlag, c.Resolve(cmd.Context()))
 			return s.connected(cmd, "restarting "+c.Unit, func() error { return s.restartFailure(&c, s.restart(&c, release)) })
 		},
 	}
@@ -90,45 +86,32 @@ Exit codes:
 }
 
 // restart restarts the unit of c, or cleans up after a killed restart.
-func (s *session) restart(c *restart.Config, release bool) error {
+func (s *session) restart(c *app.RestartRequest, release bool) error {
 	c.Report = func(line string) { // for systemctl first, so that a reader of the output finds the same text there
 		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
 		fmt.Fprintln(s.cmd.ErrOrStderr(), line)
 	}
-	ctx, m := s.cmd.Context(), s.machine()
+	ctx := s.cmd.Context()
 	switch {
 	case s.dryRun:
-		slot, err := m.TryRestart(ctx, c)
-		if err != nil {
-			return err
-		}
-		return s.sayLocked(slot)
+		return s.print(s.machine.Restart(ctx, s.fleet(), c))
 	case release:
-		return m.CleanUpRestart(ctx, c)
+		return s.machine.CleanUpRestart(ctx, s.fleet(), c)
 	}
 	extendTimeout(c.Wait + c.Deadline)
-	return m.Restart(ctx, c)
+	_, err := s.machine.Restart(ctx, s.fleet(), c)
+	return err
 }
 
-func (s *session) restartFailure(c *restart.Config, err error) error {
+func (s *session) restartFailure(c *app.RestartRequest, err error) error {
 	if err == nil {
 		return nil
 	}
 	f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error(), hint: s.withheld}
-	if errors.Is(err, restart.ErrKept) {
-		f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
-		if c.Former != nil {
-			var flags []string
-			if c.FormerPrefix != "" {
-				flags = append(flags, "-prefix "+c.FormerPrefix)
-			}
-			if c.Former.Name() != c.Group.Name() {
-				flags = append(flags, "-group "+c.Former.Name())
-			}
-			f.hint += "\nThen run that again with " + strings.Join(flags, " ") + "."
-		}
+	if kept, ok := errors.AsType[*app.Error](err); ok {
+		f.hint = kept.Hint
 	}
-	if errors.Is(err, restart.ErrNoSlot) {
+	if errors.Is(err, app.ErrNoSlot) {
 		f.code = exitNotAcquired
 	}
 	return f

@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/locksmith/app"
 )
 
 // followUnitFiles sets the flags of restart that lock-restart@ would have. Otherwise a restart by hand would free the slot of a
 // unit that still fails its check.
 func (s *session) followUnitFiles(unit string) error {
-	variables, warnings, err := config.RestartVariables("/", unit)
+	variables, warnings, err := app.RestartVariables(unit)
 	for _, warning := range warnings {
 		s.warn("%s", warning)
 	}
@@ -39,10 +39,7 @@ func (s *session) followUnitFiles(unit string) error {
 
 // parseCheck reads the value of --check, which may be from a variable or a file.
 func (s *session) parseCheck(text string) ([]string, error) {
-	if environment.Origins(s.cmd.Flags(), "--check") == "" {
-		return config.ParseCommand(text)
-	}
-	argv, warning, err := config.ParseCheck(text)
+	argv, warning, err := app.ParseCheck(text, environment.Origins(s.cmd.Flags(), "--check") != "")
 	if warning != "" {
 		s.warn("%sCHECK: %s", variablePrefix, warning)
 	}

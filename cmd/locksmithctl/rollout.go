@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/control"
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
-	"github.com/coordd/coordd/cmd/internal/locksmith/report"
-	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
@@ -78,16 +74,16 @@ func (s *session) withRollouts(cmd *cobra.Command, doing string, args []string, 
 		text := "Error " + doing + ": " + line.Printable(err.Error())
 		damaged, isDamaged := errors.AsType[*slots.DamagedError](err)
 		switch {
-		case errors.Is(err, rollout.ErrInvalid):
+		case errors.Is(err, app.ErrInvalid):
 			return &failure{text: text, code: exitUsage}
-		case errors.Is(err, rollout.ErrConflict), errors.Is(err, rollout.ErrNoMachines):
+		case errors.Is(err, app.ErrConflict), errors.Is(err, app.ErrNoMachines):
 			return &failure{text: text}
-		case errors.Is(err, rollout.ErrNotFound):
+		case errors.Is(err, app.ErrNotFound):
 			return &failure{text: text, hint: "To list the rollouts, run: locksmithctl rollout list"}
 		case errors.Is(err, rpctypes.ErrPermissionDenied) && s.client.Credentials == "":
 			return &failure{text: text, hint: fmt.Sprintf("Rollouts need a user who may read, and for changes write, the keys that start with %s/ and %s.",
-				s.prefix(), rollout.Prefix(s.prefix()))}
-		case isDamaged && strings.HasPrefix(damaged.Key, rollout.Prefix(s.prefix())):
+				s.prefix(), slots.RolloutPrefix(s.prefix()))}
+		case isDamaged && strings.HasPrefix(damaged.Key, slots.RolloutPrefix(s.prefix())):
 			return &failure{text: text, hint: "Cancel the rollout, and start another."}
 		}
 		return err
@@ -110,33 +106,25 @@ func rejectEmpty(cmd *cobra.Command, args []string, flags ...string) error {
 	return nil
 }
 
-func (s *session) reports() *report.Reader {
-	reader := report.NewReader(s.store, s.prefix())
-	if s.dryRun {
-		return reader.DryRun()
-	}
-	return reader
-}
-
 // rolloutGroup returns the group in which to look for rollouts, or "" for all.
 func (s *session) rolloutGroup() string {
-	if s.groupFlag == "" && s.agent.Source == control.FromDefaults {
+	if s.groupFlag == "" && !s.machine.HasSettings {
 		return ""
 	}
 	return s.groupName()
 }
 
 // chooseRollout returns the rollout whose ID is the argument or, without one, the one that is meant.
-func (s *session) chooseRollout(ctx context.Context, args ...string) (*rollout.Rollout, error) {
+func (s *session) chooseRollout(ctx context.Context, args ...string) (*app.Rollout, error) {
 	if len(args) > 0 && args[0] != "" {
-		return s.reports().Store().Choose(ctx, s.groupFlag, args[0])
+		return s.fleet().FindRollout(ctx, s.groupFlag, args[0])
 	}
-	return s.reports().Store().Choose(ctx, s.rolloutGroup(), "")
+	return s.fleet().FindRollout(ctx, s.rolloutGroup(), "")
 }
 
 // startFlags are the flags of 'rollout start'.
 type startFlags struct {
-	rollout.Request
+	app.RolloutRequest
 	at, expires string
 	wait        bool
 	waitTimeout time.Duration
@@ -160,7 +148,7 @@ time zone, unless another follows: '02:00 Europe/Berlin'.
   locksmithctl rollout start --group web --restart nginx.service --wait
   locksmithctl rollout start --kernel 6.12 --zone rack-7 --dry-run
   locksmithctl rollout start web-3 web-7 --at 22:00 --expires 06:00`,
-		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
+		ValidArgsFunction: s.completeMachines(anyMachine),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Group, o.Names, o.By = s.groupName(), args, operator()
 			if err := o.resolve(cmd, time.Now()); err != nil {
@@ -176,8 +164,8 @@ time zone, unless another follows: '02:00 Europe/Berlin'.
 	f.StringSliceVar(&o.Zones, "zone", nil, "only machines of these `zones`, separated by commas")
 	f.StringVar(&o.Kernel, "kernel", "", "only machines that do not run this `release`, such as 6.12; they fail unless they run it afterwards")
 	f.StringVar(&o.at, "at", "", "`time` before which no machine begins (default now)")
-	f.StringVar(&o.expires, "expires", "", "`time` after which no machine goes down and drains are undone, or how long after --at, such as 4h or 14d (default "+report.Duration(rollout.DefaultLifetime)+")")
-	f.DurationVar(&o.StuckAfter, "stuck-after", rollout.DefaultStuckAfter, "a machine is stuck if it drains, is down, checks its health or is blocked for longer")
+	f.StringVar(&o.expires, "expires", "", "`time` after which no machine goes down and drains are undone, or how long after --at, such as 4h or 14d (default "+fmt.Sprint(app.DefaultLifetime.Hours())+"h)")
+	f.DurationVar(&o.StuckAfter, "stuck-after", app.DefaultStuckAfter, "a machine is stuck if it drains, is down, checks its health or is blocked for longer")
 	f.BoolVar(&o.wait, "wait", false, "wait for the outcome, as 'rollout wait' does")
 	addWaitTimeout(cmd, &o.waitTimeout)
 	return cmd
@@ -210,24 +198,19 @@ func (o *startFlags) resolve(cmd *cobra.Command, now time.Time) (err error) {
 }
 
 func (s *session) startRollout(o *startFlags) error {
-	var r *report.Report
+	var started *app.Rollout
+	var result *app.Result
 	err := s.within(func(ctx context.Context) (err error) {
-		r, err = s.reports().Start(ctx, o.Request)
+		started, result, err = s.fleet().StartRollout(ctx, o.RolloutRequest)
 		return err
 	})
-	if errors.Is(err, rollout.ErrNoMachines) {
+	if errors.Is(err, app.ErrNoMachines) {
 		s.warnIfEmpty()
 	}
-	switch {
-	case err != nil:
-		return err
-	case r.State == report.Done:
-		return s.say(r, "Nothing to do: %s.\n", line.Printable(r.Summary))
-	case s.dryRun, !o.wait:
-		return s.show(r, func(w io.Writer) { printStart(w, r, s.dryRun) })
+	if started == nil || !o.wait {
+		return s.print(result, err)
 	}
-	printBeginning(s.cmd.ErrOrStderr(), r, "Started rollout "+r.ID)
-	return s.awaitRollout(&r.Rollout, o.waitTimeout)
+	return s.awaitRollout(started, o.waitTimeout)
 }
 
 func newRolloutStatusCommand(s *session) *cobra.Command {
@@ -243,39 +226,14 @@ why, and the commands that help. At the end it shows which kernel each machine r
   locksmithctl rollout status 4f2e81a06f --all`,
 		Args: cobra.MaximumNArgs(1),
 	}, "reading the rollout", func(ctx context.Context, args []string) error {
-		chosen, err := s.chooseRollout(ctx, args...)
+		r, err := s.chooseRollout(ctx, args...)
 		if err != nil {
 			return err
 		}
-		r, err := s.reports().Read(ctx, chosen)
-		if err != nil {
-			return err
-		}
-		if !r.State.IsOver() {
-			s.warnIfFull(ctx)
-		}
-		return s.showOutcome(r, all)
+		return s.print(r.Status(ctx, all))
 	})
 	cmd.Flags().BoolVar(&all, "all", false, "list every machine and every problem")
 	return cmd
-}
-
-// showOutcome shows a report, and ends with the exit code of its state.
-func (s *session) showOutcome(r *report.Report, all bool) error {
-	if err := s.show(r, func(w io.Writer) { s.printReport(w, r, all) }); err != nil {
-		return err
-	}
-	switch r.State {
-	case report.Done:
-		return nil
-	case report.Failed:
-		return &failure{code: exitRolloutFailed}
-	case report.Stuck:
-		return &failure{code: exitRolloutStuck}
-	case report.Canceled, report.Expired:
-		return &failure{code: exitRolloutEnded}
-	}
-	return &failure{code: exitRolloutGoesOn}
 }
 
 func newRolloutListCommand(s *session) *cobra.Command {
@@ -292,11 +250,7 @@ and all that have expired while they were paused and are not canceled.`,
 		if cluster {
 			group = ""
 		}
-		all, err := s.reports().List(ctx, group)
-		if err != nil {
-			return err
-		}
-		return s.show(all, func(w io.Writer) { printRollouts(w, group, all) })
+		return s.print(s.fleet().Rollouts(ctx, group))
 	})
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "list those of all groups, whichever group this machine is in")
 	return cmd

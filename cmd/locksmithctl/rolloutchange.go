@@ -2,21 +2,9 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
-	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
-	"github.com/coordd/coordd/cmd/internal/locksmith/report"
-	"github.com/coordd/coordd/cmd/internal/locksmith/rollout"
-	"github.com/coordd/coordd/locksmith/line"
 )
-
-func decision(reason string) rollout.Decision {
-	return rollout.Decision{By: operator(), Reason: reason, At: time.Now().UTC()}
-}
 
 func newRolloutPauseCommand(s *session) *cobra.Command {
 	var reason string
@@ -29,9 +17,11 @@ lasts until 'rollout cancel'. pause names what reboots anyway. To stop all reboo
 		Example: `  locksmithctl rollout pause --reason 'the error rate is rising'`,
 		Args:    cobra.MaximumNArgs(1),
 	}, "pausing the rollout", func(ctx context.Context, args []string) error {
-		return s.stopRollout(ctx, args, "Would pause", "Paused", func(id string) (*report.Stopped, error) {
-			return s.reports().Pause(ctx, id, decision(reason))
-		})
+		r, err := s.chooseRollout(ctx, args...)
+		if err != nil {
+			return err
+		}
+		return s.print(r.Pause(ctx, reason))
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
 	return cmd
@@ -49,13 +39,7 @@ func newRolloutResumeCommand(s *session) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if r.Paused == nil {
-			return s.say(r, "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group '%[2]s'\n", r.ID, line.Printable(r.Group))
-		}
-		if r, err = s.reports().Store().Resume(ctx, r.ID, time.Now()); err != nil {
-			return err
-		}
-		return s.did(nil, r, "Would resume"+ofRollout(r), "Resumed"+ofRollout(r))
+		return s.print(r.Resume(ctx))
 	})
 }
 
@@ -70,38 +54,14 @@ goes on; cancel names those. Failed machines keep their slots. Machines with a r
 		Example: `  locksmithctl rollout cancel --reason 'the wrong kernel'`,
 		Args:    cobra.MaximumNArgs(1),
 	}, "canceling the rollout", func(ctx context.Context, args []string) error {
-		return s.stopRollout(ctx, args, "Would cancel", "Canceled", func(id string) (*report.Stopped, error) {
-			return s.reports().Cancel(ctx, id, decision(reason))
-		})
+		r, err := s.chooseRollout(ctx, args...)
+		if err != nil {
+			return err
+		}
+		return s.print(r.Cancel(ctx, reason))
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
 	return cmd
-}
-
-// stopRollout pauses or cancels a rollout, and says what that does not stop.
-func (s *session) stopRollout(ctx context.Context, args []string, would, done string, stop func(id string) (*report.Stopped, error)) error {
-	r, err := s.chooseRollout(ctx, args...)
-	if err != nil {
-		return err
-	}
-	stopped, err := stop(r.ID)
-	if err != nil {
-		return err
-	}
-	s.warnOfEach(stopped.Warnings)
-	s.warnOfSlots(stopped.Slots)
-	return s.did(nil, stopped, would+ofRollout(r), done+ofRollout(r))
-}
-
-// ofRollout returns the end of the line that tells of a change.
-func ofRollout(r *rollout.Rollout) string {
-	return line.Printable(fmt.Sprintf(" rollout %s of group %s.", r.ID, r.Group)) + "\n"
-}
-
-func (s *session) warnOfEach(warnings []string) {
-	for _, warning := range warnings {
-		s.warn("%s", line.Printable(warning))
-	}
 }
 
 func newRolloutRetryCommand(s *session) *cobra.Command {
@@ -113,11 +73,13 @@ func newRolloutRetryCommand(s *session) *cobra.Command {
 machine that was skipped. A failed drain or restart is repeated only after retry. A machine that is not healthy
 after its reboot is done as soon as it recovers; to reboot it again, 'unlock' it first.`,
 		Example:           `  locksmithctl rollout retry web-3`,
-		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
+		ValidArgsFunction: s.completeMachines(anyMachine),
 	}, "retrying", func(ctx context.Context, args []string) error {
-		return s.changeMachines(ctx, id, "Would retry", "Retrying", func(r *rollout.Rollout) (*report.Change, error) {
-			return s.reports().Retry(ctx, r, args)
-		})
+		r, err := s.chooseRollout(ctx, id)
+		if err != nil {
+			return err
+		}
+		return s.print(r.Retry(ctx, args))
 	})
 	cmd.Flags().StringVar(&id, "id", "", "the rollout (default the one that is not over)")
 	return cmd
@@ -133,41 +95,15 @@ A machine keeps its slot: 'unlock' frees that, and lets one more machine go down
 canary that is unhealthy after its reboot, and for one that has not come back until you 'forget' it.`,
 		Example:           `  locksmithctl rollout skip web-3 --reason 'its disk is broken'`,
 		Args:              cobra.MinimumNArgs(1),
-		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
+		ValidArgsFunction: s.completeMachines(anyMachine),
 	}, "skipping", func(ctx context.Context, args []string) error {
-		return s.changeMachines(ctx, id, "Would skip", "Skipped", func(r *rollout.Rollout) (*report.Change, error) {
-			return s.reports().Skip(ctx, r, args, decision(reason))
-		})
+		r, err := s.chooseRollout(ctx, id)
+		if err != nil {
+			return err
+		}
+		return s.print(r.Skip(ctx, args, reason))
 	})
 	cmd.Flags().StringVar(&id, "id", "", "the rollout (default the one that is not over)")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the status")
 	return cmd
-}
-
-// changeMachines changes some machines of a rollout, and says so.
-func (s *session) changeMachines(ctx context.Context, id, would, done string, change func(*rollout.Rollout) (*report.Change, error)) error {
-	r, err := s.chooseRollout(ctx, id)
-	if err != nil {
-		return err
-	}
-	changed, err := change(r)
-	if err != nil {
-		return err
-	}
-	s.warnOfSlots(changed.Slots)
-	s.warnOfEach(changed.Warnings)
-	if s.dryRun {
-		done = would
-	}
-	return s.show(changed, func(w io.Writer) { printChange(w, done, changed) })
-}
-
-func (s *session) warnOfSlots(all []report.KeptSlot) {
-	for _, kept := range all {
-		s.warn("%s", line.Printable(kept.Machine+" keeps its slot. To free it, run: "+kept.Command))
-	}
-}
-
-func printChange(w io.Writer, done string, c *report.Change) {
-	fmt.Fprintf(w, "%s %s in rollout %s of group %s.\n", done, few(c.Machines), c.ID, line.Printable(c.Group))
 }

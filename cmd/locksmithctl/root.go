@@ -14,8 +14,8 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/build"
 	"github.com/coordd/coordd/cmd/internal/environment"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/manpages"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -24,7 +24,7 @@ import (
 const variablePrefix = "LOCKSMITHCTL_"
 
 func newRootCommand(environ []string) *cobra.Command {
-	s := &session{euid: os.Geteuid, stateDir: host.DefaultStateDir}
+	s := &session{euid: os.Geteuid, machine: &app.Machine{}}
 	root := &cobra.Command{
 		Use:   "locksmithctl",
 		Short: "Show and change the reboot slots of a group of machines",

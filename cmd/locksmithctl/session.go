@@ -20,14 +20,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/cmd/internal/locksmith/action"
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
-	"github.com/coordd/coordd/cmd/internal/locksmith/control"
-	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/locksmith/pipeline"
-	"github.com/coordd/coordd/locksmith/reason"
-	"github.com/coordd/coordd/locksmith/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -39,14 +34,12 @@ type session struct {
 	output     string // text or json
 	dryRun     bool
 	debug      bool
-	euid       func() int    // effective user id of this process
-	stateDir   host.StateDir // of the agent on this machine
+	euid       func() int // effective user id of this process
 
-	agent      control.Settings // of the agent on this machine, or the defaults
-	agentInput config.Input     // where they come from
-	agentErr   error            // why those are incomplete
-	usualGroup string           // of the command, without --group; "": the default one
-	withheld   string           // why the agent's credentials are not used; "": they are, or it has none
+	machine    *app.Machine // this one, with the settings of its agent
+	agentErr   error        // why those are incomplete
+	usualGroup string       // of the command, without --group; "": the default one
+	withheld   string       // why the agent's credentials are not used; "": they are, or it has none
 
 	cmd   *cobra.Command   // that runs
 	store *clientv3.Client // in connected
@@ -72,7 +65,8 @@ func (s *session) ask(cmd *cobra.Command, doing string, f func(context.Context) 
 		err := s.within(f)
 		_, isDown := errors.AsType[*diagnose.RefusedError](err)
 		_, isExplained := errors.AsType[*failure](err)
-		if !isDown && !isExplained && !errors.Is(err, context.DeadlineExceeded) {
+		_, isAdvised := errors.AsType[*app.Error](err)
+		if !isDown && !isExplained && !isAdvised && !errors.Is(err, context.DeadlineExceeded) {
 			s.warnIfEmpty()
 		}
 		return err
@@ -148,15 +142,15 @@ func (s *session) say(value any, format string, args ...any) error {
 	return s.show(value, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
 }
 
-// did says what a change did or, in a dry run, would do. It returns the error of a change that failed.
-func (s *session) did(err error, value any, would, done string) error {
+// print shows a result, unless there is an error, and ends with the exit code of its outcome.
+func (s *session) print(r *app.Result, err error) error {
 	if err != nil {
 		return err
 	}
-	if s.dryRun {
-		done = would
+	if err := s.show(r, r.WriteText); err != nil || r.Outcome == app.Done {
+		return err
 	}
-	return s.say(value, "%s", done)
+	return &failure{code: outcomeCodes[r.Outcome]}
 }
 
 // failure is the error of a valid command that did not succeed.
@@ -177,10 +171,12 @@ func (s *session) explain(doing string, err error) error {
 	refused, isRefused := errors.AsType[*slots.RefusedError](err)
 	damaged, isDamaged := errors.AsType[*slots.DamagedError](err)
 	_, isDown := errors.AsType[*diagnose.RefusedError](err)
-	notAdmitted, isNotAdmitted := errors.AsType[*pipeline.RefusedError](err)
+	advised, isAdvised := errors.AsType[*app.Error](err)
 	switch {
-	case isNotAdmitted:
-		text, hint = line.Printable(text), refusalHint(notAdmitted.Why)
+	case isAdvised && len(advised.Reasons) == 0:
+		return &failure{text: "Error " + doing + ": " + text, hint: advised.Hint}
+	case isAdvised: // a rule may have failed for lack of credentials
+		hint = advised.Hint
 	case errors.Is(err, slots.ErrFull):
 		text = "semaphore is at 0"
 		if len(refused.Holders) > refused.Max {
@@ -242,14 +238,6 @@ func isLoginProblem(err error) bool {
 		errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "certificate")
 }
 
-// scope returns the group or, with --cluster, all groups. name is its name for operators.
-func (s *session) scope(cluster bool) (what *slots.Scope, name string) {
-	if cluster {
-		return s.group.Fleet, "the cluster"
-	}
-	return &s.group.Scope, "group " + s.group.Name()
-}
-
 // machineID returns the first argument or, without one, the id of this machine, as its agent has it.
 func (s *session) machineID(args []string) (string, error) {
 	if len(args) > 0 {
@@ -258,29 +246,13 @@ func (s *session) machineID(args []string) (string, error) {
 	if runtime.GOOS != "linux" {
 		return "", errors.New("only Linux machines have an id: name the machine")
 	}
-	return s.agent.Machine.ReadID()
+	return s.machine.ID()
 }
 
-// machine returns this machine, for the commands that take it down.
-func (s *session) machine() *action.Machine {
-	return &action.Machine{
-		Store: s.store, Prefix: s.prefix(), IsPrefixGiven: s.cmd.Flags().Changed("prefix"), Group: s.group,
-		Timeout: s.client.Timeout, DryRun: s.dryRun, Agent: s.agent, Input: s.agentInput, StateDir: s.stateDir,
-		Warn: func(text string) { s.warn("%s", text) },
+// fleet returns the client for the commands. It is valid in connected.
+func (s *session) fleet() *app.Client {
+	return &app.Client{
+		Store: s.store, Prefix: s.prefix(), Group: s.group, Timeout: s.client.Timeout, DryRun: s.dryRun, By: operator(),
+		Notes: s.cmd.ErrOrStderr(), IsTerminal: logging.IsTerminal(s.cmd.OutOrStdout()),
 	}
-}
-
-// refusalHint says what to do about a request that was not admitted.
-func refusalHint(why reason.List) string {
-	switch {
-	case why.Has(reason.Quorum):
-		return "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"
-	case why.Has(reason.NotDrained):
-		return "Ask locksmithd for the reboot: create its sentinel file, or start a rollout."
-	case why.Has(reason.Inhibitor):
-		return "Wait for that program. 'systemd-inhibit --list' shows its lock."
-	case slices.Contains(rules.Waived(), rules.Of(why[0].Code)):
-		return "The setting commands.obey of locksmithd makes this command obey the rule " + string(rules.Of(why[0].Code)) + "."
-	}
-	return ""
 }

@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -53,8 +51,7 @@ With --count-missing, or such a policy, the machines that do not respond stay do
 				s.warn("this leaves out the machines that do not respond: %s", namesOf(absent))
 				absent = nil
 			}
-			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC().Truncate(time.Second), absent...)
-			return s.show(rollout, func(w io.Writer) { printRollout(w, rollout, len(machines)) })
+			return s.print(app.Simulate(rules, machines, absent, each), nil)
 		},
 	}
 	apply, applySchedule = policyFlags(cmd.Flags()), scheduleFlags(cmd.Flags())
@@ -95,25 +92,10 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 }
 
 func namesOf(machines []slots.Record) string {
+	const maxNames = 20
 	var names []string
 	for _, m := range machines {
 		names = append(names, m.Name())
 	}
-	return line.Printable(line.Few(names, ", ", maxNamesInCell))
+	return line.Printable(line.Few(names, ", ", maxNames))
 }
-
-func printRollout(w io.Writer, r *plan.Rollout, machines int) {
-	peak := 0
-	fmt.Fprintln(w, "AFTER\tDOWN\tGO\tBACK")
-	for _, s := range r.Steps {
-		peak = max(peak, s.Down)
-		goes, back := line.Few(s.Goes, " ", maxNamesInCell), line.Few(s.Back, " ", maxNamesInCell)
-		fmt.Fprintf(w, "%v\t%d\t%s\t%s\n", s.After.Round(time.Second), s.Down, dash(goes), dash(back))
-	}
-	fmt.Fprintf(w, "\n%d of %d machines reboot in %v, at most %d down at once.\n", machines-len(r.Never), machines, r.Took.Round(time.Second), peak)
-	for _, m := range r.Never {
-		fmt.Fprintf(w, "%s never reboots: %s\n", m.Name(), strings.Join(m.Why, "; "))
-	}
-}
-
-const maxNamesInCell = 20 // names: the widest cell sets the width of its column

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/locksmith/app"
 )
 
 func newWatchCommand(s *session) *cobra.Command {
@@ -34,46 +34,20 @@ change. If the store stops answering, it warns and goes on.`,
 }
 
 func (s *session) watch(ctx context.Context, interval time.Duration) error {
-	inPlace := logging.IsTerminal(s.cmd.OutOrStdout()) && !s.json()
-	tick := time.Tick(interval)
-	for shown, isSilent := "", false; ; {
-		readCtx, cancel := context.WithTimeout(ctx, s.client.Timeout)
-		p, err := s.reports().Plan(readCtx, s.group)
-		timedOut := readCtx.Err() != nil
-		cancel()
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil && (shown == "" || !timedOut):
-			return err
-		case err != nil && !isSilent:
-			s.warn("the store does not answer, so the plan may be out of date; still trying")
-		case err == nil && (inPlace || isSilent || p.Digest() != shown):
-			if err := s.showUpdate(p, inPlace, shown == ""); err != nil {
-				return err
+	inPlace, isFirst := logging.IsTerminal(s.cmd.OutOrStdout()) && !s.json(), true
+	return s.fleet().Watch(ctx, interval, inPlace, func(plan *app.Result, machines int) error {
+		err := s.show(plan, func(w io.Writer) {
+			if inPlace {
+				fmt.Fprint(w, "\x1b[H\x1b[2J") // clears the screen
+			} else if !isFirst {
+				fmt.Fprintln(w)
 			}
-			shown = p.Digest()
+			plan.WriteText(w)
+		})
+		if isFirst || inPlace && machines == 0 {
+			s.warnIfEmpty()
 		}
-		isSilent = err != nil
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick:
-		}
-	}
-}
-
-func (s *session) showUpdate(p *plan.Plan, inPlace, isFirst bool) error {
-	err := s.show(p, func(w io.Writer) {
-		if inPlace {
-			fmt.Fprint(w, "\x1b[H\x1b[2J") // clears the screen
-		} else if !isFirst {
-			fmt.Fprintln(w)
-		}
-		printPlan(w, p, false)
+		isFirst = false
+		return err
 	})
-	if isFirst || inPlace && len(p.Machines) == 0 {
-		s.warnIfEmpty()
-	}
-	return err
 }

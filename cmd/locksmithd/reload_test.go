@@ -12,13 +12,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
-	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -268,15 +266,18 @@ func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
 	f := follow(t, "", func(f *following) {
 		f.store = "store: {endpoints: ['" + f.endpoint + "'], username: machines, password: sesame}\n"
 	})
-	s, err := control.Find(t.Context(), config.Input{Environ: f.environ(), Root: t.TempDir()})
-	if err != nil || s.Password != "sesame" || s.Machine.ID != "m1" {
-		t.Errorf("Find returned %+v, %v; want the password and the id from the agent's flags", s, err)
+	m, err := app.FindMachine(t.Context(), f.environ())
+	login := slots.ClientConfig{Endpoints: m.Endpoints}
+	_, loginErr := m.CompleteLogin(&login, false)
+	id, idErr := m.ID()
+	if err := errors.Join(err, loginErr, idErr); err != nil || login.Password != "sesame" || id != "m1" {
+		t.Errorf("machine %q has the login %+v, %v; want the password and the id from the agent's flags", id, login, err)
 	}
-	if info, err := os.Stat(filepath.Join(f.dir, control.PrivateSocket)); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(filepath.Join(f.dir, "agent.sock")); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the private socket is %v, %v; want mode 0600", info, err)
 	}
 	public := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(f.dir, control.PublicSocket))
+		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(f.dir, "settings.sock"))
 	}}}
 	defer public.CloseIdleConnections()
 	for route, want := range map[string]string{"GET /settings": "machines", "POST /check": "not found", "POST /reload": "not found"} {
@@ -295,32 +296,4 @@ func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %q and no password", route, body, err, want)
 		}
 	}
-}
-
-// TestFileThatIsBeingWritten has the agent read its file at the moment when an editor has emptied it. Then
-// the machine is renamed.
-func TestFileThatIsBeingWritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := &following{process: &process{T: t}, dir: t.TempDir(), store: "strategy: reboot\nmachine: {id: m1}\n"}
-		f.set(freeze)
-		r := &reloader{input: config.Input{Root: f.dir, File: f.dir + "/own.yaml"}, log: discardLog(), serve: func(*agentSetup) error { return nil }}
-		r.seen = read(r.input)
-		first, err := newAgentSetup(new(r.seen.config), r.log, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.current.Store(first)
-		f.set("")
-		time.AfterFunc(settleTime/2, func() { f.set(freeze) })
-		if p, _ := r.refresh(); len(p.Settings.Blackouts) == 0 {
-			t.Error("the agent has lost its blackout")
-		}
-		if p, invalid := r.refresh(); p != first || invalid != nil {
-			t.Errorf("the file is as before, but the settings are others, or invalid: %v", invalid)
-		}
-		r.seen.hostname = "an earlier name"
-		if p, invalid := r.refresh(); p == first || invalid != nil {
-			t.Errorf("the agent keeps its setup after a change of the host name: %v", invalid)
-		}
-	})
 }

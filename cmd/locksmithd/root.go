@@ -2,13 +2,14 @@ package main
 
 import (
 	"fmt"
+	"log/slog"
 
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/build"
 	"github.com/coordd/coordd/cmd/internal/environment"
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/manpages"
+	"github.com/coordd/coordd/locksmith/app"
 )
 
 func newCommand(environ []string) *cobra.Command {
@@ -46,19 +47,8 @@ Exit codes:
 		Version:       build.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
-	}, environ, func(cmd *cobra.Command, in config.Input) error {
-		loaded, err := config.Load(in)
-		if err != nil {
-			return err
-		}
-		log, err := newLog(cmd.ErrOrStderr(), logFormat)
-		if err != nil {
-			return err
-		}
-		for _, warning := range loaded.Warnings {
-			log.Warn(warning)
-		}
-		return run(cmd.Context(), in, &loaded.Config, log)
+	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
+		return agent.Run(cmd.Context(), build.Version(), func() (*slog.Logger, error) { return newLog(cmd.ErrOrStderr(), logFormat) })
 	})
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("locksmithd: %w; see %s --help", err, cmd.CommandPath())

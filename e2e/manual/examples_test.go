@@ -42,7 +42,7 @@ var elsewhere = map[string]string{
 	"LOCKSMITH yaml":                "e2e/machines TestExamplesInTheSandbox",
 	"MIGRATION yaml":                "e2e/migration TestKured",
 	"REBOOTS Set up three machines": "e2e/machines TestGuide",
-	"REBOOTS yaml":                  "cmd/internal/locksmith/config TestDocsExamples",
+	"REBOOTS yaml":                  "locksmith/internal/config TestDocsExamples",
 
 	"LOCKSMITH Restart a service on one machine after another": "e2e/machines TestRestartLocks",
 }

@@ -1,6 +1,6 @@
 package main
 
-var agentModel = test{unitTest, "./cmd/internal/locksmith/agent", "TestExplore"}
+var agentModel = test{unitTest, "./locksmith/internal/agent", "TestExplore"}
 
 // reboots are defects of the reboot agent and its slots.
 var reboots = []mutant{
@@ -12,7 +12,7 @@ var reboots = []mutant{
 		test{unitTest, "./locksmith/slots", "TestSlots"},
 		edit{"locksmith/slots/slot.go", `err == nil && r.Fence != s.Fence()`, `false`}),
 	mutate("slots/release-needs-space", "a slot cannot be released in a full store without a reserve",
-		test{unitTest, "./cmd/internal/locksmith/agent", "TestFullStoreAfterTheReboot"},
+		test{unitTest, "./locksmith/internal/agent", "TestFullStoreAfterTheReboot"},
 		edit{"locksmith/slots/store.go", `t.class == releaseWrite &&`, `false &&`}),
 	mutate("slots/two-members", "two members of the store may reboot at the same time",
 		test{unitTest, "./locksmith/slots", "TestTurn"},
@@ -24,24 +24,24 @@ var reboots = []mutant{
 		test{unitTest, "./locksmith/slots", "TestList"},
 		edit{"locksmith/slots/monitor.go", `now.Sub(m.answered) > maxSilence`, `false`}),
 	mutate("slots/hold-only-before-grant", "a machine that has its slot reboots although it has just been put on hold",
-		test{unitTest, "./cmd/internal/locksmith/agent", "TestBrakes"},
+		test{unitTest, "./locksmith/internal/agent", "TestBrakes"},
 		edit{"locksmith/slots/slot.go", `return rules.at(time.Now()).forbids(&s.Record)`, `return nil`}),
 	mutate("agent/slot-not-looked-at", "the machine reboots although an operator has just released its slot", agentModel,
-		edit{"locksmith/admission/admission.go", `err := slot.Paused(ctx)`, `err := slots.UnlessEnded(slot.Paused(ctx))`}),
+		edit{"locksmith/internal/admission/admission.go", `err := slot.Paused(ctx)`, `err := slots.UnlessEnded(slot.Paused(ctx))`}),
 	mutate("agent/pause-not-looked-at", "a machine that has its slot reboots during a pause", agentModel,
-		edit{"locksmith/admission/admission.go", `err := slot.Paused(ctx)`, `_, err := slot.Verify(ctx)`}),
+		edit{"locksmith/internal/admission/admission.go", `err := slot.Paused(ctx)`, `_, err := slot.Verify(ctx)`}),
 	mutate("agent/restart-is-return", "a restart of the agent counts as a reboot of the machine",
-		test{unitTest, "./cmd/internal/locksmith/agent", "TestCompare"},
-		edit{"cmd/internal/locksmith/agent/compare.go", `	case isBack, !sameBoot:`, `	case isBack, !sameBoot, r.Phase == slots.Rebooting:`}),
+		test{unitTest, "./locksmith/internal/agent", "TestCompare"},
+		edit{"locksmith/internal/agent/compare.go", `	case isBack, !sameBoot:`, `	case isBack, !sameBoot, r.Phase == slots.Rebooting:`}),
 	mutate("agent/uncertain-is-no", "the agent releases the slot although the machine may be shutting down",
-		test{unitTest, "./cmd/internal/locksmith/agent", "TestRules"},
-		edit{"cmd/internal/locksmith/agent/reboot.go", `	case errors.Is(err, bus.ErrUncertain):`, `	case false && errors.Is(err, bus.ErrUncertain):`}),
+		test{unitTest, "./locksmith/internal/agent", "TestRules"},
+		edit{"locksmith/internal/agent/reboot.go", `	case errors.Is(err, bus.ErrUncertain):`, `	case false && errors.Is(err, bus.ErrUncertain):`}),
 	mutate("agent/sick-is-well", "the agent releases the slot before the health checks pass", agentModel,
-		edit{"locksmith/pipeline/verify.go", `instances, failed = c.Machine(ctx)`, `instances, _ = c.Machine(ctx)`}),
+		edit{"locksmith/internal/pipeline/verify.go", `instances, failed = c.Machine(ctx)`, `instances, _ = c.Machine(ctx)`}),
 	mutate("agent/undone-is-well", "a machine whose drain has failed halfway releases its slot without a check",
-		test{unitTest, "./cmd/internal/locksmith/agent", "TestFailedDrain"},
-		edit{"cmd/internal/locksmith/agent/reboot.go", `	a.pipeline.Touch()`, ``}),
+		test{unitTest, "./locksmith/internal/agent", "TestFailedDrain"},
+		edit{"locksmith/internal/agent/reboot.go", `	a.pipeline.Touch()`, ``}),
 	mutate("agent-rules/foreign-slot-released", "the agent releases a slot that an operator holds",
-		test{unitTest, "./cmd/internal/locksmith/agent", "TestRules"},
-		edit{"cmd/internal/locksmith/agent/compare.go", `	byAgent := r.TakenBy == slots.TakenByAgent`, `	byAgent := true`}),
+		test{unitTest, "./locksmith/internal/agent", "TestRules"},
+		edit{"locksmith/internal/agent/compare.go", `	byAgent := r.TakenBy == slots.TakenByAgent`, `	byAgent := true`}),
 }

@@ -20,7 +20,7 @@ import (
 // TestRulesAndDashboard checks that the sample rules and dashboard in docs are valid and use existing metrics.
 func TestRulesAndDashboard(t *testing.T) {
 	t.Parallel()
-	known := append(metricsOf(t, "../../locksmith"), metricsOf(t, "../../cmd/internal/locksmith")...)
+	known := metricsOf(t, "../../locksmith")
 	for _, r := range rulesOf(t, "../../docs/prometheus-rules.yaml") {
 		usesMetrics(t, known, r.Alert, r.Expr)
 	}

@@ -30,9 +30,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/admission"
-	"github.com/coordd/coordd/locksmith/pipeline"
-	"github.com/coordd/coordd/locksmith/rules"
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

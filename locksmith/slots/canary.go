@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
 // canary is a machine of a group, as proof that its kernel works.

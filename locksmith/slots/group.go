@@ -286,3 +286,6 @@ func (g *Group) SetMax(ctx context.Context, n int) (old int, err error) {
 	}
 	return was.MaxOr(DefaultMax), nil
 }
+
+// RolloutPrefix returns the start of the keys of rollouts, for the prefix of the slots. Users need a permission for each.
+func RolloutPrefix(prefix string) string { return prefix + "-rollouts/" }

@@ -3,7 +3,7 @@ package slots
 import (
 	"cmp"
 
-	"github.com/coordd/coordd/locksmith/machine"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
 // Identity returns the machine of the record. The group of a restart's machine is its Home.

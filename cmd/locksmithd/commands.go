@@ -1,0 +1,55 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/locksmith/app"
+)
+
+// newCheckCommand runs the checks of the agent once, and changes nothing.
+func newCheckCommand(environ []string) *cobra.Command {
+	return withSettings(&cobra.Command{
+		Use:   "check",
+		Short: "Show what the agent would do now, and change nothing",
+		Long: `check runs the triggers, windows, blockers and health checks once, asks the store for slots, and
+prints each result. The exit code is 0 whatever the results are, and 1 if a setting is invalid.
+
+The running agent does this, with its settings and in its sandbox. If there is none, if this user may not
+ask it, or if a flag or a variable gives a setting, check does it itself. The line "agent" says which.`,
+	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
+		return agent.Check(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+	})
+}
+
+func newReloadCommand(environ []string) *cobra.Command {
+	return &cobra.Command{
+		Use:   "reload",
+		Short: "Make the running agent read its settings now",
+		Long: `reload makes the running agent read its settings now; 'systemctl reload locksmithd' runs it. If they are
+invalid it says why and exits with 1. The agent then keeps its last valid settings, and begins no
+reboot: it could not start after it.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			agent := app.Agent{Environ: environ}
+			return agent.Reload(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
+}
+
+func newNotifyCommand(environ []string) *cobra.Command {
+	return withSettings(&cobra.Command{
+		Use:   "test-notification",
+		Short: "Send a test message to the webhook",
+		Long: `test-notification sends one message to the webhook. The exit code is 1 unless the webhook accepts it.
+As with check, the running agent does this, unless there is none or a flag or a variable gives a setting.
+
+  notify.format       slack, mattermost, teams, ntfy or json
+  notify.url_file     a file with the URL of the webhook; or notify.url, the URL itself
+  notify.token_file   a file with a bearer token
+  notify.ca_file      PEM file of the CAs; default: the system's
+  notify.proxy        URL of an HTTP proxy
+  notify.stuck_after  when a machine outside of rollouts counts as stuck; default 15m`,
+	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
+		return agent.TestNotification(cmd.Context(), cmd.OutOrStdout())
+	})
+}

@@ -1,0 +1,114 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/internal/action"
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// ErrNotRebooted marks those errors of [Machine.Reboot] that are about the reboot, and not about getting a slot.
+var ErrNotRebooted = errors.New("not rebooted")
+
+// notRebootedError adds that mark, and keeps the text.
+type notRebootedError struct{ error }
+
+func (e notRebootedError) Unwrap() []error { return []error{e.error, ErrNotRebooted} }
+
+// Lock takes a slot for the machine with this id, which may be another one. advice has lines for an operator who may
+// expect this machine's agent to release the slot, or is empty.
+func (m *Machine) Lock(ctx context.Context, c *Client, id string) (result *Result, advice string, err error) {
+	slot, err := m.through(c).Lock(ctx, id, c.By)
+	if err != nil {
+		return nil, "", explainRefusal(err)
+	}
+	if m.agent.Source == control.FromAgent && slot.Record.TakenBy == slots.TakenByOperator {
+		advice = fmt.Sprintf("This slot stays taken after a reboot, until you run: %s\n"+
+			"To reboot with a slot that locksmithd releases, use 'locksmithctl reboot' instead of lock.\n", c.unlockCommand())
+	}
+	return c.sayLocked(slot), advice, nil
+}
+
+func (c *Client) sayLocked(slot *slots.Slot) *Result {
+	switch id := slot.Record.ID; {
+	case !c.DryRun:
+		return say(map[string]any{"id": id, "fence": slot.Fence()}, "")
+	case slot.Fence() != 0: // a slot that a dry run grants has no fence
+		return say(slot.Record, "%s already holds a slot.\n", id)
+	default:
+		return say(slot.Record, "%s would get a slot.\n", id)
+	}
+}
+
+// Reboot takes a slot and asks logind to reboot. The note is for the history.
+func (m *Machine) Reboot(ctx context.Context, c *Client, note string) (*Result, error) {
+	why := "locksmithctl reboot by " + c.By
+	if note != "" {
+		why += ": " + note
+	}
+	slot, err := m.through(c).Reboot(ctx, why)
+	switch {
+	case err != nil:
+		return nil, c.rebootFailure(err)
+	case c.DryRun:
+		return say(slot.Record, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", slot.Record.ID), nil
+	}
+	return c.sayLocked(slot), nil
+}
+
+func (c *Client) rebootFailure(err error) error {
+	stayedUp, hadSlot := errors.AsType[*action.RebootError](err)
+	_, isRefused := errors.AsType[*pipeline.RefusedError](err)
+	switch {
+	case errors.Is(err, action.ErrClone):
+		return &Error{Text: err.Error() + ".",
+			Hint: "Each machine needs its own id: see machine-id(5). If it is this machine, run: " + c.unlockCommand()}
+	case errors.Is(err, action.ErrNotVerified):
+		return notRebootedError{&Error{Text: err.Error() + ".",
+			Hint: "It still has its slot. To reboot it again, run 'systemctl reboot'; locksmithd releases the slot when the machine is healthy."}}
+	case errors.Is(err, bus.ErrUncertain):
+		return notRebootedError{&Error{Text: err.Error(),
+			Hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: " + c.unlockCommand()}}
+	case hadSlot && stayedUp.Kept != nil:
+		return notRebootedError{&Error{Text: err.Error(), Hint: "The slot was not released: " + stayedUp.Kept.Error() + "\nRun: " + c.unlockCommand()}}
+	case hadSlot, isRefused:
+		return notRebootedError{explainRefusal(err)}
+	}
+	return err
+}
+
+// explainRefusal adds advice to the error of a request that was not admitted. It leaves other errors as they are.
+func explainRefusal(err error) error {
+	if refused, ok := errors.AsType[*pipeline.RefusedError](err); ok {
+		return &Error{Text: line.Printable(err.Error()), Hint: refusalHint(refused.Why), Reasons: refused.Why, cause: err}
+	}
+	return err
+}
+
+// refusalHint says what to do about a request that was not admitted.
+func refusalHint(why reason.List) string {
+	switch {
+	case why.Has(reason.Quorum):
+		return "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"
+	case why.Has(reason.NotDrained):
+		return "Ask locksmithd for the reboot: create its sentinel file, or start a rollout."
+	case why.Has(reason.Inhibitor):
+		return "Wait for that program. 'systemd-inhibit --list' shows its lock."
+	case slices.Contains(rules.Waived(), rules.Of(why[0].Code)):
+		return "The setting commands.obey of locksmithd makes this command obey the rule " + string(rules.Of(why[0].Code)) + "."
+	}
+	return ""
+}
+
+// SendNeedReboot sends update_engine's signal that an update needs a reboot.
+func SendNeedReboot(ctx context.Context) error { return host.SendNeedReboot(ctx) }

@@ -1,0 +1,39 @@
+package action
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Lock takes a slot for a caller who drains, acts and verifies. id may be that of another machine, whose own rules are unknown here.
+// A slot that a dry run grants has no fence.
+func (m *Machine) Lock(ctx context.Context, id, by string) (*slots.Slot, error) {
+	want := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + by, Since: time.Now().UTC()}
+	own, _ := m.Agent.Machine.ReadID() // an operator's laptop may have none
+	if id == own {
+		want.Hostname = m.hostname()
+	}
+	short, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	if err := copyAgentStatus(short, m.Group, &want); err != nil {
+		return nil, err
+	}
+	if slot, err := m.Group.Find(short, id); !errors.Is(err, slots.ErrNotHeld) {
+		return slot, err
+	}
+	p := m.newPipeline(rules.Lock, want)
+	if id == own {
+		if err := m.addOwnRules(p); err != nil {
+			return nil, err
+		}
+	}
+	if err := p.Enter(ctx, m.Timeout); err != nil {
+		return nil, err
+	}
+	m.warnOf(p.Warnings(ctx))
+	return p.Slot(), nil
+}

@@ -1,0 +1,143 @@
+package action
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// ErrNotVerified says that the machine has a slot which its agent may release at any moment.
+var ErrNotVerified = errors.New("is not healthy yet")
+
+// ErrClone says that another machine holds a slot under this machine's id.
+var ErrClone = errors.New("has the same machine id and holds a slot")
+
+// RebootError says why a machine with a slot has not gone down.
+type RebootError struct {
+	Err  error
+	Kept error // why its slot was not released; nil: it was, or the machine had it before
+}
+
+func (e *RebootError) Error() string { return e.Err.Error() }
+func (e *RebootError) Unwrap() error { return e.Err }
+
+// Reboot takes a slot and asks logind to reboot. The agent of the next boot verifies the machine and releases the slot.
+// After [bus.ErrUncertain], the machine keeps the slot.
+func (m *Machine) Reboot(ctx context.Context, why string) (*slots.Slot, error) {
+	want := slots.Record{TakenBy: slots.TakenByAgent, Since: time.Now().UTC(), Reason: why}
+	hadSlot, err := m.prepareReboot(ctx, &want)
+	if err != nil {
+		return nil, err
+	}
+	p := m.newPipeline(rules.Reboot, want)
+	if err := m.addOwnRules(p); err != nil {
+		return nil, err
+	}
+	m.addInhibitors(&p.Admission)
+	if err := p.Enter(ctx, m.Timeout); err != nil {
+		return nil, err
+	}
+	m.warnOf(p.Warnings(ctx))
+	if m.DryRun {
+		return p.Slot(), nil
+	}
+	switch err := m.askLogind(ctx, p, hadSlot); {
+	case err == nil:
+		return p.Slot(), nil
+	case errors.Is(err, bus.ErrUncertain):
+		return nil, err
+	default:
+		return nil, &RebootError{Err: err, Kept: m.stayUp(ctx, p, hadSlot, err)}
+	}
+}
+
+// prepareReboot completes the record, and checks a slot that the machine has already.
+func (m *Machine) prepareReboot(ctx context.Context, want *slots.Record) (hadSlot bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	if err := m.identify(want); err != nil {
+		return false, err
+	}
+	if err := copyAgentStatus(ctx, m.Group, want); err != nil {
+		return false, err
+	}
+	slot, err := m.Group.Find(ctx, want.ID)
+	if err != nil {
+		return false, slots.UnlessEnded(err)
+	}
+	self := machine.Identity{ID: want.ID, Hostname: want.Hostname, BootID: want.BootID, Boots: journal.Boots(m.StateDir)}
+	switch has := &slot.Record; {
+	case !self.Is(has.Identity()):
+		return true, fmt.Errorf("%s %w", line.Printable(has.Hostname), ErrClone)
+	case has.StayedUp:
+		return true, fmt.Errorf("this machine has undone its drain and %w", ErrNotVerified)
+	case has.Phase == slots.Back, has.Phase == slots.Verifying:
+		return true, fmt.Errorf("this machine has rebooted and %w", ErrNotVerified)
+	}
+	return true, nil
+}
+
+// addInhibitors asks logind whatever the settings say, as systemctl reboot does, and without the help of an agent.
+func (m *Machine) addInhibitors(c *admission.Controller) {
+	others := c.Blocks
+	c.Blocks = func(ctx context.Context, asked []rules.Rule) (why reason.List) {
+		if i := slices.Index(asked, rules.Inhibitors); i >= 0 {
+			why, asked = host.Inhibitors(ctx, bus.RebootTimeout), slices.Concat(asked[:i], asked[i+1:])
+		}
+		if others != nil && (slices.Contains(asked, rules.Blockers) || slices.Contains(asked, rules.Uptime)) {
+			why = append(why, others(ctx, asked)...)
+		}
+		return why
+	}
+}
+
+func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline, hadSlot bool) error {
+	var why reason.List
+	if hadSlot { // it counts as down already, so a pause does not stop it
+		why = p.Admit(ctx, time.Now())
+	} else {
+		why = p.Confirm(ctx)
+	}
+	if len(why) > 0 {
+		return &pipeline.RefusedError{Why: why}
+	}
+	short, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	if err := p.Record(short, slots.Rebooting, p.Request.Reason); err != nil {
+		return err
+	}
+	if err := journal.RememberBoot(m.StateDir, p.Request.BootID); err != nil && !errors.Is(err, fs.ErrPermission) { // the host name usually suffices
+		m.Warn("after a change of its name, the machine will not recognize its slot: " + err.Error())
+	}
+	return bus.Logind{}.Reboot(ctx, bus.RebootTimeout, false)
+}
+
+// stayUp releases the slot that was taken for a reboot that did not happen, even if the
+// command was interrupted. A slot that the machine had before is kept.
+func (m *Machine) stayUp(ctx context.Context, p *pipeline.Pipeline, hadSlot bool, why error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Timeout)
+	defer cancel()
+	err := p.Record(ctx, slots.Held, "no reboot: "+why.Error())
+	if (err == nil || coordv1.LacksSpace(err)) && !hadSlot {
+		err = p.Yield(ctx)
+	}
+	if errors.Is(err, slots.ErrPhase) {
+		return nil
+	}
+	return slots.UnlessEnded(err)
+}

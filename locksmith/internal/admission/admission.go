@@ -1,0 +1,167 @@
+// Package admission checks a request to go down against the rules. Package rules says which of them apply.
+// The limits are not checked here: only the transaction that grants a slot can prove them.
+package admission
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+)
+
+const (
+	storeTimeout = 10 * time.Second // of one exchange with the store
+	// WarningTimeout limits a check that cannot stop the request. A command may be needed because Prometheus is down.
+	WarningTimeout = 3 * time.Second
+)
+
+// RestartInhibitor is the name under which a restart blocks shutdowns. It does not block other restarts.
+const RestartInhibitor = "locksmithctl restart"
+
+// Controller has what the rules need to know about one machine. What is nil has no objections.
+type Controller struct {
+	Group    *slots.Group     // in which the request takes its slot
+	Home     *slots.Group     // of the machine
+	Schedule *window.Schedule // the machine's own windows
+	HasHooks bool             // the machine must be drained before a reboot
+
+	// Binding returns the rollouts that keep a machine from rebooting.
+	Binding func(context.Context, slots.Record, time.Time) (reason.List, error)
+	// Blocks asks the blockers of some rules.
+	Blocks func(context.Context, []rules.Rule) reason.List
+	// Quorum returns why the store cannot spare what goes down.
+	Quorum func(context.Context) reason.List
+
+	Cache *Cache // nil: each check reads the store
+}
+
+// check is one look at some rules.
+type check struct {
+	*Controller
+	request *Request
+	rules   ruleSet
+	now     time.Time
+	terms   terms
+}
+
+// steps returns the parts of a check, the cheapest first.
+func (c *check) steps() []func(context.Context) reason.List {
+	return []func(context.Context) reason.List{c.schedules, c.group, c.machine}
+}
+
+// Refusals returns why the request must wait, or nothing. It stops at the first step that objects.
+func (c *Controller) Refusals(ctx context.Context, r *Request, now time.Time) reason.List {
+	k := &check{Controller: c, request: r, rules: r.rulesWith(rules.Obeys), now: now}
+	for _, step := range k.steps() {
+		why := k.rules.filter(step(ctx))
+		if len(why) > 0 && k.findRepair(ctx) {
+			why = k.rules.filter(why)
+		}
+		if len(why) > 0 {
+			return why
+		}
+	}
+	return nil
+}
+
+// Warnings returns the objections of the rules that the request passes.
+func (c *Controller) Warnings(ctx context.Context, r *Request, now time.Time) (why reason.List) {
+	k := &check{Controller: c, request: r, rules: r.rulesWith(rules.Warns), now: now}
+	if len(k.rules) == 0 {
+		return nil
+	}
+	k.findRepair(ctx)
+	for _, step := range k.steps() {
+		ctx, cancel := context.WithTimeout(ctx, WarningTimeout)
+		why = append(why, k.rules.filter(step(ctx))...)
+		cancel()
+	}
+	return why
+}
+
+// Brakes checks what operators stop a machine with that has its slot: a pause, a hold, a rollout and the group's window.
+// It is quick and uses no copies, so it comes last before each step that harms the machine. It returns [slots.ErrNotHeld]
+// if the grant has ended.
+func (c *Controller) Brakes(ctx context.Context, r *Request, slot *slots.Slot, now time.Time) (reason.List, error) {
+	obeyed := r.rulesWith(rules.Obeys)
+	err := slot.Paused(ctx)
+	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+		if why := obeyed.filter(reason.List{refused.Reason()}); len(why) > 0 {
+			return why, nil
+		}
+	} else if err != nil {
+		return nil, err
+	}
+	if c.Binding == nil || !obeyed.has(rules.Rollout) {
+		return nil, nil
+	}
+	return c.Binding(ctx, r.Record, now)
+}
+
+// findRepair reports whether the request is a restart on a machine that has a slot because it is out of service.
+// Then it drops the rules that a repair ignores.
+func (c *check) findRepair(ctx context.Context) bool {
+	if c.request.Unit == "" || c.Group == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if is, err := c.Group.IsRepair(ctx, c.request.Record); !is || err != nil {
+		return false
+	}
+	c.rules = slices.DeleteFunc(c.rules, rules.RepairIgnores)
+	return true
+}
+
+// schedules checks rollouts and windows.
+func (c *check) schedules(ctx context.Context) reason.List {
+	c.readTerms(ctx)
+	return slices.Concat(c.terms.paused, c.terms.binding, c.windows())
+}
+
+// group checks those rules of the group that the grant does not apply to this way.
+func (c *check) group(ctx context.Context) (why reason.List) {
+	var asked ruleSet
+	for _, rule := range []rules.Rule{rules.GroupWindow, rules.Canaries} {
+		if c.rules.has(rule) && c.request.Way.Treats(rule) == rules.Warns {
+			asked = append(asked, rule)
+		}
+	}
+	if len(asked) == 0 || c.Group == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	want := c.request.Record
+	want.Since = time.Time{} // a command would begin the soak again each time
+	objections, err := c.Group.Objections(ctx, want, c.now)
+	if err != nil {
+		return reason.List{reason.New(reason.StepFailed, err.Error())}
+	}
+	for _, refused := range objections {
+		why = append(why, refused.Reason())
+	}
+	return asked.filter(why)
+}
+
+// machine asks the blockers. The quorum comes last, because a member may fail while the others run.
+func (c *check) machine(ctx context.Context) (why reason.List) {
+	if c.HasHooks && c.request.Way.Treats(rules.Drain) == rules.Warns {
+		why = append(why, reason.Reason{Code: reason.NotDrained})
+	}
+	if c.Blocks != nil && (c.rules.has(rules.Inhibitors) || c.rules.has(rules.Blockers) || c.rules.has(rules.Uptime)) {
+		why = append(why, c.Blocks(ctx, c.rules)...)
+	}
+	if c.request.Unit != "" {
+		why = slices.DeleteFunc(why, func(r reason.Reason) bool { return r.Code == reason.Inhibitor && r.Subject == RestartInhibitor })
+	}
+	if c.Quorum != nil && c.rules.has(rules.Quorum) {
+		why = append(why, c.Quorum(ctx)...)
+	}
+	return why
+}

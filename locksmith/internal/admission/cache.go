@@ -1,0 +1,78 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// terms is what the store says about when a machine may go down.
+type terms struct {
+	schedule slots.Schedule // of its group
+	binding  reason.List    // by rollouts
+	paused   reason.List    // by an operator
+}
+
+// Cache keeps the last answer of the store. It only keeps a machine out of the queue, and tells until when: the grant and
+// [Controller.Brakes] read the store themselves.
+type Cache struct {
+	MaxAge time.Duration // of an answer that is used without another read
+	Err    error         // of the last read; the answer before it stays
+
+	terms  terms
+	readAt time.Time
+}
+
+// Expire makes the next check read the store.
+func (c *Cache) Expire() { c.readAt = time.Time{} }
+
+func (c *check) readTerms(ctx context.Context) {
+	cache := cmp.Or(c.Cache, &Cache{})
+	if c.now.Sub(cache.readAt).Abs() >= cache.MaxAge {
+		cache.readAt, cache.Err = c.now, c.read(ctx, &cache.terms)
+	}
+	c.terms = cache.terms
+}
+
+func (c *check) read(ctx context.Context, into *terms) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if c.Home != nil && c.needsCommonWindow() {
+		stored, err := c.Home.Terms(ctx)
+		if err != nil {
+			return err
+		}
+		into.schedule = stored.Schedule
+	}
+	if c.Home != nil && c.request.Way == rules.RolloutRestart {
+		if err := c.readPause(ctx, into); err != nil {
+			return err
+		}
+	}
+	if c.Binding != nil && c.rules.has(rules.Rollout) {
+		binding, err := c.Binding(ctx, c.request.Record, c.now)
+		if err != nil {
+			return err
+		}
+		into.binding = binding
+	}
+	return nil
+}
+
+// readPause finds a pause by an operator. The grant lets a repair pass that, but only a person may ask for it.
+func (c *check) readPause(ctx context.Context, into *terms) error {
+	state, err := c.Home.State(ctx)
+	if err != nil {
+		return err
+	}
+	into.paused = nil
+	if p := state.Pause; p != nil && !p.IsBreaker() {
+		into.paused = reason.List{reason.New(reason.Paused, fmt.Sprintf("group %s is paused by %s: %s", state.Group, p.By, p.Reason))}
+	}
+	return nil
+}

@@ -1,0 +1,257 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/canary"
+	"github.com/coordd/coordd/locksmith/internal/follower"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/presence"
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/shutdown"
+	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Config describes an agent and its machine.
+type Config struct {
+	setup.Setup
+	Units   follower.Units // for rollouts
+	Metrics *Metrics
+
+	Notes   []string // for operators, in every status
+	Version string   // of the program, for operators
+	Boots   []string // earlier boot ids of the machine that other programs have saved
+
+	// ChecksGroupName makes the agent refuse a new group whose name looks like a mistake, see [slots.Group.CheckName].
+	ChecksGroupName bool
+
+	// Changed, if not nil, signals that Machine.Wanted may have a new answer.
+	Changed <-chan struct{}
+	// Latest, if not nil, returns the configuration for the next step, see reload.go. inUse is the group that the agent
+	// uses now: its client must stay open.
+	Latest func(inUse *slots.Group) *Config
+	// OnStatus, if not nil, gets the status before each step and each sleep. Unless the agent
+	// hangs, it calls it again within the given time.
+	OnStatus func(s slots.Status, within time.Duration)
+}
+
+// Agent is the state machine of one machine. Only one goroutine may use it.
+type Agent struct {
+	Config
+
+	journal  journal.Journal
+	requests trigger.Requests
+	follower follower.Follower
+	terms    admission.Cache
+	pipeline pipeline.Pipeline
+	notice   shutdown.Notice
+	canary   canary.Watch
+	presence presence.Presence
+
+	state     State
+	since     time.Time   // when the state was entered
+	why       reason.List // what keeps the agent in its state
+	stepError string      // why the last step failed; "": it did not fail
+	over      bool        // Run ends
+	attempt
+	comparison
+}
+
+// attempt is how far the states from Holding on have come with one reboot.
+type attempt struct {
+	drained bool // programs before the reboot have run
+	checked bool // in Rebooting: the last check found nothing against the reboot
+	asked   bool // logind was asked
+	leaving bool // in Gone: logind has confirmed the shutdown
+
+	failure    reason.List // from Asked and GivingUp on: why the machine stays up
+	isOverdue  bool        // in GivingUp: the store knows that the machine was not healthy in time
+	afterAbort State       // in GivingUp: the next state
+	until      time.Time   // in Asked: the end of the state; in GivingUp and BackingOff: the next attempt
+
+	returns  bool   // in Verifying and Failed: the machine has rebooted
+	fellBack string // why that has missed its purpose; "": it has not
+}
+
+// New returns an agent in state Starting.
+func New(c Config) *Agent {
+	a := &Agent{Config: c}
+	a.OnAnswer = c.Metrics.lastContact.SetToCurrentTime
+	s, j := &a.Setup, &a.journal
+	a.journal = journal.Journal{Setup: s}
+	a.requests = trigger.Requests{Setup: s, Journal: j}
+	a.notice = shutdown.Notice{Setup: s, Journal: j}
+	a.canary = canary.Watch{Setup: s, Journal: j}
+	a.follower = follower.Follower{
+		Setup: s, Journal: j, Units: c.Units, OnRetry: a.endBackOff, OnRestarted: a.canary.BeginSoak, Wake: make(chan struct{}, 1),
+	}
+	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
+	a.presence.Join(a.foreignInQueue)
+	return a
+}
+
+// State returns the current state.
+func (a *Agent) State() State { return a.state }
+
+// Step executes one step of the current state. idle is how long the agent may then sleep,
+// unless a slot becomes free or a trigger signals a change; 0 is no sleep. After an error
+// the state is unchanged, and the step can be retried.
+func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, err error) {
+	defer func() {
+		if err == nil {
+			a.stepError = ""
+		} else if ctx.Err() == nil {
+			a.stepError = err.Error()
+		}
+	}()
+	if a.state != Starting && a.state != Asked && a.state != Gone {
+		a.follower.Step(ctx, a.progress(), now)
+	}
+	clock := setup.ClockFrom(now)
+	defer func() {
+		if a.state != Starting {
+			a.follower.Track(ctx, a.progress(), clock())
+		}
+	}()
+	switch a.state {
+	case Starting:
+		if err = a.start(ctx, now); err == nil {
+			a.journal.RemoveLastReboot()
+		}
+		return 0, err
+	case Idle, Closed, Blocked, Queued, BackingOff:
+		if moved, err := a.reconcile(ctx, now); moved || err != nil {
+			return 0, err
+		}
+		a.canary.Step(ctx, now)
+	}
+	switch a.state {
+	case Idle, Closed, Blocked, Queued:
+		return a.wait(ctx, now)
+	case Holding:
+		return a.hold(ctx, now)
+	case Draining:
+		return 0, a.drain(ctx, now)
+	case Rebooting:
+		return a.reboot(ctx, now)
+	case Asked, Gone:
+		return a.goDown(ctx, now)
+	case Verifying, Failed:
+		return a.verify(ctx, now)
+	case GivingUp:
+		return a.giveUp(ctx, now)
+	}
+	return a.backOff(ctx, now)
+}
+
+// stepTimeout returns how long the step of the current state, with the report of the status
+// after it, may take. A watchdog treats a longer step as a hang.
+func (a *Agent) stepTimeout() time.Duration {
+	const checks, exchanges = 3, 26 // per step, at most: see reconcile and wait
+	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
+	if a.follower.Follows() { // the same again: see [follower.Follower.Step]
+		d *= 2
+	}
+	switch a.state {
+	case Draining, Rebooting, Verifying, Failed, GivingUp:
+		d += a.callTimeout()
+	}
+	return d
+}
+
+// callTimeout is the limit for all hooks of one side, and for logind, which uses its timeout twice.
+func (a *Agent) callTimeout() time.Duration {
+	hooks := &a.Settings.Hooks
+	const brakes = 3 * setup.StoreTimeout // before each program
+	programs := time.Duration(max(len(a.Settings.HooksOf("before")), len(a.Settings.HooksOf("after")))) * (hooks.Timeout + brakes)
+	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
+}
+
+// transition changes the state. why tells operators what the machine waits for in the new state.
+func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
+	if !slices.Contains(states[a.state].next, next) {
+		panic(fmt.Sprintf("agent: %s cannot become %s", a.state, next))
+	}
+	args := []any{"state", next.String(), "was", a.state.String()}
+	if a.slot() != nil {
+		args = append(args, "fence", a.slot().Fence())
+	}
+	if a.requests.Wanted != "" {
+		args = append(args, "wanted", a.requests.Wanted)
+	}
+	if len(why) > 0 {
+		args = append(args, "why", reason.List(why).String())
+	}
+	a.Log.Info(next.String(), args...)
+	a.Metrics.became(a.state, next, a.slot() != nil)
+	a.state, a.since, a.why = next, now, why
+}
+
+// waits records what keeps the agent in its state, and logs it when it changes.
+func (a *Agent) waits(why ...reason.Reason) {
+	if !slices.Equal(why, a.why) {
+		a.Log.Info("waits", "state", a.state.String(), "why", reason.List(why).String())
+	}
+	a.why = why
+}
+
+// current returns the pipeline, with the request and the settings as they are now.
+func (a *Agent) current() *pipeline.Pipeline {
+	r := admission.Request{Record: a.Self, Way: rules.Trigger}
+	if a.requests.IsForRollout {
+		r.Way = rules.RolloutReboot
+	}
+	if a.Group == nil {
+		r.Way = rules.WithoutSlot
+	} else {
+		r.Group = a.Group.Name()
+	}
+	r.Member, r.BootID, r.TakenBy, r.Claim = a.presence.Member, a.BootID, slots.TakenByAgent, a.journal.Claim
+	r.Reason, r.Since = a.requests.Wanted, a.requests.Since.UTC()
+	r.Kernel, r.RunningKernel, r.Distribution = a.journal.Upgrade.To.Kernel, a.Running.Kernel, a.Running.Distribution
+	a.pipeline.Request, a.pipeline.Admission = r, a.Admission(&a.terms)
+	return &a.pipeline
+}
+
+// slot returns the machine's slot, or nil.
+func (a *Agent) slot() *slots.Slot { return a.pipeline.Slot() }
+
+// note returns a reason that only people read.
+func note(text string) reason.Reason { return reason.New(reason.Other, text) }
+
+// onSlot is InStore for the machine's slot. Without a slot it does nothing.
+func (a *Agent) onSlot(ctx context.Context, exchange func(ctx context.Context) error) error {
+	if a.slot() == nil {
+		return nil
+	}
+	return a.InStore(ctx, exchange)
+}
+
+// record writes a phase of this grant under the current boot id.
+func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) error {
+	return a.onSlot(ctx, func(ctx context.Context) error { return a.current().Record(ctx, phase, note) })
+}
+
+// runHooks runs the programs of one side, "before" or "after" the reboot.
+func (a *Agent) runHooks(ctx context.Context, side string, proceed func() error) error {
+	variables := map[string]string{
+		"MACHINE_ID": a.Self.ID, "HOSTNAME": a.Self.Hostname, "ZONE": a.Self.Zone, "REASON": a.requests.Wanted, "BOOT_ID": a.BootID,
+		"REBOOTED": strconv.FormatBool(a.journal.Drained != a.BootID), // the machine has been down since the programs before ran
+		"GROUP":    "", "FENCE": "0",
+	}
+	if a.slot() != nil {
+		variables["GROUP"], variables["FENCE"] = a.Group.Name(), strconv.FormatInt(a.slot().Fence(), 10)
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.callTimeout())
+	defer cancel()
+	return a.Machine.Hooks(ctx, side, variables, proceed)
+}

@@ -1,0 +1,230 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// abort ends an attempt to reboot, and says why the machine stays up.
+func (a *Agent) abort(now time.Time, next State, why ...reason.Reason) {
+	a.failure, a.afterAbort, a.until = why, next, now
+	if next == BackingOff {
+		a.until = now.Add(a.Settings.Reboot.BackOff)
+	}
+	if a.pipeline.IsTouched() {
+		a.journal.SetOutage(journal.Outage{BootID: a.BootID, Undone: cmp.Or(a.journal.Outage.Undone, now), Why: why[0]})
+	}
+	a.transition(GivingUp, now, why...)
+}
+
+// abortRefused ends the attempt because logind does not take the machine down.
+func (a *Agent) abortRefused(now time.Time, err error) {
+	if errors.Is(err, bus.ErrCancelled) {
+		a.notice.SetCancelled(now)
+	}
+	a.Metrics.reboots.WithLabelValues("refused").Inc()
+	a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
+}
+
+// abortBlocked ends the attempt because a blocker objects.
+func (a *Agent) abortBlocked(now time.Time, why reason.List) {
+	if a.state == Rebooting {
+		a.Metrics.reboots.WithLabelValues("refused").Inc()
+		if last, isLast := a.requests.CountUndoneDrain(now, why); isLast {
+			a.Metrics.reboots.WithLabelValues("failed").Inc()
+			text := fmt.Sprintf("%d drains were undone because a blocker objected after each: %s", trigger.MaxUndoneDrains, why)
+			a.follower.Fail(reason.New(reason.DrainLoop, text), now)
+			a.abort(now, Idle, last)
+			return
+		}
+	}
+	a.abort(now, BackingOff, why...)
+}
+
+// abortIfLost ends the attempt if err says that the grant has ended, or that the store has no space for
+// the next phase. It returns every other error.
+func (a *Agent) abortIfLost(now time.Time, err error) error {
+	if errors.Is(err, slots.ErrNotHeld) || coordv1.LacksSpace(err) {
+		a.abort(now, BackingOff, reason.Of(err, reason.SlotLost))
+		return nil
+	}
+	return err
+}
+
+// unlessFull returns the error of a write, or nil if the store has no space for it. It is for writes that must not
+// keep a reboot from ending.
+func (a *Agent) unlessFull(err error) error {
+	if !coordv1.LacksSpace(err) {
+		return err
+	}
+	a.Warn("the store has no space to record the end of the reboot", err)
+	return nil
+}
+
+// runAfter runs the programs after a reboot if the machine is drained.
+func (a *Agent) runAfter(ctx context.Context) (err error) {
+	if a.journal.IsDrained() {
+		err = a.runHooks(ctx, "after", nil)
+	}
+	if err == nil {
+		a.journal.SetDrained("")
+	}
+	return err
+}
+
+// giveUp is the step of GivingUp. A machine whose drain has begun keeps its slot until the programs after a reboot have run
+// and its checks pass. After the deadline of the checks it has failed.
+func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error) {
+	if err := a.notice.Unwarn(ctx); err != nil {
+		return 0, err
+	}
+	a.notice.EndPlaceholder(ctx, now)
+	if err := a.staysUp(ctx); err != nil {
+		return 0, err
+	}
+	a.journal.ForgetReboot()
+	clock := setup.ClockFrom(now)
+	if err := a.undoDrain(ctx, now); err != nil {
+		return 0, err
+	}
+	if a.pipeline.IsTouched() {
+		result, err := a.pipeline.Verify(ctx, a.checks(), clock())
+		if err != nil {
+			return 0, err
+		}
+		if result.State != health.Healthy {
+			return a.staysDown(ctx, result, clock())
+		}
+	}
+	if err := slots.UnlessEnded(a.releaseUnused(ctx, now)); err != nil {
+		return 0, err
+	}
+	a.pipeline.Reset()
+	a.journal.SetOutage(journal.Outage{})
+	a.transition(a.afterAbort, now, a.failure...)
+	return 0, nil
+}
+
+// undoDrain runs the programs after a reboot, and then records that the machine stays up: the store may be gone, and they
+// must not wait for it.
+func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
+	hookErr := a.runAfter(ctx)
+	if deadline := a.Settings.Health.Deadline; hookErr != nil && deadline > 0 && now.Sub(a.since) >= deadline {
+		a.Warn("cannot record the failure", a.recordFailure(ctx, now, "the drain cannot be undone: "+hookErr.Error()))
+	}
+	if !a.pipeline.IsTouched() {
+		return hookErr
+	}
+	err := a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
+		return a.pipeline.Undo(ctx, a.failure.String(), a.journal.Outage.Undone)
+	}))
+	if errors.Is(err, slots.ErrNotHeld) { // an operator has decided that the machine does not count
+		a.pipeline.Reset()
+		return hookErr
+	}
+	return errors.Join(hookErr, err)
+}
+
+// staysDown keeps the slot of a machine that is not healthy after an undone drain.
+func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Time) (time.Duration, error) {
+	a.waits(append(slices.Clone(a.failure), result.Why)...)
+	if result.State == health.Overdue && !a.isOverdue {
+		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String()+"; "+result.Failure)); err != nil {
+			return 0, err
+		}
+		a.isOverdue = true
+		a.Metrics.reboots.WithLabelValues("failed").Inc()
+	}
+	if result.Why.Code == reason.Unhealthy && !now.Before(a.until) && !a.failure.Has(reason.Moved) {
+		a.until = now.Add(a.Settings.Poll)
+		if again, err := a.tryAgain(ctx, now); again || err != nil {
+			return 0, err
+		}
+	}
+	return min(healthPoll, a.Settings.Poll), nil
+}
+
+// tryAgain begins another attempt with the slot that the machine has kept, if nothing forbids the reboot anymore.
+// Often only the boot starts what the drain has stopped.
+func (a *Agent) tryAgain(ctx context.Context, now time.Time) (bool, error) {
+	if next, _, err := a.check(ctx, now); err != nil || next != Queued {
+		return false, err
+	}
+	if s, err := a.brakes(ctx, setup.ClockFrom(now)); s != nil || err != nil {
+		return false, err
+	}
+	err := a.InStore(ctx, func(ctx context.Context) error { return a.current().Redo(ctx, now) })
+	if errors.Is(err, slots.ErrRefused) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	a.begin(Holding, now, note("the machine is still out of service"))
+	return true, nil
+}
+
+var errGoingDown = errors.New("a shutdown is in progress; keeping the slot")
+
+// staysUp returns errGoingDown during a shutdown that somebody else has requested. An error of logind does not
+// count: it may be why the attempt has failed.
+func (a *Agent) staysUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+	if down, err := a.Machine.GoingDown(ctx); err == nil && down {
+		return errGoingDown
+	}
+	return nil
+}
+
+// releaseUnused releases the slot of a machine that stays up. A failed drain counts for the circuit breaker.
+func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
+	if a.slot() == nil {
+		return nil
+	}
+	if err := a.staysUp(ctx); err != nil { // the programs after the reboot have taken time
+		return err
+	}
+	if a.failure.Has(reason.DrainFailed, reason.DrainLoop) {
+		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String())); err != nil {
+			return err
+		}
+	}
+	if !a.pipeline.IsUndone() { // for the history
+		if err := a.unlessFull(a.record(ctx, slots.Held, a.failure.String())); err != nil {
+			return err
+		}
+	}
+	return a.InStore(ctx, func(ctx context.Context) error { return a.pipeline.Release(ctx, now) })
+}
+
+// endBackOff allows the next attempt at once.
+func (a *Agent) endBackOff(now time.Time) {
+	if a.state == GivingUp || a.state == BackingOff {
+		a.until = now
+	}
+}
+
+// backOff is the step of BackingOff. It asks the triggers, because later stages wait for a machine that wants a reboot.
+func (a *Agent) backOff(ctx context.Context, now time.Time) (time.Duration, error) {
+	if !now.Before(a.until) {
+		a.transition(Idle, now)
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	return a.until.Sub(now), a.askTriggers(ctx, now)
+}

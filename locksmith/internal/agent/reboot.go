@@ -1,0 +1,201 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// begin begins an attempt to reboot, or continues one after a restart of the agent.
+func (a *Agent) begin(at State, now time.Time, why ...reason.Reason) {
+	a.attempt = attempt{}
+	if at != Holding && !a.journal.IsDrained() {
+		a.journal.SetDrained(a.BootID)
+	}
+	// Agents of earlier releases record no outage.
+	if a.journal.Outage.BootID == a.BootID || at != Holding && len(a.Settings.HooksOf("before")) > 0 {
+		a.touch()
+	}
+	a.transition(at, now, why...)
+}
+
+// touch records that the machine may be out of service from now on. Without a slot, nobody counts that.
+func (a *Agent) touch() {
+	if a.slot() == nil {
+		return
+	}
+	if a.journal.Outage.BootID != a.BootID {
+		a.journal.SetOutage(journal.Outage{BootID: a.BootID})
+	}
+	a.pipeline.Touch()
+}
+
+// ready reports whether the machine may continue towards its reboot. If not, it either
+// waits for idle, because logged-in users have time left, or gives up.
+func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time.Duration, err error) {
+	if a.slot() != nil && a.slot().Record.Group != a.Group.Name() {
+		a.abort(now, Idle, reason.New(reason.Moved, "the machine is in group "+a.Group.Name()+" now"))
+		return false, 0, nil
+	}
+	clock := setup.ClockFrom(now)
+	a.notice.SetPlaceholder(ctx)
+	next, why, err := a.check(ctx, now)
+	if err == nil && next == Queued {
+		if stopped, err := a.isStopped(ctx, clock); stopped {
+			return false, 0, err
+		}
+		why, idle = a.notice.WarnUsers(ctx, a.requests.Wanted, clock()) // the time that users get begins after the checks above
+		next, err = Blocked, ctx.Err()
+	}
+	switch {
+	case err != nil:
+		return false, 0, err
+	case len(why) == 0:
+		return true, 0, nil
+	case idle > 0:
+		a.waits(why...)
+	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired):
+		a.abortBlocked(now, why)
+	default:
+		a.abort(now, Idle, why...)
+	}
+	return false, min(idle, a.Settings.Poll), nil
+}
+
+// advance records a phase, and then enters its state. If the grant has ended, the machine
+// gives up.
+func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase slots.Phase) error {
+	if err := a.record(ctx, phase, ""); err != nil {
+		return a.abortIfLost(now, err)
+	}
+	a.transition(next, now)
+	return nil
+}
+
+func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) {
+	if ready, idle, err := a.ready(ctx, now); !ready {
+		return idle, err
+	}
+	return 0, a.advance(ctx, now, Draining, slots.Draining)
+}
+
+// drain is the step of Draining. It records the reboot before the machine goes down:
+// without the record, a reboot could look like a restart of the agent.
+func (a *Agent) drain(ctx context.Context, now time.Time) error {
+	clock := setup.ClockFrom(now)
+	if !a.drained { // otherwise the store has not answered since
+		a.notice.SetPlaceholder(ctx)
+		a.journal.SetDrained(a.BootID)
+		s := a.runBefore(ctx, clock)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case s != nil:
+			a.abort(clock(), s.next, s.why...)
+			return nil
+		}
+		a.drained = true
+	}
+	if stopped, err := a.isStopped(ctx, clock); stopped { // before the history says that the machine reboots
+		return err
+	}
+	return a.advance(ctx, now, Rebooting, slots.Rebooting)
+}
+
+// runBefore runs the programs before a reboot, until one fails or a brake stops them. A program that runs is not
+// killed: what it has started elsewhere could go on, and drain the machine again after the undrain.
+func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop) {
+	err := a.runHooks(ctx, "before", func() (err error) {
+		if s, err = a.brakes(ctx, clock); s != nil {
+			return s.why[0]
+		}
+		a.Warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
+		a.touch()
+		return nil
+	})
+	if s == nil && err != nil && ctx.Err() == nil {
+		why := reason.Of(err, reason.DrainFailed)
+		a.follower.Fail(why, clock())
+		a.Metrics.reboots.WithLabelValues("refused").Inc()
+		return &stop{BackingOff, reason.List{why}}
+	}
+	return s
+}
+
+// reboot is the step of Rebooting. Checking the machine takes time. So the brakes
+// and the slot are checked again afterwards, in the step that reboots.
+func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
+	if !a.checked {
+		ready, idle, err := a.ready(ctx, now)
+		if a.checked = ready; ready {
+			a.requests.RecordReboot()
+		}
+		return idle, err
+	}
+	a.checked = false
+	if stopped, err := a.isStopped(ctx, setup.ClockFrom(now)); stopped {
+		return 0, err
+	}
+	a.notice.RemovePlaceholder(ctx)
+	if err := a.follower.Commit(now); err != nil {
+		a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
+		return 0, nil
+	}
+	return 0, a.ask(ctx, now)
+}
+
+const uncertainTimeout = 2 * time.Minute // how long after an uncertain answer the machine may still go down
+
+// ask requests the reboot. If the answer leaves open whether the machine goes down, the
+// machine keeps its slot.
+func (a *Agent) ask(ctx context.Context, now time.Time) error {
+	rebootCtx, cancel := context.WithTimeout(ctx, a.callTimeout())
+	defer cancel()
+	a.asked = true
+	err := a.Machine.Reboot(rebootCtx)
+	switch {
+	case err == nil:
+		a.Metrics.reboots.WithLabelValues("started").Inc()
+		a.transition(Gone, now)
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, bus.ErrUncertain):
+		a.failure, a.until = reason.List{reason.Of(err, reason.ActionFailed)}, now.Add(uncertainTimeout)
+		a.transition(Asked, now, a.failure...)
+	default:
+		a.abortRefused(now, err)
+	}
+	return nil
+}
+
+const askedPoll = time.Second // between two checks whether the machine goes down
+
+// goDown is the step of Asked and of Gone. It notices when the machine stays up: after an
+// uncertain answer, or because an operator cancels the shutdown while logind delays it. If
+// a program reboots the machine, logind may not know about the shutdown.
+func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error) {
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	down, err := a.Machine.GoingDown(checkCtx)
+	switch {
+	case err != nil:
+		return 0, err
+	case down, a.state == Asked && now.Before(a.until):
+		a.leaving = down
+		return askedPoll, nil
+	case a.state == Gone && !a.leaving:
+		a.over = true
+		return 0, nil
+	case a.state == Gone:
+		a.abortRefused(now, bus.ErrCancelled)
+	default:
+		a.abortRefused(now, a.failure[0])
+	}
+	return 0, nil
+}

@@ -1,0 +1,122 @@
+package agent
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// A reload is no restart: the agent keeps its state, and so its slot, its position in the queue and the requests that
+// it has handled. Most settings apply to the next step. Group and Self say where the machine is in the store, so they
+// wait until it has no slot there.
+
+var errMoved = reason.New(reason.Moved, "the store, the group, the id or the strategy of the machine has changed")
+
+// refresh takes over those of the newest settings that apply in every state, and returns all. It returns nil if there
+// are none, or if the agent has asked for the reboot: the settings of that request say how to watch it.
+func (a *Agent) refresh() *Config {
+	if a.Latest == nil || a.state == Asked || a.state == Gone {
+		return nil
+	}
+	next := a.Latest(a.Group)
+	if next.Settings != a.Settings { // they may allow other rollouts
+		a.follower.Expire()
+	}
+	if next.Settings.Machine.StoreMember != a.Settings.Machine.StoreMember { // operators' locks take the member from the status
+		a.presence.DoubtMember()
+	}
+	a.checked = a.checked && next.Machine == a.Machine // it may have other blockers
+	a.Settings, a.Machine, a.Schedule, a.Notes = next.Settings, next.Machine, next.Schedule, next.Notes
+	if next.Group == a.Group { // otherwise they use another client
+		a.follower.Units = next.Units
+	}
+	a.Metrics.schedule.Store(next.Schedule)
+	return next
+}
+
+// reload takes over the newest settings. moved is true if the agent has left its queue and its session.
+func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
+	next := a.refresh()
+	if next == nil {
+		return false
+	}
+	isOff := next.Settings.Strategy == config.StrategyOff
+	isElsewhere := isOff || next.Group != a.Group || next.Self.ID != a.Self.ID
+	if !isElsewhere && reflect.DeepEqual(next.Self, a.Self) {
+		a.follower.AllowRestarts()
+		return false
+	}
+	if !a.follower.StopRestart() { // it has its own slot
+		return false
+	}
+	switch a.state {
+	case Starting, Idle, Closed, Blocked, Queued, BackingOff:
+		a.leave(ctx, now)
+		a.moveTo(next)
+		a.over = isOff
+		return true
+	}
+	if !isElsewhere {
+		if a.slot() == nil { // a failed canary that was unlocked gets its later stage now: it may never be idle
+			a.Self.Stage, a.Self.Priority, a.Self.Zone = next.Self.Stage, next.Self.Priority, next.Self.Zone
+		}
+		return false
+	}
+	if slot := a.sameSlot(ctx, next); slot != nil {
+		a.presence.Waiter.Detach() // a holder without a status counts as absent
+		a.pipeline.Drop()
+		a.pipeline.Hold(slot)
+		a.useStoreOf(next)
+		return true
+	}
+	if a.state == Holding || a.state == Draining || a.state == Rebooting {
+		a.abort(now, Idle, errMoved)
+	}
+	a.Notes = append(slices.Clone(a.Notes), errMoved.Error()+"; that applies when this reboot is over")
+	return false
+}
+
+// sameSlot returns the machine's slot if the new settings lead to it too, as after a change of the endpoints or of the
+// password. The old ones may never work again.
+func (a *Agent) sameSlot(ctx context.Context, next *Config) *slots.Slot {
+	if a.slot() == nil || next.Group == nil || next.Group.Name() != a.Group.Name() || next.Self.ID != a.Self.ID {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+	slot, err := next.Group.Find(ctx, a.Self.ID)
+	if err != nil || slot.Fence() != a.slot().Fence() || slot.Record.Claim != a.slot().Record.Claim || !slot.Record.Since.Equal(a.slot().Record.Since) {
+		return nil
+	}
+	return slot
+}
+
+// leave ends the machine's session in its group. It does not wait for a store that is gone: that may be why the
+// settings have changed.
+func (a *Agent) leave(ctx context.Context, now time.Time) {
+	if a.state == Queued {
+		a.Warn("cannot leave the queue; the entry ends with its lease", a.presence.LeaveQueue(ctx))
+		a.transition(Idle, now, note("the settings have changed"))
+	}
+	a.presence.Close()
+}
+
+func (a *Agent) moveTo(next *Config) {
+	a.Self, a.Log = next.Self, next.Log
+	a.useStoreOf(next)
+	a.compared, a.terms = time.Time{}, admission.Cache{}
+	a.presence.DoubtMember()
+}
+
+func (a *Agent) useStoreOf(next *Config) {
+	a.Group, a.Rollouts, a.follower.Units = next.Group, next.Rollouts, next.Units
+	a.presence.Join(a.foreignInQueue)
+	a.follower.Leave()
+}

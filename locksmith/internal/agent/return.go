@@ -1,0 +1,177 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// verifyReturn begins to verify the machine. slot is nil if somebody else has released it.
+func (a *Agent) verifyReturn(ctx context.Context, now time.Time, slot *slots.Slot, why string) error {
+	a.pipeline.Hold(slot)
+	next := Verifying
+	switch {
+	case slot == nil:
+	case slot.Record.BootID != a.BootID:
+		if err := a.unlessFull(a.record(ctx, slots.Back, "")); err != nil {
+			a.pipeline.Drop()
+			return err
+		}
+		if a.state == Starting {
+			a.requests.Completed(slot.Record.Reason, slot.Record.PhaseSince)
+		}
+	case slot.Record.Failed != "":
+		next, why = Failed, slot.Record.Failed
+	}
+	a.beginVerifying(ctx, next, now, why)
+	return nil
+}
+
+// beginVerifying begins to check the machine's health. After a boot the deadline counts from
+// there, if its time is known, and otherwise from now.
+func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, why string) {
+	var uptime time.Duration
+	if a.state == Starting {
+		var err error
+		uptime, err = a.Machine.Uptime(ctx)
+		a.Warn("cannot find out when the machine booted; health.deadline counts from now", err)
+	}
+	a.returns = a.journal.IsDrained() && a.journal.Drained != a.BootID || a.journal.Upgrade.IsDone(a.BootID)
+	if a.returns {
+		a.Metrics.wants(false) // the reboot has completed the request
+	}
+	a.fellBack = a.journal.Upgrade.Missed(a.BootID, a.Running)
+	a.pipeline.BeginVerifying("the boot", now.Add(-uptime), next == Failed)
+	a.transition(next, now, note(why))
+}
+
+const healthPoll = 2 * time.Second // between two checks of a machine that is not healthy yet
+
+// verify is the step of Verifying and of Failed: one check of the machine's health.
+func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error) {
+	if a.state == Failed && a.journal.Failed != a.BootID {
+		a.journal.Failed = a.BootID
+		a.journal.Save()
+	}
+	err := a.record(ctx, slots.Verifying, "")
+	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
+		err = a.record(ctx, slots.Back, "")
+	}
+	if err = a.unlessFull(err); errors.Is(err, slots.ErrNotHeld) {
+		a.Log.Info("somebody has released the slot; the machine is verified without it")
+		a.pipeline.Drop()
+	} else if err != nil {
+		return 0, err
+	}
+	a.requests.ReviewMeanwhile(ctx, now)
+	switch {
+	case a.fellBack == "", a.isFailureAccepted():
+	case a.state == Verifying:
+		return 0, a.failFallback(ctx, now)
+	default: // until the machine boots again, or an operator releases its slot
+		return a.Settings.Poll, nil
+	}
+	result, err := a.pipeline.Verify(ctx, a.checks(), now)
+	switch {
+	case err != nil:
+		return 0, err
+	case result.State == health.Healthy:
+		return 0, a.release(ctx, now)
+	case result.State == health.Overdue && a.state == Verifying:
+		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
+	}
+	a.waits(result.Why)
+	if a.state == Failed {
+		return a.Settings.Poll, nil
+	}
+	return min(healthPoll, a.Settings.Poll), nil
+}
+
+// checks returns what a machine must pass to end its slot.
+func (a *Agent) checks() pipeline.Checks {
+	periods := health.Periods{StableFor: a.Settings.Health.StableFor, Deadline: a.Settings.Health.Deadline}
+	return pipeline.Checks{Periods: periods, Machine: a.CheckHealth, Undrain: a.runAfter}
+}
+
+// failFallback fails a machine that runs the old release.
+func (a *Agent) failFallback(ctx context.Context, now time.Time) error {
+	why := a.fellBack
+	if a.Group != nil {
+		group := a.Group.Name()
+		if a.slot() != nil {
+			group = a.slot().Record.Group
+		}
+		why += fmt.Sprintf("; boot the new one, or accept the old one with: locksmithctl --group '%s' unlock '%s'", group, a.Self.ID)
+	}
+	return a.fail(ctx, now, reason.New(reason.OldRelease, why))
+}
+
+func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) error {
+	return slots.UnlessEnded(a.onSlot(ctx, func(ctx context.Context) error { return a.pipeline.Fail(ctx, why, now) }))
+}
+
+// isFailureAccepted reports whether the return has failed, and the machine has no slot since: an operator has
+// released it, or there is no group.
+func (a *Agent) isFailureAccepted() bool { return a.slot() == nil && a.journal.Failed == a.BootID }
+
+// takeFailedSlot makes the failure of a machine without a slot count like any other.
+func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
+	return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
+		slot, err := a.Group.FailWithoutSlot(ctx, a.recordWithoutSlot("a reboot without a slot has failed"), why, now)
+		a.pipeline.Hold(a.ifOwn(slot))
+		return err
+	}))
+}
+
+func (a *Agent) fail(ctx context.Context, now time.Time, why reason.Reason) error {
+	record := a.recordFailure
+	if a.slot() == nil && a.returns && !a.isFailureAccepted() {
+		record = a.takeFailedSlot
+	}
+	if err := record(ctx, now, why.String()); err != nil {
+		return err
+	}
+	if a.slot() != nil || a.returns {
+		a.Metrics.reboots.WithLabelValues("failed").Inc()
+	}
+	a.transition(Failed, now, why)
+	return nil
+}
+
+// release records that the machine is back, and releases its slot. After a failed return, the
+// failure still counts.
+func (a *Agent) release(ctx context.Context, now time.Time) error {
+	isBack := a.slot() != nil || a.returns
+	err := a.InStore(ctx, func(ctx context.Context) error {
+		if a.slot() == nil && a.returns {
+			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, a.recordWithoutSlot(""), now))
+		}
+		return a.pipeline.Release(ctx, now)
+	})
+	if slots.UnlessEnded(err) != nil {
+		return err
+	}
+	why := "the machine is healthy"
+	if isBack {
+		why = "the machine is back and healthy"
+		a.Metrics.reboots.WithLabelValues("returned").Inc()
+	}
+	if a.returns { // the reboot has completed the request
+		a.journal.SetUpgrade(journal.Upgrade{})
+		a.requests.IsDecided = true
+	}
+	a.requests.Wanted = ""
+	a.pipeline.Reset()
+	a.journal.SetOutage(journal.Outage{})
+	a.follower.SetVerified()
+	a.canary.BeginSoak(now)
+	a.transition(Idle, now, note(why))
+	return nil
+}

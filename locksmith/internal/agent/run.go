@@ -1,0 +1,110 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/setup"
+)
+
+const (
+	minBackoff = 100 * time.Millisecond
+	// slack is how much longer than planned a step or a sleep may take.
+	slack = 30 * time.Second
+)
+
+// Run executes steps until ctx ends, or until the machine goes down and a cancellation
+// could not be noticed. Then the machine leaves the queue, but keeps a slot that it holds:
+// the next agent continues with it. Run retries failed steps at growing intervals of at
+// most 10 s. It logs a failure only if it differs from the last one.
+func (a *Agent) Run(ctx context.Context) {
+	defer a.end()
+	defer func() { a.presence.Waiter.Unwatch() }()
+	retry := minBackoff
+	for !a.over && ctx.Err() == nil {
+		a.notifyStatus(a.stepTimeout())
+		if a.reload(ctx, time.Now()) {
+			continue
+		}
+		a.follower.Watch(ctx)
+		was, lastError := a.state, a.stepError
+		idle, err := a.Step(ctx, time.Now())
+		if ctx.Err() != nil {
+			break
+		}
+		a.reportOrWarn(ctx, time.Now())
+		if err != nil {
+			a.Metrics.failures.Inc()
+			if a.stepError != lastError { // log a lasting error only once; the status shows it
+				a.Log.Warn("step failed, retrying", "state", was.String(), "in", retry, "error", err)
+			}
+			a.idleFor(ctx, retry, nil)
+			retry = min(2*retry, setup.MaxBackoff)
+			continue
+		}
+		retry = minBackoff
+		var changed <-chan error
+		if a.state == Queued || a.state == Holding && a.slot() != nil { // it waits for a slot or for users
+			changed = a.presence.Waiter.Watch(ctx)
+		} else {
+			a.presence.Waiter.Unwatch()
+		}
+		if a.state != Queued {
+			a.Metrics.waiting.Set(0)
+		}
+		a.idleFor(ctx, idle, changed)
+	}
+	a.notifyStatus(slack)
+}
+
+func (a *Agent) notifyStatus(within time.Duration) {
+	if a.OnStatus != nil {
+		a.OnStatus(a.status(), within+slack)
+	}
+}
+
+// idleFor waits for d, for a change of the group or of the triggers, or for the end of ctx. Meanwhile it keeps the
+// status in the store: a machine without one counts as missing.
+func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error) {
+	if d <= 0 {
+		return
+	}
+	d = min(d, max(a.Settings.Poll, setup.MaxBackoff)) // look at the machine also during a wait of hours
+	if a.follower.HasOpenTasks() {
+		d = min(d, setup.MaxBackoff)
+	}
+	a.notifyStatus(d)
+	for end := time.After(d); ; {
+		select {
+		case <-time.After(setup.MaxBackoff):
+			a.reportOrWarn(ctx, time.Now())
+			continue
+		case <-ctx.Done():
+		case <-end:
+		case err := <-group:
+			a.Warn("cannot watch the group", err)
+		case <-a.Changed:
+		case <-a.follower.Wake:
+		}
+		return
+	}
+}
+
+// shutdownTimeout limits the last requests of an agent that ends. It leaves time to try another member.
+const shutdownTimeout = 3 * time.Second
+
+// end cleans up in the store: the machine leaves the queue at once. If it goes down or has a slot, its status remains
+// until the lease ends, because a holder without one may lose its slot. The placeholder remains for the next agent.
+func (a *Agent) end() {
+	a.follower.End(shutdownTimeout)
+	if a.presence.Waiter.Session == nil || a.state == Gone || a.slot() != nil {
+		a.presence.Waiter.Detach()
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	if a.state == Queued {
+		a.Warn("cannot leave the queue; the entry ends with its lease", a.presence.LeaveQueue(ctx))
+	}
+	a.presence.Close()
+}

@@ -1,0 +1,140 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// start finds out what the last agent was doing when it ended.
+func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	if a.BootID, err = a.Machine.BootID(checkCtx); err != nil {
+		return err
+	}
+	a.Running = a.Machine.Running(checkCtx)
+	a.journal.Load()
+	a.requests.Load()
+	a.follower.Load()
+	a.compared = now
+	a.notice.CheckScheduledShutdown(checkCtx)
+	if a.Group != nil {
+		return a.startInGroup(checkCtx, now)
+	}
+	if a.StateDir == "" && !a.journal.IsDrained() {
+		a.journal.SetDrained(journal.UnknownBoot)
+	}
+	a.beginVerifying(checkCtx, Verifying, now, "without a slot there is no record of the last reboot")
+	return nil
+}
+
+// startInGroup is the part of start that asks the store.
+func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
+	if err := a.journal.LoadClaim(); err != nil {
+		return err
+	}
+	slot, do, why, err := a.find(ctx)
+	if err != nil {
+		return err
+	}
+	if slot == nil && do == noAction {
+		if slot, err = a.noteBootWithoutSlot(ctx, now); err != nil {
+			return err
+		}
+		if slot != nil {
+			return a.verifyReturn(ctx, now, slot, bootedAlone)
+		}
+	}
+	if slot == nil && do != undrain && a.journal.Upgrade.IsDone(a.BootID) {
+		do, why = undrain, bootedAlone
+	}
+	lostState := slot != nil && a.journal.HasLostState(&slot.Record)
+	if lostState {
+		a.journal.SetRebootsInARow(slot.Record.InARow + 1)
+	}
+	switch do {
+	case resume:
+		a.resume(now, slot, lostState, why)
+	case verifyAndRelease:
+		if !a.journal.IsDrained() && a.journal.IsFirst { // also after a reboot by another program
+			a.journal.SetDrained(journal.UnknownBoot)
+		}
+		return a.verifyReturn(ctx, now, slot, why)
+	case undrain:
+		return a.verifyReturn(ctx, now, nil, why)
+	case leaveAlone:
+		a.transition(Idle, now, note(why))
+	case noAction:
+		a.transition(Idle, now)
+	}
+	return nil
+}
+
+const bootedAlone = "the machine has booted without the agent"
+
+// noteBootWithoutSlot has a crash or a reboot by hand verified like any other boot, where others rely on that. With a soak time,
+// later stages must not follow a broken canary. Where missing machines count as down, so does this one until it is healthy:
+// it takes a slot, and returns it.
+func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) (own *slots.Slot, err error) {
+	before := a.journal.BootBefore(a.BootID)
+	if !a.journal.IsFirst || before == "" {
+		return nil, nil
+	}
+	err = a.InStore(ctx, func(ctx context.Context) error {
+		terms, err := a.Group.Terms(ctx)
+		if err != nil || terms.Policy.SoakSeconds == 0 && !terms.Policy.CountMissing {
+			return err
+		}
+		if !a.journal.Upgrade.IsDone(a.BootID) {
+			a.journal.SetUpgrade(journal.Upgrade{BootID: before})
+		}
+		if terms.Policy.CountMissing {
+			slot, err := a.Group.VerifyWithoutSlot(ctx, a.recordWithoutSlot("a boot without a slot"), now)
+			own = a.ifOwn(slot)
+			return err
+		}
+		return nil
+	})
+	return own, a.unlessFull(err)
+}
+
+// recordWithoutSlot returns the record of a slot that the machine takes because it is down already.
+func (a *Agent) recordWithoutSlot(reason string) slots.Record {
+	r := a.Self
+	r.Member, r.BootID, r.TakenBy, r.Reason = a.presence.Member, a.BootID, slots.TakenByAgent, reason
+	return r
+}
+
+// ifOwn returns the slot if the agent may verify the machine with it, and otherwise nil.
+func (a *Agent) ifOwn(slot *slots.Slot) *slots.Slot {
+	if slot == nil {
+		return nil
+	}
+	if do, _ := a.compare(&slot.Record); do != verifyAndRelease {
+		return nil
+	}
+	return slot
+}
+
+// resume continues where the last agent was under this boot id. If the state is lost, that may have been before a boot.
+func (a *Agent) resume(now time.Time, slot *slots.Slot, lostState bool, why string) {
+	r := &slot.Record
+	a.pipeline.Hold(slot)
+	a.requests.Wanted, a.requests.Since = r.Reason, r.Since
+	a.journal.SaveClaim(r.Claim)
+	if r.StayedUp {
+		a.touch()
+		a.abort(now, BackingOff, cmp.Or(a.journal.Outage.Why, note(r.Note)))
+		return
+	}
+	a.begin(map[slots.Phase]State{slots.Held: Holding, slots.Draining: Draining, slots.Rebooting: Rebooting}[r.Phase], now, note(why))
+	if lostState {
+		a.requests.Completed(r.Reason, r.PhaseSince)
+		a.abort(now, Idle, note("the state directory is empty, so the machine may have rebooted under the same boot id"))
+	}
+}

@@ -1,0 +1,100 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/follower"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func (a *Agent) status() slots.Status {
+	q, why := &a.requests, a.reasons()
+	notes := append(slices.Clone(a.Notes), a.foreign, a.notice.Scheduled, a.fellBack, a.presence.GroupNote())
+	s := slots.Status{
+		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
+		Member: a.presence.Member, BootID: a.BootID, PreviousBoot: a.journal.BootBefore(a.BootID),
+		Kernel: a.Running.Kernel, OS: a.Running.OS, Distribution: a.Running.Distribution, Version: a.Version,
+		State: a.state.String(), Since: a.since.UTC(), Reasons: why, Blocked: why.Sentences(),
+		Wanted: q.Wanted, Spent: q.Wanted != "" && q.IsSpent(), Unhealthy: a.journal.IsUnhealthy(),
+		OnlyRollouts: q.IsForRollout && !q.IsOwn,
+		Rollouts:     a.follower.Consent(a.since), Notifies: a.Settings.Notify.IsSet(),
+		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
+	}
+	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
+	if a.state == Closed {
+		s.Opens, _ = admission.Opens(a.why)
+	}
+	return s
+}
+
+// reasons returns what keeps the machine from going on.
+func (a *Agent) reasons() (why reason.List) {
+	if a.state != Idle {
+		why = slices.Clone(a.why)
+	}
+	if a.state == BackingOff { // its reason may be gone by now
+		why = append(why, reason.Reason{Code: reason.BackingOff, Until: a.until.UTC()})
+	}
+	if a.journal.IsUnhealthy() && a.slot() == nil {
+		why = append(why, a.journal.Unhealthy)
+	}
+	if a.stepError != "" {
+		why = append(why, reason.New(reason.StepFailed, a.stepError))
+	}
+	return why
+}
+
+// progress returns the state as rollouts see it.
+func (a *Agent) progress() follower.Reboot {
+	r := follower.Reboot{State: rollout.Waiting, Why: a.why}
+	switch a.state {
+	case Draining:
+		r.State = rollout.Draining
+	case Rebooting, Asked, Gone:
+		r.State, r.MayGoDown = rollout.Down, true
+	case GivingUp:
+		r.MayGoDown = !a.pipeline.IsUndone()
+	case Verifying:
+		r.State = rollout.Checking
+	case Failed:
+		r.State = rollout.Failed
+	}
+	if a.asked {
+		r.Refused = a.failure
+	}
+	return r
+}
+
+// reportOrWarn is report for callers that go on without it. It is retried within setup.MaxBackoff.
+func (a *Agent) reportOrWarn(ctx context.Context, now time.Time) {
+	if err := a.report(ctx, now); ctx.Err() == nil {
+		a.Warn("cannot report the status to the store", err)
+	}
+}
+
+// announceWish shows a new request in the middle of a step. It does not wait long for a store that is down.
+func (a *Agent) announceWish(ctx context.Context, now time.Time) {
+	a.notifyStatus(a.stepTimeout())
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+	a.reportOrWarn(ctx, now)
+}
+
+// report writes the progress of rollouts and the status to the store.
+func (a *Agent) report(ctx context.Context, now time.Time) error {
+	if err := a.presence.CheckGroupName(ctx); err != nil {
+		return err
+	}
+	if a.slot() != nil { // a holder without a status counts as absent, and may lose its slot
+		ctx = coordv1.WithReserve(ctx)
+	}
+	return errors.Join(a.follower.Report(ctx), a.presence.Report(ctx, a.status(), now))
+}

@@ -1,0 +1,168 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// wait is the step of Idle, Closed, Blocked and Queued.
+func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
+	clock := setup.ClockFrom(now)
+	next, why, err := a.check(ctx, now)
+	if err == nil && a.state == Queued && next != Queued {
+		err = a.presence.LeaveQueue(ctx)
+	}
+	switch {
+	case err != nil:
+		return 0, err
+	case next == Queued && a.state == Queued:
+		return a.acquire(ctx, clock()) // the previous holder may have returned while the blockers ran
+	case next == Queued && a.Group == nil:
+		a.begin(Holding, now)
+		return 0, nil
+	case next == Queued:
+		a.journal.NewClaim()
+		a.transition(Queued, now)
+		return 0, nil
+	case next != a.state:
+		a.transition(next, now, why...)
+	case next != Idle:
+		a.waits(why...)
+	}
+	if opens, _ := admission.Opens(why); opens.After(now) {
+		return min(a.Settings.Poll, opens.Sub(now)), nil
+	}
+	return a.Settings.Poll, nil
+}
+
+// check asks the triggers, and has their request admitted. It returns the
+// state in which a machine without a slot waits now, and why: Idle, Closed or Blocked, or
+// Queued if nothing forbids the reboot. The same check runs before the
+// queue, with the slot, and right before the reboot.
+func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reason.List, err error) {
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	err = a.askTriggers(checkCtx, now)
+	switch {
+	case ctx.Err() != nil:
+		return 0, nil, ctx.Err()
+	case err != nil && a.requests.Wanted == "":
+		return 0, nil, err
+	case err != nil:
+		return Blocked, reason.List{reason.Of(err, reason.TriggerFailed)}, nil
+	case a.requests.Wanted == "":
+		return Idle, reason.List{{Code: reason.NotRequested}}, nil
+	}
+	why = slices.Concat(a.requests.Refusal(), a.notice.Cancellation(now))
+	if len(why) == 0 {
+		why = a.admit(checkCtx, now)
+	}
+	a.Metrics.isBlockedBy(why)
+	if _, isScheduled := admission.Opens(why); isScheduled {
+		return Closed, why, ctx.Err()
+	}
+	if len(why) > 0 {
+		return Blocked, why, ctx.Err()
+	}
+	return Queued, nil, ctx.Err()
+}
+
+// termsPoll is how often a machine in the queue reads schedules and rollouts. Each release of a slot may wake it.
+const termsPoll = time.Minute
+
+func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
+	switch a.state {
+	case Queued:
+		a.terms.MaxAge = termsPoll
+	case Holding, Draining, Rebooting: // the brakes follow
+		a.terms.MaxAge = math.MaxInt64
+	default:
+		a.terms.MaxAge = 0
+	}
+	if a.state == Idle { // later stages must not pass while slow blockers are asked
+		a.announceWish(ctx, now)
+	}
+	why := a.current().Admit(ctx, now)
+	a.Warn("cannot read the schedule and the rollouts of the group", a.terms.Err)
+	return why
+}
+
+// askTriggers is [trigger.Requests.Ask] with the requests of rollouts.
+func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
+	if err := a.requests.Ask(ctx, a.follower.Requests(now), now); err != nil {
+		if a.requests.Wanted == "" {
+			a.Metrics.wanted.Reset()
+		}
+		return err
+	}
+	if a.requests.Wanted == "" && a.state == Idle && now.Sub(a.since) >= trigger.QuietPeriod {
+		a.journal.EndRow()
+	}
+	a.Metrics.wants(a.requests.Wanted != "")
+	return nil
+}
+
+// acquire takes a slot if it is the machine's turn.
+func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
+	if a.presence.Waiter.CanSleep(now) {
+		return a.Settings.Poll, nil
+	}
+	if a.requests.IsForRollout && !a.follower.IsFresh(now) {
+		return 0, a.follower.Read(ctx, now)
+	}
+	if err := a.presence.CheckGroupName(ctx); err != nil {
+		return 0, err
+	}
+	if err := a.presence.FindMember(ctx, now, setup.CheckTimeout); err != nil {
+		return 0, err
+	}
+	want := a.current().Request.Record
+	want.InARow = a.journal.RebootsInARow()
+	var slot *slots.Slot
+	err := a.InStore(ctx, func(ctx context.Context) (err error) {
+		slot, err = a.presence.Waiter.Acquire(ctx, want, now)
+		return err
+	})
+	switch refused, isRefused := errors.AsType[*slots.RefusedError](err); {
+	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the key
+		return 0, nil
+	case isRefused:
+		a.waits(refused.Reason())
+		if a.why.Has(reason.GroupWindow, reason.OnHold) { // the machine would not have queued
+			a.terms.Expire()
+		}
+		a.countQueue(ctx)
+		return a.Settings.Poll, nil
+	case err != nil:
+		return 0, err
+	}
+	if slot.Warning != "" {
+		a.Log.Warn(slot.Warning)
+	}
+	a.pipeline.Hold(slot)
+	a.journal.SetOutage(journal.Outage{}) // of a slot that somebody has released
+	a.journal.RememberClaim(slot.Record.Claim)
+	a.begin(Holding, now)
+	return 0, nil
+}
+
+// countQueue updates a metric and nothing else, so it ignores errors.
+func (a *Agent) countQueue(ctx context.Context) {
+	_ = a.InStore(ctx, func(ctx context.Context) error {
+		n, err := a.Group.Waiting(ctx)
+		if err == nil {
+			a.Metrics.waiting.Set(float64(n))
+		}
+		return err
+	})
+}

@@ -1,0 +1,30 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/setting"
+)
+
+// Commands says how locksmithctl takes this machine down.
+type Commands struct {
+	Obey []string `yaml:"obey"` // rules that stop reboot, lock and restart, which otherwise only warn of them; or all
+}
+
+const allRules = "all"
+
+// Obeyed returns the rules that Obey names.
+func (c *Commands) Obeyed() []rules.Rule {
+	return slices.DeleteFunc(rules.Waived(), func(rule rules.Rule) bool {
+		return !slices.Contains(c.Obey, allRules) && !slices.Contains(c.Obey, string(rule))
+	})
+}
+
+func (c *Commands) validate(f *setting.Errors) {
+	for i, name := range c.Obey {
+		isKnown := name == allRules || slices.Contains(rules.Waived(), rules.Rule(name))
+		f.If(!isKnown, fmt.Sprintf("commands.obey[%d]", i), "%q must be %s, or one of %v", name, allRules, rules.Waived())
+	}
+}

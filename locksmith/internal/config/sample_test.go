@@ -1,0 +1,122 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const sampleFile = "../../../deploy/systemd/locksmithd.yaml"
+
+// TestSample: the shipped file sets nothing. Without each # it sets every
+// setting to its default. The file may not change, or upgrades would ask about it: the manual has the newer settings.
+func TestSample(t *testing.T) {
+	shipped, err := os.ReadFile(sampleFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want Config
+	want.Defaults()
+	for name, text := range map[string]string{
+		"shipped":   string(shipped),
+		"without #": regexp.MustCompile(`(?m)^( *)#([a-z])`).ReplaceAllString(string(shipped), "$1$2"),
+	} {
+		l := load(t, Input{Root: tree(t, map[string]string{etc: text})})
+		if got, want := fmt.Sprintf("%+v", l.Config), fmt.Sprintf("%+v", want); got != want {
+			t.Errorf("%s: the configuration is %s, want the defaults\n%s", name, got, want)
+		}
+		for _, setting := range Settings() {
+			if _, set := l.Origins[setting]; set != (name == "without #") && (set || !isInManual(t, setting)) {
+				t.Errorf("%s: setting %s has an origin: %t", name, setting, set)
+			}
+		}
+	}
+}
+
+// isInManual reports whether the manual names a setting, or sets it in an example.
+func isInManual(t *testing.T, setting string) bool {
+	t.Helper()
+	if strings.HasPrefix(setting, "blockers.alertmanager.") { // it says that they are those of blockers.prometheus
+		setting = "blockers.alertmanager.url"
+	}
+	var text []byte
+	for _, page := range []string{"LOCKSMITH.md", "NOTIFICATIONS.md"} {
+		content, err := os.ReadFile("../../../docs/" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, content...)
+	}
+	for _, example := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(text), -1) {
+		if _, set := load(t, Input{Root: tree(t, map[string]string{etc: example[1]})}).Origins[setting]; set {
+			return true
+		}
+	}
+	return strings.Contains(string(text), "`"+setting+"`")
+}
+
+// TestSampleExamples: the examples in the comments of the sample are valid.
+func TestSampleExamples(t *testing.T) {
+	shipped, err := os.ReadFile(sampleFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	examples := regexp.MustCompile(`(?m)^( *)# As: (.*)$`).FindAllStringSubmatch(string(shipped), -1)
+	if len(examples) != 3 {
+		t.Fatalf("the sample has %d examples, want 3", len(examples))
+	}
+	for _, example := range examples {
+		text := example[2]
+		if example[1] != "" {
+			text = "health:\n  " + text
+		}
+		load(t, Input{Root: tree(t, map[string]string{etc: text})})
+	}
+}
+
+// TestDocsExamples: the agent accepts each example of settings in the docs.
+func TestDocsExamples(t *testing.T) {
+	for page, least := range map[string]int{"REBOOTS.md": 2, "LOCKSMITH.md": 4, "MIGRATION.md": 1, "NOTIFICATIONS.md": 1} {
+		text, err := os.ReadFile("../../../docs/" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		examples := regexp.MustCompile("(?ms)^( *)```yaml\n(.*?)^ *```").FindAllStringSubmatch(string(text), -1)
+		if len(examples) < least {
+			t.Errorf("%s has %d examples, want at least %d", page, len(examples), least)
+		}
+		for _, example := range examples {
+			load(t, Input{Root: tree(t, map[string]string{etc: regexp.MustCompile("(?m)^"+example[1]).ReplaceAllString(example[2], "")})})
+		}
+	}
+}
+
+// TestVariables: each variable sets one setting.
+func TestVariables(t *testing.T) {
+	names := map[string]string{}
+	for _, setting := range Settings() {
+		name := Variable(setting)
+		if other := names[name]; other != "" {
+			t.Errorf("%s sets %s and %s", name, other, setting)
+		}
+		names[name] = setting
+	}
+	old := 0
+	for name, setting := range settingsByVariable {
+		if names[name] == "" {
+			old++
+		}
+		if !slices.Contains(Settings(), setting) && setting != coreOSStart && setting != coreOSLength {
+			t.Errorf("%s sets %s, which does not exist", name, setting)
+		}
+	}
+	if old != 18 {
+		t.Errorf("%d old variable names, want 18; one of them may be a new name too", old)
+	}
+	if got := Variable("store.ca_file"); got != "LOCKSMITHD_STORE_CA_FILE" || !strings.HasPrefix(got, variablePrefix) {
+		t.Errorf("Variable(store.ca_file) = %s", got)
+	}
+}

@@ -1,0 +1,242 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/credentials"
+)
+
+const (
+	// settleTime is how long changed files must stay the same before the agent uses them unasked. A file that is being
+	// written may be valid, and lack its windows.
+	settleTime = time.Second
+	// retryTime is how long the agent waits before it tries settings again that are valid but did not work.
+	retryTime = 10 * time.Second
+	// reloadTimeout is below the time that systemd gives a reload.
+	reloadTimeout = time.Minute
+)
+
+// Reload makes the running agent read its settings now.
+func Reload(ctx context.Context, in config.Input, out io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
+	defer cancel()
+	report, err := control.Reload(ctx, in.Environ)
+	if err != nil {
+		return fmt.Errorf("locksmithd: %w; run this as root, and see: systemctl status locksmithd", err)
+	}
+	return printReport(out, report)
+}
+
+// reloader keeps the setup of the agent up to date with its files. It may be used concurrently.
+type reloader struct {
+	input   config.Input
+	version string // of the program
+	log     *slog.Logger
+	// serve adapts what runs beside the agent to a setup. It is called with mu held.
+	serve func(*agentSetup) error
+
+	current atomic.Pointer[agentSetup] // of the last valid settings
+
+	mu      sync.Mutex
+	seen    reading   // what the files said last
+	triedAt time.Time // when seen was last tried
+	invalid error     // why current is not the setup of seen; nil: it is
+	retired []*store  // of earlier setups; the agent may still have a slot there
+}
+
+// reading is the result of reading all settings once.
+type reading struct {
+	config   config.Config
+	login    login
+	hostname string // of the system: the default of a setting
+	warnings []string
+	err      error
+}
+
+func read(in config.Input) reading {
+	loaded, err := config.Load(in)
+	if err != nil {
+		return reading{err: err}
+	}
+	r := readingOf(&loaded.Config)
+	r.warnings = loaded.Warnings
+	return r
+}
+
+func readingOf(c *config.Config) reading {
+	r := reading{config: *c}
+	r.hostname, _ = os.Hostname() // the setup reports the error
+	r.login, r.err = loginOf(c)
+	return r
+}
+
+func (r *reading) equal(other *reading) bool {
+	return fmt.Sprint(r.err) == fmt.Sprint(other.err) && r.hostname == other.hostname &&
+		reflect.DeepEqual(r.config, other.config) && reflect.DeepEqual(r.login, other.login)
+}
+
+func (r *reloader) newSetup(c *config.Config, earlier *agentSetup) (*agentSetup, error) {
+	p, err := newAgentSetup(c, r.log, earlier)
+	if err == nil {
+		p.Version = r.version
+	}
+	return p, err
+}
+
+// start makes the first setup. A store that does not answer the login is no reason to end: an agent that does not
+// run reports nothing. Its setup then has a client without the user, until a login succeeds.
+func (r *reloader) start(c *config.Config) (p *agentSetup, err error) {
+	r.seen = readingOf(c)
+	if p, err = r.newSetup(c, nil); errors.Is(err, errNoLogin) {
+		r.invalid, r.triedAt = err, time.Now()
+		anonymous := *c
+		anonymous.Store.Username, anonymous.Store.Password, anonymous.Store.PasswordFile = "", "", ""
+		if c.Store.Credentials != "" {
+			anonymous.Store.Credentials, anonymous.Store.CAFile = "", filepath.Join(c.Store.Credentials, credentials.CAFile)
+		}
+		if p, err = r.newSetup(&anonymous, nil); err == nil {
+			p.Settings = c
+			p.Log.Warn("retrying", "error", r.invalid)
+		}
+	}
+	r.current.Store(p)
+	return p, err
+}
+
+// reload applies the files now. It returns why they are invalid.
+func (r *reloader) reload() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := read(r.input); r.invalid != nil || !now.equal(&r.seen) {
+		r.try(now)
+	}
+	return r.invalid
+}
+
+// refresh applies the files if they have changed and are at rest. It returns the setup to use, and why that is not
+// the one of the files.
+func (r *reloader) refresh() (*agentSetup, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := read(r.input)
+	if !now.equal(&r.seen) {
+		time.Sleep(settleTime)
+		if again := read(r.input); !again.equal(&now) {
+			return r.current.Load(), fmt.Errorf("the files have changed twice within %v", settleTime)
+		}
+		r.try(now)
+	} else if r.invalid != nil && time.Since(r.triedAt) >= retryTime {
+		r.try(now)
+	}
+	return r.current.Load(), r.invalid
+}
+
+func (r *reloader) try(now reading) {
+	err := now.err
+	if err == nil {
+		err = r.apply(&now.config)
+	}
+	switch {
+	case err == nil:
+		p := r.current.Load()
+		for _, warning := range slices.Concat(now.warnings, missingPrograms(p.Settings)) {
+			p.Log.Warn(warning)
+		}
+		p.Log.Info("reloaded the settings")
+	case fmt.Sprint(r.invalid) == err.Error(): // it has been logged
+	case errors.Is(err, errNoLogin):
+		r.current.Load().Log.Warn("retrying", "error", err)
+	default:
+		r.current.Load().Log.Error("the new settings are invalid; keeping the last valid ones, and beginning no reboot", "error", err)
+	}
+	r.seen, r.triedAt, r.invalid = now, time.Now(), err
+	select {
+	case r.current.Load().host.Changed <- struct{}{}: // wakes the agent
+	default:
+	}
+}
+
+// apply makes c the current settings. After an error nothing has changed.
+func (r *reloader) apply(c *config.Config) error {
+	old := r.current.Load()
+	next, err := r.newSetup(c, old)
+	if err != nil {
+		return err
+	}
+	unused := old.store
+	if err = r.serve(next); err == nil {
+		r.current.Store(next)
+	} else {
+		unused = next.store
+	}
+	if next.store != old.store {
+		r.retired = append(r.retired, unused)
+	}
+	return err
+}
+
+// latest is [agent.Config.Latest].
+func (r *reloader) latest(inUse *slots.Group) *agent.Config {
+	p, invalid := r.refresh()
+	r.closeRetired(inUse, p.store)
+	if invalid == nil {
+		return &p.Config
+	}
+	c, why := p.Config, whyInvalid(invalid)
+	c.Machine, c.Notes = blockedHost{p.host, why}, append(slices.Clone(c.Notes), why.String())
+	return &c
+}
+
+// closeRetired closes the clients of earlier settings, except those that the agent uses or is about to use.
+func (r *reloader) closeRetired(inUse *slots.Group, next *store) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.retired = slices.DeleteFunc(r.retired, func(s *store) bool {
+		if s == next || inUse != nil && s.group == inUse {
+			return false
+		}
+		s.close()
+		return true
+	})
+}
+
+// whyInvalid is the reason against a reboot with invalid settings. The agent would not start after it, so the machine
+// would keep its slot. And the invalid setting may be a blackout.
+func whyInvalid(err error) reason.Reason {
+	text := line.Of(strings.ReplaceAll(err.Error(), "\n", "; "), maxLine/2)
+	if errors.Is(err, errNoLogin) {
+		return reason.Reason{Code: reason.Settings, Detail: text}
+	}
+	return reason.Reason{Code: reason.Settings, Detail: "the agent keeps its last valid settings and begins no reboot, because of: " + text}
+}
+
+// blockedHost is a host with one more reason against a reboot.
+type blockedHost struct {
+	*host.Host
+	why reason.Reason
+}
+
+// Blocks returns that reason, and those of the blockers.
+func (h blockedHost) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
+	return append(reason.List{h.why}, h.Host.Blocks(ctx, asked)...)
+}

@@ -1,0 +1,145 @@
+// Package daemon is the process around the agent: it connects the agent to the machine and the store, follows its settings,
+// and serves systemd, metrics and the control sockets.
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/exec"
+	"os/signal"
+	"reflect"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/coordd/coordd/locksmith/internal/agent"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+)
+
+// Run runs the agent until the reboot is in progress or ctx ends. c is what in said at the start.
+func Run(ctx context.Context, in config.Input, c *config.Config, version string, log *slog.Logger) error {
+	if c.Strategy == config.StrategyOff {
+		log.Info("the strategy is off: locksmithd will not reboot this machine")
+		notifySystemd(daemon.SdNotifyReady, "STATUS=off") // otherwise systemd would start it again
+		return nil
+	}
+	settings := &reloader{input: in.ForReload(), version: version, log: log}
+	p, err := settings.start(c)
+	if err != nil {
+		return err
+	}
+	beside := &services{supervisor: newSupervisor(), registry: prometheus.NewRegistry()}
+	defer beside.stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	settings.serve = func(p *agentSetup) error { return beside.adapt(ctx, p) }
+	first := p.Config
+	first.Metrics, first.OnStatus, first.Latest = agent.NewMetrics(beside.registry, p.Schedule), beside.report, settings.latest
+	if err := beside.adapt(ctx, p); err != nil {
+		return err
+	}
+	if dir := control.RuntimeDir(in.Environ); dir != "" { // the unit sets it
+		if err := beside.serveControl(ctx, dir, &controller{settings, beside.supervisor}); err != nil {
+			p.Log.Warn("check, reload and locksmithctl cannot ask this agent", "error", err)
+		}
+	}
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	beside.onSignal(ctx, hangups, func() { _ = settings.reload() }) // it logs the result
+
+	for _, warning := range slices.Concat(missingPrograms(c), p.Notes) {
+		p.Log.Warn(warning)
+	}
+	p.Log.Info("started", "strategy", string(c.Strategy), "endpoints", c.Store.Endpoints, "version", version)
+	notifySystemd(daemon.SdNotifyReady)
+	a := agent.New(first)
+	a.Run(ctx)
+	notifySystemd(daemon.SdNotifyStopping)
+	a.Log.Info("ended", "state", a.State().String())
+	return nil
+}
+
+// agentSetup are a host and the configuration of its agent.
+type agentSetup struct {
+	agent.Config
+	host  *host.Host
+	store *store
+}
+
+// newAgentSetup finds errors at once that would otherwise appear only after the machine has a slot. earlier is the
+// setup that this one follows, or nil. They share the store unless its settings differ.
+func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup) (*agentSetup, error) {
+	m := &c.Machine
+	id, idErr := m.ReadID()
+	hostname, nameErr := os.Hostname()
+	schedule, windowErr := window.New(c.Window, id, time.Local)
+	login, loginErr := loginOf(c)
+	err := errors.Join(idErr, nameErr, windowErr, loginErr)
+	if err != nil {
+		return nil, err
+	}
+	var s *store
+	isShared := earlier != nil && reflect.DeepEqual(login, earlier.store.login)
+	if isShared {
+		s = earlier.store
+	} else if s, err = openStore(login); err != nil {
+		s.close()
+		return nil, err
+	}
+	log = log.With("machine", id, "group", m.Group)
+	h, err := host.New(c, s.client, host.StateDir(os.Getenv("STATE_DIRECTORY")), log) // the unit sets it
+	if err != nil {
+		if !isShared {
+			s.close()
+		}
+		return nil, err
+	}
+	if earlier != nil {
+		h.Follow(earlier.host)
+	}
+	return &agentSetup{agent.Config{
+		Setup: setup.Setup{
+			Settings: c, Group: s.group, Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Machine: h, Schedule: schedule,
+			StateDir: h.StateDir, Log: log,
+			Self: slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
+		},
+		Notes: host.RebootingUpdaters("/"), Boots: journal.Boots(host.DefaultStateDir),
+		Units: unitsOf(c, s, log), ChecksGroupName: true, Changed: h.Changed,
+	}, h, s}, nil
+}
+
+// missingPrograms lists configured programs that do not exist, or cannot start. They do not stop the
+// agent, because an agent that does not run reports nothing about its machine.
+func missingPrograms(c *config.Config) (missing []string) {
+	check := func(name string, argv []string) {
+		if _, err := exec.LookPath(argv[0]); err != nil {
+			missing = append(missing, name+": "+err.Error())
+		} else if err := setting.Script(argv); err != nil {
+			missing = append(missing, name+": "+err.Error())
+		}
+	}
+	for name, argv := range c.Programs {
+		check(name, argv)
+	}
+	if argv := c.Triggers.SentinelCommand; len(argv) > 0 {
+		check("triggers.sentinel_command", argv)
+	}
+	if argv := c.Reboot.Command; len(argv) > 0 {
+		check("reboot.command", argv)
+	}
+	return missing
+}

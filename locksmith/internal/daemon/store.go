@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// login is all that a [store] is made from. It is zero if nothing asks the store.
+type login struct {
+	client        slots.ClientConfig
+	authorities   [sha256.Size]byte // digest of the CA file, which a client reads only once
+	prefix, group string            // "": the machine reboots without a slot
+}
+
+func loginOf(c *config.Config) (l login, err error) {
+	takesSlot := c.Strategy == config.StrategySlot
+	if !takesSlot && !c.Blockers.Quorum {
+		return l, nil
+	}
+	if takesSlot {
+		l.prefix, l.group = c.Store.Prefix, c.Machine.Group
+	}
+	if pem, err := os.ReadFile(c.Store.CAFile); err == nil { // otherwise there is none, or the client reports the error
+		l.authorities = sha256.Sum256(pem)
+	}
+	l.client, err = c.Store.ClientConfig()
+	return l, err
+}
+
+// store is the agent's access to the store.
+type store struct {
+	login  login
+	client *clientv3.Client // nil: nothing asks the store
+	group  *slots.Group     // nil: the machine reboots without a slot
+}
+
+// errNoLogin says nothing against the credentials.
+var errNoLogin = errors.New("the store does not answer the login")
+
+func openStore(l login) (s *store, err error) {
+	s = &store{login: l}
+	if len(l.client.Endpoints) > 0 {
+		s.client, err = slots.NewClient(l.client)
+	}
+	if isSilence(err) {
+		return s, fmt.Errorf("%w: %w", errNoLogin, err)
+	}
+	if err == nil && l.group != "" {
+		s.group, err = slots.NewGroup(s.client, l.prefix, l.group)
+	}
+	return s, err
+}
+
+func isSilence(err error) bool {
+	code := status.Code(err)
+	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		code = answer.Code()
+	}
+	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
+}
+
+func (s *store) close() {
+	if s.client != nil {
+		s.client.Close()
+	}
+}

@@ -1,0 +1,228 @@
+// Package follower turns the rollouts of a machine into requests, and reports the machine's progress.
+package follower
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Follower is what an agent knows about rollouts. What it does for them is in reboot.go and restart.go.
+type Follower struct {
+	*setup.Setup
+	Journal *journal.Journal
+	Units   Units
+
+	OnRetry     func(now time.Time) // an operator has retried the machine's reboot
+	OnRestarted func(now time.Time) // a restart has passed its checks
+	Wake        chan struct{}       // gets a value when the next step has something to do; its capacity is 1
+
+	taskList
+	inbox    *rollout.Inbox // nil: the agent has not followed in this group
+	readAt   time.Time      // when the last read that succeeded began
+	nextRead time.Time
+	hasUsers bool   // the store, at the last read that needed it
+	denied   string // why the store does not let the agent read its inbox; "": it does
+
+	reboot     Reboot  // at the last step
+	isVerified bool    // the health checks have passed in this boot
+	requested  []*task // whose reboot was among the last requests
+
+	job       *restartJob     // nil: no restart runs or waits for its slot
+	terms     admission.Cache // for restarts
+	isLeaving bool            // no restart begins: the agent waits for the end of one to leave its group
+	nextJob   time.Time       // no restart begins earlier
+
+	isStale   atomic.Bool // a rollout has changed since the last read
+	stopWatch func()      // nil: there is no watch
+	running   sync.WaitGroup
+}
+
+// Load reads the tasks of earlier agents.
+func (f *Follower) Load() { f.load(f.StateDir) }
+
+// Intervals and limits.
+const (
+	InboxPoll = time.Minute // between two reads, unless a rollout changes
+	// A machine that waits for an earlier stage reads after this time for each machine of the rollout. So the load on the store
+	// does not depend on their number.
+	stagePollPerMachine = 10 * time.Millisecond
+	maxWhy              = 1000 // bytes
+)
+
+func (f *Follower) wakeUp() {
+	select {
+	case f.Wake <- struct{}{}:
+	default:
+	}
+}
+
+// Consent returns what rollouts may ask of the machine.
+func (f *Follower) Consent(now time.Time) *slots.Consent {
+	allowed := &f.Settings.Rollouts
+	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, WithoutUsers: allowed.WithoutUsers}
+	if allowed.Any() {
+		c.Schedule = new(f.Settings.Window)
+		_, c.UTCOffsetSeconds = now.Local().Zone()
+	}
+	switch {
+	case !allowed.Any():
+	case !f.StateDir.IsDurable():
+		c.Obstacle = "its agent could act twice: give it a STATE_DIRECTORY that survives a reboot"
+	case f.damage != nil:
+		c.Obstacle = fmt.Sprintf("its agent cannot tell what it has done (%v): delete %s", f.damage, f.StateDir.Path(tasksFile))
+	default:
+		c.Obstacle = f.denied
+	}
+	return c
+}
+
+// HasOpenTasks reports whether a rollout still expects something of the machine.
+func (f *Follower) HasOpenTasks() bool {
+	return slices.ContainsFunc(f.Tasks, func(t *task) bool { return !t.isOver() })
+}
+
+// Follows reports whether the agent reads its inbox. If its settings allow no rollouts, it needs no permission for that.
+func (f *Follower) Follows() bool {
+	return f.Rollouts != nil && f.Group != nil && f.BootID != "" && (f.Settings.Rollouts.Any() || f.HasOpenTasks())
+}
+
+// Step precedes each step of the agent. Without an answer of the store, the agent goes on with what it knows: it
+// reads again before it acts.
+func (f *Follower) Step(ctx context.Context, r Reboot, now time.Time) {
+	if !f.Follows() {
+		return
+	}
+	if wait := f.nextRead.Sub(now); f.isStale.Load() || wait <= 0 || wait > InboxPoll { // the clock may have been ahead
+		if err := f.Read(ctx, now); ctx.Err() == nil {
+			f.Warn("cannot read the rollouts", err)
+		}
+	}
+	f.Track(ctx, r, now)
+	f.stepRestart(ctx, now)
+}
+
+// whyNot returns the state in which a task waits and why, or no reason if its rollout lets the machine act.
+func (f *Follower) whyNot(t *task, now time.Time) (rollout.State, reason.List) {
+	r := &t.Rollout
+	because := func(code reason.Code, detail string) reason.List {
+		return reason.List{{Code: code, Subject: r.ID, Detail: detail}}
+	}
+	if ended := cmp.Or(t.Ended, r.Ended(now)); ended != "" {
+		if r.Ended(now) == "" { // operators must learn what the store has lost
+			return rollout.Failed, because(reason.RolloutEnded, "its agent has seen the rollout end, so start a new one: "+ended)
+		}
+		return rollout.Waiting, because(reason.RolloutEnded, "the rollout is over: "+ended)
+	}
+	if why := r.Refusal(f.Consent(now), f.hasUsers); why != "" && t.isCurrent {
+		return rollout.Refused, because(reason.RolloutRefused, why)
+	}
+	switch {
+	case !t.isCurrent:
+		return rollout.Waiting, because(reason.RolloutEnded, "the store does not have the rollout")
+	case t.Target.Skipped != nil:
+		return rollout.Waiting, because(reason.RolloutEnded, "the machine was skipped")
+	case r.Paused != nil:
+		return rollout.Waiting, because(reason.RolloutPaused, "")
+	case now.Before(r.NotBefore):
+		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
+	case t.turnSince.IsZero():
+		return rollout.Waiting, because(reason.Canary, fmt.Sprintf("stage %d comes first", t.Stage))
+	}
+	return rollout.Waiting, nil
+}
+
+// isDue reports whether the machine may act for a task, and has not done so.
+func (f *Follower) isDue(t *task, now time.Time) bool {
+	if t.Acted || t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed {
+		return false
+	}
+	_, why := f.whyNot(t, now)
+	return len(why) == 0
+}
+
+// progress records how far the machine is in a task.
+func (f *Follower) progress(t *task, state rollout.State, now time.Time, why ...reason.Reason) {
+	text := line.Of(reason.List(why).String(), maxWhy)
+	if state != t.Progress.State {
+		f.Log.Info("rollout "+string(state), "rollout", t.Rollout.ID, "action", t.Rollout.Action(), "why", text)
+	}
+	t.Progress.Enter(state, text, now)
+	t.Progress.BootID, t.Progress.Kernel, t.Progress.Reason = f.BootID, f.Running.Kernel, reason.Reason{}
+	if len(why) > 0 {
+		t.Progress.Reason = why[0]
+		t.Progress.Reason.Detail = line.Of(why[0].Detail, maxWhy)
+	}
+}
+
+// fail ends the attempt of a task whose reboot or restart has not worked.
+func (f *Follower) fail(t *task, why string, now time.Time) {
+	f.progress(t, rollout.Failed, now, reason.New(reason.ActionFailed, why))
+}
+
+// commitTo makes it durable that the machine acts for tasks. After an error it must not act.
+func (f *Follower) commitTo(tasks []*task, now time.Time) error {
+	for _, t := range tasks {
+		t.Acted = true
+		f.progress(t, rollout.Down, now)
+	}
+	err := f.save(f.StateDir)
+	if err == nil || len(tasks) == 0 {
+		return nil
+	}
+	err = fmt.Errorf("cannot record the rollout on the disk: %w", err)
+	for _, t := range tasks {
+		f.fail(t, err.Error(), now)
+	}
+	return err
+}
+
+func (f *Follower) saveTasks() { f.Warn("cannot save the rollouts", f.save(f.StateDir)) }
+
+// Report writes the progress that the store lacks.
+func (f *Follower) Report(ctx context.Context) error {
+	for _, t := range f.Tasks {
+		if !t.isCurrent || t.isReported() {
+			continue
+		}
+		err := f.InStore(ctx, func(ctx context.Context) error {
+			ok, err := f.openInbox().Report(ctx, &t.Assignment, t.Progress)
+			if !ok {
+				f.isStale.Store(true)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// End ends the watch, and a restart: the machine keeps its slot if that has begun.
+func (f *Follower) End(timeout time.Duration) {
+	f.unwatch()
+	if f.job != nil {
+		f.job.cancel()
+	}
+	f.running.Wait()
+	if f.job != nil {
+		f.endRestart(<-f.job.done, time.Now())
+		f.saveTasks()
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		f.Warn("cannot report the progress of a rollout", f.Report(ctx))
+	}
+}

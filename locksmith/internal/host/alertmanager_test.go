@@ -1,0 +1,98 @@
+package host
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/config"
+)
+
+const alertmanagerSettings = `
+route: {receiver: nobody}
+receivers: [{name: nobody}]
+inhibit_rules: [{source_matchers: [alertname=RackDown], target_matchers: [alertname=HostDown]}]
+`
+
+// startAlertmanager returns the URL of a real one, and a function that posts to its API.
+func startAlertmanager(t *testing.T) (url string, post func(path, body string)) {
+	program, dir := testenv.NeedProgram(t, "prometheus-alertmanager"), t.TempDir()
+	ports, err := local.TakePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address, settings := fmt.Sprint("127.0.0.1:", ports[0]), filepath.Join(dir, "alertmanager.yml")
+	if err := os.WriteFile(settings, []byte(alertmanagerSettings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), program, "--config.file="+settings, "--storage.path="+dir,
+		"--web.listen-address="+address, "--web.route-prefix=/alerts", "--cluster.listen-address=")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
+	url = "http://" + address + "/alerts"
+	return url, func(path, body string) {
+		t.Helper()
+		response, err := http.Post(url+"/api/v2/"+path, "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if response.Body.Close(); response.StatusCode != http.StatusOK {
+			t.Fatalf("POST %s: %s", path, response.Status)
+		}
+	}
+}
+
+func TestAlertmanager(t *testing.T) {
+	url, post := startAlertmanager(t)
+	await := func(c config.Prometheus, want string) {
+		t.Helper()
+		for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+			got := strings.Join(blocks(t, config.Blockers{Alertmanager: c}, sources{}), "; ")
+			if got = strings.ReplaceAll(got, "alertmanager: ", ""); got == want {
+				return
+			}
+			if time.Now().After(end) {
+				t.Fatalf("the reasons are %q, want %q", got, want)
+			}
+		}
+	}
+	all := config.Prometheus{URL: url}
+	await(all, "")
+	post("alerts", `[{"labels":{"alertname":"DiskFull","host":"a"}}, {"labels":{"alertname":"DiskFull","host":"b"}}, {"labels":{"alertname":"HostDown"}},
+		{"labels":{"alertname":"Resolved"}, "startsAt":"2020-01-01T00:00:00Z", "endsAt":"2020-01-02T00:00:00Z"}]`)
+	await(all, `alert "DiskFull" is firing 2 times; alert "HostDown" is firing`)
+	await(config.Prometheus{URL: url, Ignore: "Disk.*"}, `alert "HostDown" is firing`)
+	await(config.Prometheus{URL: url + "?filter=host=a&active=false", Only: "Disk.*"}, `alert "DiskFull" is firing`)
+
+	silence := func(name string) {
+		post("silences", fmt.Sprintf(`{"matchers":[{"name":"alertname","value":%q,"isRegex":false}], "createdBy":"a test", "comment":"known",
+			"startsAt":"2020-01-01T00:00:00Z", "endsAt":%q}`, name, time.Now().Add(time.Hour).Format(time.RFC3339)))
+	}
+	silence("DiskFull")
+	await(all, `alert "HostDown" is firing`)
+	post("alerts", `[{"labels":{"alertname":"RackDown"}}]`)
+	await(all, `alert "RackDown" is firing`)
+	silence("RackDown")
+	await(all, "")
+	await(config.Prometheus{URL: url + "/other"}, "no answer, so it blocks: status 404: this URL is not that of an Alertmanager")
+}
+
+// TestAlertmanagerStrangeAnswers: nothing but an empty list looks like a system without alerts.
+func TestAlertmanagerStrangeAnswers(t *testing.T) {
+	for _, answer := range []string{"", "null", "{}", "<html>log in</html>", `[{"labels":`, alerts()} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, answer) }))
+		got := blocks(t, config.Blockers{Alertmanager: config.Prometheus{URL: server.URL}}, sources{})
+		server.Close()
+		expect(t, got, "alertmanager: no answer, so it blocks: not an answer of Alertmanager: it is no list of alerts")
+	}
+}

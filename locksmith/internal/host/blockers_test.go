@@ -1,0 +1,188 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/rules"
+)
+
+type sources struct {
+	Store  *clientv3.Client
+	Member string
+}
+
+// blocks returns the reasons of all blockers of a configuration.
+func blocks(t *testing.T, c config.Blockers, s sources) (text []string) {
+	t.Helper()
+	c.Timeout = cmp.Or(c.Timeout, time.Minute)
+	h, err := New(&config.Config{Blockers: c, Machine: config.Machine{StoreMember: s.Member}}, s.Store, "", silent())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range slices.Concat(h.Blocks(t.Context(), rules.All()), h.Quorum(t.Context())) {
+		text = append(text, r.String())
+	}
+	return text
+}
+
+func expect(t *testing.T, got []string, want ...string) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("the reasons are %q, want %q", got, want)
+	}
+}
+
+func shell(script string) []string { return []string{"/bin/sh", "-c", script} }
+
+// TestLogind uses logind's answers over the bus.
+func TestLogind(t *testing.T) {
+	l := bustest.StartLogind(t)
+	s := sources{}
+	c := config.Blockers{Inhibitors: true, Users: config.Users{Block: true}}
+	expect(t, blocks(t, c, s))
+
+	l.Set(func(s *bustest.State) {
+		s.Inhibitors = []bus.Inhibitor{
+			{What: "shutdown:sleep", Who: "apt", Why: "unattended upgrade", Mode: "block", PID: 412},
+			{What: "shutdown", Who: "a \x1b[31mred\n one", Mode: "block", PID: 7},
+			{What: "shutdown", Who: "later", Why: "a moment", Mode: "delay", PID: 8},
+			{What: "sleep", Who: "player", Why: "a film", Mode: "block", PID: 9},
+		}
+	})
+	l.SetSessions(
+		bus.Session{ID: "1", UID: 1000, User: "anna", TTY: "tty1", Class: "user", State: "active"},
+		bus.Session{ID: "2", UID: 1001, User: "ben", RemoteHost: "10.0.0.7", TTY: "pts/0", Class: "user", State: "online"},
+		bus.Session{ID: "3", UID: 108, User: "gdm", Class: "greeter", State: "active"},
+	)
+	inhibited := []string{"inhibitor: apt (pid 412) blocks shutdown: unattended upgrade", "inhibitor: a [31mred one (pid 7) blocks shutdown: no reason given"}
+	expect(t, blocks(t, c, s), append(inhibited, "users: anna on tty1 is logged in", "users: ben from 10.0.0.7 is logged in")...)
+
+	c.Users.Grace = time.Minute // then Grace delays the reboot instead
+	expect(t, blocks(t, c, s), inhibited...)
+	expect(t, blocks(t, config.Blockers{}, s))
+
+	l.Bus.Stop()
+	c.Users.Grace = 0
+	reasons := blocks(t, c, s)
+	if len(reasons) != 2 {
+		t.Errorf("without a bus the reasons are %q, want one for inhibitors and one for users", reasons)
+	}
+	for _, reason := range reasons {
+		if !strings.Contains(reason, ": no answer, so it blocks: bus: ") {
+			t.Errorf("without a bus the reason is %q", reason)
+		}
+	}
+}
+
+// booted is the start time of a fake systemd, in µs of the monotonic clock.
+type booted uint64
+
+func (b booted) Get(_, _ string) (dbus.Variant, *dbus.Error) {
+	return dbus.MakeVariant(uint64(b)), nil
+}
+
+func TestMinUptime(t *testing.T) {
+	var now unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
+		t.Fatal(err)
+	}
+	aMomentAgo := booted(now.Nano()/1000 - 1)
+	bustest.Start(t).Serve("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.DBus.Properties", aMomentAgo)
+	expect(t, blocks(t, config.Blockers{MinUptime: time.Hour}, sources{}), "uptime: the last boot was less than 1h0m0s ago")
+	expect(t, blocks(t, config.Blockers{MinUptime: time.Microsecond}, sources{}))
+	expect(t, blocks(t, config.Blockers{}, sources{}))
+}
+
+func TestCommands(t *testing.T) {
+	hang := `trap "" TERM; (trap "" TERM; sleep 600) & while :; do sleep 60; done`
+	for name, c := range map[string]struct {
+		argv []string
+		want []string
+	}{
+		"allows the reboot":           {shell("echo all is well; exit 0"), nil},
+		"forbids the reboot":          {shell("echo; echo a backup runs; echo more; exit 1"), []string{"command: /bin/sh: a backup runs"}},
+		"forbids the reboot silently": {shell("echo on stderr >&2; exit 1"), []string{"command: /bin/sh: no reason given"}},
+		"prints too much":             {shell("yes no | head -c 10000000; exit 1"), []string{"command: /bin/sh: no"}},
+		"fails":                       {shell("echo no disk >&2; exit 2"), []string{"command: no answer, so it blocks: /bin/sh: exit code 2: no disk"}},
+		"is missing":                  {[]string{"/nowhere/check"}, []string{"command: no answer, so it blocks: command: start: fork/exec /nowhere/check: no such file or directory"}},
+		"crashes":                     {shell("kill -SEGV $$"), []string{"command: no answer, so it blocks: command: /bin/sh: signal: segmentation fault (core dumped)"}},
+		"hangs":                       {shell(hang), []string{"command: no answer, so it blocks: command: /bin/sh did not finish in time: context deadline exceeded after 100ms"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := config.Blockers{Commands: [][]string{c.argv}}
+			if name == "hangs" {
+				cfg.Timeout = 100 * time.Millisecond
+			}
+			got := blocks(t, cfg, sources{})
+			for i := range got {
+				got[i] = strings.Replace(got[i], "fault (core dumped)", "fault", 1)
+				c.want[i] = strings.Replace(c.want[i], "fault (core dumped)", "fault", 1)
+			}
+			expect(t, got, c.want...)
+		})
+	}
+}
+
+// meeting is a blocker that answers only after all blockers were asked.
+type meeting struct {
+	came chan struct{}
+	all  chan struct{}
+}
+
+func (m meeting) ask(ctx context.Context) ([]string, error) {
+	m.came <- struct{}{}
+	select {
+	case <-m.all:
+		return nil, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+func TestAllAreAskedAtOnce(t *testing.T) {
+	m := meeting{make(chan struct{}, 3), make(chan struct{})}
+	all := probes{{ask: m.ask}, {ask: m.ask}, {ask: m.ask}}
+	go func() {
+		for range 3 {
+			<-m.came
+		}
+		close(m.all)
+	}()
+	if r := all.reasons(t.Context(), time.Minute); len(r) != 0 {
+		t.Errorf("the blockers do not run at the same time: %v", r)
+	}
+}
+
+// talk is a blocker with too many reasons and an error.
+func talk(context.Context) (why []string, err error) {
+	for i := range maxReasons + 3 {
+		why = append(why, fmt.Sprint(i, " ", strings.Repeat("ä", 10*maxReason)))
+	}
+	return why, errors.New("one\ntwo")
+}
+
+func TestReasonsAreBounded(t *testing.T) {
+	r := probes{{name: "talk", ask: talk}}.reasons(t.Context(), time.Minute)
+	if len(r) != maxReasons+2 || r[maxReasons].String() != "talk: and 3 more" || r[maxReasons+1].String() != "talk: no answer, so it blocks: one two" {
+		t.Errorf("the last reasons are %+v", r[min(len(r), maxReasons):])
+	}
+	for _, reason := range r {
+		if len(reason.Detail) > maxReason || strings.ContainsRune(reason.Detail, '\uFFFD') {
+			t.Errorf("a reason has %d bytes or invalid UTF-8", len(reason.Detail))
+		}
+	}
+}

@@ -1,0 +1,47 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+)
+
+// Most containers show the boot id of their host, which their own reboot does not change. But it starts
+// a new systemd. So the host remembers when systemd started, and counts the changes.
+
+const containerBootsFile = "container-boots" // the kernel's boot id, the last start of systemd, and the number
+
+// startTimeout limits the question for the start of systemd, which a machine need not have.
+const startTimeout = 10 * time.Second
+
+// containerReboots returns how often the machine has booted again under one boot id of the kernel. Without an answer
+// of systemd it returns the last number.
+func (h *Host) containerReboots(ctx context.Context, kernelBoot string) int64 {
+	if h.StateDir == "" {
+		return 0
+	}
+	var (
+		id    string
+		last  time.Duration
+		count int64
+	)
+	text, _, _ := h.StateDir.Read(containerBootsFile) // without the file there is no text
+	if _, err := fmt.Sscan(string(text), &id, &last, &count); err != nil || id != kernelBoot {
+		last, count = 0, 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	started, err := bus.Systemd{}.Started(ctx)
+	if err != nil || started == 0 || started == last {
+		return count
+	}
+	if last != 0 {
+		count++
+	}
+	if err := h.StateDir.Write(containerBootsFile, fmt.Sprintln(kernelBoot, int64(started), count)); err != nil {
+		h.Log.Warn("cannot save when systemd started; in a container, the next reboot may go unnoticed", "error", err)
+	}
+	return count
+}

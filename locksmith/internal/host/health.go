@@ -1,0 +1,161 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/command"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+const (
+	checksAtOnce = 8
+	maxBody      = 1 << 20 // bytes of a document that is searched
+	maxQuoted    = 5       // failures that a message names
+)
+
+// Health runs all checks once. The error lists on one line what has not passed. instances changes
+// when one of the checked units is started again.
+func (h *Host) Health(ctx context.Context) (instances string, err error) {
+	var failed []string
+	for _, p := range h.check(ctx) {
+		instances += strings.Join(p.found, "") + ","
+		if p.err != nil {
+			failed = append(failed, p.name+": "+p.err.Error())
+		}
+	}
+	if len(failed) > 0 {
+		err = errors.New(line.Few(failed, "; ", maxQuoted))
+	}
+	return instances, err
+}
+
+// HealthAfterRestart is Health without the check that waits for the end of the boot: the restart may be a part of it.
+func (h *Host) HealthAfterRestart(ctx context.Context) (instances string, err error) {
+	settings := *h.Settings
+	settings.Health.BootComplete = false
+	return (&Host{Settings: &settings, StateDir: h.StateDir, Log: h.Log}).Health(ctx)
+}
+
+func (h *Host) check(ctx context.Context) (all probes) {
+	c := &h.Settings.Health
+	add := func(name string, check func(context.Context) error) {
+		all.add(name, func(ctx context.Context) ([]string, error) { return nil, check(ctx) })
+	}
+	if c.BootComplete {
+		add("boot", checkBootComplete)
+	}
+	if c.SystemRunning {
+		add("system", checkSystem)
+	}
+	if h.Settings.Kubernetes.Drain {
+		add("kubernetes", h.node().checkReady)
+	}
+	for _, name := range c.Units {
+		all.add("unit "+name, func(ctx context.Context) ([]string, error) {
+			u, err := bus.Systemd{}.Unit(ctx, name)
+			if err == nil {
+				err = inactive(&u)
+			}
+			return []string{u.Invocation}, err
+		})
+	}
+	for _, page := range c.HTTP {
+		u, _ := url.Parse(page.URL) // Validate has parsed it
+		add("http "+u.Redacted(), func(ctx context.Context) error { return checkHTTP(ctx, page) })
+	}
+	for _, address := range c.TCP {
+		add("tcp "+address, func(ctx context.Context) error { return checkTCP(ctx, address) })
+	}
+	for _, argv := range c.Exec {
+		add("exec "+argv[0], func(ctx context.Context) error {
+			result, err := command.Run(ctx, argv, command.Options{})
+			if err != nil {
+				return err
+			}
+			return result.ExitError()
+		})
+	}
+	all.run(ctx, checksAtOnce, c.Timeout)
+	return all
+}
+
+func checkHTTP(ctx context.Context, h config.HTTPCheck) error {
+	request := fetch.Request{URL: h.URL, CAFile: h.CAFile}
+	if h.Contains != "" {
+		request.MaxBody = maxBody
+	}
+	status, body, err := fetch.Get(ctx, request)
+	switch {
+	case err != nil:
+		return err
+	case h.Status != 0 && status != h.Status:
+		return fmt.Errorf("status %d instead of %d", status, h.Status)
+	case h.Status == 0 && (status < http.StatusOK || status >= http.StatusMultipleChoices):
+		return fmt.Errorf("status %d", status)
+	case !bytes.Contains(body, []byte(h.Contains)):
+		return fmt.Errorf("the answer does not contain %q", h.Contains)
+	}
+	return nil
+}
+
+func checkTCP(ctx context.Context, address string) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err == nil {
+		conn.Close() // an accepted connection is enough
+	}
+	return err
+}
+
+func inactive(u *bus.Unit) error {
+	switch {
+	case slices.Contains([]string{"active", "reloading", "refreshing"}, u.Active): // like systemctl is-active
+		return nil
+	case u.Load != "loaded":
+		return fmt.Errorf("is %s", u.Load)
+	}
+	return fmt.Errorf("is %s (%s)", u.Active, u.Sub)
+}
+
+// checkBootComplete checks boot-complete.target. Many distributions have no unit that starts
+// this target. There the default target counts instead.
+func checkBootComplete(ctx context.Context) error {
+	name := "boot-complete.target"
+	u, err := bus.Systemd{}.Unit(ctx, name)
+	if err == nil && u.Active != "active" && len(u.WantedBy) == 0 && len(u.RequiredBy) == 0 {
+		name = "default.target"
+		u, err = bus.Systemd{}.Unit(ctx, name)
+	}
+	if err != nil {
+		return err
+	}
+	if err := inactive(&u); err != nil {
+		return fmt.Errorf("%s %w", name, err)
+	}
+	return nil
+}
+
+func checkSystem(ctx context.Context) error {
+	state, err := bus.Systemd{}.State(ctx)
+	if err != nil || state == "running" {
+		return err
+	}
+	failed, err := bus.Systemd{}.Failed(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("is %s; list the failed units: %w", state, err)
+	case len(failed) == 0:
+		return fmt.Errorf("is %s", state)
+	}
+	return fmt.Errorf("is %s; failed units: %s", state, line.Few(failed, ", ", maxQuoted))
+}

@@ -1,0 +1,121 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// maxAlerts limits the response of Prometheus, in bytes: about ten thousand alerts.
+const maxAlerts = 8 << 20
+
+// firing selects the firing alerts as series. /api/v1/alerts only lists alerts of the server's own rules. It is empty
+// on a server that gets its alerts from others, such as VictoriaMetrics from vmalert.
+const firing = `ALERTS{alertstate="firing"}`
+
+// askPrometheus blocks while alerts fire. It does not know the silences of Alertmanager.
+func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
+	c := &h.Settings.Blockers.Prometheus
+	status, body, err := getAlerts(ctx, c, "api/v1/query", url.Values{"query": {firing}})
+	if err != nil {
+		return nil, err
+	}
+	alerts, err := readAlerts(status, body)
+	var names []string
+	for _, a := range alerts {
+		if state := a.Labels["alertstate"]; state != "pending" && state != "inactive" { // unknown states count too
+			names = append(names, a.Labels["alertname"])
+		}
+	}
+	return describeAlerts(c, names), err
+}
+
+// getAlerts gets a path below the URL of a server. The parameters replace those of the URL that have their names.
+func getAlerts(ctx context.Context, c *config.Prometheus, path string, parameters url.Values) (status int, body []byte, err error) {
+	server, _ := url.Parse(c.URL) // Validate has checked it
+	u := server.JoinPath(path)
+	query := u.Query()
+	maps.Copy(query, parameters)
+	u.RawQuery = query.Encode()
+	return fetch.Get(ctx, fetch.Request{URL: u.String(), CAFile: c.CAFile, TokenFile: c.TokenFile, MaxBody: maxAlerts})
+}
+
+// ownAlerts are those of docs/prometheus-rules.yaml. Slots, pauses and the policy act on their causes already, and many end only
+// with a reboot or restart. They are known by name, because operators have copies of the rules.
+var ownAlerts = []string{
+	"RebootFailed", "RebootMachineMissing", "RebootsPaused", "RebootSlotHeldForLong", "RebootQueueStands",
+	"RebootOverdue", "RebootTriggerFails", "RebootRefused", "RebootAgentCutOff",
+}
+
+// isExempt reports whether an alert is one of ours that the setting only does not spell out.
+func isExempt(c *config.Prometheus, name string) bool {
+	return slices.Contains(ownAlerts, name) && !strings.Contains(strings.ToLower(c.Only), strings.ToLower(name))
+}
+
+// describeAlerts returns one reason for each name of a firing alert that the settings do not leave out.
+func describeAlerts(c *config.Prometheus, names []string) (why []string) {
+	ignore, _ := input.Pattern(c.Ignore) // Validate has checked both
+	only, _ := input.WidePattern(cmp.Or(c.Only, ".*"))
+	count := map[string]int{}
+	for _, name := range names {
+		if isIgnored := c.Ignore != "" && ignore.MatchString(name); !isIgnored && !isExempt(c, name) && only.MatchString(name) {
+			count[name]++
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(count)) {
+		text := fmt.Sprintf("alert %q is firing", name)
+		if n := count[name]; n > 1 {
+			text += fmt.Sprintf(" %d times", n)
+		}
+		why = append(why, text)
+	}
+	return why
+}
+
+type alert struct {
+	Labels map[string]string `json:"metric"`
+}
+
+// readAlerts returns the alerts in a response, and an error unless it is a complete response of Prometheus. Neither the
+// login page of a proxy nor a partial result may look like a system without alerts.
+func readAlerts(status int, text []byte) ([]alert, error) {
+	var body struct {
+		Status    string   `json:"status"`
+		Error     string   `json:"error"`
+		Warnings  []string `json:"warnings"`
+		IsPartial bool     `json:"isPartial"` // VictoriaMetrics
+		Data      struct {
+			ResultType string   `json:"resultType"`
+			Result     *[]alert `json:"result"`
+		} `json:"data"`
+	}
+	err := json.Unmarshal(text, &body)
+	switch {
+	case err == nil && body.Status == "error":
+		return nil, fmt.Errorf("status %d: %s", status, body.Error)
+	case status == http.StatusNotFound:
+		return nil, fmt.Errorf("status %d: this URL does not answer Prometheus queries", status)
+	case status != http.StatusOK:
+		return nil, fmt.Errorf("status %d", status)
+	case err != nil:
+		return nil, fmt.Errorf("not an answer of Prometheus: %w", err)
+	case body.Status != "success" || body.Data.ResultType != "vector" || body.Data.Result == nil:
+		return nil, errors.New("not an answer of Prometheus: it has no list of alerts")
+	case len(body.Warnings) > 0:
+		return *body.Data.Result, fmt.Errorf("the answer may be incomplete: %s", strings.Join(body.Warnings, "; "))
+	case body.IsPartial:
+		return *body.Data.Result, errors.New("the answer is partial")
+	}
+	return *body.Data.Result, nil
+}

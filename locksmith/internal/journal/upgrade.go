@@ -1,0 +1,39 @@
+package journal
+
+import (
+	"fmt"
+
+	"github.com/coordd/coordd/locksmith/internal/host"
+)
+
+// Upgrade is what a requested reboot is for, whoever reboots the machine. If a new kernel or operating system does not
+// start, the boot loader may fall back to the old one. Then the machine is healthy, but the update is bad.
+type Upgrade struct {
+	BootID string       `json:"boot_id"` // in which the reboot was requested
+	From   host.Release `json:"from"`
+	To     host.Release `json:"to"` // has only what must change, which may be nothing
+}
+
+// SetUpgrade saves what the next reboot is for.
+func (j *Journal) SetUpgrade(u Upgrade) {
+	if j.Upgrade != u {
+		j.Upgrade = u
+		j.Save()
+	}
+}
+
+// IsDone reports whether a reboot was requested, and the machine has booted since.
+func (u Upgrade) IsDone(bootID string) bool { return u.BootID != "" && u.BootID != bootID }
+
+// Missed returns why the reboot has missed its purpose, or "". Any other release than the old one is
+// a success: a still newer one may have been installed meanwhile.
+func (u Upgrade) Missed(bootID string, running host.Release) string {
+	switch {
+	case !u.IsDone(bootID):
+	case u.To.Kernel != "" && u.From.Kernel != "" && u.From.Kernel == running.Kernel:
+		return fmt.Sprintf("the machine rebooted for kernel %s, but runs %s again", u.To.Kernel, running.Kernel)
+	case u.To.OS != "" && u.From.OS != "" && u.From.OS == running.OS:
+		return fmt.Sprintf("the machine rebooted for version %s, but runs %s again", u.To.OS, running.OS)
+	}
+	return ""
+}

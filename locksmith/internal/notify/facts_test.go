@@ -1,0 +1,59 @@
+package notify
+
+import (
+	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+func testExpiresPaused(w *world) {
+	n := w.notifier("web")
+	w.alive("web-1", slots.Status{State: "blocked", Wanted: "a kernel", Reasons: reason.List{{Code: reason.RolloutExpired}}})
+	v := w.start(rollout.Request{})
+	_, err := rollout.NewStore(w.client, w.Name()).Pause(w.Context(), v.ID, rollout.Decision{At: w.now})
+	testenv.Must(w, err)
+	w.now = v.Expires.Add(2 * maxAge)
+	w.expect(n, "rollout_started", "rollout_expired to let them reboot: locksmithctl rollout cancel "+v.ID)
+	w.now = w.now.Add(time.Hour)
+	w.expect(n) // its machines are not stuck
+}
+
+func testFailedDrain(w *world) {
+	n := w.notifier("web")
+	w.expect(n)
+	undo := func(id string, why reason.Reason) *slots.Slot {
+		slot := w.goDown(id)
+		testenv.Must(w, slot.Undo(w.Context(), why.String()))
+		w.alive(id, slots.Status{State: "giving up", Wanted: "a kernel", Reasons: reason.List{why}})
+		return slot
+	}
+	slot := undo("web-1", reason.New(reason.Paused, "the group is paused"))
+	w.expect(n)
+	testenv.Must(w, slot.Fail(w.Context(), "nginx is down", w.now))
+	testenv.Must(w, slot.Release(w.Context()))
+	w.expect(n, "machine_failed web-1: it has not rebooted: nginx is down")
+
+	slot = undo("web-2", reason.New(reason.DrainFailed, "exit status 1"))
+	e := w.expect(n, "machine_failed keeps its slot until its health checks pass; the drain has failed: exit status 1")
+	if p := e[0].Problems[0]; !p.Reasons.Has(reason.DrainFailed) {
+		w.Errorf("the problem is %#v", p)
+	}
+	testenv.Must(w, slot.Fail(w.Context(), "nginx is down", w.now))
+	w.expect(n)
+}
+
+func testUnhealthyCanary(w *world) {
+	n := w.notifier("web")
+	for range 2 {
+		w.alive("canary", slots.Status{State: "idle", Unhealthy: true, Reasons: reason.List{reason.New(reason.Unhealthy, "nginx is down")}})
+		w.expect(n)
+		w.now = w.now.Add(time.Hour)
+		w.expect(n, "machine_stuck soaked again: nginx is down")
+		w.expect(n)
+		w.alive("canary", slots.Status{State: "idle"})
+		w.expect(n)
+	}
+}

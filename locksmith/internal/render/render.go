@@ -1,0 +1,24 @@
+// Package render writes plans, rollouts and policies as text for operators. Cells of tables end with tabs.
+package render
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+const maxNamesInCell = 20 // names: the widest cell sets the width of its column
+
+// Cell returns the text of a table cell, "-" if it is empty.
+func Cell(s string) string { return line.Printable(cmp.Or(s, "-")) }
+
+func age(since time.Time) string {
+	if since.IsZero() {
+		return "-"
+	}
+	return time.Since(since).Truncate(time.Second).String()
+}
+
+// Few returns the first few names, for one line.
+func Few(names []string) string { return line.Printable(line.Few(names, ", ", maxNamesInLine)) }

@@ -1,0 +1,151 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Start starts a rollout, and returns its first report. After a dry run the report has no ID. Nor has it one if all machines run
+// the wanted kernel: that is no error, so that a script can run twice.
+func (rd *Reader) Start(ctx context.Context, q rollout.Request) (*Report, error) {
+	fleet, err := rd.Fleet(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	v, err := rd.store.Start(ctx, q, fleet, now)
+	if errors.Is(err, rollout.ErrNothingToDo) {
+		r := Of(&rollout.View{Rollout: rollout.Rollout{Group: q.Group, Kernel: q.Kernel, Started: now.UTC(), Expires: now.UTC()}}, fleet, 0, now)
+		r.Summary = err.Error()
+		return r, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if rd.dryRun {
+		v.ID = ""
+	}
+	r, err := rd.Of(ctx, v, fleet, now)
+	if err != nil {
+		return nil, err
+	}
+	r.Caveats = rd.rolloutCaveats(ctx, v, fleet, now)
+	r.Warnings = append(r.Warnings, startWarnings(v, fleet)...)
+	return r, nil
+}
+
+// startWarnings says where a new rollout may not do what its operator expects.
+func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
+	senders := sendersOf(fleet.Groups[v.Group])
+	if len(senders) == 0 { // those of other groups stand in
+		senders = sendersOf(slices.Collect(maps.Values(fleet.Groups))...)
+	}
+	switch len(senders) {
+	case 0:
+		warnings = append(warnings, "nobody gets a message: no agent has a webhook")
+	case 1:
+		warnings = append(warnings, "only "+senders[0]+" sends this group's messages: give a second agent the webhook")
+	}
+	return append(warnings, plan.SharedMembersOf(fleet).Warnings()...)
+}
+
+func sendersOf(groups ...*slots.GroupView) (names []string) {
+	for _, g := range groups {
+		for _, a := range g.Agents {
+			if a.Notifies {
+				names = append(names, cmp.Or(a.Hostname, a.ID))
+			}
+		}
+	}
+	return names
+}
+
+// Change is the result of a retry or a skip.
+type Change struct {
+	ID       string     `json:"id"`
+	Group    string     `json:"group"`
+	Machines []string   `json:"machines"`
+	Slots    []KeptSlot `json:"slots,omitempty"`
+	Warnings []string   `json:"warnings,omitempty"`
+}
+
+// KeptSlot is the slot of a machine that has failed or is down. No change of a rollout releases it.
+type KeptSlot struct {
+	Machine string `json:"machine"`
+	Command string `json:"command"` // that releases it
+
+	isUndone bool
+}
+
+// keptSlots returns those slots of some machines of a rollout.
+func keptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snapshot) (kept []KeptSlot) {
+	holders := machine.Index[*slots.Record]{}
+	for _, h := range fleet.Holders() {
+		if h.Group == slotGroup(r) {
+			holders.Set(h.Identity(), &h)
+		}
+	}
+	for _, m := range machines {
+		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || plan.IsUndone(h) || m.Progress.State == rollout.Down) {
+			kept = append(kept, KeptSlot{m.Name(), unlock(h), plan.IsUndone(h)})
+		}
+	}
+	return kept
+}
+
+// Retry is [rollout.Store.Retry] for the machines with these names or, without names, for those that have failed.
+func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string) (*Change, error) {
+	v, fleet, err := rd.View(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	machines, err := v.ToRetry(names...)
+	if err != nil {
+		return nil, err
+	}
+	c := changeOf(r, machines)
+	if r.Unit == "" { // a restart or a drain is repeated with the slot that it has kept
+		c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.isUndone })
+	}
+	if v.Pending == 0 {
+		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
+	}
+	return c, rd.store.Retry(ctx, v, machines, time.Now())
+}
+
+// Skip is [rollout.Store.Skip] for the machines with these names.
+func (rd *Reader) Skip(ctx context.Context, r *rollout.Rollout, names []string, d rollout.Decision) (*Change, error) {
+	v, fleet, err := rd.View(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	machines, err := v.Named(names...)
+	if err != nil {
+		return nil, err
+	}
+	c := changeOf(r, machines)
+	c.Slots = keptSlots(r, machines, fleet)
+	for _, m := range machines {
+		if r.Unit == "" && m.Progress.State == rollout.Down && m.Stage < v.Targets[len(v.Targets)-1].Stage {
+			c.Warnings = append(c.Warnings, "later stages wait until "+m.Name()+" is back. If it is lost, unlock it and run: "+forget(r.Group, m.Name()))
+		}
+	}
+	return c, rd.store.Skip(ctx, v, machines, d)
+}
+
+func changeOf(r *rollout.Rollout, machines []rollout.Machine) *Change {
+	c := &Change{ID: r.ID, Group: r.Group}
+	for _, m := range machines {
+		c.Machines = append(c.Machines, m.Name())
+	}
+	return c
+}

@@ -1,0 +1,182 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Rollout is the record of a rollout.
+type Rollout struct {
+	ID     string `json:"id"` // random
+	Group  string `json:"group"`
+	Unit   string `json:"unit,omitempty"`   // full name of the unit to restart; "": the machines reboot
+	Kernel string `json:"kernel,omitempty"` // that the machines must run afterwards, see machine.RunsKernel; "": any
+	Reason string `json:"reason,omitempty"`
+	By     string `json:"by,omitempty"`
+
+	Started           time.Time `json:"started"`
+	NotBefore         time.Time `json:"not_before,omitzero"`
+	Expires           time.Time `json:"expires"`
+	StuckAfterSeconds int64     `json:"stuck_after_seconds"` // how long one step of a machine may take; only reports use it
+
+	Machines   int   `json:"machines"`    // without those that were left out
+	FirstStage int   `json:"first_stage"` // the earliest among them
+	Store      Epoch `json:"store"`       // in which it was started
+
+	Paused   *Decision `json:"paused,omitempty"`
+	Canceled *Decision `json:"canceled,omitempty"`
+	// PauseLasts says that Paused outlasts the end of the rollout. Earlier releases promised the opposite, so their pauses lack it.
+	PauseLasts bool `json:"pause_lasts,omitempty"`
+
+	// The other fields are not stored. They are set by each read.
+
+	Restored bool  `json:"restored,omitempty"` // the store has another cluster ID or epoch now
+	Pending  int   `json:"-"`                  // machines that are neither done nor skipped; not set for agents
+	Created  int64 `json:"-"`                  // create revision of the record; it orders rollouts
+	modified int64 // mod revision of the record
+}
+
+// Epoch identifies one history of a store. A restore begins another.
+type Epoch struct {
+	Cluster uint64 `json:"cluster,string"`
+	Epoch   string `json:"epoch,omitempty"` // the value of recipes.EpochKey
+}
+
+// Decision says who has paused, canceled or skipped something.
+type Decision struct {
+	By     string    `json:"by,omitempty"`
+	Reason string    `json:"reason,omitempty"`
+	At     time.Time `json:"at"`
+}
+
+// Action returns what the machines do: "reboot", or "restart of" and the unit.
+func (r *Rollout) Action() string {
+	if r.Unit == "" {
+		return "reboot"
+	}
+	return "restart of " + r.Unit
+}
+
+// Ended returns why no machine may act for the rollout ever again, or "". It does not consider whether all are done.
+func (r *Rollout) Ended(now time.Time) string {
+	switch {
+	case r.Canceled != nil:
+		return "it was canceled"
+	case r.Restored:
+		return "the store was restored or replaced since it was started"
+	case !now.Before(r.Expires):
+		return "it has expired"
+	}
+	return ""
+}
+
+// IsActive reports whether a machine may still act for the rollout.
+func (r *Rollout) IsActive(now time.Time) bool { return r.Pending > 0 && r.Ended(now) == "" }
+
+// Refusal returns why an agent with this consent does not follow the rollout, and what to change, or "".
+func (r *Rollout) Refusal(c *slots.Consent, storeHasUsers bool) string {
+	switch {
+	case c == nil:
+		return "its agent is of a release without rollouts: upgrade it"
+	case r.Unit == "" && !c.Reboot:
+		return "its settings do not allow it: set rollouts.reboot to true"
+	case r.Unit != "" && !slices.Contains(c.Restart, r.Unit):
+		return fmt.Sprintf("its settings do not allow it: add %s to rollouts.restart", r.Unit)
+	case !storeHasUsers && !c.WithoutUsers:
+		return "the store has no users, so anybody can start a rollout: enable users, or set rollouts.without_users to true"
+	}
+	return c.Obstacle
+}
+
+// Target is a machine of a rollout, as it was listed at the start.
+type Target struct {
+	ID       string `json:"id"`
+	Hostname string `json:"hostname,omitempty"`
+	Zone     string `json:"zone,omitempty"`
+	Stage    int    `json:"stage,omitempty"`
+	Kernel   string `json:"kernel,omitempty"`
+	BootID   string `json:"boot_id,omitempty"` // when the attempt was requested; "": the agent did not respond
+
+	Attempt int       `json:"attempt"` // from 1; a retry raises it
+	Skipped *Decision `json:"skipped,omitempty"`
+	LeftOut string    `json:"left_out,omitempty"` // why the machine was selected, but has nothing to do
+
+	modified int64 // mod revision of the key
+}
+
+// Name returns the host name or, without one, the machine id.
+func (t *Target) Name() string { return cmp.Or(t.Hostname, t.ID) }
+
+// Identity returns the machine under the name with which it was listed.
+func (t *Target) Identity() machine.Identity { return machine.Identity{ID: t.ID, Hostname: t.Hostname} }
+
+// path returns the end of the machine's keys.
+func (t *Target) path() string {
+	return url.QueryEscape(t.ID) + "/" + url.QueryEscape(strings.ToLower(t.Hostname))
+}
+
+// State is how far a machine is.
+type State string
+
+// The states. A restart has no Draining, and is Down while systemd restarts the unit.
+const (
+	Waiting  State = "waiting"
+	Refused  State = "refused" // the agent does not follow; it does as soon as the reason is gone
+	Draining State = "draining"
+	Down     State = "down"
+	Checking State = "checking"
+	Done     State = "done"
+	Failed   State = "failed" // until a retry, or until the machine is healthy after all
+)
+
+// Progress is what an agent reports about one attempt. The times are by its clock, and zero for steps that it has not taken.
+type Progress struct {
+	Attempt int    `json:"attempt"`
+	State   State  `json:"state"`
+	Why     string `json:"why,omitempty"`     // while it waits for its reboot slot, window or blockers, the agent's status says why
+	BootID  string `json:"boot_id,omitempty"` // under which the agent has reported
+	Kernel  string `json:"kernel,omitempty"`  // likewise
+
+	Reason reason.Reason `json:"reason,omitzero"` // the first of those in Why; earlier releases write none
+
+	Waiting  time.Time `json:"waiting,omitzero"` // when the agent saw the attempt
+	Draining time.Time `json:"draining,omitzero"`
+	Down     time.Time `json:"down,omitzero"`
+	Checking time.Time `json:"checking,omitzero"`
+	Ended    time.Time `json:"ended,omitzero"` // done or failed
+
+	// Only for a restart that waits. For a reboot, the agent's status has the same.
+
+	Opens   time.Time `json:"opens,omitzero"`   // when its closed window opens
+	Blocked time.Time `json:"blocked,omitzero"` // since when a blocker objects, a step fails, or the window never opens
+}
+
+// Enter changes the state, and notes the time of a new one.
+func (p *Progress) Enter(next State, why string, now time.Time) {
+	was := p.State
+	p.State, p.Why, p.Opens, p.Blocked = next, why, time.Time{}, time.Time{}
+	if next == was {
+		return
+	}
+	now = now.UTC()
+	switch next {
+	case Waiting, Refused:
+		p.Draining, p.Down, p.Checking, p.Ended = time.Time{}, time.Time{}, time.Time{}, time.Time{}
+	case Draining:
+		p.Draining = now
+	case Down:
+		p.Down = now
+	case Checking:
+		p.Checking, p.Ended = now, time.Time{}
+	case Done, Failed:
+		p.Ended = now
+	}
+}

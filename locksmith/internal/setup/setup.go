@@ -1,0 +1,94 @@
+// Package setup has what all parts of an agent share: the settings, the machine and the store. A reload replaces them in
+// place, so the parts keep no copies.
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+)
+
+// Limits of the agent's steps.
+const (
+	StoreTimeout = 10 * time.Second // of one exchange with the store; then the agent retries the step
+	CheckTimeout = 5 * time.Minute  // of one check of the machine: all triggers in sequence, or blockers, sessions or health checks
+	MaxBackoff   = 10 * time.Second // between two attempts of a step
+)
+
+// Setup is the surroundings of one agent. Only the agent's goroutine may use it.
+type Setup struct {
+	Settings *config.Config
+	Group    *slots.Group   // nil: the machine reboots without a slot
+	Rollouts *rollout.Store // of the group's store; nil: the agent knows of none
+	Machine  Machine
+	Schedule *window.Schedule
+	StateDir host.StateDir
+	Log      *slog.Logger
+	Self     slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
+
+	// The agent sets the following when it starts.
+
+	BootID   string
+	Running  host.Release
+	OnAnswer func() // of the store
+
+	warned map[string]string // the last error by the message of its warning
+}
+
+// Warn logs an error after which the agent continues. It logs a lasting one only once; nil ends it.
+func (s *Setup) Warn(message string, err error) {
+	if err != nil && err.Error() != s.warned[message] {
+		s.Log.Warn(message, "error", err)
+	}
+	if s.warned == nil {
+		s.warned = map[string]string{}
+	}
+	s.warned[message] = fmt.Sprint(err)
+}
+
+// InStore runs one exchange with the store. Without a group it does nothing.
+func (s *Setup) InStore(ctx context.Context, exchange func(ctx context.Context) error) error {
+	if s.Group == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
+	defer cancel()
+	err := exchange(ctx)
+	if err == nil || errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued) {
+		s.OnAnswer()
+	}
+	return err
+}
+
+// CheckHealth runs the health checks once.
+func (s *Setup) CheckHealth(ctx context.Context) (instances string, failed error) {
+	ctx, cancel := context.WithTimeout(ctx, CheckTimeout)
+	defer cancel()
+	return s.Machine.Health(ctx)
+}
+
+// Admission returns what the rules need to know about the machine.
+func (s *Setup) Admission(cache *admission.Cache) admission.Controller {
+	c := admission.Controller{
+		Group: s.Group, Home: s.Group, Schedule: s.Schedule, Blocks: s.Machine.Blocks, Quorum: s.Machine.Quorum, Cache: cache,
+	}
+	if s.Rollouts != nil {
+		c.Binding = s.Rollouts.Binding
+	}
+	return c
+}
+
+// ClockFrom returns the time during a step that began at now, in whole seconds.
+func ClockFrom(now time.Time) func() time.Time {
+	began := time.Now()
+	return func() time.Time { return now.Add(time.Since(began).Truncate(time.Second)) }
+}
