@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -54,6 +56,14 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 		warnings = append(warnings, "nobody gets a message: no agent has a webhook")
 	case 1:
 		warnings = append(warnings, "only "+senders[0]+" sends this group's messages: give a second agent the webhook")
+	}
+	if v.Unit != "" {
+		group := unitname.Group(v.Unit)
+		own, home := fleet.Rules(group).Group.MaxOr(slots.DefaultMax), fleet.Rules(v.Group).Group.MaxOr(slots.DefaultMax)
+		if own < min(home, v.Machines) {
+			warnings = append(warnings, fmt.Sprintf("%s has its own limit of %d; to restart it on %d machines at once, run: locksmithctl --group %s set-max %d",
+				v.Unit, own, home, word(group), home))
+		}
 	}
 	return append(warnings, plan.SharedMembersOf(fleet).Warnings()...)
 }
