@@ -92,7 +92,8 @@ func New(c Config) *Agent {
 	a.notice = shutdown.Notice{Setup: s, Journal: j}
 	a.canary = canary.Watch{Setup: s, Journal: j}
 	a.follower = follower.Follower{
-		Setup: s, Journal: j, Units: c.Units, OnRetry: a.endBackOff, OnRestarted: a.canary.BeginSoak, Wake: make(chan struct{}, 1),
+		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
+		OnChange: a.terms.Expire, OnRetry: a.endBackOff, OnRestarted: a.canary.BeginSoak,
 	}
 	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
 	a.presence.Join(a.foreignInQueue)

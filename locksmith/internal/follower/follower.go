@@ -25,6 +25,7 @@ type Follower struct {
 	Journal *journal.Journal
 	Units   Units
 
+	OnChange    func()              // a rollout of the group has changed
 	OnRetry     func(now time.Time) // an operator has retried the machine's reboot
 	OnRestarted func(now time.Time) // a restart has passed its checks
 	Wake        chan struct{}       // gets a value when the next step has something to do; its capacity is 1
@@ -104,6 +105,9 @@ func (f *Follower) Follows() bool {
 func (f *Follower) Step(ctx context.Context, r Reboot, now time.Time) {
 	if !f.Follows() {
 		return
+	}
+	if f.isStale.Load() {
+		f.OnChange()
 	}
 	if wait := f.nextRead.Sub(now); f.isStale.Load() || wait <= 0 || wait > InboxPoll { // the clock may have been ahead
 		if err := f.Read(ctx, now); ctx.Err() == nil {
