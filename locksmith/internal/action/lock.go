@@ -31,9 +31,10 @@ func (m *Machine) Lock(ctx context.Context, id, by string) (*slots.Slot, error) 
 			return nil, err
 		}
 	}
+	passed := p.Warnings(ctx) // with the slot, the check of the quorum would move the leader
 	if err := p.Enter(ctx, m.Timeout); err != nil {
 		return nil, err
 	}
-	m.warnOf(p.Warnings(ctx))
+	m.warnOf(passed)
 	return p.Slot(), nil
 }

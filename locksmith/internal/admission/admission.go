@@ -81,7 +81,8 @@ func (c *Controller) Warnings(ctx context.Context, r *Request, now time.Time) (w
 		why = append(why, k.rules.filter(step(ctx))...)
 		cancel()
 	}
-	return why
+	// Not every machine has logind, and without it nobody holds a lock.
+	return slices.DeleteFunc(why, func(r reason.Reason) bool { return r.Code == reason.Inhibitor && r.Subject == "" })
 }
 
 // Brakes checks what operators stop a machine with that has its slot: a pause, a hold, a rollout and the group's window.

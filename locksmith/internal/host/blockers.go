@@ -92,7 +92,7 @@ func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
 	}
 	reasons := answerOf(reason.Inhibitor, why, err)
 	for i := range min(len(held), maxReasons) {
-		reasons[i].Subject = line.Of(held[i].Who, maxReason)
+		reasons[i].Subject = line.Of(cmp.Or(held[i].Who, "somebody"), maxReason)
 	}
 	return reasons
 }
