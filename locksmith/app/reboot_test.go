@@ -172,10 +172,10 @@ func TestRebootNotAsked(t *testing.T) {
 		s.Inhibitors = []bus.Inhibitor{{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
 	})
 	_, err := r.run()
-	r.says(err, "backup blocks it: is writing")
+	r.says(err, "backup (pid 0) blocks shutdown: is writing")
 	r.dryRun = false
 	_, err = r.run()
-	r.says(err, "backup blocks it: is writing")
+	r.says(err, "backup (pid 0) blocks shutdown: is writing")
 	r.logind.Set(func(s *bustest.State) { s.Inhibitors = nil })
 	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: "other"}); err != nil {
 		t.Fatal(err)
