@@ -3,9 +3,11 @@ package action
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -23,6 +25,9 @@ func (m *Machine) Lock(ctx context.Context, id, by string) (*slots.Slot, error) 
 		return nil, err
 	}
 	if slot, err := m.Group.Find(short, id); !errors.Is(err, slots.ErrNotHeld) {
+		if err == nil && slot.Record.TakenBy != slots.TakenByOperator {
+			m.warnOfBorrowed(&slot.Record)
+		}
 		return slot, err
 	}
 	p := m.newPipeline(rules.Lock, want)
@@ -37,4 +42,10 @@ func (m *Machine) Lock(ctx context.Context, id, by string) (*slots.Slot, error) 
 	}
 	m.warnOf(passed)
 	return p.Slot(), nil
+}
+
+// warnOfBorrowed tells that a slot does not wait for the caller's unlock.
+func (m *Machine) warnOfBorrowed(r *slots.Record) {
+	m.Warn(line.Printable(fmt.Sprintf("%s has this slot from %s, which may release it at any moment: "+
+		"wait for that and lock again, before you take the machine down", r.Name(), r.TakenBy)))
 }
