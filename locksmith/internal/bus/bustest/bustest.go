@@ -1,4 +1,4 @@
-// Package bustest gives a test a private message bus in place of the system bus, and a fake logind on it.
+// Package bustest gives a test a private message bus in place of the system bus, and a fake logind and systemd on it.
 package bustest
 
 import (
@@ -35,6 +35,8 @@ const configuration = `<busconfig>
 // Bus is a dbus-daemon. All methods except Stop must be called from the test's goroutine,
 // and end the test when they fail.
 type Bus struct {
+	Address string // for DBUS_SYSTEM_BUS_ADDRESS
+
 	t      testing.TB
 	config string
 	mu     sync.Mutex
@@ -46,6 +48,14 @@ type Bus struct {
 // dbus-daemon the test is skipped; in CI it fails.
 func Start(t testing.TB) *Bus {
 	t.Helper()
+	b := New(t)
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", b.Address)
+	return b
+}
+
+// New is [Start] for a bus that only other processes use. It leaves the environment alone.
+func New(t testing.TB) *Bus {
+	t.Helper()
 	testenv.NeedProgram(t, "dbus-daemon")
 	dir, err := os.MkdirTemp("", "bus") // the name of a socket must be short
 	b, socket := &Bus{t: t, config: filepath.Join(dir, "bus.conf")}, filepath.Join(dir, "socket")
@@ -53,7 +63,7 @@ func Start(t testing.TB) *Bus {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	b.check(os.Chmod(dir, 0o755)) // other users may connect
 	b.check(os.WriteFile(b.config, fmt.Appendf(nil, configuration, socket), 0o600))
-	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
+	b.Address = "unix:path=" + socket
 	b.Start()
 	t.Cleanup(b.Stop)
 	return b
@@ -92,7 +102,7 @@ func (b *Bus) Stop() {
 // Connect opens a connection that ends with the test.
 func (b *Bus) Connect() *dbus.Conn {
 	b.t.Helper()
-	conn, err := dbus.ConnectSystemBus()
+	conn, err := dbus.Connect(b.Address)
 	b.check(err)
 	b.t.Cleanup(func() { conn.Close() })
 	return conn

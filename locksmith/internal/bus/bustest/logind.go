@@ -63,7 +63,13 @@ type Logind struct {
 // real logind, it begins a reboot before it answers the request. Both end with the test.
 func StartLogind(t testing.TB) *Logind {
 	t.Helper()
-	l := &Logind{Bus: Start(t), state: State{Flags: 1<<0 | 1<<1, Scheduled: nothing, refusals: map[string]*dbus.Error{}}}
+	return Start(t).StartLogind()
+}
+
+// StartLogind is [StartLogind] on this bus.
+func (b *Bus) StartLogind() *Logind {
+	b.t.Helper()
+	l := &Logind{Bus: b, state: State{Flags: 1<<0 | 1<<1, Scheduled: nothing, refusals: map[string]*dbus.Error{}}}
 	l.OnReboot(func() { l.Prepare(true) })
 	l.Run()
 	return l
