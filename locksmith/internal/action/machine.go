@@ -39,6 +39,7 @@ type Machine struct {
 	Agent    control.Settings
 	Input    config.Input  // of the agent's settings
 	StateDir host.StateDir // of the agent
+	Logind   Logind        // nil: that of this host
 
 	Warn func(text string)
 }

@@ -36,6 +36,29 @@ type RebootError struct {
 func (e *RebootError) Error() string { return e.Err.Error() }
 func (e *RebootError) Unwrap() error { return e.Err }
 
+// Logind is what a reboot needs from logind, or from a simulation.
+type Logind interface {
+	Inhibitors(context.Context) reason.List
+	Reboot(context.Context) error
+}
+
+type hostLogind struct{}
+
+func (hostLogind) Inhibitors(ctx context.Context) reason.List {
+	return host.Inhibitors(ctx, bus.RebootTimeout)
+}
+
+func (hostLogind) Reboot(ctx context.Context) error {
+	return bus.Logind{}.Reboot(ctx, bus.RebootTimeout, false)
+}
+
+func (m *Machine) logind() Logind {
+	if m.Logind == nil {
+		return hostLogind{}
+	}
+	return m.Logind
+}
+
 // Reboot takes a slot and asks logind to reboot. The agent of the next boot verifies the machine and releases the slot.
 // After [bus.ErrUncertain], the machine keeps the slot.
 func (m *Machine) Reboot(ctx context.Context, why string) (*slots.Slot, error) {
@@ -97,7 +120,7 @@ func (m *Machine) addInhibitors(c *admission.Controller) {
 	others := c.Blocks
 	c.Blocks = func(ctx context.Context, asked []rules.Rule) (why reason.List) {
 		if i := slices.Index(asked, rules.Inhibitors); i >= 0 {
-			why, asked = host.Inhibitors(ctx, bus.RebootTimeout), slices.Concat(asked[:i], asked[i+1:])
+			why, asked = m.logind().Inhibitors(ctx), slices.Concat(asked[:i], asked[i+1:])
 		}
 		if others != nil && (slices.Contains(asked, rules.Blockers) || slices.Contains(asked, rules.Uptime)) {
 			why = append(why, others(ctx, asked)...)
@@ -124,7 +147,7 @@ func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline, hadSlot b
 	if err := journal.RememberBoot(m.StateDir, p.Request.BootID); err != nil && !errors.Is(err, fs.ErrPermission) { // the host name usually suffices
 		m.Warn("after a change of its name, the machine will not recognize its slot: " + err.Error())
 	}
-	return bus.Logind{}.Reboot(ctx, bus.RebootTimeout, false)
+	return m.logind().Reboot(ctx)
 }
 
 // stayUp releases the slot that was taken for a reboot that did not happen, even if the

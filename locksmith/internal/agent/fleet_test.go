@@ -7,317 +7,320 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/unitname"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/coordtest"
 )
 
 var (
 	firstSeed = flag.Uint64("seed", 0, "the first seed of TestExploreFleet")
-	seeds     = flag.Uint64("seeds", 12, "how many fleets TestExploreFleet runs")
+	seeds     = flag.Uint64("seeds", fleetSeeds, "how many fleets TestExploreFleet runs")
 )
 
 const (
-	fleetSize     = 4 // half of them are canaries
-	fleetSoak     = 20 * time.Second
-	fleetEvents   = 250 // random ones, one each second
-	fleetSettling = 60  // rounds of steps in which the rollout must end after that
+	fleetSeeds    = 12 // together they must take each way, and suffer each defect
+	fleetSize     = 4  // agents in the group; half of them are canaries
+	fleetSoak     = 10 * time.Second
+	fleetEvents   = 400                    // random ones
+	fleetTick     = 333 * time.Millisecond // between two of them
+	fleetSettling = 60                     // rounds of steps in which all machines must serve after that
 )
 
-// node is a machine of a fleet, with what is true about it, whatever the store says.
-type node struct {
-	*world
-	off     bool
-	pending bool        // its agent has seen a request, and the machine has not come back healthy since
-	service *slots.Slot // it restarts a service
-}
-
-func (n *node) isDown() bool { return n.off || n.service != nil || n.agent.slot() != nil }
-
-// fleet rolls out a kernel to the machines of a group with canaries, while they crash and restart services.
+// fleet is a group with canaries that gets a new kernel, while its machines go down in all other ways too.
 type fleet struct {
-	*world     // has the group and the clock
-	unit       *slots.Group
-	nodes      []*node
-	max        int
-	badKernel  bool // the boot loader falls back
-	paused     bool
-	soakedAt   time.Time
+	*world    // has the operator's client
+	unit      *slots.Group
+	nodes     []*node
+	zincati   *node // the FleetLock client among them
+	max       int
+	badKernel bool // the boot loader falls back
+	paused    bool
+	soakedAt  time.Time
+
+	seen       *sync.Map // the ways that were taken, and the defects that have struck
 	events     []string
 	violations []string
-}
-
-// fleetInputs are the events, with how often each is chosen. apply returns false if the event cannot happen now.
-var fleetInputs = []struct {
-	name   string
-	weight int
-	apply  func(f *fleet, n *node) bool
-}{
-	{"step", 40, (*fleet).step},
-	{"boots", 8, (*fleet).powerOn},
-	{"crashes", 1, (*fleet).powerOff},
-	{"the agent is killed", 2, func(f *fleet, n *node) bool { return f.powerOff(n) && f.startAgent(n, n.restart) }},
-	{"a service restarts", 2, (*fleet).beginRestart},
-	{"the service is back", 6, (*fleet).endRestart},
-	{"a blocker begins", 1, func(_ *fleet, n *node) bool { n.machine.blocks = inhibited; return true }},
-	{"the window closes", 1, func(_ *fleet, n *node) bool { n.blackout(); return true }},
-	{"drains fail", 1, func(_ *fleet, n *node) bool { n.machine.before = errors.New("pods are left"); return true }},
-	{"checks fail", 1, func(_ *fleet, n *node) bool { n.machine.sick = "no network"; return true }},
-	{"it is repaired", 6, (*fleet).repair},
-	{"pause", 1, func(f *fleet, _ *node) bool { f.pause(&f.group.Scope); f.paused = true; return true }},
-	{"resume", 5, (*fleet).resume},
 }
 
 func (f *fleet) check(err error) {
 	f.Helper()
 	if err != nil {
-		f.Fatalf("%v, after: %s", err, strings.Join(f.events, ", "))
+		f.Fatal(err)
 	}
 }
 
-func (f *fleet) addViolation(n *node, what string) {
-	f.violations = append(f.violations, n.id+" "+what)
+func (f *fleet) addViolation(who, what string) {
+	if text := who + " " + what; !slices.Contains(f.violations, text) {
+		f.violations = append(f.violations, text)
+	}
 }
 
-func (f *fleet) step(n *node) bool {
-	if n.off {
-		return false
-	}
-	was := n.agent.State()
-	_, err := n.agent.Step(f.Context(), f.now)
-	f.check(errors.Join(err, n.agent.report(f.Context(), f.now)))
-	switch is := n.agent.State(); {
-	case was == Queued && is == Holding:
-		f.checkLimit(n)
-		f.checkStage(n)
-	case is == Gone:
-		f.powerOff(n)
-	case is == Idle && n.pending && n.machine.running == newKernel:
-		n.pending = false
-		if n.stage == 0 {
-			f.soakedAt = f.now.Add(fleetSoak)
+// outOfService returns the machines of the group that a probe would find so, without those that are excused.
+func (f *fleet) outOfService(isExcused func(*node) bool) (names []string) {
+	for _, n := range f.nodes {
+		if n.group != nil && !n.is().serves() && !isExcused(n) {
+			names = append(names, n.id)
 		}
 	}
-	return true
+	return names
 }
 
-// checkLimit checks a machine that gets a slot, for a reboot or a restart.
-func (f *fleet) checkLimit(n *node) {
-	down := 0
-	for _, other := range f.nodes {
-		if other != n && other.isDown() {
-			down++
-		}
-	}
-	if down >= f.max {
-		f.addViolation(n, "got a slot beyond the limit")
+// checkServing is the promise to users. It does not look at slots.
+func (f *fleet) checkServing() {
+	if out := f.outOfService(func(n *node) bool { return n.is().crashed }); len(out) > f.max {
+		f.addViolation(strings.Join(out, ", "), fmt.Sprintf("are out of service, and the limit is %d", f.max))
 	}
 }
 
-// checkStage checks a machine that gets a slot for a reboot.
-func (f *fleet) checkStage(n *node) {
-	for _, other := range f.nodes {
-		if other.stage < n.stage && other.pending {
-			f.addViolation(n, "passed a canary")
-		}
+// checkGrant checks an agent that gets a slot. Here crashed machines count too.
+func (f *fleet) checkGrant(n *node) {
+	if len(f.outOfService(func(other *node) bool { return other == n })) >= f.max {
+		f.addViolation(n.id, "got a slot beyond the limit")
 	}
-	if n.stage > 0 && f.now.Before(f.soakedAt) {
-		f.addViolation(n, "got a slot during the soak")
+	if slices.ContainsFunc(f.nodes, func(other *node) bool { return other.stage < n.stage && other.pending }) {
+		f.addViolation(n.id, "passed a canary")
+	}
+	if n.stage > 0 && time.Now().Before(f.soakedAt) {
+		f.addViolation(n.id, "got a slot during the soak")
 	}
 }
 
-// checkReboot checks a machine that asks logind.
+// checkReboot checks an agent that asks logind.
 func (f *fleet) checkReboot(n *node) {
+	if !n.is().drained {
+		f.addViolation(n.id, "rebooted without a drain")
+	}
+	if n.group == nil {
+		return
+	}
 	if f.paused {
-		f.addViolation(n, "rebooted during a pause")
+		f.addViolation(n.id, "rebooted during a pause")
 	}
-	if n.service != nil {
-		f.addViolation(n, "rebooted during a restart")
+	if slices.ContainsFunc(f.activeRollouts(), func(r *rollout.Rollout) bool { return r.Unit == "" && r.Paused != nil }) {
+		f.addViolation(n.id, "rebooted although its rollout is paused")
+	}
+	if n.is().starting && n.isRestarting() {
+		f.addViolation(n.id, "rebooted during a restart")
 	}
 }
 
-// powerOff ends the lease at once. Until its end nobody can know of a crash.
-func (f *fleet) powerOff(n *node) bool {
-	if n.off {
-		return false
-	}
-	_, err := f.client.Revoke(f.Context(), n.agent.presence.Waiter.Session.Lease())
+// inFleet runs a test in a bubble, with a fleet whose agents have just seen the new kernel.
+func inFleet(t *testing.T, seed uint64, seen *sync.Map, test func(*fleet)) {
+	dir, err := os.MkdirTemp("/dev/shm", "agent-test-")
+	testenv.Must(t, err)
+	defer os.RemoveAll(dir)
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		f := &fleet{max: 1 + int(seed%2), badKernel: seed%6 == 5, seen: seen}
+		f.world = &world{T: t, client: server.NewClient(t).Client, machine: &simulated{}, state: dir, now: time.Now()}
+		f.restart() // this agent never runs; it has an open schedule
+		f.join()
+		f.setPolicies()
+		defer f.end()
+		f.addNodes(server)
+		test(f)
+	})
+}
+
+// join gives the world the fleet's group, through its own client.
+func (w *world) join() {
+	group, err := slots.NewGroup(w.client, slots.DefaultPrefix, "web")
+	testenv.Must(w, err)
+	w.group, w.rollouts = group, rollout.NewStore(w.client, slots.DefaultPrefix)
+}
+
+// setPolicies leaves only the group's limit to keep machines in service.
+func (f *fleet) setPolicies() {
+	var err error
+	f.unit, err = slots.NewGroup(f.client, slots.DefaultPrefix, unitname.Group(web))
 	f.check(err)
-	n.kill()
-	n.off = true
-	return true
-}
-
-func (f *fleet) powerOn(n *node) bool {
-	if !n.off {
-		return false
-	}
-	if !f.badKernel {
-		n.machine.running = newKernel
-	}
-	return f.startAgent(n, n.boot)
-}
-
-func (f *fleet) startAgent(n *node, start func()) bool {
-	start()
-	n.off = false
-	return f.step(n)
-}
-
-func (f *fleet) beginRestart(n *node) bool {
-	if n.off || n.service != nil {
-		return false
-	}
-	want := slots.Record{ID: n.id, Hostname: n.hostname, Zone: n.agent.Self.Zone, TakenBy: slots.TakenByRestart, Home: f.group.Name()}
-	slot, err := f.unit.Acquire(f.Context(), want)
-	if errors.Is(err, slots.ErrRefused) {
-		return false
-	}
-	f.check(err)
-	if !n.isDown() { // otherwise it is a repair
-		f.checkLimit(n)
-	}
-	n.service = slot
-	return true
-}
-
-func (f *fleet) endRestart(n *node) bool {
-	if n.off || n.service == nil {
-		return false
-	}
-	f.release(n.service)
-	n.service = nil
-	return true
-}
-
-func (f *fleet) repair(n *node) bool {
-	n.machine.blocks, n.machine.before, n.machine.sick = nil, nil, ""
-	n.agent.Schedule = f.agent.Schedule
-	return true
-}
-
-func (f *fleet) resume(*node) bool {
-	if !f.paused {
-		return false
-	}
-	f.check(f.group.Resume(f.Context(), "ann", f.now))
-	f.paused = false
-	return true
-}
-
-// newFleet returns a fleet whose agents have just seen the request.
-func newFleet(base *world, seed uint64) *fleet {
-	prefix := fmt.Sprintf("test/%s/%d", base.Name(), seed)
-	group, err := slots.NewGroup(base.client, prefix, "web")
-	unit, unitErr := slots.NewGroup(base.client, prefix, "unit-nginx.service")
-	f := &fleet{world: base, unit: unit, max: 1 + int(seed%2), badKernel: seed%3 == 2}
-	f.check(errors.Join(err, unitErr))
-	f.group, f.now = group, noon
-	_, _, err = group.ChangePolicy(f.Context(), func(p *slots.Policy) {
+	_, _, err = f.group.ChangePolicy(f.Context(), func(p *slots.Policy) {
 		p.Max, p.Breaker, p.SoakSeconds, p.CountMissing = &f.max, new(0), int64(fleetSoak/time.Second), true
 	})
-	_, unitErr = unit.SetMax(f.Context(), fleetSize)
+	_, _, unitErr := f.unit.ChangePolicy(f.Context(), func(p *slots.Policy) { p.Max, p.Breaker = new(fleetSize), new(0) })
 	f.check(errors.Join(err, unitErr))
-	for i := range fleetSize {
-		name := fmt.Sprint("m", i)
-		n := &node{pending: true, world: &world{
-			T: f.T, client: f.client, group: group, id: name, hostname: name, stage: 2 * i / fleetSize,
-			health: config.Health{Deadline: fleetSoak}, state: filepath.Join(base.state, fmt.Sprint(seed, name)),
-			machine: &simulated{boot: 1000 * i, wanted: []string{"a new kernel"}, running: oldRelease, target: host.Release{Kernel: newKernel.Kernel}},
-		}}
-		f.check(os.Mkdir(n.state, 0o700))
-		n.machine.did = func(call string) {
-			if call == "reboot" {
-				f.checkReboot(n)
-			}
+}
+
+func (f *fleet) addNodes(server *coordtest.Server) {
+	add := func(name string) *node {
+		n := &node{fleet: f, line: server.NewClient(f.T), defects: map[defect]bool{}, endCommand: func() {}}
+		n.world = &world{
+			T: f.T, client: n.line.Client, id: name, hostname: name, state: filepath.Join(f.state, name),
+			health: config.Health{Deadline: fleetSoak}, machine: &simulated{boot: 1000 * len(f.nodes), running: oldRelease},
 		}
+		f.check(os.Mkdir(n.state, 0o700))
 		f.nodes = append(f.nodes, n)
+		return n
+	}
+	for i := range fleetSize {
+		n := add(fmt.Sprint("m", i))
+		n.join()
+		n.stage, n.allowed = 2*i/fleetSize, config.Rollouts{Reboot: true, Restart: []string{web}, WithoutUsers: true}
+		n.pending, n.machine.wanted, n.machine.target = true, []string{"a new kernel"}, host.Release{Kernel: newKernel.Kernel}
 		f.startAgent(n, n.restart)
 		f.step(n)
 	}
-	return f
-}
-
-// disturb applies random events.
-func (f *fleet) disturb(random *rand.Rand) {
-	var choices []int
-	for i, input := range fleetInputs {
-		for range input.weight {
-			choices = append(choices, i)
-		}
-	}
-	for len(f.events) < fleetEvents && len(f.violations) == 0 {
-		input, n := fleetInputs[choices[random.IntN(len(choices))]], f.nodes[random.IntN(fleetSize)]
-		if input.apply(f, n) {
-			f.events, f.now = append(f.events, n.id+": "+input.name), f.now.Add(time.Second)
-		}
-	}
-}
-
-// settle repairs everything but the kernel. Then all machines must reboot, or with a bad kernel only canaries.
-func (f *fleet) settle() {
-	f.resume(nil)
-	for range fleetSettling {
-		isDone := true
-		for _, n := range f.nodes {
-			f.powerOn(n)
-			f.repair(n)
-			f.endRestart(n)
-			f.step(n)
-			isDone = isDone && !n.pending && !n.isDown() && !n.machine.isDrained()
-		}
-		f.now = f.now.Add(fleetSoak / 2)
-		if isDone || f.badKernel && (f.nodes[0].agent.State() == Failed || f.nodes[1].agent.State() == Failed) {
-			return
-		}
-	}
-	for _, n := range f.nodes {
-		f.addViolation(n, fmt.Sprintf("is still %s: %q", n.agent.State(), n.agent.why))
-	}
+	f.zincati = add("zincati")
+	f.zincati.join()
+	loner := add("loner")
+	f.startAgent(loner, loner.restart)
 }
 
 func (f *fleet) end() {
 	for _, n := range f.nodes {
-		n.kill()
+		f.powerOff(n)
 	}
 }
 
-// TestExploreFleet checks each grant and each reboot of random rollouts against what is true about the machines.
+// pass lets time pass, in which restarts go on.
+func (f *fleet) pass(d time.Duration) {
+	synctest.Wait()
+	f.checkServing()
+	time.Sleep(d)
+	synctest.Wait()
+	f.checkServing()
+}
+
+// disturb applies random events. Each fleet has much of some rare ones and none of others, so that they meet.
+func (f *fleet) disturb(random *rand.Rand) {
+	var choices []fleetInput
+	for _, input := range fleetInputs() {
+		if input.weight < 10 {
+			input.weight *= []int{0, 1, 1, 6}[random.IntN(4)]
+		}
+		choices = append(choices, slices.Repeat([]fleetInput{input}, input.weight)...)
+	}
+	for len(f.events) < fleetEvents && len(f.violations) == 0 {
+		input, n := choices[random.IntN(len(choices))], f.nodes[random.IntN(len(f.nodes))]
+		if input.apply(f, n) {
+			f.pass(fleetTick)
+			f.events = append(f.events, fmt.Sprintf("%s: %s -> %s", n.id, input.name, n.describe()))
+		}
+	}
+}
+
+func (n *node) describe() string {
+	if !n.runsAgent() {
+		return fmt.Sprintf("%+v", n.is())
+	}
+	return fmt.Sprintf("%+v, %s: %s", n.is(), n.agent.State(), n.agent.why)
+}
+
+// settle repairs everything but the kernel. Then all machines must serve with it, unless it has failed on one.
+func (f *fleet) settle() {
+	f.resume(nil)
+	f.decide(f.rollouts.Cancel)
+	for range fleetSettling {
+		for _, n := range f.nodes {
+			f.powerOn(n)
+			f.repair(n)
+			f.unlock(n)
+			f.run(n)
+		}
+		f.pass(fleetSoak / 2)
+		holders, err := f.group.AllHolders(f.Context())
+		f.check(err)
+		isBusy := len(holders) > 0 || slices.ContainsFunc(f.nodes, func(n *node) bool { return n.pending || !n.is().serves() })
+		if !isBusy || f.badKernel && slices.ContainsFunc(f.nodes[:fleetSize], func(n *node) bool { return n.agent.State() == Failed }) {
+			return
+		}
+	}
+	for _, n := range f.nodes {
+		f.addViolation(n.id, "is still "+n.describe())
+	}
+}
+
+func (f *fleet) explore(seed uint64) {
+	defer func() {
+		if f.Failed() {
+			f.Logf("the events:\n%s\nrepeat it with: go test ./locksmith/internal/agent -run 'TestExploreFleet$' -seed %d -seeds 1",
+				strings.Join(f.events, "\n"), seed)
+		}
+	}()
+	if i := int(seed/2) % (len(defects) + 1); i < len(defects) { // twelve seeds begin with each or none, under both limits
+		f.spread(defects[i])
+	}
+	f.disturb(rand.New(rand.NewPCG(seed, 0)))
+	if len(f.violations) == 0 {
+		f.settle()
+	}
+	if len(f.violations) > 0 {
+		f.Error(strings.Join(f.violations, "; "))
+	}
+}
+
+// TestExploreFleet mixes all ways to go down, fails their steps, and counts after each event how many machines serve.
+// A seed fixes the events, but not which of two waiting restarts reaches the store first.
 func TestExploreFleet(t *testing.T) {
 	t.Parallel()
-	inMemory(t, func(w *world) {
-		for seed := *firstSeed; seed < *firstSeed+testenv.Rounds(2, *seeds); seed++ {
-			f := newFleet(w, seed)
-			f.disturb(rand.New(rand.NewPCG(seed, 0)))
-			f.settle()
-			f.end()
-			if len(f.violations) > 0 {
-				t.Fatalf("%s; events: %s\nrepeat it with: go test ./locksmith/internal/agent -run 'TestExploreFleet$' -seed %d -seeds 1",
-					strings.Join(f.violations, "; "), strings.Join(f.events, ", "), seed)
+	var wanted []any
+	for _, way := range rules.Ways() {
+		if fleetRequests[way] == nil {
+			t.Fatalf("no event takes the way %s", way)
+		}
+		wanted = append(wanted, way)
+	}
+	for _, d := range defects {
+		wanted = append(wanted, d)
+	}
+	var seen sync.Map
+	count := testenv.Rounds(1, *seeds)
+	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { inFleet(t, seed, &seen, func(f *fleet) { f.explore(seed) }) })
+	}
+	for _, what := range wanted {
+		if _, ok := seen.Load(what); !ok && *firstSeed == 0 && count >= fleetSeeds {
+			t.Errorf("no fleet has come to this: %s", what)
+		}
+	}
+}
+
+// TestFleetExplorerReportsViolations violates each rule: the explorer must report it.
+func TestFleetExplorerReportsViolations(t *testing.T) {
+	inFleet(t, 0, new(sync.Map), func(f *fleet) {
+		last := f.nodes[fleetSize-1]
+		f.restartCommand(last)
+		f.pass(fleetTick)
+		f.beginRollout("")
+		f.decide(f.rollouts.Pause)
+		f.nodes[0].change(func(t *truth) { t.stopped = true })
+		last.change(func(t *truth) { t.starting = true })
+		f.soakedAt, f.paused = time.Now().Add(time.Second), true
+		f.checkServing()
+		f.checkGrant(last)
+		f.checkReboot(last)
+		for _, want := range []string{
+			"m0, m3 are out of service", "beyond the limit", "passed a canary", "during the soak",
+			"without a drain", "during a pause", "its rollout is paused", "during a restart",
+		} {
+			if got := strings.Join(f.violations, "; "); !strings.Contains(got, want) {
+				f.Errorf("the explorer reported %q, want %q", got, want)
 			}
 		}
 	})
 }
 
-// TestFleetExplorerReportsViolations violates each rule: the explorer must report it.
-func TestFleetExplorerReportsViolations(t *testing.T) {
-	inMemory(t, func(w *world) {
-		f := newFleet(w, 0)
-		defer f.end()
-		last := f.nodes[fleetSize-1]
-		f.nodes[0].off, f.soakedAt, f.paused, last.service = true, noon.Add(time.Second), true, new(slots.Slot)
-		f.checkLimit(last)
-		f.checkStage(last)
-		f.checkReboot(last)
-		for _, want := range []string{"beyond the limit", "passed a canary", "during the soak", "during a pause", "during a restart"} {
-			if got := strings.Join(f.violations, "; "); !strings.Contains(got, want) {
-				t.Errorf("the explorer reported %q, want %q", got, want)
-			}
+// TestLockWarnsOfTheAgentsSlot: the agent would release that slot in the middle of the operator's work.
+func TestLockWarnsOfTheAgentsSlot(t *testing.T) {
+	inFleet(t, 0, new(sync.Map), func(f *fleet) {
+		n := f.nodes[0]
+		f.step(n)
+		f.phases(slots.Held)
+		f.lock(n)
+		if n.isLocked {
+			f.Error("lock has succeeded without a warning")
 		}
 	})
 }
