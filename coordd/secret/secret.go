@@ -22,7 +22,7 @@ import (
 
 // DefaultFile is where a member keeps the cluster's secret. Clients use it if they can read it, unless their settings
 // describe another store.
-const DefaultFile = "/etc/coordd/secret" //nolint:gosec // a path
+const DefaultFile = "/etc/coordd/secret"
 
 const (
 	// prefix has the version of the format and of the derivation. The hexadecimal key and its checksum follow.
