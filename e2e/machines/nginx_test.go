@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -106,7 +105,7 @@ func TestAllWaysMeet(t *testing.T) {
 	for _, m := range others {
 		r.awaitAgent(m, "queued", "")
 		execute(t, m, "systemctl", "start", "--no-block", restartNginx)
-		awaitRestartLog(t, m, "waits: ")
+		m.WaitJournal(harness.WithTimeout(t, rolloutTime), restartNginx, "waits: ")
 	}
 
 	// The operator pauses the rollout, and repairs the machine with its own slot. The restarts go on, the reboots do not.
@@ -116,7 +115,7 @@ func TestAllWaysMeet(t *testing.T) {
 	}
 	testenv.Must(t, run(t, broken, "systemctl start "+restartNginx))
 	for _, m := range others {
-		awaitRestartLog(t, m, "Finished "+restartNginx)
+		m.WaitJournal(harness.WithTimeout(t, rolloutTime), restartNginx, "Finished "+restartNginx)
 		r.awaitAgent(m, "blocked", "is paused")
 	}
 	for _, m := range r.Machines {
@@ -150,14 +149,4 @@ func (r *rollout) awaitFailedDrain() (broken *machines.Machine, others []*machin
 	})
 	stayed(r.T, r.Machines[i])
 	return r.Machines[i], slices.Concat(r.Machines[:i], r.Machines[i+1:])
-}
-
-// awaitRestartLog waits until the restart of nginx has logged a text. It polls, because journalctl --follow can miss the last
-// line of a journal that then stays quiet.
-func awaitRestartLog(t *testing.T, m *machines.Machine, text string) {
-	t.Helper()
-	harness.AwaitEvery(t, 250*time.Millisecond, "the restart on "+m.Name+" does not log "+text, func() bool {
-		journal, err := m.Journal(t.Context(), restartNginx)
-		return err == nil && strings.Contains(journal, text)
-	})
 }

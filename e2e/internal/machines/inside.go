@@ -1,7 +1,6 @@
 package machines
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // noClock are capabilities that commands of [Machine.Exec] do not get, because they would affect the host.
@@ -61,15 +62,13 @@ func (m *Machine) Journal(ctx context.Context, unit string) (string, error) {
 // returns the line. It fails the test if ctx ends before.
 func (m *Machine) WaitJournal(ctx context.Context, unit, text string) string {
 	m.Fleet.t.Helper()
-	cmd := m.journalctl(ctx, "--follow", "--lines=all", "--output=cat", "--unit="+unit)
-	out, err := cmd.StdoutPipe()
-	m.Fleet.check(err)
-	m.Fleet.check(cmd.Start())
-	defer func() { _ = cmd.Wait() }() // it is killed
-	defer cmd.Process.Kill()
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if strings.Contains(lines.Text(), text) {
-			return lines.Text()
+	const interval = 250 * time.Millisecond // journalctl --follow can miss the last line of a journal that then stays quiet
+	for more := true; more; more = retry.Sleep(ctx, interval) {
+		out, _ := m.journalctl(ctx, "--output=cat", "--unit="+unit).Output() // a journal that is being rotated is read again
+		for logged := range strings.SplitSeq(string(out), "\n") {
+			if strings.Contains(logged, text) {
+				return logged
+			}
 		}
 	}
 	m.Fleet.check(fmt.Errorf("%s of %s has not logged %q: %w", unit, m.Name, text, ctx.Err()))
