@@ -11,10 +11,10 @@ import (
 
 func newLockCommand(s *session) *cobra.Command {
 	return &cobra.Command{
-		Use:   "lock [ID]",
+		Use:   "lock [ID|HOST]",
 		Short: "Take a slot for this machine or another",
-		Long: `lock takes a slot for this machine, or for the machine ID. It fails at once if no slot is free. It
-succeeds if the machine already holds a slot.
+		Long: `lock takes a slot for this machine, or for the machine with this id or name. It fails at once if no
+slot is free. It succeeds if the machine already holds a slot.
 
 The machine keeps this slot until 'unlock', also through a reboot. 'locksmithctl reboot' takes a slot
 that locksmithd releases. Of windows, blockers, canaries, rollouts and the quorum, lock only warns,

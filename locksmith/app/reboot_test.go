@@ -282,3 +282,39 @@ func TestRebootKeepsTheQuorum(t *testing.T) {
 		t.Errorf("without an answer about the quorum: holders %v, reboots %v", h, asked)
 	}
 }
+
+// TestRebootWithASlotObeysTheRules: a slot that the machine has already is no way around them, and stays as it is.
+func TestRebootWithASlotObeysTheRules(t *testing.T) {
+	r := newRebooting(t)
+	slot, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, TakenBy: slots.TakenByAgent})
+	testenv.Must(t, err)
+	testenv.Must(t, r.group.Pause(t.Context(), slots.Pause{By: "ann"}))
+	for phase, want := range map[slots.Phase]string{slots.Held: "paused by ann", slots.Draining: "is draining this machine"} {
+		testenv.Must(t, slot.SetPhase(t.Context(), phase, "", ""))
+		if _, err := r.run(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("in phase %s the error is %v, want %q", phase, err, want)
+		}
+		if h := r.holders(); len(h) != 1 || h[0].Phase != phase {
+			t.Errorf("the holders are %+v, want one in phase %s", h, phase)
+		}
+	}
+}
+
+// TestLockKnowsWhatTheAgentKnows: it finds another machine by its name, and the kernel that this will boot.
+func TestLockKnowsWhatTheAgentKnows(t *testing.T) {
+	r := newRebooting(t)
+	lease, err := r.store.Grant(t.Context(), 600)
+	testenv.Must(t, err)
+	canary := slots.Status{ID: "id-1", Hostname: "web-1", State: "idle", Distribution: "debian", Kernel: "6.1.0-18-amd64"}
+	late := canary
+	late.ID, late.Hostname, late.Stage, late.NextKernel = "id-2", "web-2.example.com", 1, "6.1.0-19-amd64"
+	testenv.Must(t, errors.Join(r.group.Report(t.Context(), lease.ID, canary), r.group.Report(t.Context(), lease.ID, late)))
+
+	var notes strings.Builder
+	c := &Client{Store: r.store, Prefix: slots.DefaultPrefix, Group: r.group, Timeout: time.Minute, Notes: &notes}
+	_, _, err = r.machine.Lock(t.Context(), c, "web-2")
+	testenv.Must(t, err)
+	if h := r.holders(); len(h) != 1 || h[0].ID != late.ID || !strings.Contains(notes.String(), "no canary has run kernel "+late.NextKernel) {
+		t.Errorf("the holders are %+v, after the warnings %q", h, notes.String())
+	}
+}

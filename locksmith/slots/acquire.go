@@ -62,7 +62,7 @@ func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.
 		d.position = entry.GetCreateRevision()
 	}
 	if d.position != 0 {
-		ahead, ops = g.ahead(d.want, d.position, firstAhead), g.dequeues(d.want)
+		ahead, ops = g.ahead(d.want, d.position, firstAhead), []clientv3.Op{clientv3.OpDelete(g.queueKey(d.want))}
 	}
 	v, err := d.view(t, ahead...)
 	if err != nil {

@@ -40,6 +40,8 @@ type Status struct {
 	Distribution string `json:"distribution,omitempty"`
 	// Unhealthy says that the machine's checks fail while it has no slot. Later stages wait, and their soak begins again when it ends.
 	Unhealthy bool `json:"unhealthy,omitempty"`
+	// NextKernel is the kernel that the requested reboot is for, if the agent knows it.
+	NextKernel string `json:"next_kernel,omitempty"`
 	// PreviousBoot is the boot id before this one, if the agent knows it. By it the list recognizes a machine that has
 	// rebooted with another name or group.
 	PreviousBoot string `json:"previous_boot,omitempty"`

@@ -35,7 +35,6 @@ func TestCanaries(t *testing.T) {
 			"without one there is a warning":       testNoCanary,
 			"a waiter keeps its kernel current":    testWaiterKernel,
 			"restarts go by stage":                 testRestartStages,
-			"they learn that a later stage waits":  testLaterStageWaits,
 			"commands learn which rules they pass": testObjections,
 		} {
 			t.Run(name, func(t *testing.T) { test(t, newGroupAlone(t, client)) })
@@ -196,31 +195,6 @@ func testRestartStages(t *testing.T, g *Group) {
 	canary.report()
 	wantWait(t, unit, web, later, "is not healthy")
 	wantWait(t, unit, stranger, later, "")
-}
-
-func testLaterStageWaits(t *testing.T, g *Group) {
-	setPolicy(t, g, Policy{SoakSeconds: 60})
-	lastWaiting := func(last int) {
-		t.Helper()
-		for _, stage := range []int{0, 1, 9, MaxStage} {
-			if soak, waits, err := g.Soak(t.Context(), stage); err != nil || soak != time.Minute || waits != (stage < last) {
-				t.Fatalf("Soak(%d) returned %v, %t, %v while stage %d waits", stage, soak, waits, err, last)
-			}
-		}
-	}
-	boot(t, g, Status{ID: "old", Stage: 5})
-	boot(t, g, Status{ID: "new", Stage: 5, Distribution: "debian"})
-	unit := sibling(g, "unit")
-	restart := enqueue(t, unit, laterRestart(g, "db"))
-	lastWaiting(1)
-	testenv.Must(t, unit.Leave(t.Context(), restart))
-	lastWaiting(0)
-	turn(t, unit, enqueue(t, unit, restart), noon, "")
-	lastWaiting(0)
-	boot(t, g, Status{ID: "closed", Stage: 10, Wanted: "a kernel"})
-	lastWaiting(10)
-	enqueue(t, g, Record{ID: "last", Stage: MaxStage})
-	lastWaiting(MaxStage)
 }
 
 func testObjections(t *testing.T, g *Group) {

@@ -20,7 +20,6 @@
 //	<prefix>/missing/<group>/<id>/<host>      {…,"seen":…}             the machine is missing
 //	<prefix>/present/<group>/…/<id>/<host>    {"kernel":…}             the machine is listed and alive, with the lease
 //	<prefix>/canary-hints/<group>/…           4f2e                     where a grant has last found its canary
-//	<prefix>/queued-restarts/<group>/…                                 a later stage waits to restart a unit, with a lease
 //	<prefix>/slots/missing/<group>            {"count_missing":true}   the rest of the group's policy
 //	<prefix>/slots/schedules/<group>          {"windows":…,"holds":…}  a [Schedule], set by the operator
 //	<prefix>/monitor                          web-7                    who runs [Group.Monitor], with a lease
@@ -38,7 +37,8 @@
 // granted a slot since. [Snapshot.Turns] decides. The list of machines is read during
 // the call, and is not compared: a crash or a request after that is concurrent with the grant.
 //
-// Earlier releases do not read the last eight kinds of key. They share the slots, but ignore
+// Earlier releases read no claims, and the first ones none of the last seven kinds of key.
+// They share the slots, but ignore
 // schedules and missing machines. For them, a restart has a second holder key in its machine's group.
 //
 // Every change is a loop of three steps: read the state, decide, and commit on

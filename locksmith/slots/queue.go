@@ -29,26 +29,12 @@ func (g *Group) Enqueue(ctx context.Context, lease clientv3.LeaseID, want Record
 		return err
 	}
 	want.Group, want.Phase = g.group, Waiting
-	ops := []clientv3.Op{putJSON(g.queueKey(want), want, clientv3.WithLease(lease))}
-	if want.followsCanaries() {
-		ops = append(ops, clientv3.OpPut(g.queuedRestartKey(want), "", clientv3.WithLease(lease)))
-	}
-	return g.write(ctx, "enqueue "+want.ID, ops...)
+	return g.write(ctx, "enqueue "+want.ID, putJSON(g.queueKey(want), want, clientv3.WithLease(lease)))
 }
 
 // Leave removes the machine from the queue, if it is there.
 func (g *Group) Leave(ctx context.Context, want Record) error {
-	return g.write(ctx, "take "+want.ID+" out of the queue", g.dequeues(want)...)
-}
-
-// dequeues returns the writes that remove a machine from the queue.
-func (g *Group) dequeues(want Record) []clientv3.Op {
-	want.Group = g.group
-	ops := []clientv3.Op{clientv3.OpDelete(g.queueKey(want))}
-	if want.followsCanaries() {
-		ops = append(ops, clientv3.OpDelete(g.queuedRestartKey(want)))
-	}
-	return ops
+	return g.write(ctx, "take "+want.ID+" out of the queue", clientv3.OpDelete(g.queueKey(want)))
 }
 
 // Waiting returns how many machines are in the queue. Unlike [Group.State], it reads no records.

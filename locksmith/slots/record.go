@@ -69,6 +69,8 @@ type Record struct {
 	StayedUp bool      `json:"stayed_up,omitempty" yaml:"-"`
 	Undone   time.Time `json:"undone,omitzero" yaml:"-"` // since when StayedUp is set
 
+	// PassesCanaries lets a machine in the queue go before earlier stages. Later stages still wait for it.
+	PassesCanaries bool `json:"passes_canaries,omitempty" yaml:"-"`
 	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.
 	InARow int `json:"in_a_row,omitempty" yaml:"-"`
 

@@ -71,7 +71,7 @@ const silentRemedy = ", and does not respond: repair it, or forget it"
 // refusesStage lets the canaries go first. A machine waits while a machine of an earlier stage wants a reboot, is down or is
 // not healthy, until one has run its kernel, and for the soak time. A restart waits likewise, but not for reboots.
 func (t *Turns) refusesStage(want *Record) error {
-	if want.Stage == 0 || t.holders.isRepair(want) {
+	if want.Stage == 0 || want.PassesCanaries || t.holders.isRepair(want) {
 		return nil
 	}
 	if e := t.earliest[want.stageScope()]; e != nil && e.Stage < want.Stage {
@@ -156,3 +156,6 @@ func (t *Turns) awaitedBy(want *Record) *Record {
 	}
 	return t.diedSoaking(want)
 }
+
+// followsCanaries reports whether r is a restart that waits for earlier stages of another group than that of its slot.
+func (r *Record) followsCanaries() bool { return r.hasStandIn() && r.Stage > 0 }

@@ -6,21 +6,27 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/quorum"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Lock takes a slot for a caller who drains, acts and verifies. id may be that of another machine, whose own rules are unknown here.
-// A slot that a dry run grants has no fence.
-func (m *Machine) Lock(ctx context.Context, id, by string) (*slots.Slot, error) {
+// Lock takes a slot for a caller who drains, acts and verifies. name is an id or a host name. It may be that of another
+// machine, whose own settings are unknown here. A slot that a dry run grants has no fence.
+func (m *Machine) Lock(ctx context.Context, name, by string) (*slots.Slot, error) {
+	short, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	id, err := plan.IDOf(short, m.Group, name)
+	if err != nil {
+		return nil, err
+	}
 	want := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + by, Since: time.Now().UTC()}
 	own, _ := m.Agent.Machine.ReadID() // an operator's laptop may have none
 	if id == own {
 		want.Hostname = m.hostname()
 	}
-	short, cancel := context.WithTimeout(ctx, m.Timeout)
-	defer cancel()
 	if err := copyAgentStatus(short, m.Group, &want); err != nil {
 		return nil, err
 	}
@@ -31,10 +37,10 @@ func (m *Machine) Lock(ctx context.Context, id, by string) (*slots.Slot, error) 
 		return slot, err
 	}
 	p := m.newPipeline(rules.Lock, want)
-	if id == own {
-		if err := m.addOwnRules(p); err != nil {
-			return nil, err
-		}
+	if id != own {
+		m.addQuorum(p, quorum.Guard{IsRemote: true})
+	} else if err := m.addOwnRules(p); err != nil {
+		return nil, err
 	}
 	passed := p.Warnings(ctx) // with the slot, the check of the quorum would move the leader
 	if err := p.Enter(ctx, m.Timeout); err != nil {

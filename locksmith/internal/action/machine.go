@@ -72,6 +72,7 @@ func copyAgentStatus(ctx context.Context, g *slots.Group, r *slots.Record) error
 	if alive && err == nil && !isClone {
 		r.Hostname = cmp.Or(a.Hostname, r.Hostname)
 		r.Zone, r.Stage, r.Priority, r.Member = a.Zone, a.Stage, a.Priority, a.Member
+		r.Kernel, r.RunningKernel, r.Distribution = a.NextKernel, a.Kernel, a.Distribution
 		if r.BootID != "" {
 			r.BootID = cmp.Or(a.BootID, r.BootID)
 		}
@@ -97,14 +98,18 @@ func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
 	c := &p.Admission
 	c.HasHooks, c.Blocks = m.Agent.Rules.HasHooks, control.Checks{Input: m.Input}.Blocks
 	if m.Agent.Quorum {
-		guard := &quorum.Guard{Store: m.Store, Prefix: m.Prefix, Machine: p.Request.Record, Setting: m.Agent.Machine.StoreMember}
-		if p.Request.Treats(rules.Quorum) == rules.Warns {
-			guard.Timeout = admission.WarningTimeout
-		}
-		c.Quorum = guard.Check
+		m.addQuorum(p, quorum.Guard{Setting: m.Agent.Machine.StoreMember})
 	}
 	c.Schedule, err = window.New(m.Agent.Rules.Window, p.Request.ID, time.Local)
 	return err
+}
+
+func (m *Machine) addQuorum(p *pipeline.Pipeline, guard quorum.Guard) {
+	guard.Store, guard.Prefix, guard.Machine = m.Store, m.Prefix, p.Request.Record
+	if p.Request.Treats(rules.Quorum) == rules.Warns {
+		guard.Timeout = admission.WarningTimeout
+	}
+	p.Admission.Quorum = guard.Check
 }
 
 // warnOf tells which rules a command passes, and how to make it obey them.
@@ -122,6 +127,6 @@ func (m *Machine) warnOf(passed reason.List) {
 		}
 	}
 	if len(names) > 0 {
-		m.Warn(fmt.Sprintf("to make this command obey, give locksmithd the setting commands: {obey: [%s]}", strings.Join(names, ", ")))
+		m.Warn(fmt.Sprintf("to make this command obey, give locksmithd on this machine the setting commands: {obey: [%s]}", strings.Join(names, ", ")))
 	}
 }

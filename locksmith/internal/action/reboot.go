@@ -79,7 +79,7 @@ func (m *Machine) Reboot(ctx context.Context, why string) (*slots.Slot, error) {
 	if m.DryRun {
 		return p.Slot(), nil
 	}
-	switch err := m.askLogind(ctx, p, hadSlot); {
+	switch err := m.askLogind(ctx, p); {
 	case err == nil:
 		return p.Slot(), nil
 	case errors.Is(err, bus.ErrUncertain):
@@ -107,6 +107,9 @@ func (m *Machine) prepareReboot(ctx context.Context, want *slots.Record) (hadSlo
 	switch has := &slot.Record; {
 	case !self.Is(has.Identity()):
 		return true, fmt.Errorf("%s %w", line.Printable(has.Hostname), ErrClone)
+	case has.Phase == slots.Draining:
+		busy := reason.New(reason.Busy, "locksmithd is draining this machine, and reboots it afterwards")
+		return true, &pipeline.RefusedError{Why: reason.List{busy}}
 	case has.StayedUp:
 		return true, fmt.Errorf("this machine has undone its drain and %w", ErrNotVerified)
 	case has.Phase == slots.Back, has.Phase == slots.Verifying:
@@ -129,14 +132,8 @@ func (m *Machine) addInhibitors(c *admission.Controller) {
 	}
 }
 
-func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline, hadSlot bool) error {
-	var why reason.List
-	if hadSlot { // it counts as down already, so a pause does not stop it
-		why = p.Admit(ctx, time.Now())
-	} else {
-		why = p.Confirm(ctx)
-	}
-	if len(why) > 0 {
+func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline) error {
+	if why := p.Confirm(ctx); len(why) > 0 {
 		return &pipeline.RefusedError{Why: why}
 	}
 	short, cancel := context.WithTimeout(ctx, m.Timeout)
@@ -155,6 +152,9 @@ func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline, hadSlot b
 func (m *Machine) stayUp(ctx context.Context, p *pipeline.Pipeline, hadSlot bool, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Timeout)
 	defer cancel()
+	if _, isRefused := errors.AsType[*pipeline.RefusedError](why); isRefused && hadSlot { // its record is unchanged
+		return nil
+	}
 	err := p.Record(ctx, slots.Held, "no reboot: "+why.Error())
 	if (err == nil || coordv1.LacksSpace(err)) && !hadSlot {
 		err = p.Yield(ctx)

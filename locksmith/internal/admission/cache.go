@@ -64,7 +64,8 @@ func (c *check) read(ctx context.Context, into *terms) error {
 	return nil
 }
 
-// readPause finds a pause by an operator. The grant lets a repair pass that, but only a person may ask for it.
+// readPause finds how an operator has stopped the machine: by a pause, or with a slot for work by hand. The grant lets a restart
+// repair a machine all the same, but only a person may ask for that.
 func (c *check) readPause(ctx context.Context, into *terms) error {
 	state, err := c.Home.State(ctx)
 	if err != nil {
@@ -73,6 +74,9 @@ func (c *check) readPause(ctx context.Context, into *terms) error {
 	into.paused = nil
 	if p := state.Pause; p != nil && !p.IsBreaker() {
 		into.paused = reason.List{reason.New(reason.Paused, fmt.Sprintf("group %s is paused by %s: %s", state.Group, p.By, p.Reason))}
+	}
+	if r, holds := slots.HolderOf(state.Holders, c.request.ID); holds && r.TakenBy == slots.TakenByOperator {
+		into.paused = append(into.paused, reason.New(reason.Busy, "an operator has locked this machine; "+r.HowToRelease()))
 	}
 	return nil
 }

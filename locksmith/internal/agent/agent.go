@@ -73,6 +73,8 @@ type attempt struct {
 	asked   bool // logind was asked
 	leaving bool // in Gone: logind has confirmed the shutdown
 
+	doubtSince time.Time // since when the brakes give no answer
+
 	failure    reason.List // from Asked and GivingUp on: why the machine stays up
 	isOverdue  bool        // in GivingUp: the store knows that the machine was not healthy in time
 	afterAbort State       // in GivingUp: the next state
@@ -93,7 +95,7 @@ func New(c Config) *Agent {
 	a.canary = canary.Watch{Setup: s, Journal: j}
 	a.follower = follower.Follower{
 		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
-		OnChange: a.terms.Expire, OnRetry: a.endBackOff, OnRestarted: a.canary.BeginSoak,
+		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
 	}
 	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
 	a.presence.Join(a.foreignInQueue)

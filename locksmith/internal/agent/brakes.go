@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -45,9 +46,20 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 	return nil, errors.Join(err, storeErr)
 }
 
+// maxDrainedDoubt is how long a drained machine waits for an answer of the brakes. Then it goes back to work.
+const maxDrainedDoubt = time.Minute
+
 // isStopped gives up the attempt if a brake stops it. It is also true after an error: the machine must not go on.
 func (a *Agent) isStopped(ctx context.Context, clock func() time.Time) (bool, error) {
 	s, err := a.brakes(ctx, clock)
+	if err == nil {
+		a.doubtSince = time.Time{}
+	} else if a.pipeline.IsTouched() && ctx.Err() == nil {
+		a.doubtSince = cmp.Or(a.doubtSince, clock())
+		if clock().Sub(a.doubtSince) >= maxDrainedDoubt {
+			s, err = &stop{BackingOff, reason.List{reason.New(reason.ActionFailed, "cannot confirm the reboot: "+err.Error())}}, nil
+		}
+	}
 	if s != nil {
 		a.abort(clock(), s.next, s.why...)
 	}

@@ -87,7 +87,11 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	case result.State == health.Overdue && a.state == Verifying:
 		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
 	}
-	a.waits(result.Why)
+	why := reason.List{result.Why}
+	if a.state == Failed && a.awaitsUndrain() && result.Why.Code == reason.Unhealthy {
+		why = append(why, note("the machine is still drained: the hooks after the reboot run only while its checks pass"))
+	}
+	a.waits(why...)
 	if a.state == Failed {
 		return a.Settings.Poll, nil
 	}
@@ -97,7 +101,16 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 // checks returns what a machine must pass to end its slot.
 func (a *Agent) checks() pipeline.Checks {
 	periods := health.Periods{StableFor: a.Settings.Health.StableFor, Deadline: a.Settings.Health.Deadline}
-	return pipeline.Checks{Periods: periods, Machine: a.CheckHealth, Undrain: a.runAfter}
+	undrain := func(ctx context.Context) (bool, error) {
+		hasHooks := a.awaitsUndrain()
+		return hasHooks, a.runAfter(ctx)
+	}
+	return pipeline.Checks{Periods: periods, Machine: a.CheckHealth, Undrain: undrain}
+}
+
+// awaitsUndrain reports whether there are programs after a reboot that have yet to run.
+func (a *Agent) awaitsUndrain() bool {
+	return a.journal.IsDrained() && len(a.Settings.HooksOf("after")) > 0
 }
 
 // failFallback fails a machine that runs the old release.
@@ -171,7 +184,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
 	a.follower.SetVerified()
-	a.canary.BeginSoak(now)
+	a.canary.SetHealthy()
 	a.transition(Idle, now, note(why))
 	return nil
 }

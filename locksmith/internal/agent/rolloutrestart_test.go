@@ -303,3 +303,25 @@ func TestRolloutRepairs(t *testing.T) {
 		w.reported(r, rollout.Failed, "the repair has begun")
 	})
 }
+
+func TestRolloutAsksAboutAUnitThatADrainMayHaveStopped(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		w.machine.wanted, w.units.isStopped = []string{"a new kernel"}, true
+		w.breakDrain()
+		w.settle()
+		r := w.startRollout(rollout.Request{Unit: web})
+		w.restarted(0)
+		w.reported(r, rollout.Failed, "systemctl start lock-restart@web")
+	})
+}
+
+func TestRolloutWaitsForWorkByHand(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		slot := w.take("m1", slots.TakenByOperator)
+		r := w.startRollout(rollout.Request{Unit: web})
+		w.restarted(0)
+		w.reported(r, rollout.Waiting, "an operator has locked")
+		w.release(slot)
+		w.restarted(1)
+	})
+}

@@ -29,6 +29,9 @@ func (a *Agent) status() slots.Status {
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
+	if q.Wanted != "" {
+		s.NextKernel = a.journal.Upgrade.To.Kernel
+	}
 	if a.state == Closed {
 		s.Opens, _ = admission.Opens(a.why)
 	}

@@ -96,3 +96,34 @@ func TestUntouchedMachineNeedsNoChecks(t *testing.T) {
 		w.failures(0)
 	})
 }
+
+// TestUndrainThatBreaksTheMachine: the hook exits with 0, and must not get to the next machine.
+func TestUndrainThatBreaksTheMachine(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.toLastMoment()
+		w.steps(Rebooting, Gone)
+		w.boot()
+		w.agent.Settings.Hooks.After = [][]string{{"undrain"}}
+		w.machine.did = func(string) { w.machine.sick = "status 500" }
+		w.steps(Verifying, Verifying, Verifying)
+		w.why("status 500")
+		w.phases(slots.Verifying)
+		w.machine.sick = ""
+		w.steps(Idle)
+	})
+}
+
+func TestDrainedMachineOutlastsTheStore(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.steps(Idle, Queued, Holding, Draining)
+		w.machine.did = func(string) { w.client.Close() }
+		for _, isDrained := range []bool{true, true, false} {
+			_, _ = w.agent.Step(t.Context(), w.now) // the store does not answer
+			if w.machine.isDrained() != isDrained {
+				t.Fatalf("after %v the machine is %s, and has run %q", w.now.Sub(noon), w.agent.State(), w.machine.calls)
+			}
+			w.now = w.now.Add(10 * maxDrainedDoubt)
+		}
+		w.neverRebooted()
+	})
+}

@@ -11,58 +11,48 @@ import (
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
-// soakPoll is how often a machine asks whether it is a canary.
+// soakPoll is how often a machine asks whether its group has a soak time.
 const soakPoll = 15 * time.Second
 
-// Watch runs the health checks of a machine without a slot, if its group has a soak time. It does so during the machine's own
-// soak, while a later stage waits, and until an unhealthy machine has recovered. The status tells the group.
+// Watch runs the health checks of a machine without a slot, if its group has a soak time. It does so all the time, because
+// a later stage may ask at any moment. The status tells the group.
 type Watch struct {
 	*setup.Setup
 	Journal *journal.Journal
 
-	soak       time.Duration
-	isFollowed bool      // a later stage waits
-	askedAt    time.Time // when the store was asked for both
-	storeErr   error     // of that request
-	soaksSince time.Time
-	checkedAt  time.Time
-	recovery   health.Tracker
+	soaks     bool      // the group has a soak time
+	askedAt   time.Time // when the store was asked for that
+	checkedAt time.Time
+	recovery  health.Tracker
 }
 
-// BeginSoak notes that the machine has passed its checks after a reboot or a restart.
-func (w *Watch) BeginSoak(now time.Time) {
-	w.soaksSince, w.askedAt = now, time.Time{}
+// SetHealthy notes that the machine has passed its checks for long enough.
+func (w *Watch) SetHealthy() {
+	w.askedAt = time.Time{}
 	w.Journal.SetUnhealthy(reason.Reason{})
 }
 
 // Step runs the checks if they are due.
 func (w *Watch) Step(ctx context.Context, now time.Time) {
-	if err := w.askStore(ctx, now); err != nil {
-		w.Warn("cannot find out whether the machine is a canary", err)
-	} else if w.soak == 0 {
-		w.Journal.SetUnhealthy(reason.Reason{})
+	if now.Sub(w.askedAt).Abs() >= soakPoll {
+		w.askedAt = now
+		w.Warn("cannot read the soak time", w.InStore(ctx, w.readSoak))
 	}
-	matters := w.isFollowed || w.Journal.IsUnhealthy() || now.Before(w.soaksSince.Add(w.soak))
-	if w.soak > 0 && matters && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
+	if w.soaks && w.Group != nil && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
 		w.checkedAt = now
 		w.check(ctx, now)
 	}
 }
 
-// askStore returns the error of the last attempt.
-func (w *Watch) askStore(ctx context.Context, now time.Time) error {
-	if now.Sub(w.askedAt).Abs() < soakPoll {
-		return w.storeErr
-	}
-	w.askedAt = now
-	w.storeErr = w.InStore(ctx, func(ctx context.Context) error {
-		soak, isFollowed, err := w.Group.Soak(ctx, w.Self.Stage)
-		if err == nil {
-			w.soak, w.isFollowed = soak, isFollowed
-		}
+func (w *Watch) readSoak(ctx context.Context) error {
+	terms, err := w.Group.Terms(ctx)
+	if err != nil {
 		return err
-	})
-	return w.storeErr
+	}
+	if w.soaks = terms.Policy.SoakSeconds > 0; !w.soaks {
+		w.Journal.SetUnhealthy(reason.Reason{})
+	}
+	return nil
 }
 
 func (w *Watch) check(ctx context.Context, now time.Time) {
@@ -77,5 +67,5 @@ func (w *Watch) check(ctx context.Context, now time.Time) {
 		return
 	}
 	w.Log.Info("the machine is healthy again, and its soak begins anew")
-	w.BeginSoak(now)
+	w.SetHealthy()
 }

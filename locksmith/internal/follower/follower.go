@@ -25,10 +25,9 @@ type Follower struct {
 	Journal *journal.Journal
 	Units   Units
 
-	OnChange    func()              // a rollout of the group has changed
-	OnRetry     func(now time.Time) // an operator has retried the machine's reboot
-	OnRestarted func(now time.Time) // a restart has passed its checks
-	Wake        chan struct{}       // gets a value when the next step has something to do; its capacity is 1
+	OnChange func()              // a rollout of the group has changed
+	OnRetry  func(now time.Time) // an operator has retried the machine's reboot
+	Wake     chan struct{}       // gets a value when the next step has something to do; its capacity is 1
 
 	taskList
 	inbox    *rollout.Inbox // nil: the agent has not followed in this group

@@ -186,7 +186,6 @@ func (f *Follower) endRestart(err error, now time.Time) {
 	switch {
 	case job.isAllowed && err == nil:
 		f.progress(t, rollout.Done, now)
-		f.OnRestarted(now)
 	case errors.Is(err, restart.ErrStopped):
 		f.progress(t, rollout.Done, now, reason.Reason{Code: reason.UnitStopped, Subject: t.Rollout.Unit})
 	case job.isAllowed, errors.Is(err, restart.ErrNoUnit), t.Acted && errors.Is(err, restart.ErrKept):

@@ -17,8 +17,8 @@ type Checks struct {
 	Machine func(context.Context) (instances string, failed error)
 	// Unit is the check of a restarted unit. It must pass once, when the machine is stable.
 	Unit func(context.Context) error
-	// Undrain gives a stable machine its work again. If it fails, the machine must become stable anew.
-	Undrain func(context.Context) error
+	// Undrain gives a stable machine its work again. If it has run programs or fails, the machine must become stable anew.
+	Undrain func(context.Context) (hasRun bool, err error)
 }
 
 // BeginVerifying notes that the action is over. The deadline of the checks counts from that event.
@@ -54,10 +54,15 @@ func (p *Pipeline) check(ctx context.Context, c Checks, now time.Time) health.Re
 			return health.Result{State: health.Pending, Why: reason.New(reason.Unhealthy, err.Error())}
 		}
 	}
-	if c.Undrain != nil {
-		if err := c.Undrain(ctx); err != nil {
-			return p.tracker.Observe(c.Periods, now, instances, fmt.Errorf("hooks after the reboot: %w", err))
-		}
+	if c.Undrain == nil {
+		return result
+	}
+	switch hasRun, err := c.Undrain(ctx); {
+	case err != nil:
+		return p.tracker.Observe(c.Periods, now, instances, fmt.Errorf("hooks after the reboot: %w", err))
+	case hasRun: // they can break the machine, and so can its work
+		p.tracker = health.Tracker{Event: "the undrain", Since: now}
+		return health.Result{State: health.Pending, Why: reason.New(reason.Stabilizing, c.StableFor.String())}
 	}
 	return result
 }

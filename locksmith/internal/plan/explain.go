@@ -99,6 +99,38 @@ func find(machines []Machine, name string) (found []Machine) {
 	return found
 }
 
+// IDOf returns the id of the group's machine with this id or host name. A name that no machine has is an id itself. It
+// returns a [*NameError] if several machines have the name.
+func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
+	if _, isAlive, err := g.StatusOf(ctx, name); isAlive || err != nil {
+		return name, err
+	}
+	snapshot, err := g.Snapshot(ctx)
+	if err != nil {
+		return "", err
+	}
+	var ids []string
+	for _, m := range Of(snapshot, g.Name(), time.Now()).Machines {
+		if m.ID == name {
+			return name, nil
+		}
+		if slots.SameHost(m.Hostname, name) {
+			ids = append(ids, m.ID)
+		}
+	}
+	switch len(ids) {
+	case 0:
+		return name, nil
+	case 1:
+		return ids[0], nil
+	}
+	return "", severalIDs(name, ids)
+}
+
+func severalIDs(name string, ids []string) *NameError {
+	return &NameError{len(ids), fmt.Sprintf("several machines are named %q: use one of the ids %s", name, strings.Join(ids, ", "))}
+}
+
 // FindSlot finds the slot of a machine by its id or its host name, with or without the domain. It returns [slots.ErrNotHeld] if
 // there is none, and a [*NameError] if there are several.
 func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, error) {
@@ -123,6 +155,5 @@ func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, er
 	case 1:
 		return g.Find(ctx, ids[0])
 	}
-	return nil, &NameError{len(ids), fmt.Sprintf(
-		"several machines are named %q: use one of the ids %s", name, strings.Join(ids, ", "))}
+	return nil, severalIDs(name, ids)
 }

@@ -88,6 +88,9 @@ func (g *Guard) readRoster(ctx context.Context) (*Roster, error) {
 
 // ownClaims returns the members that the setting names, or that are detected here. It may return some beside an error.
 func (g *Guard) ownClaims(ctx context.Context, r *Roster) (own []slots.MemberClaim, err error) {
+	if g.IsRemote {
+		return slices.DeleteFunc(r.claims(), func(c slots.MemberClaim) bool { return !c.IsOf(&g.Machine) }), nil
+	}
 	if setting := g.setting(); setting != config.MemberAuto {
 		m, err := namedMember(ctx, r, setting)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -145,4 +146,23 @@ func TestOnlyADeadMemberPassesAFailedRestart(t *testing.T) {
 		s.Members[2].Kill()
 		s.await(2, "")
 	})
+}
+
+// TestRemoteMachine: the store runs on this machine, which says nothing about another one.
+func TestRemoteMachine(t *testing.T) {
+	store, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}})
+	testenv.Must(t, err)
+	defer store.Close()
+	own := Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: "m1"}, Strict: true}
+	remote := own
+	remote.IsRemote = true
+	if why := remote.Check(t.Context()); why != nil {
+		t.Errorf("a machine without a claim must wait: %s", why)
+	}
+	p, err := own.Locate(t.Context())
+	testenv.Must(t, err)
+	testenv.Must(t, own.Renew(t.Context(), p))
+	if why := remote.Check(t.Context()); !strings.Contains(why.String(), "no quorum") {
+		t.Errorf("for the machine of the only voter, the reasons are %q", why)
+	}
 }

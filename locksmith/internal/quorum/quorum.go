@@ -25,14 +25,15 @@ const DefaultTimeout = 6 * statusTimeout
 
 // Guard protects the quorum from one action: the reboot of a machine, or the restart of one of its units.
 type Guard struct {
-	Store   *clientv3.Client // nil: there is none
-	Prefix  string           // of the slots; "": there are no claims
-	Machine slots.Record     // ID, Group, Hostname and BootID
-	Setting string           // machine.store_member; "": auto
-	Unit    string           // "": the whole machine goes down
-	Stops   string           // --member: the member that the restart of Unit stops, auto or none; "": find out
-	Strict  bool             // also refuse with one or two voters
-	Timeout time.Duration    // of Check; 0: DefaultTimeout
+	Store    *clientv3.Client // nil: there is none
+	Prefix   string           // of the slots; "": there are no claims
+	Machine  slots.Record     // ID, Group, Hostname and BootID
+	Setting  string           // machine.store_member; "": auto
+	Unit     string           // "": the whole machine goes down
+	Stops    string           // --member: the member that the restart of Unit stops, auto or none; "": find out
+	IsRemote bool             // Machine is another one than this, so only its claims count
+	Strict   bool             // also refuse with one or two voters
+	Timeout  time.Duration    // of Check; 0: DefaultTimeout
 
 	fake *system // of tests
 }
@@ -89,7 +90,7 @@ func (g *Guard) check(ctx context.Context, timeout time.Duration) ([]string, err
 	}
 	e := g.effect(ctx)
 	p, err := g.locate(ctx, e)
-	if err != nil {
+	if err != nil || g.IsRemote && len(p.voters) == 0 {
 		return nil, err
 	}
 	members := observer{store: g.Store, probeKey: g.Prefix + "/slots/probe", timeout: timeout}

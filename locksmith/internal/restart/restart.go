@@ -19,6 +19,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
@@ -84,7 +85,7 @@ type Config struct {
 var (
 	// ErrNoSlot says that no slot became free in time. Nothing was restarted.
 	ErrNoSlot = errors.New("no slot")
-	// ErrNoUnit says that systemd has not loaded the unit.
+	// ErrNoUnit says that the unit cannot be restarted as it is, for example because systemd has not loaded it.
 	ErrNoUnit = errors.New("cannot restart")
 	// ErrStopped says that the unit was left alone: see Config.OnlyIfRunning.
 	ErrStopped = errors.New("the unit is not running")
@@ -135,7 +136,7 @@ func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error 
 			return fmt.Errorf("status of %s: %w", c.Unit, err)
 		}
 		if !u.OneShot && (u.Active == "inactive" || u.Active == "deactivating") {
-			return ErrStopped
+			return c.leaveStopped(ctx)
 		}
 	}
 	if c.Proceed == nil {
@@ -143,6 +144,18 @@ func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error 
 	}
 	own := t.Pipeline // confirm may run in another goroutine
 	return c.Proceed(ctx, own.Confirm)
+}
+
+// leaveStopped returns [ErrStopped], unless the machine is out of service. Then only a person knows who has stopped the unit.
+func (c *Config) leaveStopped(ctx context.Context) error {
+	switch isRepair, err := c.Group.IsRepair(ctx, c.Want()); {
+	case err != nil:
+		return err
+	case isRepair:
+		return fmt.Errorf("%w %s: it is stopped on a machine that is not healthy; to start it, run there: systemctl start lock-restart@%s",
+			ErrNoUnit, c.Unit, strings.TrimSuffix(c.Unit, ".service"))
+	}
+	return ErrStopped
 }
 
 // CheckUnit returns [ErrNoUnit] if the unit cannot be restarted, and another error if that is unknown.

@@ -250,9 +250,7 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 func (c *Config) Want() slots.Record {
 	want := c.Record
 	want.TakenBy, want.Reason, want.Since = slots.TakenByRestart, "restart of "+c.Unit, cmp.Or(c.Since, time.Now().UTC())
-	if c.Treats(rules.Canaries) != rules.Obeys { // the grant applies the stage
-		want.Stage = 0
-	}
+	want.PassesCanaries = c.Treats(rules.Canaries) != rules.Obeys
 	return want
 }
 
