@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -114,7 +113,7 @@ func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
 		if m.ID == name {
 			return name, nil
 		}
-		if slots.SameHost(m.Hostname, name) {
+		if isCalled(m.ID, m.Hostname, name) {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -143,9 +142,8 @@ func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, er
 		return nil, err
 	}
 	var ids []string
-	isMeant := func(text string) bool { return slots.SameHost(text, name) || line.Printable(text) == name }
 	for _, m := range Of(snapshot, g.Name(), time.Now()).Machines {
-		if r := m.Holder; r != nil && r.Group == g.Name() && (isMeant(r.Name()) || isMeant(m.Name())) { // it may have been renamed
+		if r := m.Holder; r != nil && r.Group == g.Name() && (isCalled(r.ID, r.Name(), name) || isCalled(m.ID, m.Name(), name)) { // it may have been renamed
 			ids = append(ids, r.ID)
 		}
 	}
