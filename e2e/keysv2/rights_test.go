@@ -15,8 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
 )
 
 // rootClient returns a v3 client of root.
@@ -103,10 +104,14 @@ func TestWatchesEndAfterRevocation(t *testing.T) {
 	for _, s := range steps {
 		events := listen(t, m, s.user, s.path)
 		do(t, m, "root", "PUT", "/v2/keys/t/a", "value=open")
+		var first json.RawMessage // before the revocation, which also drops events that have yet to be sent
+		if err := events.Decode(&first); err != nil || !strings.Contains(string(first), `"value":"open"`) {
+			t.Fatalf("the watch of %s got %s, %v; want the value \"open\"", s.user, first, err)
+		}
 		do(t, m, "root", "PUT", "/v2/auth/"+s.end, s.body)
 		do(t, m, "root", "PUT", "/v2/keys/t/a", "value=secret")
-		if got := heard(t, events); strings.Count(got, "\n") != 0 || !strings.Contains(got, `"value":"open"`) {
-			t.Errorf("the watch of %s got:\n%s\nwant only the value \"open\"", s.user, got)
+		if got := heard(t, events); got != "" {
+			t.Errorf("after the revocation, the watch of %s got %s", s.user, got)
 		}
 		for range 2 {
 			var e event
