@@ -98,6 +98,12 @@ var commands = []command{
 	{"app", "locksmithctl rollout skip m1", outcome{fails: "no rollout"}},
 	{"app", "locksmithctl hold m1 --for 1h --reason test", outcome{}},
 	{"app", "locksmithctl unhold m1", outcome{}},
+	{"app", "locksmithctl members", outcome{}},
+	{"app", "locksmithctl members claim $member m1", outcome{}},
+	{"app", "locksmithctl members external $member", outcome{}},
+	{"app", "locksmithctl members forget $member", outcome{}},
+	{"app", "locksmithctl members require", outcome{}},
+	{"app", "locksmithctl members require --off", outcome{}},
 	{"app", "locksmithctl history", outcome{}},
 	{"app", "locksmithctl simulate", outcome{fails: "No agent"}},
 	{"app", "locksmithctl start-slot acquire starting --limit 3", outcome{}},
@@ -257,7 +263,7 @@ func (s *shell) run(t *testing.T, c command) {
 		tls = "--cacert " + s.ca.File + " --cert " + s.pairs[""].CertFile + " --key " + s.pairs[""].KeyFile
 	}
 	line, input, _ := strings.Cut(c.line, " <<< ")
-	args := strings.Fields(strings.NewReplacer("$id", s.id, "$endpoint", s.member.ClientURL, "$address", address, "$observer", s.observer.ClientURL, "$tls", tls).Replace(line))
+	args := strings.Fields(strings.NewReplacer("$id", s.id, "$member", s.member.Name, "$endpoint", s.member.ClientURL, "$address", address, "$observer", s.observer.ClientURL, "$tls", tls).Replace(line))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, args[0]), args[1:]...)

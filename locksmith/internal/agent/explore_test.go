@@ -198,7 +198,7 @@ func (e *explorer) step() bool {
 
 // checkRecord checks what a step changed in the slot's record.
 func (e *explorer) checkRecord(before, after slots.Record) {
-	if before.Phase == slots.Rebooting && (after.Phase == slots.Back || after.Phase == slots.Verifying) && before.BootID == e.machine.bootID() {
+	if before.Phase == slots.Rebooting && (after.Phase == slots.Back || after.Phase == slots.Verifying && !after.StayedUp) && before.BootID == e.machine.bootID() {
 		e.addViolation("the record says that the machine is back, but it was not booted")
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/reason"
 )
 
 type sources struct {
@@ -176,13 +177,13 @@ func talk(context.Context) (why []string, err error) {
 }
 
 func TestReasonsAreBounded(t *testing.T) {
-	r := probes{{name: "talk", ask: talk}}.reasons(t.Context(), time.Minute)
-	if len(r) != maxReasons+2 || r[maxReasons].String() != "talk: and 3 more" || r[maxReasons+1].String() != "talk: no answer, so it blocks: one two" {
+	r := probes{{name: string(reason.Command), ask: talk}}.reasons(t.Context(), time.Minute)
+	if len(r) != maxReasons+2 || r[maxReasons].String() != "command: and 3 more" || r[maxReasons+1].String() != "command: no answer, so it blocks: one two" {
 		t.Errorf("the last reasons are %+v", r[min(len(r), maxReasons):])
 	}
-	for _, reason := range r {
-		if len(reason.Detail) > maxReason || strings.ContainsRune(reason.Detail, '\uFFFD') {
-			t.Errorf("a reason has %d bytes or invalid UTF-8", len(reason.Detail))
+	for _, why := range r {
+		if len(why.Detail) > maxReason || strings.ContainsRune(why.Detail, '\uFFFD') {
+			t.Errorf("a reason has %d bytes or invalid UTF-8", len(why.Detail))
 		}
 	}
 }
