@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Slot is one grant of a slot, identified by machine id and fence. It does not change, and may
@@ -186,6 +188,25 @@ func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now t
 func (g *Group) VerifyWithoutSlot(ctx context.Context, r Record, now time.Time) (*Slot, error) {
 	r.Failed = ""
 	return g.takeBeyondLimits(ctx, r, now)
+}
+
+// Regain is [Group.FailWithoutSlot] for a machine that is down, and whose grant a restore of the store has lost. r.Failed may be
+// empty. Regain returns [ErrNotHeld] if the history knows the grant, because then somebody has ended it, and if the store is full.
+func (s *Slot) Regain(ctx context.Context, r Record, now time.Time) (*Slot, error) {
+	events, err := s.group.History(ctx, keptEvents)
+	_, isDamaged := errors.AsType[*DamagedError](err)
+	isOfGrant := func(e Event) bool { return e.ID == s.Record.ID && cmp.Or(e.Fence, e.Revision) == s.Fence() }
+	if isDamaged || slices.ContainsFunc(events, isOfGrant) {
+		return nil, ErrNotHeld
+	}
+	if err != nil {
+		return nil, err
+	}
+	slot, err := s.group.takeBeyondLimits(ctx, r, now)
+	if coordv1.LacksSpace(err) {
+		return nil, ErrNotHeld
+	}
+	return slot, err
 }
 
 // takeBeyondLimits records a machine that is down already.

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -161,6 +162,35 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 func (a *Agent) releaseOld(ctx context.Context, slot *slots.Slot, now time.Time) error {
 	a.Log.Info("releases an old slot; the store was restored", "fence", slot.Fence())
 	return slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) }))
+}
+
+// unlessRestored returns err, unless that says that the slot of a machine which is out of service has ended, and the store has
+// never heard of that slot. Then nobody has released it: the store was restored, and the machine takes a slot again.
+func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) error {
+	if !errors.Is(err, slots.ErrNotHeld) {
+		return err
+	}
+	r := a.recordWithoutSlot("a restore of the store has lost its slot")
+	r.StayedUp = a.pipeline.IsUndone()
+	if r.StayedUp {
+		r.Undone = a.journal.Outage.Undone
+	}
+	if a.state == Failed || r.StayedUp && a.isOverdue {
+		r.Failed = a.why.String()
+	}
+	return a.InStore(ctx, func(ctx context.Context) error {
+		slot, err := a.slot().Regain(ctx, r, now)
+		if err != nil {
+			return err
+		}
+		if a.ifOwn(slot) == nil {
+			return slots.ErrNotHeld
+		}
+		a.Log.Warn("the store was restored; the machine has taken a slot again", "fence", slot.Fence())
+		a.pipeline.Drop()
+		a.pipeline.Hold(slot)
+		return nil
+	})
 }
 
 // foreignInQueue returns why the agent must not use a slot that was granted to its

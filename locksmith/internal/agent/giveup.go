@@ -131,7 +131,7 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 	err := a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
 		return a.pipeline.Undo(ctx, a.failure.String(), a.journal.Outage.Undone)
 	}))
-	if errors.Is(err, slots.ErrNotHeld) { // an operator has decided that the machine does not count
+	if err = a.unlessRestored(ctx, err, now); errors.Is(err, slots.ErrNotHeld) { // an operator has decided that the machine does not count
 		a.pipeline.Reset()
 		return hookErr
 	}

@@ -64,7 +64,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
 		err = a.record(ctx, slots.Back, "")
 	}
-	if err = a.unlessFull(err); errors.Is(err, slots.ErrNotHeld) {
+	if err = a.unlessRestored(ctx, a.unlessFull(err), now); errors.Is(err, slots.ErrNotHeld) {
 		a.Log.Info("somebody has released the slot; the machine is verified without it")
 		a.pipeline.Drop()
 	} else if err != nil {
@@ -89,7 +89,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	why := reason.List{result.Why}
 	if a.state == Failed && a.awaitsUndrain() && result.Why.Code == reason.Unhealthy {
-		why = append(why, note("the machine is still drained: the hooks after the reboot run only while its checks pass"))
+		why = append(why, note("the machine stays drained until its checks pass, and then the hooks after the reboot succeed"))
 	}
 	a.waits(why...)
 	if a.state == Failed {

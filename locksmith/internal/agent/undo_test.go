@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -126,4 +128,36 @@ func TestDrainedMachineOutlastsTheStore(t *testing.T) {
 		}
 		w.neverRebooted()
 	})
+}
+
+// TestRestoreIsNoUnlock: the backup is from before the grant.
+func TestRestoreIsNoUnlock(t *testing.T) {
+	for state, goDown := range map[State]func(*world){
+		GivingUp: func(w *world) {
+			w.breakDrain()
+			w.steps(Idle, Queued, Holding, Draining, GivingUp, GivingUp)
+		},
+		Failed: func(w *world) {
+			w.toLastMoment()
+			w.steps(Rebooting, Gone)
+			w.health.Deadline, w.machine.uptime, w.machine.sick = time.Minute, time.Hour, "no network"
+			w.boot()
+			w.steps(Verifying, Failed)
+		},
+	} {
+		t.Run(state.String(), func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				goDown(w)
+				_, err := w.client.Delete(t.Context(), "test/"+t.Name()+"/", clientv3.WithPrefix())
+				testenv.Must(w, err)
+				w.steps(state, state)
+				if r := w.phases(slots.Verifying).Holders[0]; (r.Failed != "") != (state == Failed) {
+					t.Errorf("the new record is %+v", r)
+				}
+				testenv.Must(w, w.agent.slot().Unlock(t.Context(), "ann", "", w.now))
+				w.step()
+				w.phases()
+			})
+		})
+	}
 }
