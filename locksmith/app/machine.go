@@ -97,7 +97,7 @@ func sameEndpoint(a string) func(string) bool {
 	return func(b string) bool { return strings.TrimSuffix(a, "/") == strings.TrimSuffix(b, "/") }
 }
 
-// useCredentials adds those credentials of the agent that this user may read. Whoever gives a certificate or a user
+// useCredentials adds those credentials of the agent that this user may read. A caller that gives a certificate or a user
 // acts as that, so the agent's user is not added then.
 func (m *Machine) useCredentials(c *slots.ClientConfig) (withheld string) {
 	store := m.agent.Store

@@ -115,7 +115,7 @@ func (c *Client) status(r *report.Report, all bool) *Result {
 	return result
 }
 
-// Wait writes the progress to the client's Notes, and returns the status when the rollout no longer goes on. size is nil
+// Wait writes the progress to the client's Notes, and returns the status when the rollout ends or needs a person. size is nil
 // unless Notes is a terminal. A timeout of 0 is none.
 //
 // After the timeout or the end of ctx, the error is an [*Error] and an [ErrNoOutcome]. The last status may come with it.

@@ -30,7 +30,7 @@ func (r *Rollout) Resume(ctx context.Context) (*Result, error) {
 	return r.client.did(err, resumed, "Would resume"+ofRollout(r.record), "Resumed"+ofRollout(r.record))
 }
 
-// Cancel ends the rollout for good.
+// Cancel ends the rollout. It cannot be resumed.
 func (r *Rollout) Cancel(ctx context.Context, reason string) (*Result, error) {
 	change, err := r.client.reports().Cancel(ctx, r.record.ID, r.decision(reason))
 	if err != nil {

@@ -13,7 +13,7 @@ type Request struct {
 	slots.Record // the machine, what it goes down for, and since when it asks
 
 	Way      rules.Way
-	Obey     []rules.Rule // of which the way would only warn
+	Obey     []rules.Rule // rules to enforce, where the default is a warning
 	IsRepair bool         // it is a restart on a machine that is known to be out of service
 }
 

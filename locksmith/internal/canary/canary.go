@@ -66,6 +66,6 @@ func (w *Watch) check(ctx context.Context, now time.Time) {
 		w.Journal.SetUnhealthy(result.Why)
 		return
 	}
-	w.Log.Info("the machine is healthy again, and its soak begins anew")
+	w.Log.Info("the machine is healthy again, and its soak restarts")
 	w.SetHealthy()
 }

@@ -55,7 +55,7 @@ func (f *Follower) Fail(why reason.Reason, now time.Time) {
 	}
 }
 
-// Reboot is how far the agent is with a reboot, whoever has requested it.
+// Reboot is the progress of the agent's reboot. A rollout or a trigger may have requested it.
 type Reboot struct {
 	State     rollout.State // Waiting if the machine is not on its way down or back
 	Why       reason.List

@@ -132,7 +132,7 @@ func (f *Follower) restartConfig(job *restartJob) restart.Config {
 	}
 }
 
-// stepJob answers the job, or stops it if it must no longer wait in the queue.
+// stepJob answers the job. It cancels a queued job if a rule now forbids the restart.
 func (f *Follower) stepJob(ctx context.Context, now time.Time) {
 	job := f.job
 	t := job.task

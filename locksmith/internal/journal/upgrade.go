@@ -6,7 +6,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host"
 )
 
-// Upgrade is what a requested reboot is for, whoever reboots the machine. If a new kernel or operating system does not
+// Upgrade is the target of a requested reboot. It applies to a manual reboot too. If a new kernel or operating system does not
 // start, the boot loader may fall back to the old one. Then the machine is healthy, but the update is bad.
 type Upgrade struct {
 	BootID string       `json:"boot_id"` // in which the reboot was requested

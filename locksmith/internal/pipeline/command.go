@@ -14,7 +14,7 @@ type RefusedError struct{ Why reason.List }
 
 func (e *RefusedError) Error() string { return e.Why.String() }
 
-// Enter admits the request and takes a slot at once, without the queue. The store has timeout for the grant.
+// Enter admits the request and takes a slot at once, without the queue. timeout limits only the grant.
 // The error of a refusal is a [*RefusedError] or a [*slots.RefusedError].
 func (p *Pipeline) Enter(ctx context.Context, timeout time.Duration) error {
 	if why := p.Admit(ctx, time.Now()); len(why) > 0 {

@@ -110,7 +110,7 @@ func (p *Pipeline) Undo(ctx context.Context, why string, since time.Time) error 
 func (p *Pipeline) IsUndone() bool { return p.condition == undone }
 
 // Redo lets a machine drain again with the slot that it has kept after Undo. It returns [slots.ErrRefused] if the
-// rules of a grant object now.
+// windows, the canaries or a restart on the machine object now. It does not check the limits again.
 func (p *Pipeline) Redo(ctx context.Context, now time.Time) error {
 	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
 	if err != nil {

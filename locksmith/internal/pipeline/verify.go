@@ -17,7 +17,7 @@ type Checks struct {
 	Machine func(context.Context) (instances string, failed error)
 	// Unit is the check of a restarted unit. It must pass once, when the machine is stable.
 	Unit func(context.Context) error
-	// Undrain gives a stable machine its work again. If it has run programs or fails, the machine must become stable anew.
+	// Undrain gives a stable machine its work again. If it has run programs or fails, the stable period restarts.
 	Undrain func(context.Context) (hasRun bool, err error)
 }
 

@@ -37,7 +37,7 @@ func (m *Machine) IsBound() bool {
 	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired)
 }
 
-// AwaitsKernel reports whether the machine waits for a kernel that no canary has run, and none is about to.
+// AwaitsKernel reports whether the machine waits for a kernel that no canary runs or is about to boot.
 func (m *Machine) AwaitsKernel() bool {
 	return m.Standing == Waits && slices.ContainsFunc(m.Reasons, func(r reason.Reason) bool { return r.Code == reason.Canary && r.Subject != "" })
 }
