@@ -140,6 +140,7 @@
 // for them, as coordctl and the lock services of coordd do:
 //
 //   - Kinds, ListKinds, List, ListLocks and ListBarriers return Listings: who holds what, and who waits.
+//   - KeyPrefixes names the keys that a role needs for some names.
 //   - Break takes a place away from its holder. EtcdLockKeys names the keys that release a lock in etcd's layout.
 //   - AttachSession uses a lease that somebody else keeps alive. Election.Resume continues a leadership with it.
 //   - BorrowSession acquires for a client that renews its lease itself. An Attempt ends what such a session has begun.

@@ -56,7 +56,7 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 		return 0, err
 	}
 	var below []string
-	_, err = eachKey(ctx, kv, "\x00", func(kv *mvccpb.KeyValue) {
+	_, err = eachKey(ctx, kv, "\x00", 0, func(kv *mvccpb.KeyValue) {
 		if namespace, ok := strings.CutSuffix(string(kv.Key), EpochKey); ok && namespace != "" {
 			below = append(below, string(kv.Key))
 		}

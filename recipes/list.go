@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,17 +47,37 @@ func Kinds() []Kind {
 type KindListing struct {
 	Kind     Kind
 	Listings []Listing
+	Prefixes []string // of the keys that were read: all of the kind, or those that the user may read
+}
+
+// Covers reports whether the keys of a name were read. If not, the name may have holders that are not listed.
+func (l KindListing) Covers(name string) bool {
+	keys := l.Kind.Prefix + "/" + escape(name) + "/"
+	return slices.ContainsFunc(l.Prefixes, func(prefix string) bool { return strings.HasPrefix(keys, prefix) })
+}
+
+// lister reads the keys for one list.
+type lister struct {
+	kv          *hedgedReads
+	permissions func() ([]*authpb.Permission, error) // of the user; read once, after the first refusal
+	prefixes    map[string][]string                  // that keysBelow has read, by the prefix of their kind
+}
+
+func newLister(ctx context.Context, kv clientv3.KV) *lister {
+	r := &lister{kv: newHedgedReads(kv), prefixes: map[string][]string{}}
+	r.permissions = sync.OnceValues(func() ([]*authpb.Permission, error) { return ownPermissions(ctx, r.kv) })
+	return r
 }
 
 // ListKinds returns the holders and waiters of the given kinds. Locks and elections with default prefixes include those
 // of etcdctl and of etcd's library. ListKinds omits the kinds that the user may not read, and fails if the user may
-// read none.
+// read none. Of a kind that the user may read in part, it lists that part, as List does.
 func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []KindListing, err error) {
 	var denied error
-	kv := newHedgedReads(c)
-	locks := sync.OnceValues(func() ([]Listing, error) { return listLocks(ctx, kv, c) })
+	r := newLister(ctx, c)
+	locks := sync.OnceValues(func() ([]Listing, error) { return r.listLocks(ctx, c) })
 	for _, k := range kinds {
-		found, err := listKind(ctx, kv, k, locks)
+		found, err := r.listKind(ctx, k, locks)
 		switch {
 		case errors.Is(err, rpctypes.ErrPermissionDenied):
 			denied = err
@@ -64,7 +85,7 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 			return nil, err
 		default:
 			onlyTombstones := func(l Listing) bool { return len(l.Places) == 0 && l.Limit == nil } // of finished attempts
-			all = append(all, KindListing{k, slices.DeleteFunc(found, onlyTombstones)})
+			all = append(all, KindListing{k, slices.DeleteFunc(found, onlyTombstones), r.prefixes[k.Prefix]})
 		}
 	}
 	if len(all) == 0 {
@@ -75,10 +96,10 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 
 // listKind reads the holders and waiters of one kind. locks returns the locks of both layouts. etcd's programs queue
 // for locks and elections in the same way, but only candidates have a value.
-func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listing, error)) (found []Listing, err error) {
+func (r *lister) listKind(ctx context.Context, k Kind, locks func() ([]Listing, error)) (found []Listing, err error) {
 	isLock, isElection := k == Kind{lockKind, DefaultLockPrefix}, k == Kind{electionKind, DefaultElectionPrefix}
 	if !isLock {
-		found, err = List(ctx, kv, k.Prefix)
+		found, err = r.list(ctx, k.Prefix)
 	}
 	if err != nil || !isLock && !isElection {
 		return found, err
@@ -98,7 +119,7 @@ func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listi
 // ListBarriers returns the closed barriers below a prefix such as DefaultBarrierPrefix, by name. Each has one place:
 // who closed it.
 func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kvs, _, err := keysBelow(ctx, newHedgedReads(kv), prefix)
+	kvs, _, err := newLister(ctx, kv).keysBelow(ctx, prefix)
 	for _, kv := range kvs {
 		path, isBarrier := strings.CutSuffix(string(kv.Key), closedKey)
 		if place, closed := barrierPlace(kv); isBarrier && closed {
@@ -109,13 +130,17 @@ func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Lis
 }
 
 // List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
+// If kv is a client with a user name, and that user may read only some names (see KeyPrefixes), List returns those.
 func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kv = newHedgedReads(kv)
-	kvs, revision, err := keysBelow(ctx, kv, prefix)
+	return newLister(ctx, kv).list(ctx, prefix)
+}
+
+func (r *lister) list(ctx context.Context, prefix string) ([]Listing, error) {
+	kvs, revision, err := r.keysBelow(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
-	return confirmed(ctx, kv, listings(prefix, kvs, nil), revision)
+	return confirmed(ctx, r.kv, listings(prefix, kvs, nil), revision)
 }
 
 // parallelReads is how many requests of a list are in flight.
@@ -136,21 +161,44 @@ func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]
 
 const listPage = 1000
 
-// keysBelow reads the keys of all names of a prefix, at one revision.
-func keysBelow(ctx context.Context, kv clientv3.KV, prefix string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
-	collect := func(kv *mvccpb.KeyValue) { kvs = append(kvs, kv) }
-	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix + "/"))
-	revision, err = eachKey(ctx, kv, prefix+"/", collect, end, clientv3.WithLimit(listPage))
+// keysBelow reads the keys of all names of a prefix that the user may read, at one revision. It fails if there is no
+// such name.
+func (r *lister) keysBelow(ctx context.Context, prefix string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
+	parts := []string{prefix + "/"}
+	kvs, revision, err = readPrefixes(ctx, r.kv, parts)
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		permissions, rolesErr := r.permissions()
+		if rolesErr != nil {
+			return nil, 0, fmt.Errorf("recipes: list %s: read the user's roles: %w", prefix, rolesErr)
+		}
+		if parts = readablePrefixes(permissions, prefix); len(parts) > 0 {
+			kvs, revision, err = readPrefixes(ctx, r.kv, parts)
+		}
+	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("recipes: list %s: %w", prefix, err)
+	}
+	r.prefixes[prefix] = parts
+	return kvs, revision, nil
+}
+
+// readPrefixes reads the keys with the prefixes, at one revision.
+func readPrefixes(ctx context.Context, kv clientv3.KV, prefixes []string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
+	collect := func(kv *mvccpb.KeyValue) { kvs = append(kvs, kv) }
+	for _, prefix := range prefixes {
+		end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix))
+		if revision, err = eachKey(ctx, kv, prefix, revision, collect, end, clientv3.WithLimit(listPage)); err != nil {
+			return nil, 0, err
+		}
 	}
 	return kvs, revision, nil
 }
 
-// eachKey calls f for each key of a range, at one revision. opts give the end of the range and the limit of a page.
+// eachKey calls f for each key of a range at a revision, and returns that revision; 0 means the current one. opts give the
+// end of the range and the limit of a page.
 func eachKey(
-	ctx context.Context, kv clientv3.KV, from string, f func(*mvccpb.KeyValue), opts ...clientv3.OpOption,
-) (revision int64, err error) {
+	ctx context.Context, kv clientv3.KV, from string, revision int64, f func(*mvccpb.KeyValue), opts ...clientv3.OpOption,
+) (int64, error) {
 	for {
 		resp, err := kv.Get(ctx, from, append(opts, clientv3.WithRev(revision))...)
 		if err != nil {
@@ -200,19 +248,19 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 // layout a lock's key can have any name, so ListLocks finds these keys by their leases. It omits locks whose lease has
 // keys that the user may not read. Of other keys it reads only the names of those that a lock may wait for.
 func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
-	return listLocks(ctx, newHedgedReads(c), c)
+	return newLister(ctx, c).listLocks(ctx, c)
 }
 
-func listLocks(ctx context.Context, kv *hedgedReads, leases clientv3.Lease) ([]Listing, error) {
-	keys, err := etcdLockKeys(ctx, kv, leases)
+func (r *lister) listLocks(ctx context.Context, leases clientv3.Lease) ([]Listing, error) {
+	keys, err := etcdLockKeys(ctx, r.kv, leases)
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, fmt.Errorf("recipes: list the keys of leases: %w", err)
 	}
-	kvs, revision, err := keysBelow(ctx, kv, DefaultLockPrefix)
+	kvs, revision, err := r.keysBelow(ctx, DefaultLockPrefix)
 	if err != nil {
 		return nil, err
 	}
-	inEtcd, err := readLocks(ctx, kv.read, keys, revision)
+	inEtcd, err := readLocks(ctx, r.kv.read, keys, revision)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: list locks in etcd's layout: %w", err)
 	}
@@ -221,7 +269,7 @@ func listLocks(ctx context.Context, kv *hedgedReads, leases clientv3.Lease) ([]L
 		all = append(all, Listing{Name: name, Places: buildPlaces(nil, kvs)})
 	}
 	slices.SortFunc(all, func(a, b Listing) int { return cmp.Compare(a.Name, b.Name) })
-	return confirmed(ctx, kv, all, revision)
+	return confirmed(ctx, r.kv, all, revision)
 }
 
 // etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
