@@ -109,20 +109,25 @@ func (s *session) readAccess(cfg *clientv3.Config) (err error) {
 	return nil
 }
 
-// explainRefusal replaces advice that does not fit a cluster with a secret.
+// explainRefusal names the grant for a refused lock, and replaces advice that does not fit a cluster with a secret.
 func (r request) explainRefusal(err error) error {
-	if _, explained := errors.AsType[*advisedError](err); explained || !r.isProtected() {
+	if _, explained := errors.AsType[*advisedError](err); explained {
 		return err
 	}
-	switch denied := errors.Is(err, rpctypes.ErrPermissionDenied); {
+	denied := errors.Is(err, rpctypes.ErrPermissionDenied)
+	if denied {
+		if advice := r.adviseOnDeniedLock(); advice != "" {
+			return &advisedError{err, advice}
+		}
+	}
+	switch {
+	case !r.isProtected():
 	case errors.Is(err, rpctypes.ErrUserEmpty):
 		return &advisedError{err, "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"}
 	case r.folder == "" || r.user != "":
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		return &advisedError{err, fmt.Sprintf("the user was deleted, or its password has changed; if %s has the new one, run the command again, "+
 			"and otherwise `coordctl credentials new` or `renew` on a member", r.folder)}
-	case denied && (r.cmd.Name() == "lock" || r.cmd.Name() == "elect"):
-		return &advisedError{err, fmt.Sprintf("this needs credentials with --locks and --prefix %s/", r.arg(0))}
 	case denied:
 		return &advisedError{err, fmt.Sprintf("no role of the user in %s permits it; run this on a member, or give other --credentials", r.folder)}
 	}

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/authpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/line"
@@ -32,10 +34,11 @@ func checkLocksSurvive(r request) error {
 	if err != nil {
 		return err
 	}
-	missing := map[string]bool{}
+	missing := map[string]string{} // the role that lacks each prefix
 	for _, keys := range leases {
-		for _, key := range forbiddenToHolder(users, keys) {
-			missing[line.Printable(key[:strings.LastIndexByte(key, '/')+1])] = true
+		forbidden, role := forbiddenToHolder(users, keys)
+		for _, key := range forbidden {
+			missing[line.Printable(key[:strings.LastIndexByte(key, '/')+1])] = role
 		}
 	}
 	if len(missing) == 0 {
@@ -44,7 +47,8 @@ func checkLocksSurvive(r request) error {
 	prefixes := slices.Sorted(maps.Keys(missing))
 	return &advisedError{
 		fmt.Errorf("holders would lose their locks, which also have keys that their users may not write, in: %s", line.Few(prefixes, ", ", maxPrefixesShown)),
-		fmt.Sprintf("permit each, as with `coordctl role grant-permission locks readwrite --prefix %s`; if root holds them, add --force. Holders without credentials lose theirs anyway: `coordctl secret status` lists hosts that call without TLS", prefixes[0]),
+		fmt.Sprintf("permit each, as with `coordctl role grant-permission %s readwrite --prefix %s`; if root holds them, add --force. Holders without credentials lose theirs anyway: `coordctl secret status` lists hosts that call without TLS",
+			shellWord(missing[prefixes[0]]), shellWord(prefixes[0])),
 	}
 }
 
@@ -74,45 +78,51 @@ func keysOfLockLeases(r request) (map[int64][]string, error) {
 	return leases, nil
 }
 
-// writePermissions returns what each user may write, not counting the role root.
-func writePermissions(r request) (users [][]permit, err error) {
+// writePermissions returns the roles of each user with what they may write, not counting the role root.
+func writePermissions(r request) (users map[string][]role, err error) {
 	names, err := timedCall(r, func(r request) (*clientv3.AuthUserListResponse, error) { return r.UserList(r.ctx) })
 	if err != nil {
 		return nil, err
 	}
+	users = map[string][]role{}
 	roles := map[string][]permit{"root": nil}
 	for _, name := range names.Users {
 		user, err := timedCall(r, func(r request) (*clientv3.AuthUserGetResponse, error) { return r.UserGet(r.ctx, name) })
+		if errors.Is(err, rpctypes.ErrUserNotFound) {
+			continue // deleted meanwhile
+		}
 		if err != nil {
 			return nil, err
 		}
-		var all []permit
-		for _, role := range user.Roles {
-			if _, known := roles[role]; !known {
-				found, err := timedCall(r, func(r request) (*clientv3.AuthRoleGetResponse, error) { return r.RoleGet(r.ctx, role) })
+		var all []role
+		for _, name := range user.Roles {
+			if _, known := roles[name]; !known {
+				found, err := timedCall(r, func(r request) (*clientv3.AuthRoleGetResponse, error) { return r.RoleGet(r.ctx, name) })
 				if err != nil {
 					return nil, err
 				}
-				roles[role] = slices.DeleteFunc(permitsOf(found), func(p permit) bool { return p.kind == authpb.Permission_READ })
+				roles[name] = slices.DeleteFunc(permitsOf(found), func(p permit) bool { return p.kind == authpb.Permission_READ })
 			}
-			all = append(all, roles[role]...)
+			all = append(all, role{name: name, permissions: roles[name]})
 		}
-		users = append(users, all)
+		users[name] = all
 	}
 	return users, nil
 }
 
 // forbiddenToHolder returns the keys of a lease that its likely holder may not write: the user who may write most of them.
-// If no user may write any of them, the holder is root, and the result is empty.
-func forbiddenToHolder(users [][]permit, keys []string) (fewest []string) {
+// It also returns a role by which that user may write the others. If no user may write any of the keys, the holder is root,
+// and the results are empty.
+func forbiddenToHolder(users map[string][]role, keys []string) (fewest []string, roleName string) {
 	count := len(keys)
-	for _, permits := range users {
-		forbidden := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
-			return slices.ContainsFunc(permits, func(p permit) bool { return p.has(key) })
-		})
-		if len(forbidden) < count {
-			fewest, count = forbidden, len(forbidden)
+	for _, user := range slices.Sorted(maps.Keys(users)) {
+		forbidden := keys
+		for _, role := range users[user] {
+			forbidden = slices.DeleteFunc(slices.Clone(forbidden), role.has)
+			if len(forbidden) < count {
+				fewest, count, roleName = forbidden, len(forbidden), role.name
+			}
 		}
 	}
-	return fewest
+	return fewest, roleName
 }

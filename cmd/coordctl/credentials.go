@@ -33,8 +33,9 @@ var credentialsCommand = command{
 	long: `Credentials are a user with a random password, in a folder with the files user, password, endpoints and ca.pem.
 'coordctl user list' shows the users. 'coordctl user delete NAME' ends the access of one at once.`,
 	example: `  coordctl credentials new web-7 --role reboots
+  coordctl credentials grant web-7 --lock-prefix cron/
   coordctl credentials renew web-7`,
-	sub: []command{withFlags(newCredentialsCommand), withFlags(renewCredentialsCommand)},
+	sub: []command{withFlags(newCredentialsCommand), withFlags(grantCredentialsCommand), withFlags(renewCredentialsCommand)},
 }
 
 func newCredentialsCommand(f *pflag.FlagSet) command {
@@ -48,11 +49,15 @@ func newCredentialsCommand(f *pflag.FlagSet) command {
 		long: `Create the user NAME and the folder NAME. Run it on a member, or with --secret-file, or with credentials of role root.
 The first use turns users on. After a failure, run the same command again.
 
-  --role reboots    a machine with locksmithd. It takes slots, and only reads policies, holds and rollouts
-  --role operator   a person or script that also changes those
-  --role root       everything. The backup needs it, and so does managing members and users
-  --prefix /shop/   reading and writing the keys that begin with /shop/
-  --locks           all locks, elections and queues. 'coordctl lock NAME' and 'elect NAME' also need --prefix NAME/
+  --role reboots       a machine with locksmithd. It takes slots, and only reads policies, holds and rollouts
+  --role operator      a person or script that also changes those
+  --role lock-viewer   a person who sees all holders and waiters, and changes nothing. Queues stay hidden
+  --role root          everything. The backup needs it, and so does managing members and users
+  --lock-prefix shop/  the locks, semaphores, elections, queues, barriers and latches named shop or shop/...
+  --prefix shop/       the same, and reading and writing the keys that begin with shop/
+  --locks              the locks, semaphores, elections, queues, barriers and latches of all applications
+
+etcdctl and etcd's libraries keep the lock NAME in keys below NAME/. So a user's locks exclude theirs only with --prefix.
 
 A new role reboots limits the two prefixes that it writes to 100 MB each, so that no machine can fill a store with the
 default quota. With a smaller quota, lower each to a sixteenth of it: see 'coordctl limit'.
@@ -60,12 +65,21 @@ default quota. With a smaller quota, lower each to a sixteenth of it: see 'coord
 Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
 --credentials.`,
 		example: `  coordctl credentials new web-7 --role reboots
-  coordctl credentials new shop --prefix /shop/ --locks
+  coordctl credentials new shop --lock-prefix shop/
   coordctl credentials new backup --role root --dir /etc/coordd/backup`,
 		formats: plainFormats,
 		args:    oneNonEmpty("the name of a user"),
 		check:   wanted.check,
-		run:     func(r request) error { return i.run(r, func(r request) error { return i.create(r, wanted.roles()) }) },
+		run: func(r request) error {
+			return i.run(r, func(r request) error {
+				if err := i.create(r, wanted.roles()); err != nil {
+					return err
+				}
+				wanted.noteEtcdTools(r)
+				wanted.warnOfEtcdLayoutUsers(r)
+				return nil
+			})
+		},
 	}
 }
 

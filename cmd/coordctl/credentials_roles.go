@@ -7,13 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/kvcore/auth"
-	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
@@ -25,55 +23,32 @@ const (
 	roleOperator = "operator"
 )
 
+// rolePrefix begins the name of the role for --prefix.
+const rolePrefix = "prefix:"
+
+// roleLockViewer reads the keys of all recipes but queues, whose items are data.
+const roleLockViewer = "lock-viewer"
+
 const (
-	recipesPrefix = "/coordd/"
-	startSlots    = recipes.DefaultSemaphorePrefix + "/starting/" // of 50-start-slot.conf
+	recipesPrefix  = "/coordd/"
+	startSlotsName = "starting" // of 50-start-slot.conf
+	startSlots     = recipes.DefaultSemaphorePrefix + "/" + startSlotsName + "/"
 
 	// maxBytesOfMachines limits each prefix that machines write, so that none of them can fill a store with the default quota.
 	maxBytesOfMachines = 100_000_000
 )
-
-// rights are the flags that say what new credentials may do.
-type rights struct {
-	names, prefixes []string
-	locks           bool
-	locksmithPrefix string
-}
-
-func (w *rights) bind(f *pflag.FlagSet) {
-	f.StringSliceVar(&w.names, "role", nil, "`role` of the user: reboots, operator, root, or one that exists; can be repeated")
-	f.StringArrayVar(&w.prefixes, "prefix", nil, "permit the keys with this `prefix`; can be repeated")
-	f.BoolVar(&w.locks, "locks", false, "permit all locks, elections and queues")
-	f.StringVar(&w.locksmithPrefix, "locksmith-prefix", slots.DefaultPrefix, "store.prefix of locksmithd, for the roles reboots and operator")
-	setChoices(f, "role", roleReboots, roleOperator, auth.Root)
-}
-
-func (w *rights) check(r request) error {
-	switch {
-	case len(w.names)+len(w.prefixes) == 0 && !w.locks:
-		return badArguments("say what the user may do: --role reboots, --role operator, --role root, --prefix PREFIX or --locks")
-	case slices.Contains(w.names, ""):
-		return badArguments("--role is empty")
-	case slices.Contains(w.prefixes, ""):
-		return badArguments("--prefix is empty; for all keys, give --role root")
-	case r.changed("locksmith-prefix") && !slices.Contains(w.names, roleReboots) && !slices.Contains(w.names, roleOperator):
-		return badArguments("--locksmith-prefix needs --role reboots or --role operator")
-	case setting.Name(w.locksmithPrefix) != nil, strings.Trim(w.locksmithPrefix, "/") != w.locksmithPrefix, strings.Contains(w.locksmithPrefix, "*"):
-		return badArguments("--locksmith-prefix %q must be a name without * that neither begins nor ends with a slash", w.locksmithPrefix)
-	}
-	for _, prefix := range w.prefixes {
-		if !strings.HasSuffix(prefix, "/") {
-			r.notef("Warning: --prefix %q does not end with a slash, so it also permits keys such as %q.", prefix, prefix+"2/x")
-		}
-	}
-	return nil
-}
 
 // role is a role that `credentials new` grants. Its name decides its permissions, so users share it.
 type role struct {
 	name        string
 	permissions []permit // none: the role is root, or the administrator's own
 	limited     []string // prefixes that get maxBytesOfMachines
+	fixed       bool     // it gets no further permissions once a user has it
+}
+
+// has reports whether one of the role's permissions is for the key.
+func (o *role) has(key string) bool {
+	return slices.ContainsFunc(o.permissions, func(p permit) bool { return p.has(key) })
 }
 
 // permit is a permission for the keys from key up to end, or without end for that key.
@@ -104,7 +79,8 @@ func permitAllBut(prefix string, readOnly ...permit) []permit {
 	for _, gap := range readOnly {
 		all, from = append(all, permit{authpb.Permission_WRITE, from, gap.key}), cmp.Or(gap.end, gap.key+"\x00")
 	}
-	return append(all, permit{authpb.Permission_WRITE, from, whole.end})
+	all = append(all, permit{authpb.Permission_WRITE, from, whole.end})
+	return slices.DeleteFunc(all, func(p permit) bool { return p.key == p.end })
 }
 
 // readEpoch is for every session of recipes. Who could write the epoch could end everybody's locks.
@@ -115,12 +91,38 @@ func (w *rights) roles() (all []role) {
 		all = append(all, w.named(name))
 	}
 	for _, prefix := range w.prefixes {
-		all = append(all, role{name: "prefix:" + prefix, permissions: []permit{readEpoch, permitPrefix(authpb.Permission_READWRITE, prefix)}})
+		all = append(all, role{name: rolePrefix + prefix, permissions: []permit{readEpoch, permitPrefix(authpb.Permission_READWRITE, prefix)}})
+	}
+	for _, prefix := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(w.prefixes, w.lockPrefixes)))) {
+		all = append(all, lockPrefixRole(prefix))
 	}
 	if w.locks {
 		all = append(all, role{name: "locks", permissions: permitAllBut(recipesPrefix, readEpoch)})
 	}
 	return all
+}
+
+// lockPrefixRole permits the recipes whose names have a prefix. The start slots belong to the machines, whatever the prefix.
+func lockPrefixRole(prefix string) role {
+	permissions := []permit{readEpoch}
+	for _, keys := range recipes.KeyPrefixes(prefix) {
+		if strings.HasPrefix(startSlots, keys) {
+			permissions = append(permissions, permitAllBut(keys, permitPrefix(authpb.Permission_READ, startSlots))...)
+		} else {
+			permissions = append(permissions, permitPrefix(authpb.Permission_READWRITE, keys))
+		}
+	}
+	return role{name: "lock-prefix:" + prefix, permissions: permissions, fixed: true}
+}
+
+func lockViewerRole() role {
+	permissions := []permit{readEpoch}
+	for _, keys := range recipes.KeyPrefixes("") {
+		if keys != recipes.DefaultQueuePrefix+"/" {
+			permissions = append(permissions, permitPrefix(authpb.Permission_READ, keys))
+		}
+	}
+	return role{name: roleLockViewer, permissions: permissions, fixed: true}
 }
 
 func (w *rights) named(name string) role {
@@ -139,6 +141,8 @@ func (w *rights) named(name string) role {
 		named.limited = []string{keys, startSlots}
 	case roleOperator:
 		named.permissions = []permit{readEpoch, permitPrefix(authpb.Permission_READWRITE, keys), permitPrefix(authpb.Permission_READWRITE, rollouts)}
+	case roleLockViewer:
+		return lockViewerRole()
 	default:
 		return named
 	}
@@ -180,7 +184,7 @@ func (o *role) findMissing(r request) ([]permit, error) {
 	switch isNew := errors.Is(err, rpctypes.ErrRoleNotFound); {
 	case isNew && len(o.permissions) == 0:
 		return nil, &advisedError{badArguments("there is no role %q", o.name),
-			"give reboots, operator, root (also for the backup), or one that `coordctl role list` shows"}
+			"give reboots, operator, lock-viewer, root (also for the backup), or one that `coordctl role list` shows"}
 	case isNew:
 		if _, err := r.RoleAdd(r.ctx, o.name); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
 			return nil, err
@@ -192,6 +196,8 @@ func (o *role) findMissing(r request) ([]permit, error) {
 	has := permitsOf(found)
 	missing, extra := without(o.permissions, has), without(has, o.permissions)
 	switch {
+	case len(extra) == 0 && len(missing) > 0 && o.fixed:
+		return missing, o.checkMayGrow(r)
 	case len(extra) == 0:
 	case len(missing) == 0:
 		r.notef("Warning: somebody has given the role %s further permissions. `coordctl role get %[1]s` shows them.", o.name)
@@ -200,6 +206,39 @@ func (o *role) findMissing(r request) ([]permit, error) {
 			fmt.Sprintf("`coordctl role get %s` shows them; give its users a role of another name, and delete it", o.name)}
 	}
 	return missing, nil
+}
+
+// checkMayGrow fails if a user has the role although it is incomplete. An administrator has made or narrowed such a
+// role, since this command grants only complete ones.
+func (o *role) checkMayGrow(r request) error {
+	user, err := findUserWithRole(r, o.name)
+	if err != nil || user == "" {
+		return err
+	}
+	found, err := r.RoleGet(r.ctx, o.name) // a concurrent command may have completed and granted it
+	if err != nil || len(without(o.permissions, permitsOf(found))) == 0 {
+		return err
+	}
+	return &advisedError{fmt.Errorf("the role %s exists with fewer permissions than this command gives it, and its user %s would gain the others", o.name, user),
+		fmt.Sprintf("`coordctl role get %s` shows them; give its users a role of another name, and delete it", o.name)}
+}
+
+// findUserWithRole returns a user that has a role, or "".
+func findUserWithRole(r request, role string) (string, error) {
+	all, err := r.UserList(r.ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, name := range all.Users {
+		switch user, err := r.UserGet(r.ctx, name); {
+		case errors.Is(err, rpctypes.ErrUserNotFound): // deleted meanwhile
+		case err != nil:
+			return "", err
+		case slices.Contains(user.Roles, role):
+			return name, nil
+		}
+	}
+	return "", nil
 }
 
 func without(all, others []permit) []permit {

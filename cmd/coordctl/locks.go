@@ -45,8 +45,10 @@ As in etcd, a lock also waits for older keys below NAME/ that are not locks. The
 
 The age is the time since the client began to wait, by the clock of its host.
 
-The list includes the locks and elections of etcdctl and etcd's library. Without --kind, it omits what the user may not
-read. With --watch -w json, each list is one line.`,
+The list includes the locks and elections of etcdctl and etcd's library. It omits what the user may not read: credentials
+with --lock-prefix see their own names, and those with --role lock-viewer see all but queues.
+
+With --watch -w json, each list is one line.`,
 		example: `  coordctl locks
   coordctl locks nightly-backup -w json
   coordctl locks --kind semaphore --watch
@@ -103,27 +105,53 @@ func (q *contenderQuery) list(r request, names []string) (listings, error) {
 	}
 	defer r.within(r.commandTimeout)()
 	all, err := recipes.ListKinds(r.ctx, r.Client, kinds)
-	found := listings{Listings: []listing{}, now: time.Now()}
+	found := listings{Listings: []listing{}, now: time.Now(), readable: all}
 	for _, of := range all {
-		found.readable = append(found.readable, of.Kind)
 		for _, l := range of.Listings {
 			if len(names) == 0 || slices.Contains(names, l.Name) {
 				found.Listings = append(found.Listings, listing{of.Kind.Name, l})
 			}
 		}
 	}
-	return found, clientv3.ContextError(r.ctx, err)
+	if err != nil {
+		return found, clientv3.ContextError(r.ctx, err)
+	}
+	return found, found.checkReadable(names)
+}
+
+// listToShow returns the places of the names in the arguments, with all states that can be found out.
+func (q *contenderQuery) listToShow(r request) (listings, error) {
+	found, err := q.list(r, r.args)
+	if err == nil {
+		found.resolveUnknown(r)
+	}
+	return found, err
 }
 
 // show prints the places of the names in the arguments.
 func (q *contenderQuery) show(r request) error {
-	found, err := q.list(r, r.args)
+	found, err := q.listToShow(r)
 	if err := r.printUnless(found.result(), err); err != nil {
 		return err
 	}
 	for _, name := range r.args {
 		if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) {
 			return nothingHeld(name)
+		}
+	}
+	return nil
+}
+
+// checkReadable fails if the user may not read one of the names or keys. Otherwise it would seem that nobody holds it.
+func (l listings) checkReadable(targets []string) error {
+	for _, target := range targets {
+		covers := func(of recipes.KindListing) bool {
+			return of.Covers(target) ||
+				slices.ContainsFunc(of.Prefixes, func(prefix string) bool { return strings.HasPrefix(target, prefix) }) ||
+				slices.ContainsFunc(of.Listings, func(l recipes.Listing) bool { return l.Name == target }) // in etcd's layout
+		}
+		if !slices.ContainsFunc(l.readable, covers) {
+			return fmt.Errorf("list the holders of %q: %w", target, rpctypes.ErrPermissionDenied)
 		}
 	}
 	return nil
@@ -150,7 +178,7 @@ func (q *contenderQuery) watch(r request) error {
 	var shown *listings
 	var changed chan struct{}
 	for refreshes, failing := time.Tick(refreshInterval), false; ; {
-		found, err := q.list(r, r.args)
+		found, err := q.listToShow(r)
 		if shown != nil && isTransient(err) && r.ctx.Err() == nil {
 			if !failing {
 				r.notef("Warning: the list is out of date; trying again: %v", err)
@@ -193,10 +221,14 @@ func isTransient(err error) bool {
 }
 
 // watchKinds returns a channel that has a value after each change of these kinds, and once the watches have begun.
-func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.Kind) chan struct{} {
-	changed := make(chan struct{}, 1)
+func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.KindListing) chan struct{} {
+	var prefixes []string
 	for _, k := range kinds {
-		changes := c.Watch(ctx, k.Prefix+"/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		prefixes = append(prefixes, k.Prefixes...)
+	}
+	changed := make(chan struct{}, 1)
+	for _, prefix := range prefixes {
+		changes := c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 		go func() {
 			for range changes {
 				select {

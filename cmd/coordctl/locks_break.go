@@ -12,13 +12,20 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/recipes"
 )
 
+// What the output says of the places that an action has changed.
+const (
+	verbAsked  = "asked"
+	verbBroken = "broken"
+)
+
 func locksAskCommand(f *pflag.FlagSet) command {
-	a := newAction(f, "asked", (*recipes.Session).AskToRelease, recipes.Holding, recipes.Unknown)
+	a := newAction(f, verbAsked, (*recipes.Session).AskToRelease, recipes.Holding, recipes.Unknown)
 	return command{
 		use:   "ask NAME",
 		short: "Ask the holders of a lock, semaphore, election or queue item to release it",
@@ -35,7 +42,7 @@ break. The exit code is 1 if nobody holds NAME, and 128 if NAME exists in severa
 }
 
 func locksBreakCommand(f *pflag.FlagSet) command {
-	a := newAction(f, "broken", (*recipes.Session).Break, recipes.Holding, recipes.Delayed, recipes.Unknown)
+	a := newAction(f, verbBroken, (*recipes.Session).Break, recipes.Holding, recipes.Delayed, recipes.Unknown)
 	force := f.Bool("force", false, "do not ask for confirmation")
 	return command{
 		use:   "break NAME|KEY",
@@ -102,6 +109,9 @@ func (a *action) run(r request) error {
 			return err
 		}
 		changed, err := a.apply(r, found.Places)
+		if errors.Is(err, rpctypes.ErrPermissionDenied) {
+			err = &advisedError{err, a.grantAdvice(r.Username, found)}
+		}
 		return errors.Join(r.print(result{json: map[string][]recipes.Place{a.verb: changed}, text: func(t *text) {
 			for _, p := range changed {
 				t.linef("%s %s %s", a.verb, p.Key, who(t, p.Holder))
@@ -111,9 +121,21 @@ func (a *action) run(r request) error {
 	})
 }
 
+// grantAdvice says how a user who sees the places gets to change them. A request to release is attached to the holder's
+// lease, which needs permission for all keys of that lease.
+func (a *action) grantAdvice(user string, l listing) string {
+	if a.verb == verbAsked && slices.ContainsFunc(l.Places, func(p recipes.Place) bool { return p.Holder.BothLayouts }) {
+		return "the holder also has a key in etcd's layout; " + etcdLayoutGrantAdvice(user, l.Name)
+	}
+	return "the user needs permission for all that the holder's session holds; " + lockGrantAdvice(user, l.Name)
+}
+
 // pick returns the places that match a name or key. They must be of one kind.
 func (a *action) pick(r request, target string) (found listing, err error) {
 	all, err := a.list(r, nil)
+	if err == nil {
+		err = all.checkReadable([]string{target})
+	}
 	var kinds []string
 	noHolder := nothingHeld(target)
 	for _, l := range all.Listings {

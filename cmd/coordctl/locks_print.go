@@ -19,7 +19,7 @@ type listing struct {
 type listings struct {
 	Listings []listing `json:"listings"`
 	now      time.Time
-	readable []recipes.Kind // kinds that the user may read
+	readable []recipes.KindListing // all that the user may read
 }
 
 // result has one line per name in simple output, and below it one line per holder or waiter.

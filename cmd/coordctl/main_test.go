@@ -49,14 +49,14 @@ func TestScripts(t *testing.T) {
 				name := strings.TrimSuffix(strings.TrimPrefix(script, "testdata/"), ".txtar")
 				t.Run(server+"/"+name, func(t *testing.T) {
 					t.Parallel()
-					runScript(t, script, strings.TrimPrefix(start(t), "http://"))
+					runScript(t, script, server, strings.TrimPrefix(start(t), "http://"))
 				})
 			}
 		}
 	}
 }
 
-func runScript(t *testing.T, script, endpoint string) {
+func runScript(t *testing.T, script, server, endpoint string) {
 	testscript.Run(t, testscript.Params{
 		Files: []string{script},
 		Setup: func(env *testscript.Env) error {
@@ -65,6 +65,7 @@ func runScript(t *testing.T, script, endpoint string) {
 			env.Setenv("COORDCTL_DIAL_TIMEOUT", "1m") // a login needs seconds on a busy machine
 			return nil
 		},
+		Condition: func(name string) (bool, error) { return name == server, nil }, // [etcd] and [coordd]
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits":  cmdExits,
 			"lines":  cmdLines,

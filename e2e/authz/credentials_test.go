@@ -188,7 +188,7 @@ func (s site) testApplication(t *testing.T) {
 	testenv.Must(t, err)
 	testenv.Must(t, hold.Unlock(harness.Context(t)))
 	s.expect(t, "coordctl --credentials app lock /app/job true")
-	s.expect(t, "! coordctl --credentials app lock job true", "--prefix job/")
+	s.expect(t, "! coordctl --credentials app lock --etcd-layout job true", "--prefix job/")
 	for _, line := range []string{"epoch bump", "del --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
 		s.expect(t, "! coordctl --credentials app "+line, "permission denied")
 	}
@@ -277,6 +277,9 @@ func (s site) testMistakes(t *testing.T) {
 		"new wrong":                                          "say what the user may do",
 		"new wrong --role reboot":                            `there is no role "reboot"`,
 		"new wrong --prefix=":                                "--prefix is empty",
+		"new wrong --lock-prefix=":                           "--lock-prefix is empty",
+		"grant wrong --lock-prefix wrong/":                   "user name not found",
+		"grant taken":                                        "say what the user may do",
 		"new ../wrong --locks":                               "cannot name a user",
 		"new root --locks":                                   "belongs to the secret",
 		"new wrong --locks --dir taken":                      "has other files",

@@ -6,7 +6,7 @@ import {button, el, render} from "./dom.js";
 import {count, duration, many, moment, since} from "./format.js";
 import {go, link} from "./route.js";
 import {fromText, label, name as keyName, typed, typedLabel} from "./bytes.js";
-import {begin, empty, listen, load, refused, toRead} from "./state.js";
+import {begin, empty, hint, listen, load, quoted, refused} from "./state.js";
 import {events, get, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
@@ -102,7 +102,10 @@ export function show(main, {place, options}) {
 const idOf = (place) => `${place.key} ${place.create_revision}`;
 
 function nothing(others, partial) {
-  if (partial) return refused([el("p", {}, `Perhaps others hold something, but ${user()} may not see it.`), toRead("/coordd/")]);
+  if (partial) {
+    return refused(hint(`Nobody holds anything here that ${user()} may see. An administrator lets a user see all holders with:`,
+      `coordctl credentials grant ${quoted(user() ?? "USER")} --role lock-viewer`), "all keys");
+  }
   if (others > 0) return empty("Nobody holds or waits for anything of this name.");
   return empty("Nobody holds anything. Run a job under a lock, and it appears here:", "coordctl lock nightly -- sleep 60");
 }

@@ -143,7 +143,8 @@ function view(value, problem, needs, content) {
 }
 
 // refused says that the user may not see something, and which permission it needs.
-export const refused = (needs) => el("div", {class: "refused", role: "alert"}, el("h2", {}, `${user() ?? "Your user"} may not see this`), needs);
+export const refused = (needs, what = "this") =>
+  el("div", {class: "refused", role: "alert"}, el("h2", {}, `${user() ?? "Your user"} may not see ${what}`), needs);
 
 // toRead names the permission to read keys, with the command that grants it.
 export function toRead(keys, isPrefix = true) {
@@ -160,7 +161,7 @@ function quotedBytes(bytes) {
   return text !== null && visible(text) === text ? quoted(text) : `$'${bytes.replace(/[^\w/.:-]/g, (byte) => `\\x${hex(byte)}`)}'`;
 }
 
-const hint = (text, command) => [el("p", {}, text), command && el("pre", {}, command)];
+export const hint = (text, command) => [el("p", {}, text), command && el("pre", {}, command)];
 
 // empty says that there is nothing, and perhaps which command changes that.
 export const empty = (text, command) => el("div", {class: "empty"}, hint(text, command));

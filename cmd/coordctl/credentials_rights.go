@@ -1,0 +1,129 @@
+package main
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes"
+)
+
+// rights are the flags that say what credentials may do.
+type rights struct {
+	names, prefixes []string
+	lockPrefixes    []string
+	locks           bool
+	locksmithPrefix string
+}
+
+func (w *rights) bind(f *pflag.FlagSet) {
+	f.StringSliceVar(&w.names, "role", nil, "`role` of the user: reboots, operator, lock-viewer, root, or one that exists; can be repeated")
+	f.StringArrayVar(&w.prefixes, "prefix", nil, "permit the keys and the locks with this `prefix`; can be repeated")
+	f.StringArrayVar(&w.lockPrefixes, "lock-prefix", nil, "permit the locks, elections and other recipes whose names have this `prefix`; can be repeated")
+	f.BoolVar(&w.locks, "locks", false, "permit all locks, elections and queues")
+	f.StringVar(&w.locksmithPrefix, "locksmith-prefix", slots.DefaultPrefix, "store.prefix of locksmithd, for the roles reboots and operator")
+	setChoices(f, "role", roleReboots, roleOperator, roleLockViewer, auth.Root)
+}
+
+func (w *rights) check(r request) error {
+	switch {
+	case len(w.names)+len(w.prefixes)+len(w.lockPrefixes) == 0 && !w.locks:
+		return badArguments("say what the user may do: --role reboots, --role operator, --role lock-viewer, --role root, --prefix PREFIX, --lock-prefix PREFIX or --locks")
+	case slices.Contains(w.names, ""):
+		return badArguments("--role is empty")
+	case slices.Contains(w.prefixes, ""):
+		return badArguments("--prefix is empty; for all keys, give --role root")
+	case slices.Contains(w.lockPrefixes, ""):
+		return badArguments("--lock-prefix is empty; for all locks, give --locks")
+	case r.changed("locksmith-prefix") && !slices.Contains(w.names, roleReboots) && !slices.Contains(w.names, roleOperator):
+		return badArguments("--locksmith-prefix needs --role reboots or --role operator")
+	case setting.Name(w.locksmithPrefix) != nil, strings.Trim(w.locksmithPrefix, "/") != w.locksmithPrefix, strings.Contains(w.locksmithPrefix, "*"):
+		return badArguments("--locksmith-prefix %q must be a name without * that neither begins nor ends with a slash", w.locksmithPrefix)
+	}
+	for _, prefix := range w.prefixes {
+		if !strings.HasSuffix(prefix, "/") {
+			r.notef("Warning: --prefix %q does not end with a slash, so it also permits keys such as %q.", prefix, prefix+"2/x")
+		}
+	}
+	for _, prefix := range w.lockPrefixes {
+		switch {
+		case len(strings.TrimSuffix(prefix, "/")) > recipes.MaxNameBytes:
+			return badArguments("--lock-prefix has %d bytes, but a name has at most %d", len(prefix), recipes.MaxNameBytes)
+		case strings.HasSuffix(prefix, "*"):
+			r.notef("Warning: --lock-prefix %q is not a pattern, so it permits only names that contain the *.", prefix)
+		case !strings.HasSuffix(prefix, "/"):
+			r.notef("Warning: --lock-prefix %q does not end with a slash, so it also permits names such as %q.", prefix, prefix+"2/x")
+		}
+	}
+	return nil
+}
+
+// hasKeys reports whether the flags permit the keys with a prefix, and so its locks in etcd's layout.
+func (w *rights) hasKeys(prefix string) bool {
+	return slices.Contains(w.names, auth.Root) || slices.ContainsFunc(w.prefixes, func(own string) bool { return strings.HasPrefix(prefix, own) })
+}
+
+// unmirrored returns the prefixes of the names whose locks the flags permit, but not in etcd's layout. "" is all names.
+func (w *rights) unmirrored() []string {
+	prefixes := slices.Clone(w.lockPrefixes)
+	if w.locks {
+		prefixes = []string{""}
+	}
+	return slices.DeleteFunc(prefixes, w.hasKeys)
+}
+
+// noteEtcdTools says which locks of a new user exclude those of etcd's tools. Commands do not say that at each run.
+func (w *rights) noteEtcdTools(r request) {
+	for _, prefix := range w.prefixes {
+		r.sayBack("This user's locks below %s also exclude etcdctl lock and etcd's libraries (for Go, see MutexOptions.BothLayouts).", prefix)
+	}
+	for _, prefix := range w.unmirrored() {
+		if prefix == "" {
+			r.sayBack("With --locks alone, the lock NAME does not exclude etcdctl lock and etcd's libraries. That needs --prefix NAME/.")
+		} else {
+			r.sayBack("This user's locks below %s do not exclude etcdctl lock and etcd's libraries. That needs --prefix %s.", prefix, shellWord(prefix))
+		}
+	}
+}
+
+// warnOfEtcdLayoutUsers names the users who can hold a lock beside a user with these rights. They got --prefix from an
+// earlier release, so they have only etcd's layout, which these rights lack.
+func (w *rights) warnOfEtcdLayoutUsers(r request) {
+	unmirrored := w.unmirrored()
+	if len(unmirrored) == 0 {
+		return
+	}
+	users, err := writePermissions(r)
+	if err != nil {
+		r.notef("Warning: cannot tell whether other users take these locks in etcd's layout alone: %v", err)
+		return
+	}
+	for _, user := range slices.Sorted(maps.Keys(users)) {
+		for _, prefix := range prefixesWithoutLocks(users[user]) {
+			overlaps := func(own string) bool { return strings.HasPrefix(own, prefix) || strings.HasPrefix(prefix, own) }
+			if slices.ContainsFunc(unmirrored, overlaps) && !w.hasKeys(prefix) {
+				r.notef("Warning: %s can lock names below %s only in etcd's layout, which does not exclude %s. If they share locks, run %s.",
+					user, prefix, r.args[0], grantLine(user, "--lock-prefix", prefix))
+			}
+		}
+	}
+}
+
+// prefixesWithoutLocks returns the values of --prefix whose keys the roles permit, but not their locks.
+func prefixesWithoutLocks(roles []role) (prefixes []string) {
+	for _, o := range roles {
+		prefix, isPrefix := strings.CutPrefix(o.name, rolePrefix)
+		hasLocks := func(o role) bool {
+			return o.name == auth.Root || slices.ContainsFunc(recipes.KeyPrefixes(prefix), o.has)
+		}
+		if isPrefix && !slices.ContainsFunc(roles, hasLocks) {
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	return prefixes
+}
