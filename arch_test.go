@@ -43,6 +43,8 @@ var startsGoroutines = []string{
 	"cmd/coordd/gateway.go",
 	"cmd/internal/play/play.go",
 	"cmd/internal/diagnose/probe.go",
+	"cmd/internal/supervisor/protocol.go",
+	"cmd/internal/supervisor/run.go",
 	"coordd/address.go",
 	"coordd/internal/storage/backup/run.go",
 	"coordd/internal/storage/backup/maintenance.go",

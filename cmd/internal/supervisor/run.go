@@ -1,0 +1,199 @@
+//go:build unix
+
+package supervisor
+
+import (
+	"encoding/gob"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// LookPath returns the Path of a Command, by the rules of exec.Command.
+func LookPath(name string) (string, error) {
+	c := exec.Command(name)
+	return c.Path, c.Err
+}
+
+// Run runs a command. After a normal end, it returns as Group says, and leaves other processes alone. If the command was
+// interrupted by TERM, INT, Stop or an Action, or was Aborted, Run returns only when all descendants have ended. The
+// error is a *DiedError, or says why the command did not start.
+//
+// The caller must start no other process meanwhile: Run could mistake it for an orphan of a dead supervisor.
+func Run(c Command) (Result, error) { return run(c, becomeSubreaper() && hasProcfs()) }
+
+// run is Run with a supervisor in a separate process, or in a goroutine.
+func run(c Command, separate bool) (Result, error) {
+	signals := make(chan os.Signal, signalBuffer)
+	for _, s := range c.Signals { // without a signal, Notify would catch all
+		signal.Notify(signals, s)
+	}
+	defer signal.Stop(signals)
+	ours, theirs, err := socketPair()
+	if err != nil {
+		return Result{}, fmt.Errorf("start the supervisor: %w", err)
+	}
+	defer ours.Close()
+	j := &job{Command: c, signals: signals, requests: gob.NewEncoder(ours)}
+	if !separate {
+		go serve(theirs, c.Stdin)
+	} else if j.process, err = startProcess(theirs, c); err != nil {
+		return Result{}, fmt.Errorf("start the supervisor: %v", err) // not to be taken for an error of the command
+	}
+	j.states = receive[state](gob.NewDecoder(ours))
+	j.send(spec{
+		Path: c.Path, Args: c.Args, Env: c.Env, Group: c.Group,
+		Margin: c.Margin, Grace: c.Grace, Expiry: j.expiry(), CallerPID: os.Getpid(),
+	})
+	j.await()
+	if j.died != nil {
+		return j.result(), j.died
+	}
+	j.dismiss()
+	return j.result(), j.state.startError(c.Path)
+}
+
+// job is the caller's side of a running command. The goroutine of Run owns it.
+type job struct {
+	Command
+	process  *supervisorProcess // nil if the supervisor is a goroutine
+	signals  <-chan os.Signal
+	requests *gob.Encoder
+	states   <-chan state
+
+	state        state
+	interrupted  bool          // the normal end does not count
+	waitingSince time.Duration // when the interrupted command left processes behind, or 0
+	announced    bool          // Waiting has received the processes
+	survivors    []Process
+	died         *DiedError
+}
+
+// await keeps the supervisor informed until the job is done.
+func (j *job) await() {
+	var lost <-chan struct{}
+	if j.Lease != nil {
+		lost = j.Lease.Context().Done()
+	}
+	for !j.done() {
+		select {
+		case s, ok := <-j.states:
+			if !ok {
+				j.states, j.died = nil, &DiedError{j.process.wait()}
+				s = state{Exited: true, Ended: true, Status: killedStatus, Action: j.state.Action, Remaining: j.state.Remaining}
+			}
+			j.observe(s)
+		case s := <-j.signals:
+			j.forward(s.(syscall.Signal))
+		case <-j.Stop:
+			j.Stop = nil
+			j.forward(syscall.SIGTERM)
+		case <-lost:
+			lost = nil
+			j.send(request{Expiry: j.expiry()})
+		case <-time.After(j.pollDelay()):
+			j.send(request{Expiry: j.expiry()})
+		}
+		if j.died != nil {
+			j.state.Empty = j.process.killOrphans()
+		}
+		if j.interrupted && j.state.Exited && !j.state.Empty {
+			j.inspectRemaining()
+		}
+	}
+}
+
+func (j *job) done() bool {
+	return j.state.Empty || j.state.Ended && (!j.interrupted || len(j.survivors) > 0)
+}
+
+func (j *job) result() Result {
+	return Result{Status: j.state.Status, Action: j.state.Action, Remaining: j.state.Remaining, Survivors: j.survivors}
+}
+
+// observe notes a new state, and whether it shows an interruption.
+func (j *job) observe(s state) {
+	j.state = s
+	if s.Ended { // Ctrl-C also reaches the command directly, and its end can overtake the caller's copy of the signal
+		flushSignals(j.signals, j.forward)
+	}
+	if j.died != nil || s.Action != None || j.result().Aborted() {
+		j.interrupted = true
+	}
+}
+
+func (j *job) forward(s syscall.Signal) {
+	interrupts := s == syscall.SIGTERM || s == syscall.SIGINT
+	j.interrupted = j.interrupted || interrupts
+	if s == syscall.SIGTSTP || s == syscall.SIGINT && j.Group == CallersGroup {
+		s = 0
+	}
+	j.send(request{Expiry: j.expiry(), Signal: s, TerminateOthers: interrupts && j.announced})
+}
+
+func (j *job) send(message any) {
+	if j.process != nil {
+		j.process.resume()
+	}
+	_ = j.requests.Encode(message) // if the supervisor is dead, states is closed
+}
+
+// expiry reads the clock before the lease, so that a delay between the two makes the result earlier.
+func (j *job) expiry() time.Duration {
+	if j.Lease == nil {
+		return never
+	}
+	return now() + j.Lease.Remaining()
+}
+
+// pollDelay returns when to tell the supervisor of renewals. That happens more often as its next action comes closer.
+func (j *job) pollDelay() time.Duration {
+	switch {
+	case j.waitingSince != 0 && (j.died != nil || j.state.Action == Killed):
+		return boundedDelay(now() - j.waitingSince)
+	case j.Lease == nil || j.state.Action == Killed:
+		return maxDelay
+	case j.state.Action == Terminated:
+		return boundedDelay((j.Lease.Remaining() - j.Margin) / 4)
+	}
+	return boundedDelay((j.Lease.Remaining() - j.Margin - j.Grace) / 4)
+}
+
+// settleTime is how long processes may outlive an interrupted command before they are reported.
+const settleTime = 250 * time.Millisecond
+
+// inspectRemaining reports the processes that outlive an interrupted command. It gives them up if the lease is lost
+// and none of them can be killed, because waiting then protects nothing.
+func (j *job) inspectRemaining() {
+	if j.waitingSince == 0 {
+		j.waitingSince = now()
+	}
+	announce := j.Waiting != nil && !j.announced
+	lost := j.Lease != nil && j.Lease.Remaining() == 0
+	if j.process == nil || now()-j.waitingSince < settleTime || !announce && !lost {
+		return
+	}
+	remaining := slices.DeleteFunc(j.process.descendants(), func(p Process) bool { return p.zombie })
+	switch {
+	case len(remaining) == 0:
+	case lost && j.state.Ended && !slices.ContainsFunc(remaining, Process.killable):
+		j.survivors = remaining
+	case announce:
+		j.Waiting <- remaining
+		j.announced = true
+	}
+}
+
+// dismiss ends the supervisor, and waits for it.
+func (j *job) dismiss() {
+	j.send(request{Dismiss: true})
+	for range j.states {
+	}
+	if j.process != nil {
+		j.process.wait()
+	}
+}

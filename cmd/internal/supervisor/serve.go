@@ -1,0 +1,144 @@
+//go:build unix
+
+package supervisor
+
+import (
+	"encoding/gob"
+	"errors"
+	"os"
+	"os/signal"
+	"runtime"
+	"syscall"
+	"time"
+)
+
+// Bounds of the delay between two checks. The upper one also limits how late an expiry is noticed after the machine was
+// suspended, because timers do not count that time.
+const (
+	minDelay = 10 * time.Millisecond
+	maxDelay = 500 * time.Millisecond
+)
+
+func boundedDelay(d time.Duration) time.Duration { return min(max(d, minDelay), maxDelay) }
+
+// maxOrphanGrace bounds the grace period after the caller's death. Nobody hears then if the lease is taken away.
+const maxOrphanGrace = 5 * time.Second
+
+// server is the supervisor's side of a running command. The goroutine of serve owns it.
+type server struct {
+	spec
+	tree   tree
+	relay  relay
+	states *gob.Encoder
+
+	state    state
+	sent     state
+	killedAt time.Duration
+}
+
+// serve supervises one command, until the caller dismisses it, or the caller and all processes have ended.
+func serve(socket, stdin *os.File) {
+	// The command must die with the supervisor, but the kernel kills it when the thread that started it ends.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	defer socket.Close()
+	s := &server{states: gob.NewEncoder(socket)}
+	decoder := gob.NewDecoder(socket)
+	if decoder.Decode(&s.spec) != nil {
+		return // the caller is dead
+	}
+	exits := make(chan os.Signal, 1)
+	signal.Notify(exits, syscall.SIGCHLD)
+	defer signal.Stop(exits)
+	s.start(stdin)
+	s.loop(receive[request](decoder), exits)
+}
+
+// start starts the command, unless it is already time to kill it.
+func (s *server) start(stdin *os.File) {
+	s.tree = tree{group: s.Group, separate: s.CallerPID != os.Getpid()}
+	if s.tree.separate {
+		s.relay = newRelay(s.CallerPID)
+	}
+	if remaining := s.remaining(); remaining <= s.Margin {
+		s.state = state{Empty: true, Status: killedStatus, Action: Killed, Remaining: remaining}
+	} else if err := s.tree.start(s.spec, stdin); err != nil {
+		errno, _ := errors.AsType[syscall.Errno](err)
+		s.state = state{Empty: true, StartError: err.Error(), StartErrno: errno}
+	}
+}
+
+func (s *server) loop(requests <-chan request, exits <-chan os.Signal) {
+	for {
+		var due <-chan time.Time
+		if !s.state.Empty {
+			s.tree.reap(&s.state)
+		}
+		if !s.state.Empty {
+			due = time.After(min(s.enforce(), s.tree.pollDelay()))
+		} else if requests == nil {
+			return
+		}
+		s.report()
+		select {
+		case r, ok := <-requests:
+			switch {
+			case !ok: // the caller is dead, so the grace period begins now
+				requests, s.Expiry = nil, min(s.Expiry, now()+min(s.Grace, maxOrphanGrace)+s.Margin)
+			case r.Dismiss:
+				return
+			default:
+				s.handle(r)
+			}
+		case caught := <-s.relay.signals:
+			s.relay.send(caught.(syscall.Signal))
+		case <-exits:
+		case <-due:
+		}
+	}
+}
+
+func (s *server) handle(r request) {
+	s.Expiry = r.Expiry
+	if s.state.Empty || r.Signal != 0 && !s.relay.admit(r.Signal, now()) {
+		return
+	}
+	if r.TerminateOthers {
+		terminate(s.tree.others())
+	}
+	if r.Signal != 0 {
+		s.tree.signal(r.Signal)
+	}
+}
+
+func (s *server) remaining() time.Duration { return max(s.Expiry-now(), 0) }
+
+// enforce takes the action that is due, and returns the time until the next one. A renewal after TERM postpones KILL.
+// KILL is repeated, because a process can fork after it was listed.
+func (s *server) enforce() time.Duration {
+	switch remaining := s.remaining(); {
+	case s.state.Action < Killed && remaining <= s.Margin:
+		s.state.Action, s.state.Remaining, s.killedAt = Killed, remaining, now()
+	case s.state.Action < Terminated && remaining <= s.Margin+s.Grace:
+		s.state.Action, s.state.Remaining = Terminated, remaining
+		s.tree.terminateAll()
+	}
+	switch s.state.Action {
+	case None:
+		return s.remaining() - s.Margin - s.Grace
+	case Terminated:
+		return s.remaining() - s.Margin
+	}
+	s.tree.killAll()
+	return boundedDelay(now() - s.killedAt)
+}
+
+// report sends the state if it has changed. It changes only a few times, so a frozen caller cannot block the write.
+func (s *server) report() {
+	if s.state == s.sent {
+		return
+	}
+	flushSignals(s.relay.signals, s.relay.send) // the caller must get a signal before the end that follows it
+	s.sent = s.state
+	_ = s.states.Encode(s.state) // if the caller is dead, requests is closed
+}

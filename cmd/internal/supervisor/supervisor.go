@@ -1,0 +1,117 @@
+// Package supervisor runs a command under a lease, and ends all its processes before the lease can expire.
+//
+// On Linux, the caller's program starts again as the supervisor:
+//
+//	caller ── lock-supervisor ── command ── descendants
+//
+// The supervisor is a subreaper: it adopts each descendant whose parent ends. So no process escapes it by a new process
+// group, a new session or a double fork, and all have ended exactly when it has no child. The caller tells it over a
+// socket when the lease expires. Each of the two covers the failure of the other:
+//
+//   - If the caller is frozen, the last expiry stands, and the supervisor ends all processes before it.
+//   - If the caller dies, the socket closes, and the supervisor begins to end all processes at once.
+//   - If the supervisor is stopped, the caller continues it.
+//   - If the supervisor dies, the caller, which is a subreaper too, kills all processes.
+//
+// On other Unix systems, and on Linux without /proc, the supervisor is a goroutine of the caller. It then knows only the
+// command and the command's own process group. On Windows, no command runs.
+//
+// A program that calls Run must call Main first.
+package supervisor
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// Lease is the right to work for a limited time, such as a lock or a leadership.
+type Lease interface {
+	// Remaining returns how long the lease lasts without another renewal, or 0 once it is lost.
+	Remaining() time.Duration
+	// Context ends when the lease is lost.
+	Context() context.Context
+}
+
+// Command is a program and the rules by which it ends. It inherits the caller's working directory, standard output,
+// standard error, and all further descriptors that are not closed on exec.
+type Command struct {
+	Path  string   // see LookPath
+	Args  []string // with the program's name
+	Env   []string // empty: the caller's
+	Stdin *os.File // nil: the null device
+	Group Group
+
+	Lease  Lease         // nil: the command has no deadline
+	Margin time.Duration // between KILL and the expiry of the lease
+	Grace  time.Duration // between TERM and KILL, but at most 5 s if the caller is dead; 0: no TERM
+
+	// Signals are caught while the command runs, and passed on as Group says. TSTP is only caught.
+	Signals []os.Signal
+	// Stop has the effect of a caught TERM when it is closed.
+	Stop <-chan struct{}
+	// Waiting receives, at most once, the processes that keep Run waiting after an interrupted command has exited. It
+	// needs a buffer. From then on, a caught TERM or INT also sends TERM to those that it does not reach.
+	Waiting chan<- []Process
+}
+
+// Group says in which process group a command runs. That decides who gets signals, and what a normal end is.
+type Group int
+
+const (
+	// OwnGroup is a new process group, which gets the signals. The normal end is that of the command's process.
+	OwnGroup Group = iota
+	// AwaitedGroup is like OwnGroup, but the normal end is that of the group's last process.
+	AwaitedGroup
+	// CallersGroup lets the command use the caller's terminal. Only the command's process gets the signals, except INT,
+	// which the terminal sends by itself. The normal end is that of the command's process.
+	CallersGroup
+)
+
+// Action is what the supervisor has done to all processes of a command.
+type Action int
+
+// The actions, in the order of escalation.
+const (
+	None Action = iota
+	Terminated
+	Killed
+)
+
+func (a Action) String() string { return [...]string{"none", "terminated", "killed"}[a] }
+
+// Result tells how a command has ended.
+type Result struct {
+	Status    syscall.WaitStatus // of the command's process
+	Action    Action             // taken because the lease was in danger or lost
+	Remaining time.Duration      // of the lease at the time of Action
+	Survivors []Process          // outlive the lost lease, because the caller's user may not kill them
+}
+
+// Aborted reports whether a signal that asks for its end has ended the command's process. A crash does not count.
+func (r Result) Aborted() bool {
+	aborts := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
+	return r.Status.Signaled() && slices.Contains(aborts, r.Status.Signal())
+}
+
+// Process is a descendant of a command.
+type Process struct {
+	PID  int
+	Name string
+
+	parent, group int
+	startTicks    uint64 // distinguishes it from a later process with the same ID
+	zombie        bool
+}
+
+func (p Process) String() string { return fmt.Sprintf("%q (pid %d)", p.Name, p.PID) }
+
+// DiedError says that the supervisor has ended before the command. Run has then killed the command's processes.
+type DiedError struct {
+	State *os.ProcessState // of the supervisor
+}
+
+func (e *DiedError) Error() string { return fmt.Sprintf("the supervisor has died (%v)", e.State) }
