@@ -132,6 +132,7 @@ parties, and a larger one in each round.
 With a command, coordctl runs it instead of printing the generation, and then waits until all parties have finished.
 The exit code is that of the command. The command gets the name of the barrier in COORDD_BARRIER, the generation in
 COORDD_GENERATION, and the signals that coordctl receives. Without a command, the party counts as finished at once.
+If coordctl is interrupted or killed, it treats the command's descendants as coordctl run does.
 
 If a party dies or gives up before all have entered, all parties fail with exit code 125. The next party to enter starts
 a new round. Once all have entered, a party that dies does not make the others fail.`,
@@ -156,6 +157,7 @@ a new round. Once all have entered, a party that dies does not make the others f
 func (o *runOptions) enterBarrier(r request, parties int) error {
 	var c *child
 	if len(r.args) > 1 {
+		o.killAfter = o.defaultKillAfter()
 		c = newRunChild(r, o, r.args[1:])
 		if c.Err != nil {
 			return runExitCode(c.Err) // before anyone waits for this party

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/cmd/internal/supervisor"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -27,7 +28,10 @@ The command gets these variables. Its exit code is coordctl's, or 128 and the nu
   ETCD_LOCK_KEY, COORDD_LOCK_KEY  the holder's key in the store
   ETCD_LOCK_REV, COORDD_LOCK_REV  a number that is larger for each later holder
 
-If the lock is lost, coordctl kills the command before another holder can get the lock. The exit code is 1.
+coordctl releases the lock when the command has ended. After TERM or INT, it waits for all descendants of the command too.
+If the lock is in danger or coordctl is killed, they all get TERM, and KILL before another holder can get the lock. If the
+lock is broken, they get KILL at once. The exit code for a lost lock is 1. coordctl cannot end processes of other users, or
+work begun through ssh or docker: coordctl run --help has the details.
 
 The command can read from a terminal, but gets no other standard input. Use coordctl run for that, and for fencing tokens.`,
 		example: `  coordctl lock nightly-backup -- /usr/local/bin/backup --full
@@ -40,7 +44,7 @@ The command can read from a terminal, but gets no other standard input. Use coor
 			if err := r.checkFormat(plainFormats); err != nil && !o.etcdLayout {
 				return err
 			}
-			o.lock, o.reason = r.args[0], r.arg(1)
+			o.lock, o.reason, o.killAfter = r.args[0], r.arg(1), o.defaultKillAfter()
 			return r.holding(o.ttlSeconds, o.holdLock)
 		},
 	}
@@ -67,14 +71,12 @@ func (o *runOptions) holdLock(r request) error {
 
 // runLocked runs a command as etcdctl does. On a terminal, the command stays in coordctl's process group: Ctrl-C and
 // Ctrl-Z reach both, and it can read input. Any other standard input is not passed on, so that a script that reads a
-// list line by line and locks for each line does not lose the rest. runLocked returns when the command itself has
-// ended, even if its child processes still run.
+// list line by line and locks for each line does not lose the rest. A normal end is that of the command itself,
+// even if its child processes still run.
 func (o *runOptions) runLocked(r request, hold *recipes.Hold) error {
 	c := newChild(r, o, r.args[1:])
 	if logging.IsTerminal(os.Stdin) {
-		c.Stdin = os.Stdin
-	} else {
-		ownGroup(c.Cmd)
+		c.Stdin, c.Group = os.Stdin, supervisor.CallersGroup
 	}
 	c.Env = os.Environ()
 	for _, prefix := range []string{"ETCD", "COORDD"} {

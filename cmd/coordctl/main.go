@@ -11,9 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/manpages"
+	"github.com/coordd/coordd/cmd/internal/supervisor"
 )
 
 func main() {
+	supervisor.Main()
 	// etcdctl accepts any unambiguous prefix of a command's name, and scripts rely on that (`endpoint stat`).
 	cobra.EnablePrefixMatching = true
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))

@@ -65,14 +65,23 @@ library use the same locks. The command gets these variables:
 
 The command runs in its own process group. coordctl passes on the signals INT, TERM, HUP, QUIT, USR1 and USR2, but not
 Ctrl-Z. The command gets no terminal input: use coordctl lock for interactive commands. coordctl releases the lock when
-all processes of the group have ended.
+all processes of the group have ended. A daemon that has left the group lives on.
 
-If the cluster does not confirm the lock in time, the group gets TERM and, after --kill-after, KILL. Only then can
-another client get the lock. If somebody breaks the lock, the group gets KILL as soon as coordctl hears of it: at
-once, or up to about 20 s later while a member is degraded. These processes can continue:
-  - processes that left the group, as daemons do, or that run as another user
-  - child processes of the command, if coordctl is killed; on Linux, the command itself ends
-  - all, while coordctl is stopped (SIGSTOP, a frozen machine); only a check of the token protects resources then
+After TERM, INT or --yield, or if one of INT, TERM, HUP, QUIT and KILL has ended the command, coordctl keeps the lock until
+all descendants of the command have ended, in any group or session. It names those for which it waits. A further TERM or
+INT then also sends TERM to those outside the group.
+
+If the cluster does not confirm the lock in time, or coordctl is stopped (SIGSTOP), all descendants get TERM and, after
+--kill-after, KILL. Only then can another client get the lock. If coordctl is killed, they get TERM at once and KILL within
+5 s, and the lock lasts for its TTL. A second process, lock-supervisor, sees to that. If somebody breaks the lock, they get
+KILL as soon as coordctl hears of it: at once, or up to about 20 s later while a member is degraded.
+
+This work can continue without the lock, and only a check of the token protects resources from it:
+  - processes of other users, as under sudo, unless coordctl runs as root
+  - work that another program does for the command, as with ssh, docker or systemctl
+  - everything, for a moment, when a paused machine wakes up
+  - the command's descendants, if coordctl and lock-supervisor are both killed
+  - without Linux and /proc: processes that left the group, and all while coordctl is stopped or after it was killed
 
 --once-per runs a job on one host, although a timer starts it on several. A job does not run if another has begun within
 half of that duration, by the hosts' clocks. The other hosts wait while it runs, and then exit with 0, even if the job has
@@ -152,7 +161,7 @@ func (o *runOptions) check(r request) error {
 		o.timeout = noTimeout
 	}
 	if !r.changed("kill-after") {
-		o.killAfter = ttl / 10
+		o.killAfter = o.defaultKillAfter()
 	}
 	return nil
 }
@@ -192,7 +201,7 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 	var outcome error
 	ran, err := hold.RunOnce(ctx, begun, o.oncePer/2, func(context.Context) error {
 		outcome = c.run(hold, forwardedSignals...)
-		if !c.finished() {
+		if !c.finished {
 			interrupt()
 		}
 		return nil
@@ -205,7 +214,7 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 		return withCode(exitNotAcquired, interruptedOr(r.ctx, err))
 	case !ran:
 		return err
-	case err == nil, c.Process == nil: // the run is recorded, or the command did not start
+	case err == nil, !c.started: // the run is recorded, or the command did not start
 	case errors.Is(err, recipes.ErrInterrupted):
 		r.notef("coordctl: %s was interrupted, so this run does not count: the next host runs it", c.Args[0])
 	case outcome == nil:
