@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 )
 
 // Direction is a set of the directions of a connection.
@@ -25,12 +26,13 @@ type Forward func(ctx context.Context, target io.Writer, caller net.Conn)
 // Proxy forwards the TCP connections of one address to another, and injects network faults: silence in one
 // direction or both, and resets. It needs no privileges. It is safe for concurrent use.
 type Proxy struct {
-	listener net.Listener
+	listener *net.TCPListener
 	target   string
 	forward  Forward
 	cancel   context.CancelFunc // ends all connections, also later ones
 	tasks    sync.WaitGroup     // accept, and two for each connection
 	carried  atomic.Int64
+	closing  sync.Once // a second Close of the listener would return before the first has freed the port
 
 	mu      sync.Mutex
 	changed *sync.Cond // uses mu; signals that held has changed or a connection has ended
@@ -51,7 +53,7 @@ func StartProxyAt(address, target string, forward Forward) (*Proxy, error) {
 		return nil, fmt.Errorf("proxy: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Proxy{listener: l, target: target, forward: forward, cancel: cancel, ends: map[net.Conn]context.CancelFunc{}}
+	p := &Proxy{listener: l.(*net.TCPListener), target: target, forward: forward, cancel: cancel, ends: map[net.Conn]context.CancelFunc{}}
 	p.changed = sync.NewCond(&p.mu)
 	p.tasks.Go(func() { p.accept(ctx) })
 	return p, nil
@@ -83,11 +85,20 @@ func (p *Proxy) Reset() {
 	}
 }
 
-// Close closes every connection and ends the proxy. It may be called again.
+// Close closes every connection and ends the proxy. It may be called again. When any call returns, the port is free.
 func (p *Proxy) Close() {
-	p.listener.Close()
+	p.closing.Do(p.stopListening)
 	p.cancel()
 	p.tasks.Wait()
+}
+
+// stopListening frees the port. A child process that is just starting has a copy of the socket, which would go on
+// listening after a mere close. On Linux, shutdown stops all copies.
+func (p *Proxy) stopListening() {
+	if socket, err := p.listener.SyscallConn(); err == nil {
+		_ = socket.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RD) }) // other systems refuse
+	}
+	p.listener.Close()
 }
 
 func (p *Proxy) accept(ctx context.Context) {
