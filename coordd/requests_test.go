@@ -14,13 +14,17 @@ func TestRequestsOfMembers(t *testing.T) {
 	leader, others := leaderOf(t, startTrio(t).servers[:])
 	follower, ctx := others[0], t.Context()
 	to, id := follower.replica.Transport.Member(leader.storage.MemberID), leader.storage.MemberID
+	// A follower can apply an entry before the leader does. A linearizable read waits until the leader has caught up.
+	at := follower.storage.Store.LastLink()
+	if _, err := connectTo(t, leader).Get(ctx, "any"); err != nil {
+		t.Fatal(err)
+	}
 	if members, err := to.Members(ctx, &coordpb.MembersRequest{}); len(members.GetMembers()) != 3 || members.GetClusterId() != leader.storage.ClusterID {
 		t.Errorf("Members: %v, %v; want three members and the cluster ID", members, err)
 	}
 	if has, err := to.HasRun(ctx, &coordpb.HasRunRequest{}); !has.GetHasRun() {
 		t.Errorf("HasRun is false for a ready member: %v", err)
 	}
-	at := follower.storage.Store.LastLink()
 	if link, err := to.Link(ctx, &coordpb.LinkRequest{Index: at.Index}); link.GetChain() != at.Chain || err != nil {
 		t.Errorf("chain %+v, %v; want %+v", link, err, at)
 	}
