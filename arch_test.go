@@ -87,6 +87,7 @@ var startsGoroutines = []string{
 	"locksmith/internal/quorum/observe.go",
 	"locksmith/internal/host/probe.go",
 	"locksmith/slots/watch.go",
+	"recipes/electionmirror.go",
 	"recipes/hedge.go",
 	"recipes/list.go",
 	"recipes/session.go",

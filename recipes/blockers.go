@@ -16,10 +16,12 @@ import (
 // the keys that are already read. confirmHolders reads the range only for the holders that remain.
 
 // keyFilter is the part of a wait queue that says which keys are in it.
-type keyFilter interface{ waitsFor(key string) bool }
+type keyFilter interface{ waitsFor(*mvccpb.KeyValue) bool }
 
 // waitsFor reports whether a key is in the queue.
-func (l prefixQueue) waitsFor(key string) bool { return strings.HasPrefix(key, string(l)) }
+func (l prefixQueue) waitsFor(kv *mvccpb.KeyValue) bool {
+	return strings.HasPrefix(string(kv.Key), string(l))
+}
 
 // ownQueue returns the keys that a lock's place waits for in the queue of recipes, or "" if it has no key there.
 func (p Place) ownQueue() prefixQueue {
@@ -45,7 +47,7 @@ func (p Place) etcdQueue() keyFilter {
 			return nil
 		}
 		path, _, _, _ := splitKey(p.Key)
-		return etcdQueue{prefix: etcdPath(lockName(path)), own: string(own)}
+		return etcdQueue{prefix: etcdPath(lockName(path)), own: string(own), skipsData: true}
 	}
 	switch name, _, attempt, _ := splitEtcdKey(p.Key); {
 	case !isEtcdLock(p):
@@ -72,7 +74,7 @@ func (o oldestKeys) ahead(p Place, queue keyFilter) *mvccpb.KeyValue {
 	oldest, known := o.byQueue[queue]
 	if !known {
 		for _, kv := range o.kvs {
-			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && queue.waitsFor(string(kv.Key)) {
+			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && queue.waitsFor(kv) {
 				oldest = kv
 			}
 		}
@@ -118,10 +120,13 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 // revision. Then it sorts the places again.
 func confirmHolders(ctx context.Context, read reader, name string, places []Place, at int64) error {
 	var holders []*Place
-	var newest int64
+	var newest, newestInBoth int64
 	for i, p := range places {
 		if p.State == Holding && p.etcdQueue() != nil {
 			holders, newest = append(holders, &places[i]), max(newest, p.Revision)
+			if p.Holder.BothLayouts {
+				newestInBoth = max(newestInBoth, p.Revision)
+			}
 		}
 	}
 	if len(holders) == 0 {
@@ -134,7 +139,12 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return err
 	}
-	found, created := newOldestKeys(kvs), map[int64]bool{}
+	older := slices.DeleteFunc(slices.Clone(kvs), func(kv *mvccpb.KeyValue) bool { return kv.CreateRevision >= newestInBoth })
+	contenders, err := readContenders(ctx, read, etcdPath(name), older, at)
+	if err != nil {
+		return err
+	}
+	found, created := newOldestKeys(slices.Concat(kvs, contenders)), map[int64]bool{}
 	for _, kv := range kvs {
 		created[kv.CreateRevision] = true
 	}
@@ -166,7 +176,7 @@ func stateInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (Stat
 func (p *Place) block(name, key string) {
 	p.State, p.BlockedBy = Waiting, key
 	_, _, attempt, _ := splitEtcdKey(p.Key)
-	if isEtcdLock(*p) && attempt != "" && !(etcdQueue{prefix: etcdPath(name)}).waitsFor(key) {
+	if isEtcdLock(*p) && attempt != "" && !(etcdQueue{prefix: etcdPath(name)}).covers(key) {
 		p.State = Unknown
 	}
 }

@@ -90,16 +90,20 @@ func (f *fixture) queuers() map[string]func(ctx context.Context, name string) er
 func TestListsShowWhoWaitsForAnotherKey(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
 		ctx, lease := f.Context(), f.session.Lease()
-		const inEtcd, byPrefix = "both layout reader library candidate", "library candidate"
+		const inEtcd, onlyInEtcd, byPrefix = "both layout reader library candidate", "layout library candidate", "library candidate"
 		for n, c := range []struct {
 			key    string // %s is the name
 			lease  clientv3.LeaseID
 			blocks string
 		}{
-			{"%s/state", clientv3.NoLease, inEtcd},
-			{"%s/state", lease, inEtcd},
-			{fmt.Sprintf("%%s/%x-state", int64(lease)), lease, inEtcd},
+			{"%s/state", clientv3.NoLease, onlyInEtcd},
+			{"%s/state", lease, onlyInEtcd},
+			{fmt.Sprintf("%%s/%x-state", int64(lease)), lease, onlyInEtcd},
 			{fmt.Sprintf("%%s/leaf/%x", int64(lease)), lease, byPrefix},
+			{"%s/42", clientv3.NoLease, onlyInEtcd},
+			{"%s/42", lease, onlyInEtcd},
+			{fmt.Sprintf("%%s/%d", int64(lease)), lease, inEtcd},
+			{fmt.Sprintf("%%s/%020x", int64(lease)), lease, inEtcd},
 			{"%s-state", clientv3.NoLease, ""},
 			{DefaultLockPrefix + "/%s/q/note", clientv3.NoLease, "recipes both"},
 			{DefaultLockPrefix + "/%s/q/w/note", clientv3.NoLease, "recipes both reader"},
@@ -134,13 +138,13 @@ func TestListsShowWhoWaitsForAnotherKey(t *testing.T) {
 	})
 }
 
-// A waiter behind a plain key is no holder for any call, and no call deletes the key.
-func TestWaiterBehindAPlainKey(t *testing.T) {
+// A waiter behind the key of an unknown library is no holder for any call, and no call deletes the key.
+func TestWaiterBehindAForeignKey(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx, name := f.Context(), f.ownName()
-		rw, key := NewRWMutex(f.session, name, &MutexOptions{BothLayouts: true}), name+"/state"
+		rw, key := NewRWMutex(f.session, name, &MutexOptions{BothLayouts: true}), fmt.Sprintf("%s/%d", name, int64(f.session.Lease()))
 		first := f.mustHold(rw.RLock(ctx))
-		f.putKeys([]string{key})
+		f.putKeys([]string{key}, clientv3.WithLease(f.session.Lease()))
 		waiting := f.later(rw.RLock)
 		f.awaitKeys(name+"/", 3)
 		f.putKeys([]string{name + "/1"}) // not of the lease 1
@@ -172,7 +176,7 @@ func TestWaiterBehindAPlainKey(t *testing.T) {
 			f.Fatal(err)
 		}
 		if err := Break(ctx, f.client, key, kv.CreateRevision, Holder{}); !errors.Is(err, ErrKeyDeleted) || f.countKeys(key) != 1 {
-			f.Errorf("Break of the plain key: %v", err)
+			f.Errorf("Break of the foreign key: %v", err)
 		}
 		if _, err := f.client.Delete(ctx, key); err != nil {
 			f.Fatal(err)
@@ -227,7 +231,7 @@ func TestListsDoNotGuessTheHolder(t *testing.T) {
 // A name may have any number of keys below it. A list reads few of them.
 func TestListsReadFewKeysBelowAName(t *testing.T) {
 	f := newOwnStoreFixture(t)
-	f.putKeys(numbered("flat/%d", 1000))
+	f.putKeys(numbered("flat/item-%d", 1000))
 	f.putKeys(append(numbered("nested/data/%d", 1000), "nested/state"))
 	f.putKeys(numbered("wide/%d/data", 2*lastEtcdPage))
 	for _, name := range []string{"flat", "nested", "wide", "newer"} {
@@ -238,7 +242,7 @@ func TestListsReadFewKeysBelowAName(t *testing.T) {
 	for name, c := range map[string]struct {
 		state string
 		most  int64
-	}{"flat": {"waiting", 100}, "nested": {"waiting", 100}, "newer": {"holding", 100}, "wide": {"unknown", 2 * lastEtcdPage}} {
+	}{"flat": {"holding", 2000}, "nested": {"holding", 100}, "newer": {"holding", 100}, "wide": {"unknown", 2 * lastEtcdPage}} {
 		var faults faults
 		var keys atomic.Int64
 		s := openSession(t, dial(t, f.client.Endpoints()[0], faults.option()), 60)

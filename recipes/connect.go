@@ -1,38 +1,61 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/recipes/credentials"
+	"github.com/coordd/coordd/recipes/retry"
 )
+
+// localEndpoint is where a coordd without settings listens.
+const localEndpoint = "127.0.0.1:2379"
 
 // Connect returns a client for the folder dir, which `coordctl credentials new` has made. It waits until it has logged
 // in, or ctx ends; after that, ctx has no effect. The caller closes the client.
 //
+// If dir is "", the environment variable COORDD_CREDENTIALS names the folder. Without that variable, the client is for
+// a store without users at 127.0.0.1:2379.
+//
 // The client follows a renewed password and CA. For other settings, begin with [credentials.Folder.Config].
 func Connect(ctx context.Context, dir string) (*clientv3.Client, error) {
-	folder, err := credentials.Read(dir)
-	if err != nil {
-		return nil, err
+	config := clientv3.Config{Endpoints: []string{localEndpoint}}
+	if dir = cmp.Or(dir, os.Getenv(credentials.Variable)); dir != "" {
+		folder, err := credentials.Read(dir)
+		if err != nil {
+			return nil, err
+		}
+		config = folder.Config()
 	}
-	config, first := folder.Config(), &firstLogin{ctx: ctx}
+	first := &firstLogin{ctx: ctx}
 	config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, 3*time.Second
-	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(first.intercept), HedgeLogins(config.Endpoints))
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(first.intercept), HedgeLogins(config.Endpoints), ReconnectSoon())
 	config.Logger = zap.NewNop() // errors are returned
 	client, err := clientv3.New(config)
 	if err != nil {
-		return nil, fmt.Errorf("recipes: log in as %s at %s: %w", folder.User, strings.Join(folder.Endpoints, ","), err)
+		return nil, fmt.Errorf("recipes: log in as %s at %s: %w", config.Username, strings.Join(config.Endpoints, ","), err)
 	}
 	first.ctx = nil
 	return client, nil
+}
+
+// ReconnectSoon is a dial option with which a client is back within 10 s after an outage. By default, gRPC pauses for up
+// to two minutes between its attempts to connect.
+func ReconnectSoon() grpc.DialOption {
+	pauses := backoff.DefaultConfig
+	pauses.MaxDelay = 5 * time.Second
+	return grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 20 * time.Second}) // gRPC's default
 }
 
 // firstLogin gives a context to the login in clientv3.New. Config.Context would end the client too.
@@ -45,6 +68,9 @@ func (l *firstLogin) intercept(ctx context.Context, method string, request, repl
 		return invoke(ctx, method, request, reply, conn, opts...)
 	}
 	err := invoke(l.ctx, method, request, reply, conn, opts...)
+	for IsOutage(rpctypes.Error(err)) && retry.Sleep(l.ctx, restartDelay) {
+		err = invoke(l.ctx, method, request, reply, conn, opts...)
+	}
 	if err != nil && l.ctx.Err() != nil { // gRPC's text says why there is no connection
 		return fmt.Errorf("%w: %s", l.ctx.Err(), status.Convert(err).Message())
 	}

@@ -1,51 +1,22 @@
 // Package recipes provides locks, semaphores, elections, barriers, latches and queues on an etcd v3 store: coordd or
 // etcd. They survive lost replies, changes of leaders and crashed holders, and report when ownership is lost.
 //
-// A newcomer needs no more than the four examples below. Each is part of a complete program in the directory examples.
-// The last three replace the body of the function that the first passes to Run. On SIGTERM, ctx ends, the work returns,
-// and the next program continues at once. After a crash it continues when the lease has ended.
+// Most programs need five calls. [Connect] logs in with the credentials that COORDD_CREDENTIALS names:
 //
-// # A lock with a fenced write
+//	client, err := recipes.Connect(ctx, "")
 //
-//	err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
-//		mutex := recipes.NewMutex(session, "report", nil)
-//		return mutex.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
-//			report := fencefile.File{Path: path, Resource: mutex.Resource()}
-//			if err := report.Advance(ctx, hold.Token()); err != nil { // from now on it refuses earlier holders
-//				return err
-//			}
-//			text := fmt.Appendln(nil, "written with token", hold.Token()) // your work
-//			return report.WriteFile(ctx, hold.Token(), text, 0o644)
-//		})
-//	})
+// The other four wait for their turn, call your work once, and return [ErrLost] if the turn has ended before the work:
 //
-// # A leader that others can find
+//	work := func(ctx context.Context, token fence.Token) error {
+//		return nil // send the token with each write; stop when ctx ends
+//	}
+//	err = recipes.WithLock(ctx, client, "report", work)              // one program at a time
+//	err = recipes.WithSemaphore(ctx, client, "downloads", 3, work)   // at most three at a time
+//	err = recipes.Lead(ctx, client, "scheduler", address, work)      // one leader, which others find with Leader
+//	ran, err := recipes.RunOnce(ctx, client, "cleanup", today, work) // one run, although every host starts it
 //
-//	election := recipes.NewElection(session, "scheduler", nil)
-//	return election.RunForever(ctx, address, func(ctx context.Context, _ *recipes.Leadership) error {
-//		log.Print("leading at ", address)
-//		<-ctx.Done() // your work
-//		return nil
-//	})
-//
-// # A job that runs once, although every host starts it
-//
-//	today := time.Now().UTC().Truncate(24 * time.Hour) // the same on every host
-//	ran, err := recipes.NewMutex(session, "cleanup", nil).RunOnce(ctx, today, func(context.Context, *recipes.Hold) error {
-//		log.Print("cleaning up") // your work; return early when its context ends
-//		return nil
-//	})
-//	log.Print("it ran on this host: ", ran)
-//	return err
-//
-// # A semaphore: at most three programs work at a time
-//
-//	downloads := recipes.NewSemaphore(session, "downloads", &recipes.SemaphoreOptions{Limit: 3})
-//	return downloads.WithHold(ctx, 1, func(ctx context.Context, _ *recipes.Hold) error {
-//		log.Print("downloading, with at most two others")
-//		<-ctx.Done() // your work
-//		return nil
-//	})
+// The directory examples has a complete program for each. The rest of this page is for programs that need other options
+// or recipes.
 //
 // # Sessions and holds
 //
@@ -146,5 +117,6 @@
 //   - BorrowSession acquires for a client that renews its lease itself. An Attempt ends what such a session has begun.
 //   - ResumeSession and ResumeHold continue in a restarted program what Session.Detach and Hold.Save left.
 //   - A Claim knows an acquisition only by its token: NewClaim tells whether it still stands, and acts for its holder.
+//   - InPermittedLayout chooses between the layouts by the permissions of a user.
 //   - ReadEpoch and BumpEpoch are for restores of backups.
 package recipes

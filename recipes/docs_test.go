@@ -24,6 +24,23 @@ func goBlocks(t *testing.T, page string) (fragments []string) {
 	return fragments
 }
 
+// firstScreen returns the code before the first heading of the package's comment.
+func firstScreen(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile("doc.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	screen, _, _ := strings.Cut(string(text), "// # ")
+	var code strings.Builder
+	for line := range strings.Lines(screen) {
+		if statement, isCode := strings.CutPrefix(line, "//\t"); isCode {
+			code.WriteString(statement)
+		}
+	}
+	return code.String()
+}
+
 // fragment makes a file of a fragment. Its parameters are what the manual says, or what the reader has anyway.
 const fragment = `package manual
 
@@ -32,9 +49,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log"
 	"net/http"
 	"path/filepath"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -51,7 +70,7 @@ import (
 func _(
 	t *testing.T, ctx context.Context, endpoint string, client *clientv3.Client, session *recipes.Session, mutex *recipes.Mutex,
 	hold *recipes.Hold, token, next fence.Token, lock string, db *sql.DB, dir, report, text, path, address string, guard *fence.Guard,
-	credentials grpc.DialOption,
+	credentials grpc.DialOption, today time.Time,
 ) {
 	{
 %s
@@ -64,15 +83,16 @@ var incomplete = regexp.MustCompile(`declared and not used|imported and not used
 
 func TestFragmentsOfTheManualCompile(t *testing.T) {
 	files := map[string]string{}
-	for _, page := range []string{"RECIPES.md", "FENCING.md", "CLIENTS.md"} {
+	for _, page := range []string{"RECIPES.md", "FENCING.md", "CLIENTS.md", "../README.md"} {
 		fragments := goBlocks(t, page)
 		if len(fragments) == 0 {
 			t.Errorf("%s has no Go code", page)
 		}
 		for i, code := range fragments {
-			files[fmt.Sprintf("manual/%s_%d.go", page, i+1)] = fmt.Sprintf(fragment, code)
+			files[fmt.Sprintf("manual/%s_%d.go", filepath.Base(page), i+1)] = fmt.Sprintf(fragment, code)
 		}
 	}
+	files["manual/doc.go"] = fmt.Sprintf(fragment, firstScreen(t))
 	out := build(t, files, "-o", os.DevNull, "-gcflags=-e")
 	if !strings.Contains(out, "declared and not used") { // the compiler has looked at them
 		t.Errorf("the fragments were not compiled:\n%s", out)

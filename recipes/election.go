@@ -29,6 +29,9 @@ type ElectionOptions struct {
 	// elect. The keys are <name>/<lease>, and the oldest key leads. The name is then a path without a prefix, and the
 	// candidates of "a/b" are also candidates of "a". Leadership cannot be transferred.
 	EtcdLayout bool
+	// BothLayouts lets a candidate win this election and then the one in etcd's layout, so that it excludes the leaders of
+	// both. Leader and Observe report the leader of either. It excludes Prefix, Attempt and EtcdLayout.
+	BothLayouts bool
 }
 
 // Defaults fills the zero fields.
@@ -40,6 +43,9 @@ func (o *ElectionOptions) Defaults() {
 
 // Validate names the first field that is out of range.
 func (o *ElectionOptions) Validate() error {
+	if o.BothLayouts && (o.Prefix != DefaultElectionPrefix || o.Attempt != "") {
+		return errors.New("recipes: an election in both layouts excludes the options Prefix, Attempt and EtcdLayout")
+	}
 	if o.EtcdLayout && *o != (ElectionOptions{EtcdLayout: true}) {
 		return errors.New("recipes: an election in etcd's layout has no prefix, no reason and no attempts")
 	}
@@ -50,7 +56,8 @@ func (o *ElectionOptions) Validate() error {
 // leader transfers its leadership. An Election holds no state and is safe for concurrent use.
 type Election struct {
 	contended
-	leaders string // prefix of the candidates' keys; the oldest key leads
+	leaders string    // prefix of the candidates' keys; the oldest key leads
+	mirror  *Election // the same name in etcd's layout, with ElectionOptions.BothLayouts
 }
 
 // NewElection returns the election with this name; nil options mean defaults. See NewMutex for names and errors.
@@ -60,6 +67,12 @@ func NewElection(s *Session, name string, o *ElectionOptions) *Election {
 	e.leaders = e.path + holdersDir
 	if options.EtcdLayout {
 		e.path, e.leaders, e.err = etcdPath(name), etcdPath(name), options.Validate()
+	}
+	if options.BothLayouts {
+		e.mirror = NewElection(s, name, LayoutEtcd.Election())
+		if errors.Is(e.err, ErrInvalidName) { // then nobody can lead in this layout
+			return e.mirror
+		}
 	}
 	return e
 }
@@ -80,10 +93,19 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	if err := errors.Join(e.err, e.session.checkValue(value)); err != nil {
 		return nil, err
 	}
-	if e.inEtcdLayout() {
-		return e.campaignInEtcdLayout(ctx, value)
+	switch {
+	case e.inEtcdLayout():
+		return e.campaignInEtcdLayout(ctx, value, prefixQueue(e.path))
+	case e.mirror != nil:
+		return e.campaignInBothLayouts(ctx, value)
 	}
-	p := &grantRequest{contended: &e.contended, granter: e, value: value, about: e.session.holder(e.reason).String()}
+	return e.campaignInOwnLayout(ctx, value)
+}
+
+func (e *Election) campaignInOwnLayout(ctx context.Context, value string) (*Leadership, error) {
+	who := e.session.holder(e.reason)
+	who.BothLayouts = e.mirror != nil
+	p := &grantRequest{contended: &e.contended, granter: e, value: value, about: who.String()}
 	if err := p.acquire(ctx, false); err != nil {
 		return nil, err
 	}
@@ -112,11 +134,12 @@ func (e *Election) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error
 
 func (e *Election) freed() (from, to string) { return e.leaders, clientv3.GetPrefixRangeEnd(e.leaders) }
 
-func (e *Election) campaignInEtcdLayout(caller context.Context, value string) (*Leadership, error) {
+func (e *Election) campaignInEtcdLayout(caller context.Context, value string, queue waitQueue) (*Leadership, error) {
 	if err := e.mayBegin(caller); err != nil {
 		return nil, err
 	}
 	w, _ := e.waiterInEtcdLayout(value)
+	w.queue = queue
 	ctx, stop := join(caller, w.ctx)
 	defer stop()
 	ahead, err := w.enqueue(ctx, false, w.commit)
@@ -198,6 +221,9 @@ func (e *Election) Leader(ctx context.Context) (LeaderState, error) {
 
 // readLeader reads the leader's key: the oldest key in etcd's layout, otherwise the only one.
 func (e *Election) readLeader(ctx context.Context, what string) (now LeaderState, err error) {
+	if e.mirror != nil {
+		return e.readEitherLeader(ctx, what)
+	}
 	opts := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithLimit(1)}
 	if e.inEtcdLayout() {
 		opts = clientv3.WithFirstCreate()
@@ -235,6 +261,8 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 // follow tells what the leader of now proclaims until the caller must look again: the leader's key was deleted, a key
 // appeared while there was no leader, or the watch broke. It returns false as soon as tell does.
 func (e *Election) follow(ctx context.Context, now LeaderState, tell func(LeaderState) bool) (more bool) {
+	ctx, stop := e.untilOtherLayoutChanges(ctx, now)
+	defer stop()
 	key, to := string(now.KV.GetKey()), ""
 	if now.KV == nil {
 		key, to = e.freed()

@@ -39,8 +39,10 @@ var (
 	ErrWeightExceedsLimit = errors.New("recipes: weight exceeds the semaphore's limit")
 	// ErrNoLimit is the error of using a semaphore that has no limit yet.
 	ErrNoLimit = errors.New("recipes: the semaphore has no limit yet")
-	// ErrLimitDiffers is in the Event of a semaphore whose limit in the store is not SemaphoreOptions.Limit.
+	// ErrLimitDiffers is the warning for a semaphore whose limit in the store is not SemaphoreOptions.Limit.
 	ErrLimitDiffers = errors.New("recipes: the semaphore has another limit")
+	// ErrKindDiffers is the warning for a name that others use as another kind: lock, semaphore or election.
+	ErrKindDiffers = errors.New("recipes: the name is in use as another kind")
 	// ErrNoCandidate is the error of Leadership.Transfer if the key is not a candidate's.
 	ErrNoCandidate = errors.New("recipes: no such candidate")
 	// ErrUnlocked is the error of a Hold's checks after Unlock was called.
@@ -100,6 +102,12 @@ func isUnavailable(err error) bool {
 		code = answer.Code()
 	}
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
+}
+
+// IsOutage reports whether an acquisition, a login or NewSession has failed only because the store was away, overloaded
+// or restored. A caller that has not begun its work can try again with a new session, unless its own context has ended.
+func IsOutage(err error) bool {
+	return isUnavailable(err) || isTransientRefusal(err) || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrEpochChanged)
 }
 
 // isPermanent reports whether a repetition of the request would fail with err again, whatever this try has done.

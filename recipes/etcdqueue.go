@@ -67,7 +67,7 @@ func (l *lock) newEtcdWaiter() *waiter {
 		return w
 	}
 	w, attempt := l.waiterInEtcdLayout("")
-	w.queue = etcdQueue{prefix: l.path, own: l.mirrorPath + queueDir}
+	w.queue = etcdQueue{prefix: l.path, own: l.mirrorPath + queueDir, skipsData: true}
 	w.addMirror(l.mirrorPath+writersDir+attempt, l.holder().String())
 	return w
 }
@@ -78,7 +78,10 @@ func (w *waiter) addMirror(key, value string) {
 }
 
 // etcdQueue is what a lock waits for in etcd's queue and, for an entry with a mirror key, in the queue of recipes too.
-type etcdQueue struct{ prefix, own string }
+type etcdQueue struct {
+	prefix, own string
+	skipsData   bool // it waits only for contenders
+}
 
 // etcdPage is how many keys of etcd's queue are read first. The same range also has the keys of locks with longer
 // names.
@@ -109,10 +112,11 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 	}
 	for from, limit := older, int64(2*etcdPage); ; limit *= 2 {
 		page := resp.Responses[0].GetResponseRange()
-		for _, kv := range page.GetKvs() {
-			if l.waitsFor(string(kv.Key)) && !e.isOwn(kv) {
-				return predecessorOf(kv, resp), nil
-			}
+		switch kv, err := l.newestInPage(ctx, read, e, resp); {
+		case err != nil:
+			return nil, err
+		case kv != nil:
+			return predecessorOf(kv, resp), nil
 		}
 		switch newest := keyOf(resp, 1); {
 		case page.GetMore():
@@ -133,6 +137,30 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 	}
 }
 
+// newestInPage returns the newest key that e waits for in a page of etcd's queue, or nil.
+func (l etcdQueue) newestInPage(ctx context.Context, read reader, e *entry, resp *clientv3.TxnResponse) (*mvccpb.KeyValue, error) {
+	var keys []*mvccpb.KeyValue
+	for _, kv := range resp.Responses[0].GetResponseRange().GetKvs() {
+		if l.covers(string(kv.Key)) && !e.isOwn(kv) {
+			keys = append(keys, kv)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, nil
+	}
+	isMirror := e.mirror != "" && keys[0].CreateRevision == keyOf(resp, 1).GetCreateRevision()
+	if !l.skipsData || isMirror {
+		return keys[0], nil
+	}
+	contenders, err := readContenders(ctx, read, l.prefix, keys, 0)
+	for _, kv := range contenders {
+		if kv.CreateRevision <= keys[0].CreateRevision { // not one that has left and queued again since the page
+			return kv, nil
+		}
+	}
+	return nil, err
+}
+
 // free reads the queues first, because the range of etcd's queue also has the keys of locks with longer names.
 func (l etcdQueue) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err error) {
 	resp, err := e.session.read(ctx, l.reads(e)...)
@@ -151,9 +179,14 @@ func (l etcdQueue) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err
 	return when, err
 }
 
-// waitsFor reports whether a key of etcd's queue is one to wait for. A lock does not wait for one with a longer name, as
+// waitsFor reports whether a key of etcd's queue is one to wait for.
+func (l etcdQueue) waitsFor(kv *mvccpb.KeyValue) bool {
+	return l.covers(string(kv.Key)) && (!l.skipsData || isContender(l.prefix, kv))
+}
+
+// covers reports whether a key can be one to wait for, by its name. A lock does not wait for one with a longer name, as
 // "tree" for "tree/leaf", and a reader does not wait for readers.
-func (l etcdQueue) waitsFor(key string) bool {
+func (l etcdQueue) covers(key string) bool {
 	rest, below := strings.CutPrefix(key, l.prefix)
 	reads := strings.HasSuffix(l.own, writersDir)
 	return below && !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))

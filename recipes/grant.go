@@ -82,6 +82,9 @@ func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) (err err
 	if !p.granted() && (err == nil || errors.Is(err, ErrKeyDeleted)) {
 		err = p.grantAtOnce(ctx, onlyIfFree)
 	}
+	if err == nil || errors.Is(err, ErrLocked) {
+		p.warn(ctx)
+	}
 	if errors.Is(err, ErrLocked) && !onlyIfFree {
 		err = p.enqueue(ctx) // a late request of grantAtOnce fails while p is in the queue
 		// The key may have left the queue by a grant: of an earlier try without a reply, or by another client.

@@ -16,7 +16,8 @@ type Holder struct {
 	Weight   int64     `json:"weight,omitempty"` // semaphores: the requested weight
 	Slots    string    `json:"slots,omitempty"`  // semaphores: the slots held, as "0-2,7"
 	Item     string    `json:"item,omitempty"`   // queues: the claimed item
-	// BothLayouts says that a lock's holder or waiter is also in the queue of etcd's locks.
+	// BothLayouts says that a lock's holder or waiter is also in the queue of etcd's locks, or that a candidate must
+	// also win the election in etcd's layout.
 	BothLayouts bool `json:"both_layouts,omitempty"`
 }
 

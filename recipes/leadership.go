@@ -20,6 +20,7 @@ import (
 type Leadership struct {
 	*ownership
 	hold   *Hold
+	mirror *Leadership // in etcd's layout, with ElectionOptions.BothLayouts
 	header atomic.Pointer[pb.ResponseHeader]
 
 	proclaiming sync.Mutex // held during a proclamation; guards modified
@@ -52,6 +53,9 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	defer stop()
 	if err := l.proclaim(ctx, value); err != nil {
 		return fmt.Errorf("recipes: proclaim in %s: %w", e.path, err)
+	}
+	if l.mirror != nil {
+		return l.mirror.Proclaim(ctx, value)
 	}
 	return nil
 }

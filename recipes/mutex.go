@@ -29,6 +29,7 @@ type MutexOptions struct {
 	// the key's value.
 	EtcdLayout bool
 	// BothLayouts puts a second key in the other layout, so that the lock excludes all that use its name in either.
+	// Such a lock does not wait for plain data below <name>/, but it reads their keys.
 	BothLayouts bool
 }
 
@@ -172,7 +173,7 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 		w.puts = append(w.puts, l.session.putDelayed(e.relatedKeys[0], e.value)...)
 	}
 	if l.mirrorPath != "" {
-		w.queue = etcdQueue{prefix: l.mirrorPath, own: string(lockQueue(l.path, dir))}
+		w.queue = etcdQueue{prefix: l.mirrorPath, own: string(lockQueue(l.path, dir)), skipsData: true}
 		w.addMirror(etcdKey(l.mirrorPath, l.session.lease, attempt, mode), "")
 	}
 	return w

@@ -46,6 +46,7 @@ type object struct {
 	what    string // kind, for error messages
 	path    string
 	reason  string
+	limit   int64 // that the caller expects of a semaphore, or 0
 	err     error // invalid name or options; every call returns it
 }
 
@@ -53,6 +54,14 @@ type object struct {
 func newObject(s *Session, what, prefix, name, reason string, invalid error) object {
 	path, err := pathOf(prefix, name)
 	return object{session: s, what: what, path: path, reason: reason, err: errors.Join(invalid, err)}
+}
+
+// name returns the name that the caller has given.
+func (o *object) name() string {
+	if o.inEtcdLayout() {
+		return strings.TrimSuffix(o.path, "/")
+	}
+	return lockName(o.path)
 }
 
 // do performs one call, which ends with the session at the latest.

@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -45,11 +44,7 @@ func (o *object) notify(state State, after time.Duration, err error) {
 	if notify == nil {
 		return
 	}
-	name := strings.TrimSuffix(o.path, "/")
-	if !o.inEtcdLayout() {
-		name = lockName(o.path)
-	}
-	notify(Event{State: state, Kind: o.what, Name: name, What: o.what + " " + o.path, After: after, Err: err})
+	notify(Event{State: state, Kind: o.what, Name: o.name(), What: o.what + " " + o.path, After: after, Err: err})
 }
 
 func (w *waiter) notifyWaiting() {

@@ -37,8 +37,8 @@ type Place struct {
 	Holder   Holder           `json:"holder"`
 	Value    string           `json:"value,omitempty"`    // of an election: the proclaimed value
 	AskedBy  *Holder          `json:"asked_by,omitempty"` // who asks the holder to release
-	// BlockedBy is an older key that keeps the first waiter from the lock and belongs to none of its places: a plain key
-	// below <name>/, the key of a lock with a longer name, or another program's key in the queue.
+	// BlockedBy is an older key that keeps the first waiter from the lock and belongs to none of its places: another
+	// program's key in the queue or, for a waiter in etcd's layout alone, any key below <name>/.
 	BlockedBy string `json:"blocked_by,omitempty"`
 	order     int64  // the revision at which it entered the queue
 }
@@ -81,19 +81,8 @@ func lockName(path string) string { return nameOf(path[strings.LastIndexByte(pat
 
 // readEtcdPlaces reads the keys of the places in one of etcd's queues, as of a revision.
 func readEtcdPlaces(ctx context.Context, read reader, path string, at int64) ([]*mvccpb.KeyValue, error) {
-	kvs, _, err := readEtcdQueue(ctx, read, path, at, 0, func([]*mvccpb.KeyValue) bool { return false })
-	if err != nil {
-		return nil, err
-	}
-	var keys []string
-	for _, kv := range kvs {
-		// Without the value, etcd may omit the lease too. readLocks compares it.
-		if name, _, _, ok := splitEtcdKey(string(kv.Key)); ok && etcdPath(name) == path {
-			keys = append(keys, string(kv.Key))
-		}
-	}
-	byName, err := readLocks(ctx, read, keys, at)
-	return byName[strings.TrimSuffix(path, "/")], err
+	kvs, err := readAllContenders(ctx, read, path, at)
+	return slices.DeleteFunc(kvs, func(kv *mvccpb.KeyValue) bool { return !isEtcdLock(etcdPlace(kv)) }), err
 }
 
 // buildPlaces makes places from the sorted keys below a path and from those of the same lock in etcd's layout. The

@@ -31,7 +31,7 @@ type SemaphoreOptions struct {
 	// Attempt names the acquisition; see MutexOptions.Attempt.
 	Attempt string
 	// Limit, 1 to MaxLimit, is stored if the semaphore has no limit yet. Otherwise the limit in the store applies, and
-	// SessionOptions.Notify reports a difference. Without any limit, acquisitions return ErrNoLimit.
+	// SessionOptions.Warn and Notify report a difference. Without any limit, acquisitions return ErrNoLimit.
 	Limit int64
 }
 
@@ -52,16 +52,14 @@ func (o *SemaphoreOptions) Validate() error {
 //
 // The limit is a number of slots. A holder of weight w has w slots, the lowest that were free. Holders of different
 // slots are all legitimate, so resources compare tokens by slot: each slot has at most one valid holder.
-type Semaphore struct {
-	contended
-	limit int64
-}
+type Semaphore struct{ contended }
 
 // NewSemaphore returns the semaphore with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewSemaphore(s *Session, name string, o *SemaphoreOptions) *Semaphore {
 	options := withDefaults(o)
 	named := newObject(s, semaphoreKind, options.Prefix, name, options.Reason, options.Validate())
-	return &Semaphore{contended{named, options.Attempt}, options.Limit}
+	named.limit = options.Limit
+	return &Semaphore{contended{named, options.Attempt}}
 }
 
 // Acquire waits for weight, 1 to the limit, until ctx ends. It takes one commit when nobody waits and enough is free,
@@ -117,8 +115,10 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 }
 
 // Limit returns the limit, or ErrNoLimit.
-func (s *Semaphore) Limit(ctx context.Context) (limit int64, err error) {
-	resp, err := s.query(ctx, "semaphore", clientv3.OpGet(s.path+limitKey))
+func (s *Semaphore) Limit(ctx context.Context) (limit int64, err error) { return s.readLimit(ctx) }
+
+func (o *object) readLimit(ctx context.Context) (limit int64, err error) {
+	resp, err := o.query(ctx, "semaphore", clientv3.OpGet(o.path+limitKey))
 	if err != nil {
 		return 0, err
 	}
@@ -203,10 +203,7 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 	if err != nil {
 		return nil, err
 	}
-	a.differs = nil
-	if a.limit > 0 && a.limit != limit {
-		a.differs = fmt.Errorf("%w: %d, not %d", ErrLimitDiffers, limit, a.limit)
-	}
+	a.differs = a.compareLimit(limit)
 	if a.who.Weight > limit {
 		return nil, fmt.Errorf("%w: %d of %d", ErrWeightExceedsLimit, a.who.Weight, limit)
 	}

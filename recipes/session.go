@@ -58,6 +58,11 @@ type SessionOptions struct {
 	// Notify receives an Event when an acquisition begins to wait, is granted, fails, is lost or is released: for logs and
 	// metrics. The acquisition's goroutine waits for Notify, and several goroutines may call it at a time.
 	Notify func(Event)
+	// Warn hears when an acquisition disagrees with what is stored: ErrKindDiffers or ErrLimitDiffers. It hears each
+	// warning once, as soon as the acquisition waits, holds or finds the name taken. That costs it one read,
+	// or two for a semaphore. Several
+	// goroutines may call it at a time.
+	Warn func(error)
 	// Leases sends the lease requests, by default over the client's connection. It is for programs whose client has no
 	// connection, such as coordd itself.
 	Leases pb.LeaseClient
@@ -138,6 +143,7 @@ type Session struct {
 
 	claimed     sync.Map // each *Delivery that may still have its item
 	bypassLocks sync.Map // by path: the *deputy of the session's waiters
+	warned      sync.Map // the text of each error that Warn has heard
 	stalled     sync.Map // by lease: the silence of its waiters
 
 	resumed bool     // created by ResumeSession

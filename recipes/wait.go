@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -77,8 +78,9 @@ func (w *waiter) acquire(caller context.Context, onlyIfFree bool) error {
 	ctx, stop := join(caller, w.ctx)
 	defer stop()
 	commit, s := w.commit, w.session
-	// Notify must learn that w waits. And a request that waits counts toward maxRequests, which a busy session needs for others.
-	if !onlyIfFree && w.hasTurns() && s.options.Notify == nil && len(s.requests) < maxRequests/2 {
+	// Notify and Warn must be called before w waits. And a request that waits counts toward maxRequests, which a busy
+	// session needs for others.
+	if !onlyIfFree && w.hasTurns() && s.options.Notify == nil && s.options.Warn == nil && len(s.requests) < maxRequests/2 {
 		commit = w.untilTurn
 	}
 	ahead, err := w.enqueue(ctx, onlyIfFree, commit)
@@ -152,6 +154,9 @@ func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 
 // settle waits until w is first. After an error, it abandons w. ctx ends with caller and with w.
 func (w *waiter) settle(caller, ctx context.Context, ahead *predecessor, err error) error {
+	if err == nil || errors.Is(err, ErrLocked) {
+		w.warn(ctx)
+	}
 	if err == nil && ahead != nil {
 		w.notifyWaiting()
 		err = w.wait(ctx, ahead)

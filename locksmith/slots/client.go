@@ -13,7 +13,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -59,7 +58,7 @@ func NewClient(c ClientConfig) (*clientv3.Client, error) {
 		return nil, errors.New("slots: a password needs a username")
 	}
 	config.DialTimeout, config.DialKeepAliveTime, config.DialKeepAliveTimeout = c.Timeout, 5*time.Second, 3*time.Second
-	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError), reconnectSoon(), recipes.HedgeLogins(config.Endpoints))
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError), recipes.ReconnectSoon(), recipes.HedgeLogins(config.Endpoints))
 	config.Logger = zap.NewNop() // errors are returned; the default logger would print them as well
 	client, err := clientv3.New(config)
 	if err != nil {
@@ -96,14 +95,6 @@ func (c *ClientConfig) access() (config clientv3.Config, err error) {
 	}
 	config.DialOptions = credentials.RequireTLS(config.TLS)
 	return config, nil
-}
-
-// reconnectSoon shortens gRPC's pause between attempts to connect. After an outage it would be two minutes, in which the
-// lease of a live agent expires.
-func reconnectSoon() grpc.DialOption {
-	pauses := backoff.DefaultConfig
-	pauses.MaxDelay = 10 * time.Second
-	return grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 20 * time.Second}) // gRPC's default
 }
 
 // TLS returns nil if no setting asks for TLS. CAFile alone verifies the server;

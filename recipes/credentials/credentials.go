@@ -31,6 +31,9 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// Variable is the environment variable that names the folder of a program which is given none.
+const Variable = "COORDD_CREDENTIALS"
+
 // The files of a folder.
 const (
 	UserFile      = "user"

@@ -125,19 +125,6 @@ func testRunOnce(t *testing.T, program string) {
 	}
 }
 
-// TestGoDocShowsThePrograms checks that the comment of package recipes has the function that each program passes to Run.
-func TestGoDocShowsThePrograms(t *testing.T) {
-	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
-	doc := words(strings.ReplaceAll(read(t, "../doc.go"), "\n//", "\n"))
-	for _, name := range []string{"lock", "election", "semaphore", "runonce"} {
-		_, body, _ := strings.Cut(read(t, name+"/main.go"), "session *recipes.Session) error {")
-		body, _, found := strings.Cut(body, "\n\t})\n")
-		if !found || !strings.Contains(doc, words(body)) {
-			t.Errorf("../doc.go lacks this part of %s:%s", name, body)
-		}
-	}
-}
-
 // process is a running example. log is the file with its output.
 type process struct {
 	cmd *exec.Cmd

@@ -1,0 +1,117 @@
+package recipes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// campaignInBothLayouts wins the election, and then its mirror in etcd's layout. All candidates use this order, so no two
+// wait for each other. When one of the two leaderships ends, so does the other.
+func (e *Election) campaignInBothLayouts(ctx context.Context, value string) (*Leadership, error) {
+	if err := e.mirror.checkPermission(ctx); err != nil { // now, and not after a long wait
+		return nil, err
+	}
+	own, err := e.campaignInOwnLayout(ctx, value)
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := join(ctx, own.Context())
+	defer stop()
+	mirror, err := e.mirror.campaignInEtcdLayout(ctx, value, etcdQueue{prefix: e.mirror.path, skipsData: true})
+	if err != nil {
+		own.entry.abandon()
+		return nil, err
+	}
+	own.mirror = mirror
+	context.AfterFunc(own.Context(), mirror.entry.abandon)
+	context.AfterFunc(mirror.Context(), func() { own.entry.cancel(context.Cause(mirror.Context())) })
+	if err := own.Verify(ctx); err != nil { // it may have been broken during the second wait
+		own.entry.abandon()
+		return nil, err
+	}
+	return own, nil
+}
+
+// checkPermission fails unless the user may read and write the candidates' keys. The store checks the permissions for
+// both branches of a transaction, and one without conditions never takes the second.
+func (e *Election) checkPermission(ctx context.Context) error {
+	return e.do(ctx, "campaign in", func(ctx context.Context) error {
+		never := []clientv3.Op{clientv3.OpGet(e.leaders, clientv3.WithPrefix()), e.session.put(e.leaders, "")}
+		_, err := e.session.transact(ctx, nil, nil, never)
+		return err
+	})
+}
+
+// EtcdKey returns the leader's key in etcd's layout, or "" if it has none.
+func (l *Leadership) EtcdKey() string {
+	switch {
+	case l.mirror != nil:
+		return l.mirror.Key()
+	case l.entry.inEtcdLayout():
+		return l.Key()
+	}
+	return ""
+}
+
+// readEitherLeader reads the leader of an election in both layouts. A candidate that needs both leads only when it has
+// won the mirror, so it is found there.
+func (e *Election) readEitherLeader(ctx context.Context, what string) (LeaderState, error) {
+	resp, err := e.query(ctx, what,
+		clientv3.OpGet(e.leaders, clientv3.WithPrefix()),
+		clientv3.OpGet(e.mirror.leaders, clientv3.WithFirstCreate()...))
+	if err != nil {
+		return LeaderState{}, err
+	}
+	own, oldest := keyOf(resp, 0), keyOf(resp, 1)
+	needsBoth := slices.ContainsFunc(buildPlaces(resp.Responses[0].GetResponseRange().GetKvs(), nil), func(p Place) bool { return p.Holder.BothLayouts })
+	switch {
+	case own != nil && !needsBoth:
+		return LeaderState{KV: own, Header: resp.Header}, nil
+	case oldest == nil || isContender(e.mirror.path, oldest):
+		return LeaderState{KV: oldest, Header: resp.Header}, nil
+	}
+	contenders, err := readAllContenders(ctx, e.session.read, e.mirror.path, resp.Header.Revision)
+	if err != nil {
+		return LeaderState{}, fmt.Errorf("recipes: %s %s: %w", what, e.mirror.path, err)
+	}
+	now := LeaderState{Header: resp.Header}
+	for _, kv := range contenders {
+		if now.KV == nil || kv.CreateRevision < now.KV.CreateRevision {
+			now.KV = kv
+		}
+	}
+	return now, nil
+}
+
+// untilOtherLayoutChanges returns a context for follow. It ends when a leader may have appeared in the layout that follow
+// does not watch.
+func (e *Election) untilOtherLayoutChanges(ctx context.Context, now LeaderState) (_ context.Context, stop func()) {
+	if e.mirror == nil {
+		return ctx, func() {}
+	}
+	other := e.leaders
+	if now.KV == nil {
+		other = e.mirror.leaders
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		for resp := range e.session.watchFor(ctx, other, clientv3.WithPrefix(), clientv3.WithRev(now.Header.Revision+1)) {
+			if slices.ContainsFunc(resp.Events, func(event *clientv3.Event) bool { return event.IsCreate() && event.Kv.Lease != 0 }) {
+				return
+			}
+		}
+		retry.Sleep(ctx, rewatchDelay)
+	})
+	return ctx, func() {
+		cancel()
+		watching.Wait()
+	}
+}
