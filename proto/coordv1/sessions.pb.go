@@ -662,7 +662,10 @@ type AcquireResponse struct {
 	//
 	//	*AcquireResponse_Granted
 	//	*AcquireResponse_Waiting
-	State         isAcquireResponse_State `protobuf_oneof:"state"`
+	State isAcquireResponse_State `protobuf_oneof:"state"`
+	// warnings say, for people, where the request disagrees with what is stored: the name is in use as
+	// another kind, or the semaphore has another limit. Each repetition has them again.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +723,13 @@ func (x *AcquireResponse) GetWaiting() bool {
 		}
 	}
 	return false
+}
+
+func (x *AcquireResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type isAcquireResponse_State interface {
@@ -1112,10 +1122,11 @@ const file_coordv1_sessions_proto_rawDesc = "" +
 	"\x05value\x18\v \x01(\tR\x05value\x12\x16\n" +
 	"\x06reason\x18\f \x01(\tR\x06reason\x12\x1a\n" +
 	"\bidentity\x18\r \x01(\tR\bidentityB\x06\n" +
-	"\x04name\"e\n" +
+	"\x04name\"\x81\x01\n" +
 	"\x0fAcquireResponse\x12-\n" +
 	"\agranted\x18\x01 \x01(\v2\x11.coord.v1.GrantedH\x00R\agranted\x12\x1a\n" +
-	"\awaiting\x18\x02 \x01(\bH\x00R\awaitingB\a\n" +
+	"\awaiting\x18\x02 \x01(\bH\x00R\awaiting\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarningsB\a\n" +
 	"\x05state\"\xca\x01\n" +
 	"\x15ReleaseAttemptRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x18\n" +

@@ -7,7 +7,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
@@ -71,7 +70,8 @@ func (c *contender) acquire(ctx context.Context, session *recipes.Session) (*rec
 
 func (c *contender) lock(ctx context.Context, session *recipes.Session) (*recipes.Hold, error) {
 	options := recipes.MutexOptions{Reason: c.reason, Attempt: c.attempt}
-	return etcdapi.InBothLayouts(options, func(o *recipes.MutexOptions) (*recipes.Hold, error) {
+	return recipes.InPermittedLayout(func(layout recipes.Layout) (*recipes.Hold, error) {
+		o := layout.Mutex(options)
 		mutex, shared := recipes.NewMutex(session, c.name, o), recipes.NewRWMutex(session, c.name, o)
 		switch {
 		case c.shared && c.try:
@@ -82,7 +82,7 @@ func (c *contender) lock(ctx context.Context, session *recipes.Session) (*recipe
 			return mutex.TryLock(ctx)
 		}
 		return mutex.Lock(ctx)
-	})
+	}, recipes.LayoutOwn)
 }
 
 func (c *contender) attemptOf(session *recipes.Session) *recipes.Attempt {

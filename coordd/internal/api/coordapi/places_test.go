@@ -9,14 +9,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/recipes"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
 )
 
 // placesSeen is the state that an observer has built from the stream.
@@ -180,11 +181,14 @@ func TestObservePlacesPermissions(t *testing.T) {
 	whole.await("lock a holding ", "lock b holding ")
 }
 
-// TestPlacesBehindAPlainKey checks that a waiter gets no token, and that only those who may read the key learn its name.
-func TestPlacesBehindAPlainKey(t *testing.T) {
+// TestPlacesBehindAForeignKey checks that a waiter gets no token, and that only those who may read the key learn its name.
+func TestPlacesBehindAForeignKey(t *testing.T) {
 	r := newHarness(t, nil)
-	r.Put(t, "blocked/state", "v")
 	s, both := r.session(t), &recipes.MutexOptions{BothLayouts: true}
+	foreign := fmt.Sprintf("blocked/%d", int64(s.Lease()))
+	if _, err := r.Client.Put(t.Context(), foreign, "", clientv3.WithLease(s.Lease())); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := recipes.NewMutex(s, "free", both).Lock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +198,7 @@ func TestPlacesBehindAPlainKey(t *testing.T) {
 	if _, err := r.Client.RoleGrantPermission(root, "role", "/coordd/", "/coordd0", clientv3.PermissionType(clientv3.PermRead)); err != nil {
 		t.Fatal(err)
 	}
-	for ctx, blocker := range map[context.Context]string{r.Login(t, "root", "r"): "blocked/state", r.Login(t, "alice", "a"): ""} {
+	for ctx, blocker := range map[context.Context]string{r.Login(t, "root", "r"): foreign, r.Login(t, "alice", "a"): ""} {
 		seen := r.observePlaces(t, ctx)
 		seen.next()
 		for name, want := range map[string]string{"blocked": "PLACE_STATE_WAITING false " + blocker, "free": "PLACE_STATE_HOLDING true "} {

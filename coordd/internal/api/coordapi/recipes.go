@@ -31,9 +31,9 @@ func (s *locksServer) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreamin
 
 func (s *locksServer) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
 	return s.list(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) ([]recipes.Place, error) {
-		places, err := etcdapi.InBothLayouts(recipes.MutexOptions{}, func(o *recipes.MutexOptions) ([]recipes.Place, error) {
-			return recipes.NewMutex(session, r.GetName(), o).Places(ctx)
-		})
+		places, err := recipes.InPermittedLayout(func(layout recipes.Layout) ([]recipes.Place, error) {
+			return recipes.NewMutex(session, r.GetName(), layout.Mutex(recipes.MutexOptions{})).Places(ctx)
+		}, recipes.LayoutOwn)
 		if err != nil {
 			return nil, err
 		}

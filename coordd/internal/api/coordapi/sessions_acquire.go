@@ -112,6 +112,9 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	options := &recipes.SessionOptions{Identity: cmp.Or(r.GetIdentity(), etcdapi.AddressOf(ctx))}
 	defer limitWait(options, wait, func() { endWait(errWaitOver) }).Stop()
 	response := &coordv1.AcquireResponse{}
+	options.Warn = func(warning error) {
+		response.Warnings = append(response.Warnings, strings.TrimPrefix(warning.Error(), "recipes: "))
+	}
 	return response, s.borrow(ctx, id, options, func(session *recipes.Session) error {
 		hold, err := s.await(waiting, session, c, wait)
 		gaveUp := err != nil && waiting.Err() != nil && s.Stopping.Err() == nil // the wait is over, or the caller has gone

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -29,27 +28,15 @@ import (
 func (s *Services) Lock(ctx context.Context, r *v3lockpb.LockRequest) (response *v3lockpb.LockResponse, err error) {
 	err = s.acquire(ctx, r.GetLease(), r.GetName(), func(ctx context.Context, session *recipes.Session) error {
 		options := recipes.MutexOptions{EtcdLayout: true, Reason: "lock service, for " + AddressOf(ctx)}
-		hold, err := InBothLayouts(options, func(o *recipes.MutexOptions) (*recipes.Hold, error) {
-			return recipes.NewMutex(session, string(r.GetName()), o).Lock(ctx)
-		})
+		hold, err := recipes.InPermittedLayout(func(layout recipes.Layout) (*recipes.Hold, error) {
+			return recipes.NewMutex(session, string(r.GetName()), layout.Mutex(options)).Lock(ctx)
+		}, recipes.LayoutEtcd)
 		if err == nil {
 			response = &v3lockpb.LockResponse{Header: hold.Header(), Key: []byte(hold.Key())}
 		}
 		return err
 	})
 	return response, err
-}
-
-// InBothLayouts uses a lock in both layouts. If the caller has no permission for that, it uses only the layout that the
-// options name.
-func InBothLayouts[T any](o recipes.MutexOptions, use func(*recipes.MutexOptions) (T, error)) (T, error) {
-	o.BothLayouts = true
-	result, err := use(&o)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		o.BothLayouts = false
-		return use(&o)
-	}
-	return result, err
 }
 
 // Unlock deletes the key of a lock, even if another client holds it, as etcd does. It also deletes the holder's key
