@@ -19,6 +19,9 @@ import (
 
 // discover completes the endpoints, and finds the secret of a member. Offline commands need neither.
 func (r request) discover() error {
+	if !r.namesAccess() {
+		r.folder = os.Getenv(credentials.Variable)
+	}
 	if r.folder != "" && !r.changed("endpoints") {
 		folder, err := credentials.Read(r.folder)
 		if err != nil {
@@ -34,6 +37,11 @@ func (r request) discover() error {
 		r.secretFile = secret.DefaultFile
 	}
 	return nil
+}
+
+// namesAccess reports whether a flag, or its variable, says which cluster to call or as whom.
+func (r request) namesAccess() bool {
+	return r.isProtected() || r.hasTLSFlags() || r.changed("endpoints") || r.srvDomain != "" || r.user != "" || r.token != ""
 }
 
 // followMove gives up the secret that discover has found, if some members of a moving cluster do not have it yet.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -12,7 +13,7 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// barrierTTLSeconds is how long waiting commands continue while the cluster does not respond.
+// barrierTTLSeconds is the TTL of the commands that hold nothing with their lease.
 const barrierTTLSeconds = 60
 
 var barrierCommand = command{
@@ -80,26 +81,22 @@ func barrierWaitCommand(f *pflag.FlagSet) command {
 func runBarrierCall(f func(request) error) func(request) error {
 	return func(r request) error {
 		return r.holdingNothing().holding(barrierTTLSeconds, func(r request) error {
-			return barrierError(r.await(0, "", func(r request) error { return r.timed(f) }))
+			return barrierError(r.interruptibly(func(r request) error { return r.timed(f) }))
 		})
 	}
 }
 
-// runBarrierWait adds --timeout, and returns the run of a command that calls wait with an owner. If the time is over, the error
+// runBarrierWait adds --timeout, and returns the run of a command that calls until with an owner. If the time is over, the error
 // is the first argument and late.
-func runBarrierWait(f *pflag.FlagSet, late string, wait func(request) error) func(request) error {
+func runBarrierWait(f *pflag.FlagSet, late string, until func(request) error) func(request) error {
 	timeout := f.Duration("timeout", 0, "give up after this time (default: wait without limit)")
 	return func(r request) error {
 		if err := checkTimeout(r, *timeout); err != nil {
 			return err
 		}
-		return r.atBarrier(*timeout, r.args[0]+" "+late, wait)
+		w := wait{ttlSeconds: barrierTTLSeconds, timeout: cmp.Or(*timeout, noTimeout), late: r.args[0] + " " + late, until: until}
+		return barrierError(r.holdingNothing().holdingAfter(w, func(request) error { return nil }))
 	}
-}
-
-// atBarrier is await with an owner, and with the exit codes of barriers.
-func (r request) atBarrier(timeout time.Duration, late string, f func(request) error) error {
-	return r.holdingNothing().holding(barrierTTLSeconds, func(r request) error { return barrierError(r.await(timeout, late, f)) })
 }
 
 // barrierError adds the exit code to the error of a broken barrier.
@@ -163,21 +160,19 @@ func (o *runOptions) enterBarrier(r request, parties int) error {
 			return runExitCode(c.Err) // before anyone waits for this party
 		}
 	}
-	return r.holding(o.ttlSeconds, func(r request) error {
-		var round *recipes.Round
-		err := r.await(o.timeout, "some parties did not enter "+r.args[0], func(r request) (err error) {
-			round, err = recipes.NewDoubleBarrier(r.owner, r.args[0], parties, &recipes.DoubleBarrierOptions{Reason: o.reason}).Enter(r.ctx)
-			return err
-		})
-		if err != nil {
-			return barrierError(err)
-		}
+	var round *recipes.Round
+	enter := func(r request) (err error) {
+		round, err = recipes.NewDoubleBarrier(r.owner, r.args[0], parties, &recipes.DoubleBarrierOptions{Reason: o.reason}).Enter(r.ctx)
+		return barrierError(err) // a party that has lost its session must not enter the next round
+	}
+	w := wait{ttlSeconds: o.ttlSeconds, timeout: cmp.Or(o.timeout, noTimeout), late: "some parties did not enter " + r.args[0], until: enter}
+	return r.holdingAfter(w, func(r request) error {
 		if c == nil {
 			return r.print(number("Generation", round.Generation()))
 		}
 		c.Env = append(os.Environ(), "COORDD_BARRIER="+r.args[0], fmt.Sprintf("COORDD_GENERATION=%d", round.Generation()))
 		ran := runExitCode(c.run(nil, forwardedSignals...))
-		left := r.await(0, "", func(r request) error { return round.Leave(r.ctx) }) // also after a failure; it waits for the others
+		left := r.interruptibly(func(r request) error { return round.Leave(r.ctx) }) // also after a failure; it waits for the others
 		if ran != nil {
 			return ran
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/pflag"
@@ -17,50 +18,73 @@ import (
 const electTTLSeconds = 60
 
 func electCommand(f *pflag.FlagSet) command {
-	var options recipes.ElectionOptions
 	listen := f.BoolP("listen", "l", false, "print each leader's key and proposal, until interrupted")
-	f.BoolVar(&options.EtcdLayout, "etcd-layout", true, "take part in an election of etcdctl and etcd's library; false: of coordd's recipes")
+	etcdLayout := f.Bool("etcd-layout", true, "also take part in the election of etcdctl and etcd's library, and print its keys")
 	yield := f.Bool("yield", false, "resign on request, see coordctl locks ask")
 	return command{
 		use:   "elect <election-name> [proposal]",
 		short: "Stand for election and lead until interrupted, or watch who leads",
 		long: `Stand for election and lead until interrupted, or with --listen watch who leads. A leader prints its key and
-proposal; a listener prints those of each leader. etcdctl and etcd's client library can take part in the election.
-A leader that crashes is replaced after 60 s.
+proposal; a listener prints those of each leader. A leader that crashes is replaced after 60 s. A candidate waits through
+outages of the cluster.
 
-The elections of recipes.NewElection, coord.v1 and the Python and Node libraries are separate ones, even under the same
-name: join them with --etcd-layout=false. You can then ask the leader to resign, with coordctl locks ask NAME --kind
-election. It prints the request, and resigns if it has --yield.`,
+coordctl and the Go, Python and Node libraries elect one leader for each name. etcdctl and etcd's client library have
+their own election. coordctl wins that one too, if the user may write the keys below NAME/.
+
+coordctl locks ask NAME --kind election asks the leader to resign. It prints the request, and resigns if it has --yield.`,
 		example: `  coordctl elect scheduler 10.0.0.7:9000
   coordctl elect --listen scheduler
-  coordctl elect --etcd-layout=false --yield scheduler 10.0.0.7:9000`,
+  coordctl elect --yield scheduler 10.0.0.7:9000`,
 		longRunning: true,
 		formats:     allFormats,
 		args:        between(1, 2, "the name of an election, and may have a proposal"),
 		run: func(r request) error {
 			switch {
-			case *yield && options.EtcdLayout:
-				return badArguments("--yield needs --etcd-layout=false: nobody can ask a leader in etcd's layout to resign")
 			case len(r.args) == 1 && !*listen:
 				return badArguments("no proposal argument but -l not set")
 			case len(r.args) == 2 && *listen:
 				return badArguments("proposal given but -l is set")
 			case *listen:
-				return r.follow(func(r request) error { return observeLeaders(r, &options) })
+				return r.follow(func(r request) error { return listenToElection(r, *etcdLayout) })
 			}
-			return r.holding(electTTLSeconds, func(r request) error {
-				defer r.untilInterrupted()()
-				leadership, err := recipes.NewElection(r.owner, r.args[0], &options).Campaign(r.ctx, r.args[1])
-				if err != nil {
-					return interruptedOr(r.ctx, err)
-				}
-				if err := showHeld(r, leadership.Key()); err != nil {
-					return err
-				}
-				return awaitEnd(r, leadership.Hold(), *yield)
-			})
+			return lead(r, *etcdLayout, *yield)
 		},
 	}
+}
+
+// lead campaigns, and then leads until it is interrupted.
+func lead(r request, etcdLayout, yield bool) error {
+	defer r.untilInterrupted()()
+	var leadership *recipes.Leadership
+	campaign := func(r request) (err error) {
+		leadership, err = acquireInPermittedLayout(r, r.args[0], etcdLayout, func(layout recipes.Layout) (*recipes.Leadership, error) {
+			return recipes.NewElection(r.owner, r.args[0], electionOptions(layout, etcdLayout)).Campaign(r.ctx, r.args[1])
+		})
+		return err
+	}
+	w := wait{ttlSeconds: electTTLSeconds, timeout: noTimeout, until: campaign}
+	return withEtcdctlCode(r.holdingAfter(w, func(r request) error {
+		if err := showHeld(r, cmp.Or(leadership.EtcdKey(), leadership.Key())); err != nil {
+			return err
+		}
+		return awaitEnd(r, leadership.Hold(), yield)
+	}))
+}
+
+// electionOptions returns the options for a layout. With --etcd-layout=false, they are those of the libraries.
+func electionOptions(layout recipes.Layout, etcdLayout bool) *recipes.ElectionOptions {
+	if !etcdLayout {
+		layout = recipes.LayoutOwn
+	}
+	return layout.Election()
+}
+
+// listenToElection prints each new leader, of the layouts that the user may read.
+func listenToElection(r request, etcdLayout bool) error {
+	_, err := recipes.InPermittedLayout(func(layout recipes.Layout) (struct{}, error) {
+		return struct{}{}, observeLeaders(r, electionOptions(layout, etcdLayout))
+	}, r.fallbackLayouts(etcdLayout)...)
+	return err
 }
 
 // observeLeaders prints each new leader. With several endpoints it uses a session, which leaves a member that is degraded.

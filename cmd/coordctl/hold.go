@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,7 +16,7 @@ import (
 // holding runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
 func (r request) holding(ttlSeconds int64, f func(request) error) error {
 	return r.connect(r.endpoints, func(r request) (err error) {
-		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds, Notify: r.warnOfLimit}); err != nil {
+		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds, Warn: r.warnOfDisagreement}); err != nil {
 			return err
 		}
 		err = f(r)
@@ -32,11 +31,13 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 	})
 }
 
-// warnOfLimit tells that a semaphore has another limit than the command has asked for.
-func (r request) warnOfLimit(e recipes.Event) {
-	if errors.Is(e.Err, recipes.ErrLimitDiffers) {
-		r.notef("Warning: %v; `coordctl semaphore limit` changes it", e.Err)
+// warnOfDisagreement tells that the store has a name as another kind, or with another limit, than the command.
+func (r request) warnOfDisagreement(warning error) {
+	advice := "use each name for one kind"
+	if errors.Is(warning, recipes.ErrLimitDiffers) {
+		advice = "`coordctl semaphore limit` changes it"
 	}
+	r.notef("Warning: %v; %s", warning, advice)
 }
 
 // holdingNothing returns a request for a command that reads or ends what others hold. It works without a lease.
@@ -62,31 +63,6 @@ func checkTTL(seconds int64) error {
 		return fmt.Errorf("%w seconds", err)
 	}
 	return nil
-}
-
-// await calls f with a context that ends when the user interrupts coordctl, or after the timeout if it is above 0. If the
-// context ends f, the exit code is exitNotAcquired; late says what has not happened in time.
-func (r request) await(timeout time.Duration, late string, f func(request) error) error {
-	defer r.untilInterrupted()()
-	interrupted := r.ctx
-	if timeout > 0 {
-		defer r.within(timeout)()
-	}
-	switch err := f(r); {
-	case err == nil || r.ctx.Err() == nil:
-		return err
-	case interrupted.Err() != nil:
-		return withCode(exitNotAcquired, interruptedOr(interrupted, err))
-	}
-	return withCode(exitNotAcquired, fmt.Errorf("%s within %v", late, timeout))
-}
-
-// interruptedOr returns err, or an error about the interruption if ctx has ended.
-func interruptedOr(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return errors.New("interrupted while waiting for its turn")
-	}
-	return err
 }
 
 // errLost begins the error of a hold that was lost, or was about to be lost while a command ran.

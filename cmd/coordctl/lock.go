@@ -45,17 +45,14 @@ The command can read from a terminal, but gets no other standard input. Use coor
 				return err
 			}
 			o.lock, o.reason, o.killAfter = r.args[0], r.arg(1), o.defaultKillAfter()
-			return r.holding(o.ttlSeconds, o.holdLock)
+			defer r.untilInterrupted()()
+			return withEtcdctlCode(o.withHold(r, o.holdLock))
 		},
 	}
 }
 
-func (o *runOptions) holdLock(r request) error {
-	defer r.untilInterrupted()()
-	hold, err := o.take(r)
+func (o *runOptions) holdLock(r request, hold *recipes.Hold) (err error) {
 	switch {
-	case err != nil:
-		return interruptedOr(r.ctx, err)
 	case len(r.args) > 1:
 		return o.runLocked(r, hold)
 	case o.etcdLayout:

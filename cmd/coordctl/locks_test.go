@@ -178,7 +178,8 @@ func TestOneNameOneLock(t *testing.T) {
 	}
 }
 
-// TestLockOfOneLayoutWarns uses a role of an earlier release, which permits the keys of only one layout.
+// TestLockOfOneLayoutWarns uses a role of an earlier release, which permits the keys of only one layout. Only a
+// holder without coordd's own layout is warned.
 func TestLockOfOneLayoutWarns(t *testing.T) {
 	t.Parallel()
 	x, c := runner(t, coorddtest.Start(t))
@@ -201,7 +202,8 @@ func TestLockOfOneLayoutWarns(t *testing.T) {
 		warn string
 	}{
 		{[]string{"--user", "etcds:pw", "lock", "n", "--", "true"}, "coordctl run"},
-		{[]string{"--user", "recipes:pw", "run", "--lock", "n", "--", "true"}, "etcdctl lock"},
+		{[]string{"--user", "recipes:pw", "run", "--lock", "n", "--", "true"}, ""},
+		{[]string{"--user", "recipes:pw", "lock", "n", "--", "true"}, ""},
 		{[]string{"--user", "root:pw", "run", "--lock", "n", "--", "true"}, ""},
 	} {
 		b := x.start(t, append([]string{"--dial-timeout=1m"}, c.args...)...)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/recipes"
 )
@@ -25,9 +24,6 @@ const (
 	exitCannotRun   = 126
 	exitNotFound    = 127
 )
-
-// noTimeout is the timeout of a command that waits without limit. 0 means that it does not wait.
-const noTimeout time.Duration = -1
 
 // runOptions configure the lock or semaphore under which a command runs.
 type runOptions struct {
@@ -87,6 +83,9 @@ This work can continue without the lock, and only a check of the token protects 
 half of that duration, by the hosts' clocks. The other hosts wait while it runs, and then exit with 0, even if the job has
 failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or one
 of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no space to record it.
+--once-per records when a job has begun, while the libraries record when it was due: do not use both for one name.
+
+coordctl waits for the lock through outages of the cluster, and says why it waits. A refusal ends the wait at once.
 
 If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield the group also gets TERM.
 
@@ -96,7 +95,8 @@ Exit codes:
   125  the lock was in danger or lost, so coordctl ended the command
   126  the command cannot be run
   127  the command is not found
-  1    the cluster refused or did not answer before the command ran, or did not confirm the release
+  1    the cluster refused, was still away at the end of --timeout, or did not confirm the release
+  2    the login has failed
   128  wrong arguments`,
 		example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
   coordctl run --lock nightly-backup --timeout 0 -- backup   # fails if it runs elsewhere
@@ -174,11 +174,7 @@ func (o *runOptions) run(r request, command []string) error {
 	}
 	o.reason = cmp.Or(o.reason, command[0])
 	begun := time.Now()
-	return r.holding(o.ttlSeconds, func(r request) error {
-		hold, err := o.acquire(r)
-		if err != nil {
-			return err
-		}
+	return o.withHold(r, func(r request, hold *recipes.Hold) error {
 		c.Env = append(os.Environ(), tokenVariables(hold)...)
 		c.Env = append(c.Env, "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(), fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
 		if o.oncePer > 0 {
@@ -198,6 +194,9 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 	defer r.untilInterrupted()()
 	ctx, interrupt := context.WithCancel(r.ctx)
 	defer interrupt()
+	if last, err := hold.LastRun(ctx); err == nil { // RunOnce reports an error
+		o.warnIfOffSchedule(r, last, begun)
+	}
 	var outcome error
 	ran, err := hold.RunOnce(ctx, begun, o.oncePer/2, func(context.Context) error {
 		outcome = c.run(hold, forwardedSignals...)
@@ -211,7 +210,7 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 		path, _, _ := strings.Cut(hold.Key(), "/q/")
 		return fmt.Errorf("%w; check the clocks of the hosts, then forget that run: coordctl del --prefix %s/ran", err, path)
 	case !ran && err != nil && r.ctx.Err() != nil:
-		return withCode(exitNotAcquired, interruptedOr(r.ctx, err))
+		return withCode(exitNotAcquired, errInterrupted)
 	case !ran:
 		return err
 	case err == nil, !c.started: // the run is recorded, or the command did not start
@@ -225,54 +224,19 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 	return runExitCode(outcome)
 }
 
-// acquire waits for the lock or semaphore slots that the options name.
-func (o *runOptions) acquire(r request) (hold *recipes.Hold, err error) {
-	err = r.await(o.timeout, o.lock+" was not free", func(r request) (err error) {
-		hold, err = o.take(r)
-		return err
-	})
-	if errors.Is(err, recipes.ErrLocked) {
-		err = withCode(exitNotAcquired, fmt.Errorf("%s is not free", o.lock))
+// warnIfOffSchedule warns if the last run belongs neither to this start of the timer nor to an earlier one. Then the hosts
+// disagree about the schedule, and the job runs more or less often than the user expects.
+func (o *runOptions) warnIfOffSchedule(r request, last, begun time.Time) {
+	since, jitter := begun.Sub(last), o.oncePer/10
+	if since <= jitter || since >= o.oncePer-jitter {
+		return
 	}
-	return hold, err
-}
-
-// take acquires the semaphore's slots, or the lock in both layouts, so that it excludes all clients that lock this
-// name. A user without the permission for that gets the lock in one layout, and a warning.
-func (o *runOptions) take(r request) (*recipes.Hold, error) {
-	if o.weight > 0 {
-		semaphore := recipes.NewSemaphore(r.owner, o.lock, &recipes.SemaphoreOptions{Reason: o.reason, Limit: o.limit})
-		if o.timeout == 0 {
-			return semaphore.TryAcquire(r.ctx, o.weight)
-		}
-		return semaphore.Acquire(r.ctx, o.weight)
+	outcome := "so this run is skipped"
+	if since > o.oncePer/2 {
+		outcome = "but it runs again now"
 	}
-	hold, err := o.takeLock(r, true)
-	if !errors.Is(err, rpctypes.ErrPermissionDenied) {
-		return hold, err
-	}
-	if hold, err = o.takeLock(r, false); err == nil {
-		others, keys := "etcdctl lock and etcd's lock library", o.lock+"/"
-		if o.etcdLayout {
-			others, keys = "coordctl run and programs with coordd's recipes", recipes.DefaultLockPrefix+"/"
-		}
-		r.notef("Warning: this lock does not exclude %s: the user has no permission for the keys %q", others, keys)
-	}
-	return hold, err
-}
-
-func (o *runOptions) takeLock(r request, bothLayouts bool) (*recipes.Hold, error) {
-	options := &recipes.MutexOptions{Reason: o.reason, EtcdLayout: o.etcdLayout, BothLayouts: bothLayouts}
-	lock, shared := recipes.NewMutex(r.owner, o.lock, options), recipes.NewRWMutex(r.owner, o.lock, options)
-	switch {
-	case o.shared && o.timeout == 0:
-		return shared.TryRLock(r.ctx)
-	case o.shared:
-		return shared.RLock(r.ctx)
-	case o.timeout == 0:
-		return lock.TryLock(r.ctx)
-	}
-	return lock.Lock(r.ctx)
+	r.notef("Warning: %s last ran %v ago, %s. With --once-per %v, all hosts must start it at about the same time.",
+		o.lock, since.Round(time.Second), outcome, o.oncePer)
 }
 
 // runExitCode adds the exit code to the error of a child that was ended or did not start.

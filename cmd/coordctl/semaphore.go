@@ -97,18 +97,14 @@ Exit codes without a command:
 			if len(r.args) > 1 {
 				return o.run(r, r.args[1:])
 			}
-			return r.holding(o.ttlSeconds, o.holdSlots)
+			defer r.untilInterrupted()()
+			return o.withHold(r, o.holdSlots)
 		},
 	}
 }
 
-func (o *runOptions) holdSlots(r request) error {
-	defer r.untilInterrupted()()
-	hold, err := o.acquire(r)
-	if err == nil {
-		err = r.print(holdResult(hold))
-	}
-	if err != nil {
+func (o *runOptions) holdSlots(r request, hold *recipes.Hold) error {
+	if err := r.print(holdResult(hold)); err != nil {
 		return err
 	}
 	return withCode(exitLost, awaitEnd(r, hold, o.yield))

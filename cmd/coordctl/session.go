@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,7 @@ import (
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // session holds the global flags and creates clients from them.
@@ -47,7 +49,8 @@ type session struct {
 	debug          bool
 	longRunning    bool // of the command that runs
 
-	shared func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
+	shared         func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
+	lastWaitReason atomic.Pointer[string]          // that sayWhyWaiting has printed
 }
 
 func (s *session) bind(fs *pflag.FlagSet) {
@@ -59,7 +62,7 @@ func (s *session) bind(fs *pflag.FlagSet) {
 	fs.IntVar(&s.spec.MaxCallSendMsgSize, "max-request-bytes", 0, "largest request to send, in bytes; 0 means 2 MiB")
 	fs.IntVar(&s.spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "largest response to accept, in bytes; 0 means no limit")
 
-	fs.StringVar(&s.folder, "credentials", "", "`folder` from 'coordctl credentials new', with a user, its password, the CA and the endpoints")
+	fs.StringVar(&s.folder, "credentials", "", "`folder` from 'coordctl credentials new', with a user, its password, the CA and the endpoints (default $"+credentials.Variable+", unless other flags name a cluster or a user)")
 	fs.StringVar(&s.secretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default "+secret.DefaultFile+" if it can be read, unless TLS flags or http:// name another store)")
 	fs.BoolVar(&s.secure.InsecureTransport, "insecure-transport", true, "allow connections without TLS; false uses TLS with the system's CAs even without --cacert")
 	fs.BoolVar(&s.secure.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify the server's certificate; for tests only")
@@ -146,7 +149,8 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 
 func (s *session) clientWith(cfg clientv3.Config, endpoints ...string) (*clientv3.Client, error) {
 	cfg.Endpoints = endpoints
-	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), recipes.HedgeLogins(endpoints), skipWaitingMachines(len(endpoints), s.longRunning))
+	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), recipes.HedgeLogins(endpoints), recipes.ReconnectSoon(),
+		skipWaitingMachines(len(endpoints), s.longRunning))
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})

@@ -55,6 +55,13 @@ func (r request) explain(err error) error {
 
 func (r request) warnIfUnreachable() {
 	if why := r.diagnoseCluster(r.ctx); why != "" {
+		r.sayWhyWaiting(why)
+	}
+}
+
+// sayWhyWaiting prints why the cluster does not answer, unless that is what it printed last.
+func (r request) sayWhyWaiting(why string) {
+	if last := r.lastWaitReason.Swap(&why); last == nil || *last != why {
 		r.notef("Warning: still waiting for an answer: %s", why)
 	}
 }

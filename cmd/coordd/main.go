@@ -28,6 +28,7 @@ import (
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -200,6 +201,7 @@ func hasTinyQuota(cfg *coordd.Config) bool {
 
 // warnUnused names the settings that change nothing. unknown are variables that match no flag.
 func warnUnused(logs *logs, flags *pflag.FlagSet, unknown []string) {
+	unknown = slices.DeleteFunc(unknown, func(name string) bool { return name == credentials.Variable }) // it is for clients
 	if len(unknown) > 0 {
 		logs.Warn("ignoring environment variables that match no flag", "variables", unknown)
 	}

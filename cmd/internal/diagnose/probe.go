@@ -67,6 +67,33 @@ func ProbeAll(ctx context.Context, endpoints []string, secure *tls.Config) (answ
 	return answering, strings.Join(all, "; ")
 }
 
+// AllReject reports whether no endpoint can work with these settings, however long a client waits.
+func AllReject(ctx context.Context, endpoints []string, secure *tls.Config) bool {
+	return !slices.ContainsFunc(endpoints, func(endpoint string) bool { return !rejects(ctx, endpoint, secure) })
+}
+
+// rejects reports whether an endpoint is malformed, or its server answers and disagrees about TLS.
+func rejects(ctx context.Context, endpoint string, secure *tls.Config) bool {
+	if checkForm(endpoint) != nil {
+		return true
+	}
+	err := Probe(ctx, endpoint, secure)
+	if errors.Is(err, errNeedsTLS) { // a load balancer without servers looks the same, but it has no certificate
+		err = Probe(ctx, "https://"+Address(endpoint), nil)
+		return err == nil || isCertificateError(err)
+	}
+	return isCertificateError(err) || errors.As(err, new(tls.RecordHeaderError))
+}
+
+// isCertificateError reports whether one side of a handshake does not accept the certificate of the other.
+func isCertificateError(err error) bool {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
+		return strings.Contains(alert.Error(), "certificate")
+	}
+	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(x509.CertificateInvalidError))
+}
+
 // checkForm returns an error for an endpoint to which etcd's client cannot connect.
 func checkForm(endpoint string) error {
 	scheme, _, isURL := strings.Cut(endpoint, "://")
@@ -111,6 +138,8 @@ func Address(endpoint string) string {
 // clientPreface is how a client begins HTTP/2: the magic and an empty SETTINGS frame (RFC 9113, section 3.4).
 const clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 
+var errNeedsTLS = errors.New("the server does not accept connections without TLS")
+
 // handshake starts HTTP/2 with the server at address and reads the first byte of the response.
 func handshake(conn net.Conn, address string) error {
 	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
@@ -125,7 +154,7 @@ func handshake(conn net.Conn, address string) error {
 		return errors.New("the server accepts the connection but does not answer")
 	}
 	if _, encrypted := conn.(*tls.Conn); !encrypted && (err != nil || first[0] != 0) {
-		return fmt.Errorf("the server does not accept connections without TLS: write https://%s and give --cacert; if the cluster has a secret, give --credentials, or be root on a member", address)
+		return fmt.Errorf("%w: write https://%s and give --cacert; if the cluster has a secret, give --credentials, or be root on a member", errNeedsTLS, address)
 	}
 	return err
 }

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// noTimeout is the timeout of a command that waits without limit. 0 means that it does not wait.
+const noTimeout time.Duration = -1
+
+// outagePause is the delay between two tries while the cluster does not answer.
+const outagePause = time.Second
+
+// errInterrupted is the error of a wait that a signal has ended.
+var errInterrupted = errors.New("interrupted while waiting for its turn")
+
+// wait is how a command waits for its turn.
+type wait struct {
+	ttlSeconds int64
+	timeout    time.Duration // or noTimeout
+	late       string        // what has not happened at the timeout
+	// until waits with the request's owner. After an outage it is called again with another owner, unless its error has an
+	// exit code.
+	until func(request) error
+}
+
+// holdingAfter is holding for a command that waits first. It waits through outages, each time with a new client and
+// owner. If the cluster is still away at the timeout, the error is that of the last try. f runs at most once.
+func (r request) holdingAfter(w wait, f func(request) error) error {
+	waiter := r
+	stopWaiting := sync.OnceFunc(waiter.untilInterrupted())
+	defer stopWaiting()
+	deadline, left := time.Now().Add(w.timeout), w.timeout
+	begun, abandoned := false, clientv3.NoLease
+	try := func(held request) error {
+		held.revokeAbandoned(abandoned)
+		abandoned = held.owner.Lease()
+		if err := w.await(held, left); err != nil {
+			return err
+		}
+		stopWaiting()
+		begun, held.ctx = true, r.ctx
+		return f(held)
+	}
+	for {
+		err := waiter.holding(w.ttlSeconds, try)
+		if begun {
+			return err
+		}
+		again := w.timeout != 0 && waiter.pauseAfterOutage(err)
+		if waiter.ctx.Err() != nil {
+			return withCode(exitNotAcquired, errInterrupted)
+		}
+		if w.timeout > 0 {
+			left = time.Until(deadline)
+			again = again && left > 0
+		}
+		if !again {
+			return err
+		}
+	}
+}
+
+// await calls w.until. If left is above 0, that has only so much time.
+func (w wait) await(r request, left time.Duration) error {
+	if left > 0 {
+		defer r.within(left)()
+	}
+	err := w.until(r)
+	if err != nil && errors.Is(r.ctx.Err(), context.DeadlineExceeded) {
+		return withCode(exitNotAcquired, fmt.Errorf("%s within %v", w.late, w.timeout))
+	}
+	return err
+}
+
+// revokeAbandoned ends the lease of an earlier try. After an outage each lease has its whole TTL again, so that try may
+// still be ahead in the queue.
+func (r request) revokeAbandoned(lease clientv3.LeaseID) {
+	if lease != clientv3.NoLease {
+		_ = r.timed(func(r request) error { return errorOf(r.Revoke(r.ctx, lease)) }) // if this fails, the lease expires
+	}
+}
+
+// pauseAfterOutage reports whether another try can succeed after err. If so, it says why the command waits, and pauses.
+func (r request) pauseAfterOutage(err error) (again bool) {
+	if coded, ok := errors.AsType[*exitCodeError](err); ok && coded.code != exitBadConnection {
+		return false
+	}
+	if !recipes.IsOutage(err) || r.ctx.Err() != nil {
+		return false
+	}
+	if cfg, err := r.shared(); err != nil || diagnose.AllReject(r.ctx, r.endpoints, cfg.TLS) {
+		return false
+	}
+	r.sayWhyWaiting(cmp.Or(r.diagnoseCluster(r.ctx), "the cluster has not answered in time"))
+	return retry.Sleep(r.ctx, outagePause)
+}
+
+// interruptibly calls f with a context that ends when the user interrupts coordctl.
+func (r request) interruptibly(f func(request) error) error {
+	defer r.untilInterrupted()()
+	err := f(r)
+	if err != nil && r.ctx.Err() != nil {
+		return withCode(exitNotAcquired, errInterrupted)
+	}
+	return err
+}
+
+// withEtcdctlCode gives an interrupted wait the exit code that it has in etcdctl.
+func withEtcdctlCode(err error) error {
+	if errors.Is(err, errInterrupted) {
+		return errInterrupted
+	}
+	return err
+}
