@@ -99,7 +99,7 @@ func testOwnTests(t *testing.T, s *site, py, node language) {
 	vectors, err := filepath.Abs("../../recipes/fence/vectors.json")
 	testenv.Must(t, err)
 	env := []string{"env", "VECTORS=" + vectors, "CREDENTIALS=" + s.credentials}
-	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "test_fence", "test_client")...)
+	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "discover")...)
 	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs")...)
 }
 

@@ -1,17 +1,22 @@
 """Locks, semaphores and elections with fencing tokens, on a coordd cluster."""
 
-from ._client import Client
-from ._errors import BusyError, ClosedError, Error, LostError, RefusedError, TokenError, UnavailableError
+from ._asyncio import AsyncClient, AsyncHold, AsyncLock
+from ._client import Client, Hold, Lock
+from ._errors import BusyError, ClosedError, DeadlockError, Error, LostError, RefusedError, TokenError, UnavailableError
 from ._fence import Guard, Token
-from ._session import Hold
 
 __all__ = [
+    "AsyncClient",
+    "AsyncHold",
+    "AsyncLock",
     "BusyError",
     "Client",
     "ClosedError",
+    "DeadlockError",
     "Error",
     "Guard",
     "Hold",
+    "Lock",
     "LostError",
     "RefusedError",
     "Token",

@@ -9,6 +9,11 @@ def check_callback(what: str, callback: Callable[..., object], arguments: int) -
     deferring = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
     if not callable(callback) or any(defers(callback) for defers in deferring):
         raise TypeError(f"{what} must be a plain function, not {callback!r}")
+    check_arguments(what, callback, arguments)
+
+
+def check_arguments(what: str, callback: Callable[..., object], arguments: int) -> None:
+    """Raise TypeError unless the function can be called with so many arguments."""
     try:
         inspect.signature(callback, follow_wrapped=False).bind(*[None] * arguments)
     except ValueError:

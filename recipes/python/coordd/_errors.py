@@ -11,6 +11,10 @@ class BusyError(Error):
     """Others held the lock until the wait was over."""
 
 
+class DeadlockError(Error, RuntimeError):
+    """A blocking call would wait for ever, for a hold that only its own thread can release."""
+
+
 class LostError(Error):
     """The hold has ended without a release. Another program may have it now."""
 

@@ -1,216 +1,178 @@
-"""A session of coord.v1, and the hold that it carries.
+"""The sessions of coord.v1.
 
-Each acquisition has a session of its own. So whatever a failed call has left in the store ends with that session.
+An acquisition usually has a session of its own, so whatever a failed call has left in the store ends with that
+session. But a busy machine cannot renew a thousand sessions in time. So a client that has many shares the further ones.
 """
 
 from __future__ import annotations
 
-import math
-import os
 import threading
-from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
-from ._callbacks import check_callback, check_result
-from ._errors import ClosedError, Error, LostError, RefusedError, UnavailableError
-from ._transport import ABORTED, JSON, Transport, now
+from ._clock import now
+from ._errors import Error, RefusedError, UnavailableError
+from ._future import Future
+from ._pool import Pool
+from ._scheduler import first
+from ._transport import ABORTED
 
-_RETRY_SECONDS = 0.2
+if TYPE_CHECKING:
+    from ._runtime import Runtime
+
+RETRY_SECONDS = 0.2
+_RENEW_WHEN_LEFT = 2 / 3  # This is a part of the validity.
+_MAX_UNSHARED_SESSIONS = 16
+_MAX_CLAIMS = 32  # A member checks the holds of a renewal one after another.
+_MAX_CLAIMS_EVER = 256  # Each leaves a key until the session ends.
+
+
+@dataclass(eq=False)
+class Claim:
+    """A wait or hold, as its session knows it."""
+
+    name: str
+    token: str = ""  # It is set at the grant.
+    lost: Future[str] = field(default_factory=Future)  # Its value says why.
+    release_asked: Future[None] = field(default_factory=Future)
 
 
 class Session:
-    """Renews a lease on a thread of its own, and knows by the local clock how long the lease certainly lasts."""
+    """Keeps a lease alive, and knows by the local clock how long it certainly lasts. Any thread may use it."""
 
-    def __init__(self, transport: Transport, name: str, ttl: int, timeout: float) -> None:
-        self.name = name
-        self.token = ""  # of the hold, once it is granted
-        self.release_asked = threading.Event()
-        self.interrupted = False  # the work must stop, but the session lasts until it has
-        self.closed = False  # the work has ended
-        self._released = False  # the callbacks of on_stop too, and so the renewals
-        self._watchers: list[threading.Thread] = []
-        self._transport = transport
-        self._timeout = timeout
-        self._pid = os.getpid()
-        self._changed = threading.Condition()  # guards _deadline and _lost
-        self._lost = ""  # why; final
-        self._failure = ""  # of the last renewal
-        answer, sent = transport.begin("sessions/open", {"ttl_seconds": ttl}, timeout)
-        self.id: str = answer["session"]
-        self._validity: float = answer["valid_for_ms"] / 1000
-        self._deadline = sent + self._validity
-        threading.Thread(target=self._keep_alive, name=f"coordd {name}", daemon=True).start()
+    def __init__(self, runtime: Runtime, since: float, *, shared: bool) -> None:
+        """Open a session with a blocking call."""
+        options = runtime.options
+        opened, sent = runtime.starts.call("sessions/open", {"ttl_seconds": options.ttl}, options.timeout, since)
+        self.id: str = opened["session"]
+        self.shared = shared
+        self.suspect = False  # A call was aborted, so the session may have ended.
+        self.claims: set[Claim] = set()  # Only Sessions changes claims and names.
+        self.names: set[str] = set()  # Those of all claims so far.
+        self.discarded: Future[None] = Future()  # Setting it closes the session in the background.
+        self.closed: Future[None] = Future()  # The cluster was told of the end, or has not answered the first call.
+        self._runtime = runtime
+        self._lost: Future[str] = Future()
+        self._revoked = False
+        self._failure = ""  # That of the last renewal.
+        self._validity: float = opened["valid_for_ms"] / 1000
+        self._deadline: float = sent + self._validity
+        runtime.scheduler.spawn(self._run)
+
+    def has_room(self, name: str) -> bool:
+        """A session serves each name only once, because etcd's layout has one key for a name and a lease."""
+        full = len(self.claims) >= _MAX_CLAIMS or len(self.names) >= _MAX_CLAIMS_EVER
+        if not self.shared or full or name in self.names:
+            return False
+        return not self.suspect and self.remaining() > self._validity / 2
 
     def remaining(self) -> float:
         """Return the seconds of validity. A session that was invalid for a moment stays so."""
-        if self._inherited():
+        if self._runtime.scheduler.inherited() or self.discarded.done():
             return 0
-        with self._changed:
-            left = self._deadline - now()
-            if left <= 0:
-                self.lose("it was not renewed in time" + self._failure)
-            return 0 if self._lost or self._released else left
+        left = self._deadline - now()
+        if left > 0 and not self._lost.done():
+            return left
+        self._lose("it was not renewed in time" + self._failure)
+        return 0
 
-    def lose(self, why: str) -> None:
-        with self._changed:
-            self._lost = self._lost or why
-            self._changed.notify_all()
+    def renew(self, pool: Pool, timeout: float, since: float, only: Claim | None = None) -> bool:
+        """Renew the lease with a blocking call. Report whether the cluster says that it or a hold has ended.
 
-    def interrupt(self) -> None:
-        if self._inherited():
-            return
-        with self._changed:
-            self.interrupted = True
-            self._changed.notify_all()
-
-    def loss(self) -> LostError | None:
-        if self._inherited():
-            return LostError(f"{self.name} is held by the parent of this process")
-        return None if self.remaining() else LostError(f"lost {self.name}: {self._lost}")
-
-    def wait(self, seconds: float, *, interruptible: bool) -> None:
-        """Sleep while the session is valid. If interruptible, only while the work may go on."""
-        if self._inherited():
-            return
-        end = now() + seconds
-        with self._changed:
-            while (left := min(end - now(), self.remaining())) > 0:
-                if interruptible and (self.interrupted or self.closed):
-                    return
-                self._changed.wait(min(left, 1))  # its clock stands still while the machine is suspended
-
-    def on_stop(self, callback: Callable[[], object]) -> None:
-        def watch() -> None:
-            self.wait(math.inf, interruptible=True)
-            if self.interrupted or self.loss():
-                check_result("the callback of on_stop", callback())
-
-        watcher = threading.Thread(target=watch, name=f"coordd {self.name} on_stop", daemon=True)
-        watcher.start()
-        self._watchers.append(watcher)
-
-    def call(self, method: str, request: JSON, takes: float = 0, *, insist: bool = False) -> JSON:
-        """Make a call that needs the session or its hold. With insist, it tries for as long as the session is valid."""
-        timeout = max(self._timeout, self.remaining()) if insist else self._timeout
-        try:
-            return self._transport.call(method, request, timeout, takes)[0]
-        except RefusedError as refusal:
-            if refusal.code != ABORTED:
-                raise
-            self.lose(str(refusal))
-            raise LostError(f"lost {self.name}: {refusal}") from None
-
-    def close(self, *, confirm: bool = False) -> LostError | None:
-        """Release what the session has, and return the loss of a hold that has not lasted until now.
-
-        With confirm, the cluster is asked whether the hold was broken since the last renewal. If no member answers,
-        a thread keeps trying.
+        A call for only one hold does not move the deadline, or it would put off the check of the others.
         """
-        if self._inherited():
-            return None
-        loss, end = self.loss(), now() + min(self._timeout, self.remaining())
+        held = [only] if only else [claim for claim in self.claims.copy() if claim.token]
+        request = {"session": self.id, "holds": [{"token": claim.token, "name": claim.name} for claim in held]}
+        takes = self._validity / 4 * len(held[1:]) / _MAX_CLAIMS  # This leaves time to try another member.
         try:
-            if confirm and not loss and (why := self._renew(end - now())):
-                self.lose(why)
-                loss = self.loss()
-            with self._changed:
-                self.closed = True
-                self._changed.notify_all()
-            for watcher in self._watchers:  # a callback stops the work, so the release waits for it
-                watcher.join()
-        finally:
-            with self._changed:
-                self.closed = self._released = True
-                self._changed.notify_all()
-            if not self._revoke(max(end - now(), 1)):
-                threading.Thread(target=self._revoke_later, name=f"coordd {self.name} release", daemon=True).start()
-        return loss
-
-    def _revoke(self, timeout: float) -> bool:
-        """End the session in the cluster. Return whether a member has answered."""
-        try:
-            self._transport.call("sessions/close", {"session": self.id}, timeout)
-        except Error as error:
-            return not isinstance(error, UnavailableError)
-        return True
-
-    def _revoke_later(self) -> None:
-        """After an outage, a cluster gives each lease its TTL again. So it would keep the lock, or even grant it."""
-        with suppress(OSError, ValueError):  # the credentials are gone
-            while not self._transport.closed and not self._revoke(self._timeout):
-                pass
-
-    def _inherited(self) -> bool:
-        """Report whether this is a fork. It hears of no renewal or release, and may find _changed locked for ever."""
-        return self._pid != os.getpid()
-
-    def _keep_alive(self) -> None:
-        while True:
-            self.wait(max(self.remaining() - self._validity * 2 / 3, _RETRY_SECONDS), interruptible=False)
-            if not (left := self.remaining()):
-                return
-            if why := self._renew(left):
-                self.lose(why)
-
-    def _renew(self, timeout: float) -> str:
-        """Renew the lease. If the cluster says that the session or its hold has ended, return why."""
-        holds = [{"token": self.token, "name": self.name}] if self.token else []
-        try:
-            answer, sent = self._transport.call("sessions/renew", {"session": self.id, "holds": holds}, timeout)
+            answer, sent = pool.call("sessions/renew", request, timeout, since, takes)
         except Error as error:
             self._failure = f": {error}"
-            return str(error) if isinstance(error, RefusedError) and error.code == ABORTED else ""
+            if aborted := isinstance(error, RefusedError) and error.code == ABORTED:
+                self._lose(str(error))
+            return aborted
         self._failure = ""
-        with self._changed:
+        lost, asked = answer.get("lost", ()), {hold["token"] for hold in answer.get("release_asked", ())}
+        for claim in held:
+            if claim.token in lost:
+                claim.lost.set("it was broken")
+            if claim.token in asked:
+                claim.release_asked.set(None)
+        if not only and self.remaining():
+            self._deadline = max(self._deadline, sent + answer["valid_for_ms"] / 1000)
+        return bool(lost)
+
+    def close(self, pool: Pool, timeout: float, since: float) -> None:
+        """End the session with a blocking call. If no member answers, the scheduler keeps trying."""
+        try:
+            with suppress(RefusedError, OSError, ValueError):  # The credentials are gone, so the lease must expire.
+                pool.call("sessions/close", {"session": self.id}, timeout, since)
+            self._revoked = True
+        except UnavailableError:
+            pass
+        finally:
+            self.discarded.set(None)
+        self.closed.set(None)
+
+    def _lose(self, why: str) -> None:
+        """Tell all claims that the session has ended. The first reason stays."""
+        self._lost.set(why)
+        for claim in self.claims.copy():
+            claim.lost.set(self._lost.result())
+
+    async def _run(self) -> None:
+        await self._keep_alive()
+        await first(self.discarded)
+        await self._revoke()
+
+    async def _keep_alive(self) -> None:
+        while left := self.remaining():
+            pause = min(max(left - self._validity * _RENEW_WHEN_LEFT, RETRY_SECONDS), left)
+            await first(self._lost, self.discarded, until=now() + pause)
             if self.remaining():
-                self._deadline = max(self._deadline, sent + answer["valid_for_ms"] / 1000)
-        if answer.get("release_asked"):
-            self.release_asked.set()
-        return "it was broken" if answer.get("lost") else ""
+                renewal = self._runtime.renewals.submit(self._renew_if_valid)
+                await first(renewal, self._lost, self.discarded, until=self._deadline)
+
+    def _renew_if_valid(self, _since: float) -> None:
+        if left := self.remaining():
+            self.renew(self._runtime.renewals, left, now())
+
+    async def _revoke(self) -> None:
+        """After an outage, a cluster gives each lease its TTL again. So it would keep the lock, or even grant it."""
+        pool, timeout = self._runtime.cleanups, self._runtime.options.timeout
+        while not self._revoked and not (self.closed.done() and self._runtime.transport.closed):
+            await first(pool.submit(lambda since: self.close(pool, timeout, since)))
+            await first(until=now() + RETRY_SECONDS)
 
 
-class Hold:
-    """What a block of Client.lock, semaphore or lead holds. Any thread may use it.
+class Sessions:
+    """The sessions of a runtime. Each ends with its last claim. No thread of the application uses this."""
 
-    It has the attributes token, sort_key, slot_tokens and release_asked.
-    """
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._lock = threading.Lock()
+        self._open: set[Session] = set()
 
-    def __init__(self, session: Session, granted: JSON) -> None:
-        self._session = session
-        self.token: str = granted["token"]
-        """The fencing token. Send it with each write."""
-        self.sort_key: str = granted["sort_key"]
-        """41 characters that sort in the order of the grants, for a column of a database."""
-        self.slot_tokens: tuple[str, ...] = tuple(granted.get("slot_tokens", ()))
-        """For a semaphore, the token of each slot that is held, but at most the first 64."""
-        self.release_asked: threading.Event = session.release_asked
-        """Is set when somebody asks for a release. The holder decides."""
+    def attach(self, claim: Claim, since: float) -> Session:
+        """Find a session for a claim, or open one with a blocking call."""
+        with self._lock:
+            for session in self._open:
+                if session.has_room(claim.name):
+                    return self._add(session, claim)
+        session = Session(self._runtime, since, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
+        with self._lock:
+            self._open.add(session)
+            return self._add(session, claim)
 
-    @property
-    def valid(self) -> bool:
-        """Whether the work may go on. It reads the clock, so it is also right just after a pause of the process."""
-        return self._session.remaining() > 0 and not (self._session.interrupted or self._session.closed)
+    def detach(self, session: Session, claim: Claim) -> None:
+        with self._lock:
+            session.claims.remove(claim)
+            if not session.claims:
+                self._open.remove(session)
+                session.discarded.set(None)
 
-    def check(self) -> None:
-        """Raise LostError or ClosedError if the work must stop."""
-        if self._session.closed:
-            raise ClosedError(f"{self._session.name} was released")
-        if loss := self._session.loss():
-            raise loss
-        if self._session.interrupted:
-            raise ClosedError("the client is closed")
-
-    def sleep(self, seconds: float = math.inf) -> None:
-        """Sleep, and raise like check as soon as the work must stop."""
-        self._session.wait(seconds, interruptible=True)
-        self.check()
-
-    def on_stop(self, callback: Callable[[], object]) -> None:
-        """Call a function once, on another thread, if the work must stop. It is for work that cannot check.
-
-        The end of the block waits for the function, and only then releases the hold.
-        """
-        check_callback("the callback of on_stop", callback, arguments=0)
-        if self._session.closed:
-            raise ClosedError(f"{self._session.name} was released")
-        self._session.on_stop(callback)
+    def _add(self, session: Session, claim: Claim) -> Session:
+        session.claims.add(claim)
+        session.names.add(claim.name)
+        return session

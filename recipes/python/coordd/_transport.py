@@ -5,10 +5,9 @@ from __future__ import annotations
 import http.client
 import itertools
 import json
-import os
+import math
 import random
 import ssl
-import sys
 import threading
 import time
 from collections import deque
@@ -18,22 +17,17 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
+from ._clock import now
 from ._errors import RefusedError, UnavailableError
 
 JSON = dict[str, Any]
 
 NOT_FOUND, ALREADY_EXISTS, FAILED_PRECONDITION, ABORTED, UNAUTHENTICATED = 5, 6, 9, 10, 16
 _REFUSALS = {3, NOT_FOUND, ALREADY_EXISTS, 7, FAILED_PRECONDITION, ABORTED, 11, UNAUTHENTICATED}
-_MAX_BEGINNING_CALLS = 8
-_MAX_IDLE_CONNECTIONS = 32
+_STALL_SECONDS = 1
+_MAX_HANDSHAKES = 2  # for each method
+_MAX_IDLE_CONNECTIONS = 64
 _MAX_ANSWER_BYTES = 8 << 20
-
-
-def now() -> float:
-    """Return seconds of a monotonic clock. On Linux it runs while the machine is suspended, as a session's TTL does."""
-    if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    return time.monotonic()
 
 
 @dataclass(frozen=True)
@@ -74,7 +68,7 @@ class Access:
 class _Connection:
     """A connection to one member. Its methods raise OSError, or HTTPException, if another member may do better."""
 
-    def __init__(self, url: SplitResult, access: Access, turn: int) -> None:
+    def __init__(self, url: SplitResult, access: Access, turn: int, deadline: float) -> None:
         self.turn = turn
         self.answered = False  # the last request, in full
         self._prefix = url.path.rstrip("/")
@@ -83,6 +77,8 @@ class _Connection:
             if url.scheme == "https"
             else http.client.HTTPConnection(url.netloc)
         )
+        self.http.timeout = max(deadline - now(), 0.001)
+        self.http.connect()
 
     def post(self, path: str, request: JSON, token: str, deadline: float) -> JSON:
         self.answered = False
@@ -115,6 +111,37 @@ def _wants_login(refusal: RefusedError) -> bool:
     return refusal.code == UNAUTHENTICATED or str(refusal).endswith(("user name is empty", "auth store is old"))
 
 
+class Outage:
+    """A series of failed tries."""
+
+    def __init__(self) -> None:
+        self.first = self.last = now()
+        self.total = False  # Every member has failed, and one of them twice: a stale connection fails only once.
+        self._failures: dict[str, Exception] = {}  # The first of each member.
+
+    def add(self, url: str, failure: Exception, members: int) -> None:
+        self.total = url in self._failures and len(self._failures) >= members
+        self._failures.setdefault(url, failure)
+        self.last = now()
+
+    def error(self) -> UnavailableError:
+        """Return the error for a caller. It has a cause only if no member's certificate is trusted."""
+        failures = self._failures.copy()
+        error = UnavailableError("no member answers: " + "; ".join(f"{url}: {why}" for url, why in failures.items()))
+        if all(isinstance(failure, ssl.SSLCertVerificationError) for failure in failures.values()):
+            error.__cause__ = next(iter(failures.values()), None)
+        return error
+
+
+@dataclass(frozen=True)
+class _Member:
+    """The stay with one member. The keys are methods, because a member with a hanging disk still answers some."""
+
+    turn: int  # how many members were left before; it selects the URL
+    answered: dict[str, float] = field(default_factory=dict)  # when it last did
+    handshakes: dict[str, threading.Semaphore] = field(default_factory=dict)
+
+
 class Transport:
     """Stays with one member until it fails. Threads, signal handlers and forks may share it."""
 
@@ -125,35 +152,32 @@ class Transport:
         access.login()  # a folder that lacks a file fails now
         if any(url.scheme == "https" for url in self._urls) and access.folder and not access.tls:
             (access.folder / "ca.pem").read_bytes()
-        self._turn = 0  # how many members were left; it selects the present one
+        self._member = _Member(turn=0)
         self._token: str | None = None  # None before the login; "" if none is needed
         self.closed = False
-        self._progress = 0.0  # when a call of begin was last answered
-        self._outage = "no member answers"  # what the last call that was not answered said
+        self.outage: Outage | None = None  # what all calls have met since the last answer
         self._idle: deque[_Connection] = deque()
-        self._enter_process()
+        self.enter_process()
 
-    def _enter_process(self) -> None:
+    def enter_process(self) -> None:
         """Drop what a fork must not share with its parent: connections, and locks that other threads held."""
-        self._take(turn=-1)
+        self._take(turn=math.inf)
         self._logging_in = threading.Lock()
-        self._beginning = threading.Semaphore(_MAX_BEGINNING_CALLS)
-        self._pid = os.getpid()
+        self._member = _Member(self._member.turn)
 
-    def begin(self, method: str, request: JSON, timeout: float) -> tuple[JSON, float]:
-        """Make a call that begins new work. Only a few run at a time, or the handshakes of a burst would time out.
+    def shares_member(self, other: Transport) -> bool:
+        return any(url in other._urls for url in self._urls)
 
-        Waiting counts against the timeout only while the calls ahead get no answers.
+    def timeout_left(self, timeout: float, since: float) -> float:
+        """Return the timeout for a call that has waited behind others, or raise UnavailableError if it is used up.
+
+        The wait counts only while those others have failed. So a burst is served, and in an outage all fail together.
         """
-        if self._pid != os.getpid():
-            self._enter_process()
-        start = now()
-        with self._beginning:
-            if (left := max(start, self._progress) + timeout - now()) <= 0:
-                raise UnavailableError(self._outage)
-            result = self.call(method, request, left)
-            self._progress = now()
-            return result
+        if outage := self.outage:
+            timeout -= max(outage.last - max(outage.first, since), 0)
+            if timeout <= 0:
+                raise outage.error()
+        return timeout
 
     def call(self, method: str, request: JSON, timeout: float, takes: float = 0) -> tuple[JSON, float]:
         """Call a method of coord.v1 that is safe to repeat. Return the answer, and when its request was sent.
@@ -161,33 +185,43 @@ class Transport:
         takes is how long the member may wait before it answers.
         """
         deadline = now() + takes + timeout
-        failures: dict[str, str] = {}
+        own, stalled = Outage(), False
         for tries in itertools.count():
             rounds = min(tries // len(self._urls), 4)  # if all members were too slow, each gets more time
             if rounds:
                 time.sleep(max(0, min(random.uniform(0.02, 0.1) * rounds, deadline - now())))
             if tries and now() >= deadline:
                 break
-            turn, sent = self._turn, now()
+            member, sent = self._member, now()
             if self._token is None:  # a login can be slow at every member, and no hold depends on this call
                 rounds = max(rounds, min(tries, 2))
+            until = min(deadline, sent + takes + self._member_timeout * 2**rounds)
             try:
-                return self._try(
-                    turn, method, request, min(deadline, sent + takes + self._member_timeout * 2**rounds)
-                ), sent
+                answer = self._try(member, method, request, until)
+            except RefusedError:
+                self.outage = None
+                raise
             except (OSError, http.client.HTTPException) as error:
-                failures.setdefault(self._urls[turn % len(self._urls)].geturl(), str(error))
-                self._leave(turn)
-        self._outage = "no member answers: " + "; ".join(f"{url}: {why}" for url, why in failures.items())
-        raise UnavailableError(self._outage)
+                self._note_failure(member, error, own)
+                if tries or not self._is_only_slow(member, method, error):
+                    self._leave(member)
+                if isinstance(error, TimeoutError) and now() > until + _STALL_SECONDS and not stalled:
+                    # This thread could not run, so the answer may have come in time. It gets one more try.
+                    deadline, stalled = max(deadline, now() + takes + self._member_timeout), True
+            else:
+                self.outage, member.answered[method] = None, now()
+                return answer, sent
+        raise own.error()
 
     def close(self) -> None:
         """Close the idle connections, and keep none from now on."""
         self.closed = True
-        self._take(turn=-1)
+        self._take(turn=math.inf)
 
-    def _try(self, turn: int, method: str, request: JSON, deadline: float) -> JSON:
-        connection = self._take(turn) or self._connect(turn)
+    def _try(self, member: _Member, method: str, request: JSON, deadline: float) -> JSON:
+        if not (connection := self._take(member.turn)):
+            connection, waited = self._await_connection(member, method, deadline)
+            deadline += waited
         try:
             return self._post(connection, "/coord.v1/" + method, request, deadline)
         finally:
@@ -196,24 +230,51 @@ class Transport:
             else:
                 connection.http.close()
 
-    def _take(self, turn: int) -> _Connection | None:
-        """Return an idle connection of this turn, and close the others that it finds."""
+    def _await_connection(self, member: _Member, method: str, deadline: float) -> tuple[_Connection, float]:
+        """Return a connection, and the seconds for which it has waited behind other handshakes.
+
+        Only a few run at a time. After a failover, hundreds would make each other time out, at each member in turn.
+        """
+        handshakes, began = member.handshakes.setdefault(method, threading.Semaphore(_MAX_HANDSHAKES)), now()
+        if not handshakes.acquire(timeout=max(deadline - began, 0)):
+            raise TimeoutError("timed out")
+        try:
+            waited = now() - began
+            return self._take(member.turn) or self._connect(member.turn, deadline), waited
+        finally:
+            handshakes.release()
+
+    def _take(self, turn: float) -> _Connection | None:
+        """Return an idle connection of this turn, and close those of earlier turns that it finds."""
         with suppress(IndexError):
             while connection := self._idle.pop():
                 if connection.turn == turn:
                     return connection
+                if connection.turn > turn:
+                    self._idle.append(connection)
+                    break
                 connection.http.close()
         return None
 
-    def _connect(self, turn: int) -> _Connection:
+    def _connect(self, turn: int, deadline: float) -> _Connection:
         with suppress(OSError, ValueError):  # while the file is being replaced, the last endpoints serve
             self._urls = self._access.urls()
         urls = self._urls
-        return _Connection(urls[turn % len(urls)], self._access, turn)
+        return _Connection(urls[turn % len(urls)], self._access, turn, deadline)
 
-    def _leave(self, turn: int) -> None:
-        if self._turn == turn:  # otherwise another call has left that member already
-            self._turn = turn + 1
+    def _note_failure(self, member: _Member, failure: Exception, own: Outage) -> None:
+        urls = self._urls
+        self.outage = shared = self.outage or Outage()
+        for outage in own, shared:
+            outage.add(urls[member.turn % len(urls)].geturl(), failure, members=len(set(urls)))
+
+    def _is_only_slow(self, member: _Member, method: str, failure: Exception) -> bool:
+        """Report whether it is answering other calls. Leaving would cost all connections, and so add to the load."""
+        return isinstance(failure, TimeoutError) and now() - member.answered.get(method, 0) < self._member_timeout / 2
+
+    def _leave(self, member: _Member) -> None:
+        if self._member is member:  # otherwise another call has left it already
+            self._member = _Member(member.turn + 1)
 
     def _post(self, connection: _Connection, path: str, request: JSON, deadline: float) -> JSON:
         if (token := self._token) is not None:

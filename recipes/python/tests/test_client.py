@@ -3,22 +3,28 @@
 import asyncio
 import os
 import signal
+import subprocess
+import sys
 import threading
 import time
 import unittest
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from datetime import datetime, timezone
+from functools import partial
 from typing import Any
 from unittest import mock
 
+from support import Network, connect, revoke
+
 import coordd
-from coordd._transport import now
+from coordd._clock import now
 
 
 class ClientTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.client = coordd.Client(credentials=os.environ["CREDENTIALS"], ttl=600, timeout=120)
-        self.addCleanup(self.client.close)
+        self.client = connect(self)
 
     def test_threads_share_a_client(self) -> None:
         keys = []
@@ -41,7 +47,14 @@ class ClientTest(unittest.TestCase):
                 self.assertTrue(self.client.verify(hold.token, self.id()))
             believed = hold.valid
         if not child:
-            os._exit(0 if not believed and self.client.verify(hold.token, self.id()) else 1)
+            try:
+                self.assertFalse(believed)
+                self.assertTrue(self.client.verify(hold.token, self.id()))
+                self.assertRaises(coordd.BusyError, self.client.lock(self.id(), wait=0).acquire)
+                self.client.lock(self.id() + " of the child").acquire().release()
+                os._exit(0)
+            finally:
+                os._exit(1)
 
     def test_hold_that_was_invalid_for_a_moment_stays_so(self) -> None:
         stopped = threading.Event()
@@ -53,20 +66,12 @@ class ClientTest(unittest.TestCase):
         self.assertTrue(stopped.is_set())
 
     def test_release_is_repeated_after_an_outage(self) -> None:
-        call, outage = self.client._transport.call, threading.Event()
-
-        def unless_outage(method: str, *args: Any) -> Any:
-            if outage.is_set():
-                time.sleep(0.01)
-                raise coordd.UnavailableError("no member answers")
-            return call(method, *args)
-
-        with mock.patch.object(self.client._transport, "call", unless_outage):
-            with self.client.lock(self.id()):
-                outage.set()
-            outage.clear()
-            with self.client.lock(self.id(), wait=100):
-                pass
+        network = Network(self, self.client)
+        with self.client.lock(self.id()):
+            network.fail_calls = True
+        network.fail_calls = False
+        with self.client.lock(self.id(), wait=100):
+            pass
 
     def test_hold_ends_with_its_block(self) -> None:
         with self.client.lock(self.id()) as hold:
@@ -82,7 +87,7 @@ class ClientTest(unittest.TestCase):
 
     def test_outage_after_the_job_differs_from_one_before_it(self) -> None:
         def job(hold: coordd.Hold) -> None:
-            hold._session.call = mock.Mock(side_effect=coordd.UnavailableError("no member answers"))  # type: ignore[method-assign]
+            hold._grant.attempt.call = mock.Mock(side_effect=coordd.UnavailableError("no member answers"))  # type: ignore[method-assign]
 
         with self.assertRaisesRegex(coordd.LostError, "the job has run"):
             self.client.run_once(self.id(), datetime(2024, 1, 1, tzinfo=timezone.utc), job)
@@ -145,9 +150,90 @@ class ClientTest(unittest.TestCase):
             running.pop()
             return {}, 0
 
-        with mock.patch("coordd._transport.Transport.call", call), ThreadPoolExecutor(50) as pool:
+        with mock.patch.object(self.client._core.transport, "call", call), ThreadPoolExecutor(50) as pool:
             list(pool.map(self.client.verify, "t" * 100, "n" * 100))
         self.assertLessEqual(max(most), 8)
+
+    def test_any_thread_releases_what_was_acquired(self) -> None:
+        lock = self.client.lock(self.id())
+        self.assertRaisesRegex(RuntimeError, "not acquired", lock.release)
+        hold = lock.acquire()
+        Network(self, self.client).on_waiting = lock.release
+        with self.client.lock(self.id()):
+            self.assertFalse(hold.valid)
+        hold.release()
+
+    def test_release_reports_a_loss(self) -> None:
+        hold = self.client.lock(self.id()).acquire()
+        revoke(self.client, hold)
+        self.assertRaises(coordd.LostError, hold.release)
+
+    def test_nested_wait_raises_only_if_it_cannot_end(self) -> None:
+        client, name = self.client, self.id()
+
+        @contextmanager
+        def wrapped() -> Iterator[None]:
+            with client.lock(name):
+                yield
+
+        with client.lock(name), client.lead(name + " election"):
+            self.assertRaises(coordd.DeadlockError, client.lock(name, shared=True).acquire)
+            self.assertRaises(coordd.DeadlockError, connect(self).lead(name + " election").acquire)
+            self.assertRaises(coordd.BusyError, client.lock(name, wait=0.01).acquire)
+        with wrapped():
+            self.assertRaises(coordd.DeadlockError, client.lock(name).acquire)
+        with client.lock(name, shared=True), client.lock(name, shared=True):
+            pass
+        with client.semaphore(name, limit=2), client.semaphore(name):
+            self.assertRaises(coordd.DeadlockError, client.semaphore(name).acquire)
+
+    def test_block_that_another_thread_leaves_is_no_deadlock(self) -> None:
+        @contextmanager
+        def dependency() -> Iterator[None]:
+            with self.client.lock(self.id()):
+                yield
+
+        network = Network(self, self.client)
+        blocks: list[Any] = [dependency(), self.client.lock(self.id())]
+        for block in blocks:
+            block.__enter__()
+            network.on_waiting = partial(block.__exit__, None, None, None)
+            with self.client.lock(self.id()):
+                pass
+
+    def test_ctrl_c_leaves_the_queue(self) -> None:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        Network(self, self.client).on_waiting = partial(signal.pthread_kill, threading.get_ident(), signal.SIGINT)
+        hold = connect(self).lock(self.id()).acquire()
+        self.assertRaises(KeyboardInterrupt, self.client.lock(self.id()).acquire)
+        hold.release()
+        self.client.lock(self.id(), wait=100).acquire().release()
+
+    def test_program_with_credentials_from_the_environment_releases_at_its_exit(self) -> None:
+        program = """if True:
+            import atexit, coordd, sys
+            atexit.register(coordd.Client(ttl=600, timeout=120).lock(sys.argv[1]).acquire().release)
+        """
+        environment = os.environ | {"COORDD_CREDENTIALS": os.environ["CREDENTIALS"]}
+        subprocess.run([sys.executable, "-c", program, self.id()], env=environment, check=True)
+        self.client.lock(self.id(), wait=0).acquire().release()
+
+    def test_arguments_override_the_environment(self) -> None:
+        with mock.patch.dict(os.environ, COORDD_CREDENTIALS="missing"):
+            self.assertRaises(FileNotFoundError, coordd.Client)
+            coordd.Client("127.0.0.1:1")
+            coordd.Client(user="app")
+
+    def test_try_that_a_stall_has_timed_out_is_repeated(self) -> None:
+        def stall(*_: object) -> dict[str, str]:
+            if clock.return_value:
+                return {"standing": "STANDING_CURRENT"}
+            clock.return_value = 1000
+            raise TimeoutError
+
+        clock = mock.Mock(return_value=0)
+        with mock.patch("coordd._transport.now", clock), mock.patch.object(self.client._core.transport, "_try", stall):
+            self.assertTrue(self.client.verify("token", "name"))
 
     def test_bad_input(self) -> None:
         options: list[dict[str, Any]] = [

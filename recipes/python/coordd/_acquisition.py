@@ -1,0 +1,236 @@
+"""The logic of a wait, from the request to the grant."""
+
+from __future__ import annotations
+
+import math
+import os
+import socket
+import ssl
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from ._attempt import Attempt
+from ._clock import now
+from ._errors import BusyError, ClosedError, Error, LostError, RefusedError, UnavailableError
+from ._future import Future, time_left
+from ._grant import Grant
+from ._pool import Pool
+from ._queue import Waiter
+from ._request import Request
+from ._runtime import Runtime
+from ._scheduler import first
+from ._session import RETRY_SECONDS
+from ._transport import ALREADY_EXISTS, JSON
+
+T = TypeVar("T")
+
+CLEANUP_SECONDS = 2  # A caller that gives up waits so long for its attempt to end. Then that goes on without it.
+_TRY_SECONDS = 0.1  # The first call is short, because its answer has the warnings.
+_POLL_SECONDS = 5  # A member that freezes delays the grant by this.
+_SHARED_POLL_SECONDS = 1  # With more names than connections, the waiters take turns.
+_LOAD_SECONDS = 2  # The calls of a full pool slow each other down, so the member gets this much more time.
+
+
+class Acquisition:
+    """One wait for a grant, as a task of the scheduler. Any thread may use its public members."""
+
+    def __init__(self, runtime: Runtime, request: Request) -> None:
+        self.runtime = runtime
+        self.request = request
+        self.outcome: Future[Grant] = Future()
+        self.ended: Future[None] = Future()  # It has nothing in the cluster any more, unless no member answers.
+        self.grant: Grant | None = None
+        self.deadline = request.deadline()
+        self._began = now()
+        self._through_outages = runtime.options.wait_through_outages
+        self._interrupted: Future[None] = Future()
+        self._abandoned: Future[None] = Future()
+        self._keeps_place = False  # Whether it joins the cluster's queue, or only tries.
+        self._attempt: Attempt | None = None
+        self._error_if_blocked: Error | None = None
+
+    def fail_if_blocked(self, error: Error) -> None:
+        """Make it fail as soon as the cluster says that it must wait. Call this before start."""
+        self._error_if_blocked = error
+
+    def start(self) -> None:
+        self.runtime.scheduler.spawn(self._run)
+
+    def interrupt(self) -> None:
+        """End the wait with ClosedError, or tell the holder to stop."""
+        self._interrupted.set(None)
+
+    def abandon(self) -> None:
+        """End the wait of a caller that has gone, and release a grant that it has not picked up."""
+        self._abandoned.set(None)
+        self.interrupt()
+
+    def ending(self) -> bool:
+        """Report whether it will end without further action of its caller."""
+        if self.grant:
+            return self._abandoned.done() or self.grant.finished.done()
+        return self._interrupted.done()
+
+    async def _run(self) -> None:
+        try:
+            with self.runtime.queues.join(self.request) as waiter:
+                await self._await_admission(waiter)
+                self.grant = await self._contend(waiter)
+        except Exception as error:
+            if attempt := self._discard_attempt():
+                await first(attempt.closed, until=0 if isinstance(error, UnavailableError) else math.inf)
+            self.outcome.fail(error)
+        else:
+            self.outcome.set(self.grant)
+            await first(self._abandoned, self.grant.attempt.closed)
+            self._discard_attempt()
+            await first(self.grant.attempt.closed)
+        self.ended.set(None)
+
+    async def _await_admission(self, waiter: Waiter) -> None:
+        """Wait in the client's queue. Even the shortest wait gets what is free, so it fails only on evidence."""
+        await self._wait(waiter.admitted, until=0 if self._error_if_blocked else self.deadline)
+        if not waiter.admitted.done():
+            if waiter.queue.blocked() and not self.runtime.transport.outage:
+                raise self._busy()
+            waiter.queue.note_overdue(waiter)
+            await self._wait(waiter.admitted)
+        if not waiter.admitted.result():
+            raise self._busy()
+        self._keeps_place = now() < self.deadline
+
+    async def _contend(self, waiter: Waiter) -> Grant:
+        """Wait in the cluster's queue, with a new session whenever one ends, as in an outage or a pause."""
+        since = self._began
+        while True:
+            try:
+                if not self._attempt or not self._attempt.remaining():
+                    self._discard_attempt()
+                    self._attempt = await self._open_attempt(since)
+                if grant := await self._await_grant(self._attempt, waiter):
+                    return grant
+                if now() >= self.deadline:
+                    raise UnavailableError(f"the session ended during the wait for {self.request.name}")
+            except UnavailableError as error:
+                if not self._outlasts(error):
+                    raise
+            waiter.blocked = False
+            await self._wait(until=now() + RETRY_SECONDS)
+            since = now()
+
+    async def _open_attempt(self, since: float) -> Attempt:
+        def open_attempt(_: float) -> Attempt:
+            attempt = Attempt(self.runtime, self.request, since)
+            self.ended.subscribe(attempt.discard)  # The wait may have ended during the call.
+            return attempt
+
+        opening = self._submit(self.runtime.starts, open_attempt)
+        await self._wait(opening)
+        return opening.result()
+
+    async def _await_grant(self, attempt: Attempt, waiter: Waiter) -> Grant | None:
+        """Repeat Acquire until it is granted. Return None if the session ends first."""
+        while attempt.remaining():
+            try:
+                answer = await (self._poll(attempt) if waiter.blocked else self._try(attempt))
+            except LostError:
+                return None
+            except RefusedError as refusal:
+                if refusal.code != ALREADY_EXISTS:
+                    raise
+                if self._keeps_place:
+                    raise LostError(f"lost the place in the queue of {attempt.name}: it was broken") from None
+                waiter.queue.note_busy(self.request)
+                raise self._busy() from None
+            if granted := answer.get("granted"):
+                attempt.token = granted["token"]
+                if not attempt.remaining():  # The answer is old.
+                    return None
+                waiter.queue.note_granted(self.request)
+                return Grant(self.runtime, attempt, granted, self._interrupted)
+            waiter.queue.note_waiting(waiter)
+            if self._error_if_blocked or now() >= self.deadline:
+                raise self._busy()
+        return None
+
+    async def _try(self, attempt: Attempt) -> JSON:
+        pool = self.runtime.tries
+        answer = self._submit(pool, lambda since: self._call_acquire(pool, attempt, _TRY_SECONDS, since))
+        await self._wait(answer)
+        return answer.result()
+
+    async def _poll(self, attempt: Attempt) -> JSON:
+        pool = self.runtime.polls
+        in_time: Future[bool] = Future()  # Whether the call has got a thread before the deadline.
+
+        def poll(since: float) -> JSON:
+            in_time.set(True)
+            seconds = _SHARED_POLL_SECONDS if pool.load() > 1 else _POLL_SECONDS
+            return self._call_acquire(pool, attempt, seconds, since) if in_time.result() else {}
+
+        answer = self._submit(pool, poll)
+        await self._wait(answer, until=self.deadline)
+        in_time.set(False)
+        if not in_time.result():
+            return await self._try(attempt)
+        await self._wait(answer)
+        return answer.result()
+
+    def _call_acquire(self, pool: Pool, attempt: Attempt, seconds: float, since: float) -> JSON:
+        options = self.runtime.options
+        takes = max(0, min(seconds, self.deadline - now(), options.ttl / 2))
+        request = {
+            **attempt.fields,
+            **self.request.details(),
+            "identity": options.identity or f"{socket.gethostname()}/{os.getpid()}",
+            "keep_place": self._keeps_place,
+            "wait_ms": math.ceil(takes * 1000),
+        }
+        takes += _LOAD_SECONDS * min(pool.load(), 1)
+        answer = attempt.call(pool, "sessions/acquire", request, options.timeout, since, takes)
+        for warning in answer.get("warnings", ()):
+            self.runtime.warnings.from_member(warning)
+        return answer
+
+    def _submit(self, pool: Pool, call: Callable[[float], T]) -> Future[T]:
+        """Make a call on a thread of the pool, unless the wait has ended by then."""
+
+        def job(since: float) -> T:
+            if self._interrupted.done() or self.ended.done():
+                raise ClosedError("the wait has ended")
+            try:
+                return call(since)
+            except UnavailableError as error:
+                if self._outlasts(error) and (outage := self.runtime.transport.outage):
+                    self.runtime.warnings.waiting_through(outage, self.request.name, error)
+                raise
+
+        return pool.submit(job)
+
+    async def _wait(self, *futures: Future[Any], until: float = math.inf) -> None:
+        """Wait like first. Raise at an interrupt, and if a wait through an outage has reached its deadline."""
+        while True:
+            recheck = max(self.deadline, now() + RETRY_SECONDS) if self._through_outages else math.inf
+            await first(self._interrupted, *futures, until=min(until, recheck))
+            if self._interrupted.done():
+                raise ClosedError("the client is closed")
+            if not time_left(futures, until):
+                return
+            outage = self.runtime.transport.outage
+            if outage and outage.total and outage.last >= self._began:
+                raise outage.error()
+
+    def _outlasts(self, error: UnavailableError) -> bool:
+        """Report whether the wait goes on after this error. Waiting does not mend a certificate."""
+        untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError)
+        return self._through_outages and now() < self.deadline and not untrusted
+
+    def _discard_attempt(self) -> Attempt | None:
+        attempt, self._attempt = self._attempt, None
+        if attempt:
+            attempt.discard()
+            self.ended.unsubscribe(attempt.discard)
+        return attempt
+
+    def _busy(self) -> Error:
+        return self._error_if_blocked or BusyError(f"{self.request.name} is held by others")

@@ -1,0 +1,85 @@
+"""An attempt of coord.v1: a place in a cluster's queue, and then the hold."""
+
+import uuid
+from contextlib import suppress
+
+from ._clock import now
+from ._errors import Error, LostError, RefusedError
+from ._future import Future
+from ._pool import Pool
+from ._request import Request
+from ._runtime import Runtime
+from ._scheduler import first
+from ._session import RETRY_SECONDS, Claim
+from ._transport import ABORTED, JSON
+
+_MAX_RETRY_SECONDS = 3
+
+
+class Attempt(Claim):
+    """Any thread may use it. It must end with close or discard."""
+
+    def __init__(self, runtime: Runtime, request: Request, since: float) -> None:
+        """Get a session, which may block."""
+        super().__init__(request.name)
+        self.session = runtime.sessions.attach(self, since)
+        self.fields: JSON = {"session": self.session.id, "attempt": uuid.uuid4().hex, request.field: request.name}
+        self.closed: Future[None] = Future() if self.session.shared else self.session.closed
+        self._runtime = runtime
+        self._discarded: Future[None] = Future()
+        self._released = False
+        runtime.scheduler.spawn(self._run)
+
+    def remaining(self) -> float:
+        """Return the seconds of validity."""
+        return 0 if self.lost.done() or self._discarded.done() else self.session.remaining()
+
+    def loss(self) -> LostError | None:
+        if self._runtime.scheduler.inherited():
+            return LostError(f"{self.name} is held by the parent of this process")
+        if self.remaining() or not self.lost.done():
+            return None
+        return LostError(f"lost {self.name}: {self.lost.result()}")
+
+    def call(self, pool: Pool, method: str, request: JSON, timeout: float, since: float, takes: float = 0) -> JSON:
+        """Make a blocking call that needs the session or the hold."""
+        try:
+            return pool.call(method, request, timeout, since, takes)[0]
+        except RefusedError as refusal:
+            if refusal.code != ABORTED:
+                raise
+            self.session.suspect = True
+            self.lost.set(str(refusal))
+            raise LostError(f"lost {self.name}: {refusal}") from None
+
+    def close(self, pool: Pool, timeout: float, since: float) -> None:
+        """End the attempt with a blocking call. If that fails, the scheduler keeps trying."""
+        try:
+            if self.session.shared:
+                self._release(pool, timeout, since)
+            else:
+                self.session.close(pool, timeout, since)
+        finally:
+            self.discard()
+
+    def discard(self) -> None:
+        """End the attempt in the background."""
+        self._discarded.set(None)
+
+    def _release(self, pool: Pool, timeout: float, since: float) -> None:
+        with suppress(Error, OSError, TypeError, ValueError):
+            pool.call("sessions/release", self.fields, timeout, since)
+            self._released = True
+        self.closed.set(None)
+
+    async def _run(self) -> None:
+        await first(self._discarded)
+        self._runtime.sessions.detach(self.session, self)
+        pool, timeout, pause = self._runtime.cleanups, self._runtime.options.timeout, RETRY_SECONDS
+        # While others keep the session alive, nothing expires. So even a refused release is repeated.
+        while not self._released and not self.session.discarded.done():
+            await first(pool.submit(lambda since: self._release(pool, timeout, since)))
+            await first(self.session.discarded, until=now() + pause)
+            pause = min(pause * 2, _MAX_RETRY_SECONDS)
+        await first(self.closed, self.session.closed)
+        self.closed.set(None)

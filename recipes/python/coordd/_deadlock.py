@@ -1,0 +1,57 @@
+"""Keeps a blocking call from waiting for what only its own thread can release."""
+
+import math
+
+from ._acquisition import Acquisition
+from ._clock import now
+from ._errors import BusyError, DeadlockError, RefusedError, UnavailableError
+from ._owner import Owner
+from ._registry import rivals
+
+
+def prevent_deadlock(acquisition: Acquisition, owner: Owner) -> None:
+    """Raise if an acquisition cannot be granted while its caller blocks. Call it before the acquisition starts.
+
+    A wait with a limit ends by itself. It is cut short only if it would stall other tasks of an event loop in vain.
+    """
+    request, unlimited = acquisition.request, acquisition.deadline == math.inf
+    stuck = [
+        other
+        for other, its_owner in rivals(acquisition)
+        if its_owner.is_blocked_by(owner) and (unlimited or its_owner.is_other_task(owner)) and _stays(other)
+    ]
+    if not stuck:
+        return
+    why = (
+        f"waiting for {request.name} would block the thread that has to release it: "
+        "locks are not reentrant, and coroutines must use 'async with'"
+    )
+    error = DeadlockError(why) if unlimited else BusyError(why)
+    if any(request.excludes(other.request) for other in stuck) or _exceeds_limit(acquisition, stuck):
+        raise error
+    if unlimited and request.shared and any(other.grant for other in stuck):
+        acquisition.fail_if_blocked(error)  # Only a writer can be ahead, and it waits for this thread's reader.
+
+
+def _stays(acquisition: Acquisition) -> bool:
+    """Report whether it holds or will hold until its owner runs."""
+    if acquisition.ending():
+        return False
+    return acquisition.grant.attempt.remaining() > 0 if acquisition.grant else not acquisition.outcome.done()
+
+
+def _exceeds_limit(acquisition: Acquisition, stuck: list[Acquisition]) -> bool:
+    request, runtime = acquisition.request, acquisition.runtime
+    if request.kind != "semaphore":
+        return False
+    try:
+        stored, _ = runtime.starts.call("semaphores/getlimit", {"name": request.name}, runtime.options.timeout, now())
+        limit = int(stored.get("limit", 0))
+    except RefusedError:  # The semaphore has no limit yet.
+        limit = int(request.limit)
+    except UnavailableError:
+        if not runtime.options.wait_through_outages:
+            raise
+        return False
+    weight, *others = (int(each.request.weight or 1) for each in (acquisition, *stuck))
+    return weight <= limit < weight + sum(others)

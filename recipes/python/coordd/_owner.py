@@ -1,0 +1,65 @@
+"""Which code has to run before a hold is released."""
+
+from __future__ import annotations
+
+import asyncio
+import dis
+import inspect
+import threading
+from collections.abc import Iterator
+from types import FrameType
+
+
+class Owner:
+    """The code that begins an acquisition.
+
+    Its thread alone proves nothing: FastAPI enters a dependency on one thread of a pool and leaves it on another,
+    while the first serves the next request. But a task needs its event loop, and a with statement needs its frame.
+    """
+
+    def __init__(self, caller: FrameType | None = None) -> None:
+        """caller is the frame that has called __enter__, if one has."""
+        self._thread = threading.get_ident()  # Under gevent, all greenlets see the event loop of one.
+        self._loop = _running_loop()
+        self._task = asyncio.current_task() if self._loop else None
+        self._with_statements = set(map(id, _entering_frames(caller)))  # A frame would keep its module alive.
+
+    def is_other_task(self, other: Owner) -> bool:
+        return self._task is not other._task
+
+    def is_blocked_by(self, present: Owner) -> bool:
+        """Report whether it cannot run while the present caller blocks its thread."""
+        if self._thread != present._thread:
+            return False
+        if self._loop and self._loop is present._loop:
+            return True
+        return not self._with_statements.isdisjoint(map(id, _stack(inspect.currentframe())))
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+def _stack(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame:
+        yield frame
+        frame = frame.f_back
+
+
+def _entering_frames(caller: FrameType | None) -> Iterator[FrameType]:
+    """Yield the frames whose with statements lead to this __enter__, also through other context managers."""
+    for frame in _stack(caller):
+        code = frame.f_code
+        if _enters_with_statement(frame):
+            yield frame
+        if code.co_name != "__enter__" and not code.co_flags & inspect.CO_GENERATOR:
+            return
+
+
+def _enters_with_statement(frame: FrameType) -> bool:
+    """With bytecode that it does not know, it answers no. Then a nested wait blocks, as with a threading.Lock."""
+    code, at = frame.f_code.co_code, frame.f_lasti
+    return dis.opname[code[at]] in ("SETUP_WITH", "BEFORE_WITH") or dis.opname[code[at - 2]] == "LOAD_SPECIAL"

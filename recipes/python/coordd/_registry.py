@@ -1,0 +1,41 @@
+"""The acquisitions of all clients in this process. A deadlock or an exit concerns them all."""
+
+import atexit
+from collections.abc import Iterator
+
+from ._acquisition import CLEANUP_SECONDS, Acquisition
+from ._clock import now
+from ._future import block_on
+from ._owner import Owner
+
+_owners: dict[Acquisition, Owner] = {}  # It has no lock, because signal handlers read it.
+
+
+def register(acquisition: Acquisition, owner: Owner) -> None:
+    _owners[acquisition] = owner
+    acquisition.ended.subscribe(lambda: _owners.pop(acquisition, None))
+
+
+def acquisitions() -> Iterator[Acquisition]:
+    return (acquisition for acquisition in _owners.copy() if not acquisition.runtime.scheduler.inherited())
+
+
+def rivals(of: Acquisition) -> Iterator[tuple[Acquisition, Owner]]:
+    """Yield those who hold or want the same thing in the same cluster."""
+    for other, owner in _owners.copy().items():
+        if (
+            other.request.name == of.request.name
+            and other.request.kind == of.request.kind
+            and not other.runtime.scheduler.inherited()
+            and other.runtime.transport.shares_member(of.runtime.transport)
+        ):
+            yield other, owner
+
+
+@atexit.register
+def _finish_releases() -> None:
+    """Wait for the releases that cancelled tasks have left running. Otherwise other hosts would wait for the TTL."""
+    until = now() + CLEANUP_SECONDS
+    for acquisition in acquisitions():
+        if acquisition.ending():
+            block_on(acquisition.ended, until=until)

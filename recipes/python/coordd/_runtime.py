@@ -1,0 +1,36 @@
+"""What a client has in each process that uses it."""
+
+from dataclasses import dataclass
+
+from ._pool import Pool
+from ._queue import Queues
+from ._scheduler import Scheduler
+from ._session import Sessions
+from ._transport import Transport
+from ._warnings import Warnings
+
+
+@dataclass(frozen=True)
+class Options:
+    ttl: int
+    timeout: float
+    identity: str
+    wait_through_outages: bool
+
+
+class Runtime:
+    """The threads and queues of a client. Each sort of call has its own pool, so that none can starve another."""
+
+    def __init__(self, transport: Transport, options: Options) -> None:
+        self.transport = transport
+        self.options = options
+        self.scheduler = scheduler = Scheduler()
+        self.queues = Queues()
+        self.sessions = Sessions(self)
+        self.warnings = Warnings()
+        self.starts = Pool(scheduler, transport, "start", 8)  # Calls that begin new work.
+        self.tries = Pool(scheduler, transport, "try", 24)  # Acquire calls that hardly wait.
+        self.polls = Pool(scheduler, transport, "poll", 128)  # Acquire calls that wait at a member.
+        self.renewals = Pool(scheduler, transport, "renewal", 32)
+        self.releases = Pool(scheduler, transport, "release", 16)  # These also record the runs of jobs.
+        self.cleanups = Pool(scheduler, transport, "cleanup", 8)  # They end what no holder releases.

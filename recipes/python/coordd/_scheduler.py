@@ -1,0 +1,115 @@
+"""Runs the coroutines of a client on a thread of its own, so that they go on whatever the application does.
+
+A private loop of asyncio would not do. Under gevent the application would see it as its own running loop, a fork would
+share its selector, and its name lookups fail once the main thread has ended.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import math
+import os
+import threading
+import types
+from collections import deque
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from ._clock import now
+from ._future import Future, Wakeup, time_left
+
+IDLE_SECONDS = 0.2  # A thread ends after this time without work, so an unused client has none.
+
+_Task = Coroutine[Any, Any, None]
+
+
+@dataclass(frozen=True)
+class _Wait:
+    futures: Sequence[Future[Any]]
+    until: float
+
+
+@types.coroutine
+def first(*futures: Future[Any], until: float = math.inf) -> Generator[_Wait, None, None]:
+    """Suspend a task of a Scheduler until one of the futures is done, or until the time has come."""
+    if time_left(futures, until):
+        yield _Wait(futures, until)
+
+
+class Scheduler:
+    """Runs one task at a time, so tasks share state without locks. They never block, and await only first.
+
+    Threads and signal handlers may call its public methods.
+    """
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._ready: deque[Callable[[], object]] = deque()
+        self._wakeup = Wakeup()
+        self._running = threading.Lock()  # The thread that has it owns the fields below.
+        self._wait_ids = itertools.count()
+        self._waits: dict[int, Callable[[], None]] = {}  # What resumes each suspended task.
+        self._timers: list[tuple[float, int]] = []  # A heap of times with IDs of waits, also of past ones.
+
+    def inherited(self) -> bool:
+        """Report whether this process is a fork, in which the parent's work must not go on."""
+        return self._pid != os.getpid()
+
+    def spawn(self, task: Callable[[], _Task]) -> None:
+        self.call_soon(lambda: self._step(task()))
+
+    def call_soon(self, callback: Callable[[], object]) -> None:
+        self._ready.append(callback)
+        if self._running.locked():
+            self._wakeup.set()
+        else:
+            threading.Thread(target=self._serve, name="coordd scheduler", daemon=True).start()
+
+    def _serve(self) -> None:
+        while self._ready and not self.inherited() and self._running.acquire(blocking=False):
+            try:
+                self._run_until_idle()
+            finally:
+                self._running.release()
+
+    def _run_until_idle(self) -> None:
+        while (self._ready or self._waits) and not self.inherited():  # Under gevent, threads survive a fork.
+            for _ in range(len(self._ready)):
+                self._ready.popleft()()
+            while self._timers and self._timers[0][0] <= now():
+                self._resume(heapq.heappop(self._timers)[1])
+            if not self._ready:
+                self._wakeup.wait(self._timers[0][0] - now() if self._waits else IDLE_SECONDS)
+
+    def _step(self, task: _Task) -> None:
+        """Run a task up to its next wait."""
+        try:
+            wait: _Wait = task.send(None)
+        except StopIteration:
+            return
+        wait_id = next(self._wait_ids)
+
+        def wake() -> None:
+            self._ready.append(lambda: self._resume(wait_id))
+            self._wakeup.set()
+
+        def resume() -> None:
+            for future in wait.futures:
+                future.unsubscribe(wake)
+            self._step(task)
+
+        self._waits[wait_id] = resume
+        self._add_timer(wait.until, wait_id)
+        for future in wait.futures:
+            future.subscribe(wake)
+
+    def _resume(self, wait_id: int) -> None:
+        if resume := self._waits.pop(wait_id, None):
+            resume()
+
+    def _add_timer(self, when: float, wait_id: int) -> None:
+        if len(self._timers) > 2 * len(self._waits):
+            self._timers = sorted(timer for timer in self._timers if timer[1] in self._waits)
+        heapq.heappush(self._timers, (when, wait_id))

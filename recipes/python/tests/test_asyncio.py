@@ -1,0 +1,143 @@
+"""The API for asyncio."""
+
+import asyncio
+import sys
+import threading
+import unittest
+from datetime import datetime, timezone
+from unittest import mock
+
+from support import AsyncTest, Network, connect, revoke, until
+
+import coordd
+
+
+class AsyncioTest(AsyncTest):
+    def renew_often(self) -> threading.Semaphore:
+        """Make the next session renew itself all the time, though it lasts long. Return a count of the renewals."""
+        renewals = threading.Semaphore(0)
+        patch = mock.patch("coordd._session._RENEW_WHEN_LEFT", 1)
+        patch.start()
+        self.addCleanup(patch.stop)
+        self.network.on_answer = lambda method, _: renewals.release() if method == "sessions/renew" else None
+        return renewals
+
+    async def test_election(self) -> None:
+        async with self.client.lead(self.name, "a:1") as hold:
+            self.assertEqual(await self.client.leader(self.name), "a:1")
+            self.assertTrue(await self.client.verify(hold.token, self.name))
+        self.assertIsNone(await self.client.leader(self.name))
+
+    async def test_blocked_loop_does_not_stop_the_renewals(self) -> None:
+        renewals = self.renew_often()
+        async with self.client.lock(self.name):
+            for _ in range(2):
+                self.assertTrue(renewals.acquire(timeout=120))
+
+    async def test_loss_interrupts_the_block(self) -> None:
+        self.renew_often()
+        with self.assertRaises(coordd.LostError):
+            async with self.client.lock(self.name) as hold:
+                revoke(self.client, hold)
+                await asyncio.sleep(120)
+                self.fail("the block goes on")
+
+    async def test_loss_cancels_nothing_outside_a_block(self) -> None:
+        self.renew_often()
+        with self.assertRaises(coordd.LostError):
+            async with self.client.lock(self.name) as hold:
+                revoke(self.client, hold)
+        hold = await self.client.lock(self.name).acquire()
+        revoke(self.client, hold)
+        with self.assertRaises(coordd.LostError):
+            await hold.sleep(120)
+        with self.assertRaises(coordd.LostError):
+            await hold.release()
+
+    @unittest.skipIf(sys.version_info < (3, 11), "tasks do not count their cancellations")
+    async def test_loss_does_not_swallow_a_cancellation(self) -> None:
+        async def work() -> None:
+            async with self.client.lock(self.name) as hold:
+                revoke(self.client, hold)
+                try:
+                    await asyncio.sleep(120)
+                finally:
+                    task.cancel()
+                    await asyncio.sleep(0)
+
+        self.renew_often()
+        task = asyncio.create_task(work())
+        await asyncio.wait([task])
+        self.assertTrue(task.cancelled())
+
+    async def test_cancellation_during_any_call_leaves_nothing_behind(self) -> None:
+        for method in ("sessions/open", "sessions/acquire", "sessions/renew", "sessions/close"):
+            await self.cancel_during(method)
+        await self.assert_freed()
+
+    async def cancel_during(self, method: str) -> None:
+        cancelled, answered = threading.Event(), self.network.answered
+        answered.clear()
+        self.network.on_answer = lambda called, _: called == method and cancelled.wait(120)
+        task = asyncio.create_task(self.use(self.client.lock(self.name)))
+        await until(lambda: method in answered)
+        await until(lambda: not task.cancel())  # AnyIO also cancels again and again.
+        cancelled.set()
+        self.assertTrue(task.cancelled())
+        await until(lambda: "sessions/close" in answered)
+
+    async def test_close_ends_waits_and_blocks_but_holds_until_a_block_has_ended(self) -> None:
+        async def work() -> None:
+            async with self.client.lock(self.name) as hold:
+                try:
+                    await asyncio.sleep(120)
+                finally:
+                    self.assertTrue(await self.connect().verify(hold.token, self.name))
+
+        ends = asyncio.gather(work(), work(), work(), return_exceptions=True)
+        await until(lambda: self.network.waiting)
+        await self.client.close()
+        self.assertEqual({type(end) for end in await ends}, {coordd.ClosedError})
+        await self.assert_freed()
+
+    async def test_job_runs_again_after_a_cancellation_but_not_after_an_error(self) -> None:
+        async def job(_: coordd.AsyncHold) -> None:
+            if error := errors.pop(0):
+                raise error
+
+        due, errors = datetime(2024, 1, 1, tzinfo=timezone.utc), [asyncio.CancelledError, KeyError, None]
+        for expected in (asyncio.CancelledError, KeyError):
+            with self.assertRaises(expected):
+                await self.client.run_once(self.name, due, job)
+        ran = [await self.client.run_once(self.name, due.replace(day=day), job) for day in (1, 2, 2)]
+        self.assertEqual((ran, errors), ([False, True, False], []))
+
+    async def test_blocking_call_does_not_wait_for_a_task_of_its_loop(self) -> None:
+        blocking = connect(self)
+
+        async def handle(wait: float | None) -> None:
+            with blocking.lock(self.name, wait=wait):
+                await asyncio.sleep(0)
+
+        ends = await asyncio.gather(handle(None), handle(None), handle(100), return_exceptions=True)
+        self.assertEqual([type(end) for end in ends], [type(None), coordd.DeadlockError, coordd.BusyError])
+        self.assertIn("async with", str(ends[2]))
+
+        waiter = asyncio.create_task(self.use(blocking.lock(self.name)))
+        await asyncio.sleep(0)
+        self.assertRaises(coordd.DeadlockError, blocking.lock(self.name).acquire)
+        await waiter
+
+    async def test_blocking_call_waits_for_another_thread(self) -> None:
+        blocking = connect(self)
+        hold = await asyncio.to_thread(blocking.lock(self.name).acquire)
+        Network(self, blocking).on_waiting = hold.release
+        with blocking.lock(self.name):
+            pass
+
+    async def test_blocking_reader_does_not_wait_behind_a_writer_that_waits_for_its_loop(self) -> None:
+        async with self.client.lock(self.name, shared=True):
+            writer = asyncio.create_task(asyncio.to_thread(asyncio.run, self.use(self.client.lock(self.name))))
+            await until(lambda: self.network.waiting)
+            self.assertRaises(coordd.DeadlockError, connect(self).lock(self.name, shared=True).acquire)
+        await writer
