@@ -214,11 +214,15 @@ class AsyncClient(BaseClient[AsyncLock]):
         return await _run_in(self._core.runtime().starts, partial(self._core.verify, token, name))
 
     async def close(self) -> None:
-        """End all waits and blocks with ClosedError. Each block keeps its hold until it has ended."""
-        until = now() + self._core.options.timeout
+        """End all waits and blocks with ClosedError. Each block keeps its hold until it has ended.
+
+        It gives the blocks two seconds for that, because a server may end its process as soon as this returns.
+        """
+        began = now()
         try:
-            for wait in self._core.interrupt():
-                await _first(wait, until=until)
+            for acquisition in self._core.interrupt():
+                await _first(acquisition.outcome, until=began + self._core.options.timeout)
+                await _first(acquisition.ended, until=began + CLEANUP_SECONDS)
         finally:
             self._core.transport.close()
 

@@ -11,8 +11,6 @@ from typing import Generic, TypeVar
 
 from ._acquisition import Acquisition
 from ._errors import ClosedError, RefusedError
-from ._future import Future
-from ._grant import Grant
 from ._owner import Owner
 from ._registry import acquisitions, register
 from ._request import Request
@@ -46,13 +44,13 @@ class Core:
         if self._closed:  # A concurrent interrupt may have missed it.
             acquisition.interrupt()
 
-    def interrupt(self) -> list[Future[Grant]]:
-        """Refuse new work, end all waits and tell holders to stop. Return the ends of the waits."""
+    def interrupt(self) -> list[Acquisition]:
+        """Refuse new work, end all waits and tell holders to stop. Return those waits and holds."""
         self._closed = True
         own = [acquisition for acquisition in acquisitions() if acquisition.runtime.transport is self.transport]
         for acquisition in own:
             acquisition.interrupt()
-        return [acquisition.outcome for acquisition in own]
+        return own
 
     def leader(self, name: str, since: float) -> str | None:
         try:

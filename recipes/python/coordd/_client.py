@@ -162,7 +162,7 @@ class Client(BaseClient[Lock]):
         """
         until = now() + self._core.options.timeout
         try:
-            for wait in self._core.interrupt():
-                block_on(wait, until=until)
+            for acquisition in self._core.interrupt():
+                block_on(acquisition.outcome, until=until)
         finally:
             self._core.transport.close()
