@@ -100,7 +100,7 @@ func testOwnTests(t *testing.T, s *site, py, node language) {
 	testenv.Must(t, err)
 	env := []string{"env", "VECTORS=" + vectors, "CREDENTIALS=" + s.credentials}
 	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "discover")...)
-	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs")...)
+	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs", "waiting.test.cjs")...)
 }
 
 // command returns a process that ends with the test at the latest.

@@ -1,10 +1,18 @@
 // Locks, semaphores, elections and jobs that run once.
 
 import { hostname } from "node:os";
+import { type Access, withEnvironment } from "./access.js";
+import { Acquisition, type AttemptWork, type Context } from "./acquisition.js";
 import { checkOptions, checkResult, type Kinds } from "./arguments.js";
-import { BusyError, ClosedError, LostError, RefusedError, UnavailableError } from "./errors.js";
-import { type Granted, type Hold, Session } from "./session.js";
-import { type Access, Code, isRefusal, now, Transport } from "./transport.js";
+import type { Target } from "./attempt.js";
+import { ClosedError, Code, isRefusal, RefusedError } from "./errors.js";
+import type { Hold } from "./hold.js";
+import { Queues } from "./queue.js";
+import { Sessions } from "./session.js";
+import { onAbort } from "./signals.js";
+import { now, onDeadline } from "./time.js";
+import { Transport } from "./transport.js";
+import { Warnings } from "./warnings.js";
 
 export interface ClientOptions extends Access {
   /** After how long the holds of a dead or frozen program end; by default 10. */
@@ -13,6 +21,8 @@ export interface ClientOptions extends Access {
   timeoutMs?: number;
   /** What lists of holders show, by default the host and the process ID. */
   identity?: string;
+  /** Lets a call that waits for a hold go on until its `waitMs` has passed, even while no member answers. */
+  waitThroughOutages?: boolean;
 }
 
 export interface AcquireOptions {
@@ -50,6 +60,7 @@ const clientKinds = {
   ttlSeconds: "Number",
   timeoutMs: "Number",
   identity: "String",
+  waitThroughOutages: "Boolean",
 };
 const pem = "String Uint8Array";
 
@@ -66,22 +77,37 @@ function split<Options, T>(args: Arguments<Options, T>, kinds: Kinds = {}): [Par
 /** A client of one cluster. It connects on first use. */
 export class Client {
   readonly #transport: Transport;
-  readonly #ttlSeconds: number;
+  readonly #context: Context;
   readonly #timeoutMs: number;
   readonly #identity: string;
-  readonly #active = new Map<AbortController, Promise<unknown>>(); // the acquisitions
+  readonly #active = new Map<Acquisition, Promise<unknown>>();
   #closed: ClosedError | undefined;
 
   constructor(options: ClientOptions = {}) {
     checkOptions(options, clientKinds);
     checkOptions(options.tls ?? {}, { ca: pem, cert: pem, key: pem });
-    const { ttlSeconds = 10, timeoutMs = 10_000, identity = `${hostname()}/${process.pid}`, ...access } = options;
+    const {
+      ttlSeconds = 10,
+      timeoutMs = 10_000,
+      identity = `${hostname()}/${process.pid}`,
+      waitThroughOutages = false,
+      ...access
+    } = options;
     if (!Number.isInteger(ttlSeconds) || ttlSeconds < 1 || ttlSeconds > 86_400) {
       throw new RangeError(`ttlSeconds is ${ttlSeconds}; give whole seconds from 1 to 86400`);
     }
     if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a number above 0`);
-    this.#transport = new Transport(access, Math.min((ttlSeconds * 1000) / 8, timeoutMs / 4, 2000));
-    this.#ttlSeconds = ttlSeconds;
+    const memberTimeoutMs = Math.min((ttlSeconds * 1000) / 8, timeoutMs / 4, 2000);
+    this.#transport = new Transport(withEnvironment(access), memberTimeoutMs, (error) => {
+      for (const acquisition of this.#active.keys()) acquisition.noteOutage(error);
+    });
+    this.#context = {
+      transport: this.#transport,
+      sessions: new Sessions(this.#transport, { ttlSeconds, timeoutMs }),
+      queues: new Queues(),
+      warnings: new Warnings(),
+      waitThroughOutages,
+    };
     this.#timeoutMs = timeoutMs;
     this.#identity = identity;
   }
@@ -92,19 +118,19 @@ export class Client {
    */
   async lock<T>(name: string, ...args: Arguments<LockOptions, T>): Promise<T> {
     const [{ shared, ...options }, work] = split(args, { shared: "Boolean" });
-    return this.#run(name, { [shared ? "shared_lock" : "lock"]: name }, options, (hold) => work(hold));
+    return this.#run({ kind: shared ? "shared_lock" : "lock", name }, options, (hold) => work(hold));
   }
 
   /** Runs work with slots of a semaphore, like `lock`. */
   async semaphore<T>(name: string, ...args: Arguments<SemaphoreOptions, T>): Promise<T> {
     const [{ limit, weight, ...options }, work] = split(args, { limit: "Number", weight: "Number" });
-    return this.#run(name, { semaphore: name, limit, weight }, options, (hold) => work(hold));
+    return this.#run({ kind: "semaphore", name, limit, weight }, options, (hold) => work(hold));
   }
 
   /** Runs work as the leader of an election, like `lock`. Others read `value`, such as an address, with `leader`. */
   async lead<T>(name: string, value: string, ...args: Arguments<AcquireOptions, T>): Promise<T> {
     const [options, work] = split(args);
-    return this.#run(name, { election: name, value }, options, (hold) => work(hold));
+    return this.#run({ kind: "election", name, value }, options, (hold) => work(hold));
   }
 
   /** Returns the value of an election's leader, or undefined if nobody leads. */
@@ -125,13 +151,13 @@ export class Client {
   async runOnce(name: string, scheduled: Date, ...args: Arguments<AcquireOptions, unknown>): Promise<boolean> {
     const [options, job] = split(args);
     const time = scheduled.toISOString();
-    return this.#run(name, { lock: name }, options, async (hold, session) => {
+    return this.#run({ kind: "lock", name }, options, async (hold, attempt) => {
       const run = { token: hold.token, name, scheduled: time };
-      if (!(await session.call<{ due?: boolean }>("sessions/beginrun", run)).due) return false;
+      if (!(await attempt.call<{ due?: boolean }>("sessions/beginrun", run)).due) return false;
       hold.signal.throwIfAborted();
       const finish = async () => {
         hold.signal.throwIfAborted();
-        await session.insist("sessions/finishrun", run);
+        await attempt.insist("sessions/finishrun", run);
       };
       let result: unknown;
       try {
@@ -163,84 +189,33 @@ export class Client {
   async close(): Promise<void> {
     this.#closed ??= new ClosedError("the client is closed");
     for (const acquisition of this.#active.keys()) acquisition.abort(this.#closed);
-    await new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.min(this.#timeoutMs, 2 ** 31 - 1));
-      void Promise.allSettled(this.#active.values()).then(() => resolve(clearTimeout(timer)));
+    await new Promise<void>((resolve) => {
+      const cancel = onDeadline(now() + this.#timeoutMs, resolve);
+      void Promise.allSettled(this.#active.values()).then(() => resolve(cancel()));
     });
     this.#transport.close();
   }
 
   async #call<T>(method: string, request: object): Promise<T> {
     if (this.#closed) throw this.#closed;
-    return (await this.#transport.begin<T>(method, request, { timeoutMs: this.#timeoutMs })).answer;
+    return (await this.#transport.limited<T>("begin", method, request, { timeoutMs: this.#timeoutMs })).answer;
   }
 
   /** Runs one acquisition, which `close` and the caller's signal can interrupt. */
-  async #run<T>(name: string, what: object, options: AcquireOptions, work: SessionWork<T>): Promise<T> {
+  async #run<T>(target: Target, options: AcquireOptions, work: AttemptWork<T>): Promise<T> {
     const { waitMs = Infinity, signal, reason } = options;
     if (!(waitMs >= 0)) throw new RangeError(`waitMs is ${waitMs}; give a number from 0`);
     if (this.#closed) throw this.#closed;
     signal?.throwIfAborted();
-    const request = { ...what, reason, identity: this.#identity, attempt: "1", keep_place: waitMs > 0 };
-    const acquisition = new AbortController();
-    const forward = () => acquisition.abort(signal?.reason);
-    signal?.addEventListener("abort", forward);
-    const result = this.#hold(name, request, now() + waitMs, acquisition.signal, work);
+    const acquisition = new Acquisition(this.#context, { ...target, reason, identity: this.#identity }, waitMs);
+    const ignoreAbort = onAbort(signal, (reason) => acquisition.abort(reason));
+    const result = acquisition.run(work);
     this.#active.set(acquisition, result);
     try {
       return await result;
     } finally {
       this.#active.delete(acquisition);
-      signal?.removeEventListener("abort", forward);
+      ignoreAbort();
     }
-  }
-
-  async #hold<T>(name: string, request: Request, end: number, signal: AbortSignal, work: SessionWork<T>): Promise<T> {
-    do {
-      const session = await Session.open(this.#transport, name, this.#ttlSeconds, this.#timeoutMs, signal);
-      const interrupt = () => session.interrupt(signal.reason);
-      signal.addEventListener("abort", interrupt);
-      try {
-        signal.throwIfAborted();
-        const hold = await this.#acquire(session, request, end);
-        if (!hold) continue;
-        const result = checkResult(await work(hold, session));
-        await session.confirm();
-        return result;
-      } catch (error) {
-        // Node's own functions wrap the reason of a signal.
-        throw error instanceof Error && error.name === "AbortError" && session.signal.aborted
-          ? session.signal.reason
-          : error;
-      } finally {
-        signal.removeEventListener("abort", interrupt);
-        await session.close();
-      }
-    } while (now() < end);
-    throw new UnavailableError(`the session ended during the wait for ${name}`);
-  }
-
-  /** Waits for a grant until `end`. Returns undefined if the session ends first, as in an outage or a pause. */
-  async #acquire(session: Session, request: Request, end: number): Promise<Hold | undefined> {
-    try {
-      do {
-        // A member that freezes delays the grant by this.
-        const takesMs = Math.ceil(Math.max(0, Math.min(end - now(), this.#ttlSeconds * 500, 5000)));
-        const call = { ...request, session: session.id, wait_ms: takesMs };
-        const { granted } = await session.call<{ granted?: Granted }>("sessions/acquire", call, takesMs);
-        session.signal.throwIfAborted(); // the answer may be old
-        if (granted) return session.hold(granted);
-      } while (now() < end);
-    } catch (error) {
-      if (error === session.loss()) return undefined;
-      if (!isRefusal(error, Code.alreadyExists)) throw error;
-      if (request.keep_place) throw new LostError(`lost the place in the queue of ${session.name}: it was broken`);
-    }
-    throw new BusyError(`${session.name} is held by others`);
   }
 }
-
-type SessionWork<T> = (hold: Hold, session: Session) => T | Promise<T>;
-
-/** The part of sessions/acquire that is the same for each call. */
-type Request = { keep_place: boolean };

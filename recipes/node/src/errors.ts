@@ -47,3 +47,23 @@ export class TokenError extends CoorddError {
     super(message);
   }
 }
+
+/** Each member has failed because of a certificate. Unlike an outage, that does not end by itself. */
+export class CertificateError extends UnavailableError {}
+
+/** The status codes of gRPC that mean a refusal. */
+export const Code = {
+  invalidArgument: 3,
+  notFound: 5,
+  alreadyExists: 6,
+  permissionDenied: 7,
+  failedPrecondition: 9,
+  aborted: 10,
+  outOfRange: 11,
+  unauthenticated: 16,
+} as const;
+
+export const isRefusal = (error: unknown, code: number) => error instanceof RefusedError && error.code === code;
+
+export const messageOf = (error: unknown): string =>
+  error instanceof AggregateError ? messageOf(error.errors[0]) : error instanceof Error ? error.message : String(error);

@@ -1,33 +1,38 @@
-import { UnavailableError } from "./errors.js";
-
-const maxCalls = 8;
+import { RefusedError, UnavailableError } from "./errors.js";
+import { onAbort } from "./signals.js";
 
 /**
- * Lets only a few calls begin new work at a time. Otherwise a burst opens a connection for each call, the handshakes make
+ * Lets only some calls run at a time, in order. Otherwise a burst opens a connection for each call, the handshakes make
  * the calls time out, and each repetition opens another one.
  */
 export class Limiter {
   #running = 0;
   readonly #waiting = new Set<() => void>();
-  #progress = 0; // when a call was last answered
-  #outage = "no member answers"; // what the last call that was not answered said
+  #answered = 0; // when a call was last answered
+  #outage: UnavailableError | undefined; // of a call that has failed since then
 
-  /** Runs a call with what is left of a timeout. Waiting counts only while the calls ahead get no answers. */
+  constructor(private readonly maxCalls: number) {}
+
+  get hasWaiters(): boolean {
+    return this.#waiting.size > 0;
+  }
+
+  /** Runs a call with what is left of a timeout. Waiting counts only if the calls ahead get no answers. */
   async run<T>(
-    timeoutMs: number,
-    signal: AbortSignal | undefined,
+    { timeoutMs, signal }: { timeoutMs: number; signal?: AbortSignal | undefined },
     call: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const start = performance.now();
     await this.#enter(signal);
     try {
-      const leftMs = Math.max(start, this.#progress) + timeoutMs - performance.now();
-      if (leftMs <= 0) throw new UnavailableError(this.#outage);
+      const leftMs = timeoutMs - (this.#outage ? performance.now() - Math.max(start, this.#answered) : 0);
+      if (this.#outage && leftMs <= 0) throw this.#outage;
       const result = await call(leftMs);
-      this.#progress = performance.now();
+      this.#noteAnswer();
       return result;
     } catch (error) {
-      if (error instanceof UnavailableError) this.#outage = error.message;
+      if (error instanceof UnavailableError) this.#outage = error;
+      if (error instanceof RefusedError) this.#noteAnswer();
       throw error;
     } finally {
       const [next] = this.#waiting;
@@ -36,21 +41,28 @@ export class Limiter {
     }
   }
 
+  #noteAnswer(): void {
+    this.#answered = performance.now();
+    this.#outage = undefined;
+  }
+
   async #enter(signal: AbortSignal | undefined): Promise<void> {
     signal?.throwIfAborted();
-    if (this.#running < maxCalls) {
+    if (this.#running < this.maxCalls) {
       this.#running++;
       return;
     }
     await new Promise<void>((resolve, reject) => {
-      const leave = () => {
-        this.#waiting.delete(leave);
-        signal?.removeEventListener("abort", leave);
-        if (signal?.aborted) reject(signal.reason);
-        else resolve();
+      const admit = () => {
+        this.#waiting.delete(admit);
+        ignoreAbort();
+        resolve();
       };
-      this.#waiting.add(leave);
-      signal?.addEventListener("abort", leave);
+      this.#waiting.add(admit);
+      const ignoreAbort = onAbort(signal, (reason) => {
+        this.#waiting.delete(admit);
+        reject(reason);
+      });
     });
   }
 }

@@ -1,196 +1,230 @@
-// A session of coord.v1. Each acquisition has one of its own, so whatever a failed call has left in the store ends with it.
+// Sessions of coord.v1. A session ends with the last of its attempts, and with it whatever failed calls have left.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { ClosedError, LostError, UnavailableError } from "./errors.js";
-import { type CallOptions, Code, isRefusal, messageOf, now, type Transport } from "./transport.js";
+import type { Connections, Reply } from "./connections.js";
+import { Code, isRefusal, messageOf, UnavailableError } from "./errors.js";
+import { now, onDeadline } from "./time.js";
+import type { Transport } from "./transport.js";
 
-const retryMs = 200;
+const renewalRetryMs = 200;
+const releaseRetryMs = 1000;
+/** How much longer a member may take to answer a renewal, for each further hold that it checks. */
+const checkMs = 50;
+/** So many sessions have one attempt each. Further ones are shared, or their renewals would overload the event loop. */
+const maxUnsharedSessions = 16;
+const attemptsPerSharedSession = 32;
+/** An attempt leaves keys until its session ends, and a session can have 10,000. */
+const maxAttemptsEver = 1000;
 
-/** What the work of `Client.lock`, `semaphore`, `lead` or `runOnce` holds. */
-export interface Hold {
-  /** The fencing token. Send it with each write. */
-  readonly token: string;
-  /** 41 characters that sort in the order of the grants, for a column of a database. */
-  readonly sortKey: string;
-  /** For a semaphore, the token of each slot that is held, but at most the first 64. */
-  readonly slotTokens: readonly string[];
-  /**
-   * Aborts when the work must stop, and after it has ended. `aborted` and `throwIfAborted` read the clock, so they are
-   * also right just after a pause of the process or of the event loop.
-   */
-  readonly signal: AbortSignal;
-  /** Aborts when somebody asks for a release. The holder decides. */
-  readonly releaseAsked: AbortSignal;
+/** What a session knows of an attempt. */
+export interface Participant {
+  /** What it holds, once it is granted. */
+  readonly held: { token: string; name: string } | undefined;
+  readonly isLost: boolean;
+  lose(why: string): void;
+  askToRelease(reason: string | undefined): void;
 }
 
-export interface Granted {
-  token: string;
-  sort_key: string;
-  slot_tokens?: string[];
+interface Opened {
+  session: string;
+  valid_for_ms: number;
 }
 
 interface Renewed {
   valid_for_ms: number;
   lost?: string[];
-  release_asked?: { reason?: string }[];
+  release_asked?: { token: string; reason?: string }[];
 }
 
-/** Makes a signal call `update` before it says whether it is aborted. After a pause, timers are too late for that. */
-function updateOnRead(signal: AbortSignal, update: () => void): void {
-  const aborted = () => {
-    update();
-    return Reflect.get(AbortSignal.prototype, "aborted", signal);
-  };
-  const throwIfAborted = () => {
-    if (aborted()) throw signal.reason;
-  };
-  Object.defineProperties(signal, { aborted: { get: aborted }, throwIfAborted: { value: throwIfAborted } });
+export interface SessionOptions {
+  ttlSeconds: number;
+  timeoutMs: number;
+}
+
+/** The sessions of a client. */
+export class Sessions {
+  readonly #live = new Set<Session>();
+
+  constructor(
+    private readonly transport: Transport,
+    private readonly options: SessionOptions,
+  ) {}
+
+  /** Returns the session for a new attempt, which must join it at once. */
+  pick(): Session {
+    for (const session of this.#live) if (session.hasRoom()) return session;
+    const capacity = this.#live.size < maxUnsharedSessions ? 1 : attemptsPerSharedSession;
+    const session = new Session(this.transport, this.options, capacity);
+    this.#live.add(session);
+    session.ended.addEventListener("abort", () => this.#live.delete(session));
+    return session;
+  }
 }
 
 /** Renews a lease, and knows by the local clock how long the lease certainly lasts. */
 export class Session {
-  readonly #stop = new AbortController(); // of the work; the session may last until the work has stopped
-  readonly #end = new AbortController(); // of the renewals
-  readonly #asked = new AbortController();
-  readonly #validityMs: number;
-  #deadline: number;
-  #timers: NodeJS.Timeout[] = [];
-  #token = ""; // of the hold, once it is granted
+  /** Is empty until `opened` resolves. */
+  id = "";
+  readonly opened: Promise<void>;
+  readonly #end = new AbortController();
+  readonly #participants = new Set<Participant>();
+  readonly #connections: Connections; // reserved, so that a renewal needs no handshake
+  #joined = 0;
+  #retired = false; // it takes no further attempts
+  #deadline = Infinity;
   #failure = ""; // of the last renewal
-  #loss: Error | undefined; // final
+  #refusal: string | undefined; // of a renewal, if the cluster has ended the session
+  #cancelExpiry = () => {};
 
-  static async open(transport: Transport, name: string, ttlSeconds: number, timeoutMs: number, signal: AbortSignal) {
-    const request = { ttl_seconds: ttlSeconds };
-    const { answer, sent } = await transport.begin<Renewed & { session: string }>("sessions/open", request, {
-      timeoutMs,
-      signal,
-    });
-    return new Session(transport, name, timeoutMs, answer.session, answer.valid_for_ms, sent);
-  }
-
-  private constructor(
+  constructor(
     private readonly transport: Transport,
-    readonly name: string,
-    private readonly timeoutMs: number,
-    readonly id: string,
-    validityMs: number,
-    sent: number,
+    readonly options: SessionOptions,
+    private readonly capacity: number,
   ) {
-    this.#validityMs = validityMs;
-    this.#deadline = sent + validityMs;
-    updateOnRead(this.signal, () => this.loss());
-    this.#schedule();
+    this.#connections = transport.reserve();
+    this.opened = this.#open();
   }
 
-  get signal(): AbortSignal {
-    return this.#stop.signal;
+  get ended(): AbortSignal {
+    return this.#end.signal;
   }
 
-  /** Tells the work to stop. */
-  interrupt(reason: unknown): void {
-    this.#stop.abort(reason);
+  hasRoom(): boolean {
+    return this.#participants.size < this.capacity && !this.#retired && !this.#failure && this.validForMs() > 0;
   }
 
-  /** Returns why the session is invalid. One that was invalid for a moment stays so. */
-  loss(): Error | undefined {
-    if (!this.#loss && now() >= this.#deadline) this.#lose(`it was not renewed in time${this.#failure}`);
-    return this.#loss;
+  /** Returns how long the session certainly lasts. One that was invalid for a moment ends, and stays at 0. */
+  validForMs(): number {
+    const leftMs = this.#deadline - now();
+    if (leftMs <= 0) this.#finish(`it was not renewed in time${this.#failure}`);
+    return this.ended.aborted ? 0 : leftMs;
   }
 
-  hold({ token, sort_key: sortKey, slot_tokens: slotTokens = [] }: Granted): Hold {
-    this.#token = token;
-    return { token, sortKey, slotTokens, signal: this.signal, releaseAsked: this.#asked.signal };
+  /** Adds an attempt, and returns its ID. */
+  join(participant: Participant): string {
+    this.#participants.add(participant);
+    if (++this.#joined >= maxAttemptsEver) this.retire();
+    return String(this.#joined);
   }
 
-  /** Makes a call that needs the session or its hold. It ends when the work must stop. */
-  call<T>(method: string, request: object, takesMs = 0): Promise<T> {
-    return this.#call(method, request, { timeoutMs: this.timeoutMs, takesMs, signal: this.signal });
+  retire(): void {
+    this.#retired = true;
   }
 
-  /** Is `call` for the end of the work: it tries for as long as the session is valid. */
-  insist(method: string, request: object): Promise<unknown> {
-    const timeoutMs = Math.max(this.timeoutMs, this.#deadline - now());
-    return this.#call(method, request, { timeoutMs, signal: this.#end.signal });
-  }
-
-  async #call<T>(method: string, request: object, options: CallOptions): Promise<T> {
+  /** Asks the cluster whether a hold was broken since the last renewal. Returns why it is lost, if it is. */
+  async check({ held }: Participant): Promise<string | undefined> {
+    const options = { timeoutMs: Math.min(this.options.timeoutMs, this.validForMs()), signal: this.ended };
     try {
-      return (await this.transport.call<T>(method, request, options)).answer;
+      const request = { session: this.id, holds: [held] };
+      const reply = await this.transport.limited<Renewed>("finish", "sessions/renew", request, options);
+      this.#extend(reply);
+      return reply.answer.lost?.length ? "it was broken" : undefined;
     } catch (error) {
-      throw isRefusal(error, Code.aborted) ? this.#lose(messageOf(error)) : error;
+      return isRefusal(error, Code.aborted) ? messageOf(error) : this.#refusal;
     }
   }
 
-  /** Throws if the hold has not lasted until now. It asks the cluster for a break since the last renewal. */
-  async confirm(): Promise<void> {
-    const loss = this.loss();
-    if (loss) throw loss;
-    const why = await this.#renew(Math.min(this.timeoutMs, this.#deadline - now()));
-    if (why) throw this.#lose(why);
+  /**
+   * Removes an attempt. The last one closes the session; any other calls `release`. What the cluster does not confirm
+   * is repeated in the background: renewals would keep the lock, and after an outage each lease gets its TTL again.
+   */
+  async leave(participant: Participant, timeoutMs: number, release: Release): Promise<void> {
+    this.#participants.delete(participant);
+    const isLast = this.#participants.size === 0;
+    if (isLast) {
+      this.#finish("its session was closed");
+      this.transport.unreserve(this.#connections);
+    }
+    const end: Release = async (ms) => (isLast ? this.#close(ms) : this.#participants.size === 0 || release(ms));
+    if (!this.id || (await end(timeoutMs))) return;
+    this.retire();
+    void this.#repeat(end);
   }
 
-  /** Releases what the session has. If no member answers, it keeps trying in the background. */
-  async close(): Promise<void> {
-    const timeoutMs = Math.max(1000, this.loss() ? 0 : Math.min(this.timeoutMs, this.#deadline - now()));
-    this.#finish(new ClosedError(`${this.name} was released`));
-    if (!(await this.#revoke(timeoutMs))) void this.#revokeLater();
+  async #repeat(release: Release): Promise<void> {
+    do {
+      await sleep(releaseRetryMs, undefined, { ref: false }); // the process may exit here
+    } while (!(this.transport.closed && this.ended.aborted) && !(await release(this.options.timeoutMs)));
   }
 
-  /** Ends the session in the cluster. Returns whether a member has answered. */
-  #revoke(timeoutMs: number): Promise<boolean> {
-    return this.transport.call("sessions/close", { session: this.id }, { timeoutMs }).then(
+  #close(timeoutMs: number): Promise<boolean> {
+    return this.transport.limited("finish", "sessions/close", { session: this.id }, { timeoutMs }).then(
       () => true,
       (error) => !(error instanceof UnavailableError),
     );
   }
 
-  /** After an outage, a cluster gives each lease its TTL again. So it would keep the lock, or even grant it. */
-  async #revokeLater(): Promise<void> {
-    do {
-      await sleep(1000, undefined, { ref: false }); // the process may exit here
-    } while (!this.transport.closed && !(await this.#revoke(this.timeoutMs)));
-  }
-
-  #lose(why: string): Error {
-    return this.#finish(new LostError(`lost ${this.name}: ${why}`));
-  }
-
-  #finish(loss: Error): Error {
-    this.#loss ??= loss;
-    this.#timers.forEach(clearTimeout);
-    this.#end.abort(this.#loss);
-    this.#stop.abort(this.#loss);
-    return this.#loss;
-  }
-
-  /** Sets the timers of the next renewal and of the deadline. They keep the process alive. */
-  #schedule(): void {
-    this.#timers.forEach(clearTimeout);
-    const leftMs = this.#deadline - now();
-    const renew = async () => {
-      const why = await this.#renew(this.#deadline - now());
-      if (why) this.#lose(why);
-      if (!this.loss()) this.#schedule();
-    };
-    this.#timers = [
-      setTimeout(renew, Math.max(leftMs - (this.#validityMs * 2) / 3, retryMs)),
-      setTimeout(() => this.loss() ?? this.#schedule(), Math.max(leftMs, 1)),
-    ];
-  }
-
-  /** Renews the lease. If the cluster says that the session or its hold has ended, it returns why. */
-  async #renew(timeoutMs: number): Promise<string> {
-    const request = { session: this.id, holds: this.#token ? [{ token: this.#token, name: this.name }] : [] };
+  async #open(): Promise<void> {
+    const { ttlSeconds, timeoutMs } = this.options;
+    const options = { timeoutMs, signal: this.ended, connections: this.#connections };
     try {
-      const options = { timeoutMs, signal: this.#end.signal };
-      const { answer, sent } = await this.transport.call<Renewed>("sessions/renew", request, options);
-      this.#failure = "";
-      if (!this.loss()) this.#deadline = Math.max(this.#deadline, sent + answer.valid_for_ms);
-      if (answer.release_asked?.[0]) this.#asked.abort(answer.release_asked[0].reason);
-      return answer.lost?.length ? "it was broken" : "";
+      const reply = await this.transport.limited<Opened>(
+        "begin",
+        "sessions/open",
+        { ttl_seconds: ttlSeconds },
+        options,
+      );
+      this.id = reply.answer.session;
+      this.#setDeadline(reply.sent + reply.answer.valid_for_ms);
+      void this.#keepAlive(reply.sent, reply.answer.valid_for_ms / 3);
     } catch (error) {
-      this.#failure = `: ${messageOf(error)}`;
-      return isRefusal(error, Code.aborted) ? messageOf(error) : "";
+      this.retire();
+      throw error;
     }
   }
+
+  /** Renews the lease until the session ends. Its timer keeps the process alive. */
+  async #keepAlive(opened: number, intervalMs: number): Promise<void> {
+    let due = opened + intervalMs;
+    while (this.validForMs() > 0) {
+      try {
+        const pauseMs = due - now();
+        if (pauseMs > 0) await sleep(pauseMs, undefined, { signal: this.ended });
+        due = (await this.#renew()) + intervalMs;
+        this.#failure = "";
+      } catch (error) {
+        due = now() + renewalRetryMs;
+        this.#failure = `: ${messageOf(error)}`;
+        if (isRefusal(error, Code.aborted)) {
+          this.#refusal = messageOf(error);
+          this.#finish(this.#refusal);
+        }
+      }
+    }
+  }
+
+  /** Renews the lease, and tells the holders what the cluster says of them. Returns when the request was sent. */
+  async #renew(): Promise<number> {
+    const holds = [...this.#participants].flatMap(({ held }) => held ?? []);
+    const takesMs = checkMs * Math.max(holds.length - 1, 0);
+    const options = { timeoutMs: this.validForMs(), takesMs, signal: this.ended, connections: this.#connections };
+    const reply = await this.transport.call<Renewed>("sessions/renew", { session: this.id, holds }, options);
+    this.#extend(reply);
+    const { lost = [], release_asked: asked = [] } = reply.answer;
+    const holders = new Map([...this.#participants].map((participant) => [participant.held?.token, participant]));
+    for (const { token, reason } of asked) holders.get(token)?.askToRelease(reason);
+    for (const token of lost) holders.get(token)?.lose("it was broken");
+    if ([...this.#participants].every(({ isLost }) => isLost)) this.#finish("it was broken");
+    return reply.sent;
+  }
+
+  #extend({ answer, sent }: Reply<Renewed>): void {
+    if (this.validForMs() > 0) this.#setDeadline(Math.max(this.#deadline, sent + answer.valid_for_ms));
+  }
+
+  #setDeadline(deadline: number): void {
+    this.#deadline = deadline;
+    this.#cancelExpiry();
+    if (!this.ended.aborted) this.#cancelExpiry = onDeadline(deadline, () => this.validForMs());
+  }
+
+  #finish(why: string): void {
+    if (this.ended.aborted) return;
+    this.#cancelExpiry();
+    this.#end.abort();
+    for (const participant of this.#participants) participant.lose(why);
+  }
 }
+
+/** Ends an attempt in the cluster, and returns whether that is confirmed. */
+type Release = (timeoutMs: number) => Promise<boolean>;

@@ -1,0 +1,172 @@
+// One call for a hold: its turn in the process, its attempts in the cluster, and its work.
+
+import { checkResult } from "./arguments.js";
+import { Attempt, type Outcome, type Target } from "./attempt.js";
+import { BusyError, CertificateError, Code, isRefusal, LostError, RefusedError, UnavailableError } from "./errors.js";
+import type { Hold } from "./hold.js";
+import type { Queue, Queues, Waiter } from "./queue.js";
+import type { Sessions } from "./session.js";
+import { now, onDeadline } from "./time.js";
+import type { Transport } from "./transport.js";
+import type { Warnings } from "./warnings.js";
+
+/** What the acquisitions of a client share. */
+export interface Context {
+  readonly transport: Transport;
+  readonly sessions: Sessions;
+  readonly queues: Queues;
+  readonly warnings: Warnings;
+  readonly waitThroughOutages: boolean;
+}
+
+export type AttemptWork<T> = (hold: Hold, attempt: Attempt) => T | Promise<T>;
+
+export class Acquisition implements Waiter {
+  readonly shared: boolean;
+  // These two settle the promise of #enterQueue, so only the first call counts.
+  admit = () => {};
+  fail = (_error: unknown) => {};
+  readonly #interrupt = new AbortController();
+  readonly #queue: Queue;
+  readonly #deadline: number;
+  readonly #waitsThroughOutages: boolean;
+  #state: "waiting" | "overdue" | "done" = "waiting"; // of the wait
+  #outage: UnavailableError | undefined; // the last one that it has waited in
+  #cancelDeadline = () => {};
+
+  constructor(
+    private readonly context: Context,
+    private readonly target: Target,
+    private readonly waitMs: number,
+  ) {
+    this.shared = target.kind === "shared_lock";
+    this.#queue = context.queues.of(target);
+    this.#deadline = now() + waitMs;
+    this.#waitsThroughOutages = context.waitThroughOutages && waitMs > 0;
+  }
+
+  /** Waits for the hold, runs the work, and releases the hold. */
+  async run<T>(work: AttemptWork<T>): Promise<T> {
+    const { transport, sessions } = this.context;
+    try {
+      await this.#enterQueue();
+      do {
+        this.#interrupt.signal.throwIfAborted();
+        const attempt = new Attempt(transport, sessions.pick(), this.target, this.#interrupt.signal);
+        try {
+          const hold = await this.#acquire(attempt);
+          // The grant may be old. Nothing else runs between this check and the work.
+          if (hold && !hold.signal.aborted) return await this.#work(work, hold, attempt);
+          this.#interrupt.signal.throwIfAborted();
+        } finally {
+          await attempt.release();
+        }
+      } while (now() < this.#deadline);
+      throw transport.outage ?? new UnavailableError(`the session ended during the wait for ${this.target.name}`);
+    } finally {
+      this.#leaveQueue();
+    }
+  }
+
+  /** Ends the wait, or tells the work to stop. */
+  abort(reason: unknown): void {
+    this.fail(reason);
+    this.#interrupt.abort(reason);
+  }
+
+  /** Hears that a call of the client has failed at every member. */
+  noteOutage(error: UnavailableError): void {
+    if (!this.#waitsThroughOutages || this.#state === "done") return;
+    this.#outage = this.context.transport.outage ?? error;
+    if (this.#state === "overdue" || error instanceof CertificateError) this.abort(error);
+    else this.context.warnings.showOutage(this.#outage);
+  }
+
+  /** Resolves when this acquisition may ask the cluster. */
+  #enterQueue(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.admit = resolve;
+      this.fail = reject;
+      this.#cancelDeadline = onDeadline(this.#deadline, () => this.#expire());
+      this.#queue.add(this);
+      if (this.waitMs === 0) this.admit();
+    });
+  }
+
+  #leaveQueue(): void {
+    this.#state = "done";
+    this.#cancelDeadline();
+    this.#queue.remove(this);
+  }
+
+  /** Handles the deadline. A waiter that cannot know the cluster's answer asks once, even out of turn. */
+  #expire(): void {
+    const { outage } = this.context.transport;
+    this.#state = "overdue";
+    if (outage && outage === this.#outage) this.abort(outage);
+    else if (this.#queue.busy && !outage) this.fail(this.#busy());
+    else this.admit();
+  }
+
+  /** Returns the hold, or undefined if another attempt may get it, as after an outage or a pause. */
+  async #acquire(attempt: Attempt): Promise<Hold | undefined> {
+    const keepPlace = now() < this.#deadline;
+    let opened = false;
+    try {
+      await attempt.open();
+      opened = true;
+      // The first request does not wait, so that its warnings show at once.
+      let hold = await this.#request(() => attempt.ask(keepPlace));
+      while (!hold && now() < this.#deadline) hold = await this.#request(() => attempt.poll(this.#deadline));
+      if (hold) return hold;
+    } catch (error) {
+      this.#interrupt.signal.throwIfAborted();
+      if (error instanceof LostError || this.#outlasts(error)) return undefined;
+      if (this.#affectsAll(error, opened)) this.#queue.fail(error);
+      if (!isRefusal(error, Code.alreadyExists)) throw error;
+      if (keepPlace) throw new LostError(`lost the place in the queue of ${this.target.name}: it was broken`);
+    }
+    throw this.#busy();
+  }
+
+  /** Makes a request for the grant. If the wait outlasts an outage, the request is repeated, which keeps the place. */
+  async #request(send: () => Promise<Outcome>): Promise<Hold | undefined> {
+    for (;;) {
+      try {
+        const { hold, warnings } = await send();
+        for (const text of warnings) this.context.warnings.show(text);
+        this.#queue.busy = !hold || this.target.kind === "lock" || this.target.kind === "election";
+        return hold;
+      } catch (error) {
+        if (this.#interrupt.signal.aborted || !this.#outlasts(error)) throw error;
+      }
+    }
+  }
+
+  /** Reports whether the wait goes on after an error. */
+  #outlasts(error: unknown): boolean {
+    return this.#waitsThroughOutages && error instanceof UnavailableError && now() < this.#deadline;
+  }
+
+  /** Reports whether an error, before or after the session has opened, would end the other waits of the queue too. */
+  #affectsAll(error: unknown, opened: boolean): boolean {
+    if (error instanceof UnavailableError) return !this.context.waitThroughOutages;
+    return error instanceof RefusedError && (!opened || error.code === Code.permissionDenied);
+  }
+
+  async #work<T>(work: AttemptWork<T>, hold: Hold, attempt: Attempt): Promise<T> {
+    this.#leaveQueue();
+    try {
+      const result = checkResult(await work(hold, attempt));
+      await attempt.confirm();
+      return result;
+    } catch (error) {
+      // Node's own functions wrap the reason of a signal.
+      throw error instanceof Error && error.name === "AbortError" && hold.signal.aborted ? hold.signal.reason : error;
+    }
+  }
+
+  #busy(): BusyError {
+    return new BusyError(`${this.target.name} is held by others`);
+  }
+}

@@ -1,0 +1,188 @@
+// An attempt of coord.v1: one place in the cluster's queue, and then one hold.
+
+import { ClosedError, Code, isRefusal, LostError, messageOf } from "./errors.js";
+import type { Hold } from "./hold.js";
+import type { Participant, Session } from "./session.js";
+import { abortable, onAbort, updateOnRead } from "./signals.js";
+import { now, onDeadline } from "./time.js";
+import type { CallOptions, Transport } from "./transport.js";
+
+/** A member that freezes delays a grant by the length of a poll. */
+const maxPollMs = 5000;
+/** The length of a poll while other attempts wait for their turn to poll. They keep their places meanwhile. */
+const crowdedPollMs = 1000;
+const minReleaseTimeoutMs = 1000;
+
+/** What to acquire. But for `kind` and `name`, these are fields of sessions/acquire. */
+export interface Target {
+  kind: "lock" | "shared_lock" | "semaphore" | "election";
+  name: string;
+  limit?: number | undefined;
+  weight?: number | undefined;
+  value?: string;
+  reason?: string | undefined;
+  identity?: string;
+}
+
+export interface Outcome {
+  /** Is undefined while the attempt waits. */
+  hold: Hold | undefined;
+  warnings: readonly string[];
+}
+
+interface Acquired {
+  granted?: { token: string; sort_key: string; slot_tokens?: string[] };
+  warnings?: string[];
+}
+
+export class Attempt implements Participant {
+  held: Participant["held"];
+  readonly #id: string;
+  readonly #stop = new AbortController(); // of the work; the hold may last until the work has stopped
+  readonly #end = new AbortController(); // of the hold
+  readonly #asked = new AbortController();
+  readonly #ignoreAbort: () => void;
+  #progress: "unsent" | "sent" | "entered" = "unsent"; // of its request for a place
+
+  constructor(
+    private readonly transport: Transport,
+    private readonly session: Session,
+    private readonly target: Target,
+    interrupt: AbortSignal,
+  ) {
+    this.#id = session.join(this);
+    this.#ignoreAbort = onAbort(interrupt, (reason) => this.#stop.abort(reason));
+    updateOnRead(this.signal, () => session.validForMs());
+  }
+
+  get signal(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  get isLost(): boolean {
+    return this.#end.signal.aborted;
+  }
+
+  lose(why: string): void {
+    this.#finish(new LostError(`lost ${this.target.name}: ${why}`));
+  }
+
+  askToRelease(reason: string | undefined): void {
+    this.#asked.abort(reason);
+  }
+
+  /** Waits until the session is open. */
+  open(): Promise<void> {
+    return abortable(this.session.opened, this.signal);
+  }
+
+  /** Asks for the grant without waiting for it. Without `keepPlace`, the cluster grants or refuses. */
+  ask(keepPlace: boolean): Promise<Outcome> {
+    const options = { timeoutMs: this.session.options.timeoutMs, signal: this.signal };
+    return this.transport.limiters.acquire.run(options, (timeoutMs) => this.#acquire(keepPlace, 0, timeoutMs));
+  }
+
+  /** Waits for the grant for a while, but not beyond a deadline. */
+  async poll(deadline: number): Promise<Outcome> {
+    const { ttlSeconds, timeoutMs } = this.session.options;
+    const limiter = this.transport.limiters.poll;
+    const turn = new AbortController();
+    const ignoreAbort = onAbort(this.signal, (reason) => turn.abort(reason));
+    const cancelDeadline = onDeadline(deadline, () => turn.abort());
+    try {
+      return await limiter.run({ timeoutMs, signal: turn.signal }, (leftMs) => {
+        const waitMs = Math.min(deadline - now(), ttlSeconds * 500, limiter.hasWaiters ? crowdedPollMs : maxPollMs);
+        return this.#acquire(true, Math.ceil(Math.max(waitMs, 0)), leftMs);
+      });
+    } catch (error) {
+      if (error !== turn.signal.reason) throw error;
+      return await this.ask(true); // it may have been granted since its last turn
+    } finally {
+      ignoreAbort();
+      cancelDeadline();
+    }
+  }
+
+  /** Makes a call that needs the hold. It ends when the work must stop. */
+  call<T>(method: string, request: object): Promise<T> {
+    return this.#callAsHolder(method, request, { timeoutMs: this.session.options.timeoutMs, signal: this.signal });
+  }
+
+  /** Is `call` for the end of the work: it tries for as long as the hold is valid. */
+  insist(method: string, request: object): Promise<unknown> {
+    const timeoutMs = Math.max(this.session.options.timeoutMs, this.session.validForMs());
+    return this.#callAsHolder(method, request, { timeoutMs, signal: this.#end.signal });
+  }
+
+  /** Throws if the hold has not lasted until now. */
+  async confirm(): Promise<void> {
+    if (this.session.validForMs() > 0 && !this.isLost) {
+      const why = await this.session.check(this);
+      if (why === undefined) return;
+      this.lose(why);
+    }
+    throw this.#end.signal.reason;
+  }
+
+  /** Gives up the hold or the place. If no member answers, that goes on in the background. */
+  async release(): Promise<void> {
+    const validMs = Math.min(this.session.options.timeoutMs, this.session.validForMs());
+    const hurry = this.isLost || (!this.held && this.transport.outage);
+    this.#ignoreAbort();
+    this.#finish(new ClosedError(`${this.target.name} was released`));
+    await this.session.leave(this, Math.max(minReleaseTimeoutMs, hurry ? 0 : validMs), (ms) => this.#release(ms));
+  }
+
+  async #release(timeoutMs: number): Promise<boolean> {
+    if (this.#progress === "unsent") return true;
+    if (!this.held && this.session.ended.aborted) return true; // the place ends with the lease
+    try {
+      await this.transport.limited("finish", "sessions/release", this.#reference(), { timeoutMs });
+      return true;
+    } catch (error) {
+      // A bad or forbidden name has no place to give up.
+      const badName = isRefusal(error, Code.invalidArgument) || isRefusal(error, Code.permissionDenied);
+      return isRefusal(error, Code.aborted) || (badName && this.#progress !== "entered");
+    }
+  }
+
+  /** Returns the fields by which requests name this attempt. */
+  #reference(): object {
+    return { session: this.session.id, attempt: this.#id, [this.target.kind]: this.target.name };
+  }
+
+  async #acquire(keepPlace: boolean, waitMs: number, timeoutMs: number): Promise<Outcome> {
+    const { kind: _, name, ...details } = this.target;
+    const request = { ...this.#reference(), ...details, keep_place: keepPlace, wait_ms: waitMs };
+    if (this.#progress === "unsent") this.#progress = "sent";
+    const options = { timeoutMs, takesMs: waitMs, signal: this.signal };
+    const { granted, warnings = [] } = await this.#call<Acquired>("sessions/acquire", request, options);
+    this.#progress = "entered";
+    if (!granted) return { hold: undefined, warnings };
+    const { token, sort_key: sortKey, slot_tokens: slotTokens = [] } = granted;
+    this.held = { token, name };
+    return { hold: { token, sortKey, slotTokens, signal: this.signal, releaseAsked: this.#asked.signal }, warnings };
+  }
+
+  #callAsHolder<T>(method: string, request: object, options: CallOptions): Promise<T> {
+    return this.transport.limiters.finish.run(options, (timeoutMs) =>
+      this.#call(method, request, { ...options, timeoutMs }),
+    );
+  }
+
+  async #call<T>(method: string, request: object, options: CallOptions): Promise<T> {
+    try {
+      return (await this.transport.call<T>(method, request, options)).answer;
+    } catch (error) {
+      if (!isRefusal(error, Code.aborted)) throw error;
+      this.session.retire(); // it may be the session that has ended
+      this.lose(messageOf(error));
+      throw this.#end.signal.reason;
+    }
+  }
+
+  #finish(reason: Error): void {
+    this.#end.abort(reason);
+    this.#stop.abort(reason);
+  }
+}

@@ -1,0 +1,16 @@
+/** What the work of `Client.lock`, `semaphore`, `lead` or `runOnce` holds. */
+export interface Hold {
+  /** The fencing token. Send it with each write. */
+  readonly token: string;
+  /** 41 characters that sort in the order of the grants, for a column of a database. */
+  readonly sortKey: string;
+  /** For a semaphore, the token of each slot that is held, but at most the first 64. */
+  readonly slotTokens: readonly string[];
+  /**
+   * Aborts when the work must stop, and after it has ended. `aborted` and `throwIfAborted` read the clock, so they are
+   * also right just after a pause of the process or of the event loop.
+   */
+  readonly signal: AbortSignal;
+  /** Aborts when somebody asks for a release. The holder decides. */
+  readonly releaseAsked: AbortSignal;
+}

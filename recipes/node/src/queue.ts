@@ -1,0 +1,61 @@
+// The waiters of one name queue inside the process, and only the first of them waits in the cluster. It leaves this queue
+// with its grant. So the cluster alone decides how many hold at a time, and other hosts get their turn between ours.
+
+import type { Target } from "./attempt.js";
+
+/** How many adjacent waiters for a shared lock ask the cluster together. */
+const maxReaders = 8;
+
+export interface Waiter {
+  readonly shared: boolean;
+  /** Lets the waiter ask the cluster. It may be called again. */
+  admit(): void;
+  /** Ends the wait, unless the waiter was admitted. */
+  fail(error: unknown): void;
+}
+
+/** The waiters of one name, in order. */
+export class Queue {
+  /** Whether the cluster's last answer shows that a further waiter would not be granted. */
+  busy = false;
+  readonly #waiters = new Set<Waiter>();
+
+  constructor(private readonly onEmpty: () => void) {}
+
+  add(waiter: Waiter): void {
+    this.#waiters.add(waiter);
+    this.#admit();
+  }
+
+  remove(waiter: Waiter): void {
+    if (!this.#waiters.delete(waiter)) return;
+    if (this.#waiters.size === 0) this.onEmpty();
+    this.#admit();
+  }
+
+  /** Passes on an error that each waiter would get in its turn. */
+  fail(error: unknown): void {
+    for (const waiter of this.#waiters) waiter.fail(error);
+  }
+
+  #admit(): void {
+    let readers = 0;
+    for (const waiter of this.#waiters) {
+      if (waiter.shared || readers === 0) waiter.admit();
+      if (!waiter.shared || ++readers === maxReaders) return;
+    }
+  }
+}
+
+/** The queues of a client that have waiters. */
+export class Queues {
+  readonly #byName = new Map<string, Queue>();
+
+  /** Returns the queue of a target. The caller must add a waiter at once. */
+  of({ kind, name }: Target): Queue {
+    const key = `${kind === "shared_lock" ? "lock" : kind} ${name}`;
+    const queue = this.#byName.get(key) ?? new Queue(() => this.#byName.delete(key));
+    this.#byName.set(key, queue);
+    return queue;
+  }
+}

@@ -1,0 +1,23 @@
+const maxTexts = 1000;
+
+/** Shows the warnings of a client as warnings of the process, without repeating them. */
+export class Warnings {
+  readonly #shown = new Set<string>(); // the oldest first
+  #outage: Error | undefined; // the last one that was shown
+
+  /** Shows a member's warning, once for each text. */
+  show(text: string): void {
+    if (this.#shown.has(text)) return;
+    const [oldest = ""] = this.#shown;
+    if (this.#shown.size >= maxTexts) this.#shown.delete(oldest);
+    this.#shown.add(text);
+    process.emitWarning(text, "CoorddWarning");
+  }
+
+  /** Says why calls wait, once for each outage. */
+  showOutage(outage: Error): void {
+    if (outage === this.#outage) return;
+    this.#outage = outage;
+    process.emitWarning(`waiting for the cluster: ${outage.message}`, "CoorddWarning");
+  }
+}
