@@ -22,7 +22,7 @@ import (
 // Each call has a session of its own, with the default TTL. For other options, or to share one session among many
 // calls, use [NewSessionProvider] and [Mutex.WithHold].
 func WithLock(ctx context.Context, client *clientv3.Client, name string, f func(context.Context, fence.Token) error) error {
-	return holdOnce(ctx, client, locker(name), passToken(f))
+	return holdOnce(ctx, client, lockAcquirer(name), passToken(f))
 }
 
 // WithSemaphore is [WithLock] for one slot of a semaphore. limit is stored if the semaphore has none yet.
@@ -59,7 +59,7 @@ func Leader(ctx context.Context, client *clientv3.Client, name string) (string, 
 func RunOnce(
 	ctx context.Context, client *clientv3.Client, name string, scheduled time.Time, f func(context.Context, fence.Token) error,
 ) (ran bool, err error) {
-	err = holdOnce(ctx, client, locker(name), func(ctx context.Context, h *Hold) (err error) {
+	err = holdOnce(ctx, client, lockAcquirer(name), func(ctx context.Context, h *Hold) (err error) {
 		ran, err = h.RunOnce(ctx, scheduled, 0, func(ctx context.Context) error { return f(ctx, h.Token()) })
 		return err
 	})
@@ -69,8 +69,8 @@ func RunOnce(
 // acquirer waits for a hold.
 type acquirer func(context.Context, *Session) (*Hold, error)
 
-// locker acquires a lock in the same layouts as coordctl and the other libraries.
-func locker(name string) acquirer {
+// lockAcquirer acquires a lock in the same layouts as coordctl and the other libraries.
+func lockAcquirer(name string) acquirer {
 	return func(ctx context.Context, s *Session) (*Hold, error) {
 		return InPermittedLayout(func(layout Layout) (*Hold, error) {
 			return NewMutex(s, name, layout.Mutex(MutexOptions{})).Lock(ctx)
