@@ -41,7 +41,7 @@ names, coordctl shows only those. The exit code is 1 if one of them has no holde
   delayed   the client crashed while it held the lock, and nobody gets the lock until its lock delay has passed
   unknown   the client is first in the queue, but coordctl cannot tell whether it waits for a key below NAME/
 
-As in etcd, a lock also waits for older keys below NAME/ that are not locks. The list names such a key.
+A lock in etcd's layout alone, as of etcdctl, also waits for older data below NAME/. The list names such a key.
 
 The age is the time since the client began to wait, by the clock of its host.
 
