@@ -23,6 +23,10 @@ func TestMain(m *testing.M) {
 	if task := os.Getenv(goTaskVariable); task != "" {
 		contendInGo(task)
 	}
+	if os.Getenv(goWorkerVariable) != "" {
+		workInGo()
+		return
+	}
 	harness.Main(m)
 }
 
@@ -39,6 +43,10 @@ func TestLibraries(t *testing.T) {
 	t.Run("faults", func(t *testing.T) {
 		t.Parallel()
 		testFaults(t, libraries)
+	})
+	t.Run("pairs", func(t *testing.T) {
+		t.Parallel()
+		testPairs(t, libraries[0], libraries[1])
 	})
 	t.Run("outage", func(t *testing.T) {
 		t.Parallel()
