@@ -6,6 +6,8 @@ import { Code, isRefusal, messageOf, UnavailableError } from "./errors.js";
 import { now, onDeadline } from "./time.js";
 import type { Transport } from "./transport.js";
 
+/** The rest of the TTL must cover two blocks of the event loop: one before the request, and one before its answer. */
+const renewalsPerTTL = 4;
 const renewalRetryMs = 200;
 const releaseRetryMs = 1000;
 /** How much longer a member may take to answer a renewal, for each further hold that it checks. */
@@ -166,7 +168,7 @@ export class Session {
       );
       this.id = reply.answer.session;
       this.#setDeadline(reply.sent + reply.answer.valid_for_ms);
-      void this.#keepAlive(reply.sent, reply.answer.valid_for_ms / 3);
+      void this.#keepAlive(reply.sent, reply.answer.valid_for_ms / renewalsPerTTL);
     } catch (error) {
       this.retire();
       throw error;
