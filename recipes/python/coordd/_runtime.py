@@ -29,7 +29,7 @@ class Runtime:
         self.sessions = Sessions(self)
         self.warnings = Warnings()
         self.starts = Pool(scheduler, transport, "start", 8)  # Calls that begin new work.
-        self.tries = Pool(scheduler, transport, "try", 24)  # Acquire calls that hardly wait.
+        self.tries = Pool(scheduler, transport, "try", 16)  # Acquire calls that hardly wait.
         self.polls = Pool(scheduler, transport, "poll", 128)  # Acquire calls that wait at a member.
         self.renewals = Pool(scheduler, transport, "renewal", 32)
         self.releases = Pool(scheduler, transport, "release", 16)  # These also record the runs of jobs.

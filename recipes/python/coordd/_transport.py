@@ -25,6 +25,8 @@ JSON = dict[str, Any]
 NOT_FOUND, ALREADY_EXISTS, FAILED_PRECONDITION, ABORTED, UNAUTHENTICATED = 5, 6, 9, 10, 16
 _REFUSALS = {3, NOT_FOUND, ALREADY_EXISTS, 7, FAILED_PRECONDITION, ABORTED, 11, UNAUTHENTICATED}
 _STALL_SECONDS = 1
+_OVERLOAD_FACTOR = 3  # of the time for a member; a renewal can still try a second one
+_OVERLOAD_SPAN = 16  # in times for a member
 _MAX_HANDSHAKES = 2  # for each method
 _MAX_IDLE_CONNECTIONS = 64
 _MAX_ANSWER_BYTES = 8 << 20
@@ -138,6 +140,7 @@ class _Member:
     """The stay with one member. The keys are methods, because a member with a hanging disk still answers some."""
 
     turn: int  # how many members were left before; it selects the URL
+    began: float = -math.inf  # when the one before timed out, if it did
     answered: dict[str, float] = field(default_factory=dict)  # when it last did
     handshakes: dict[str, threading.Semaphore] = field(default_factory=dict)
 
@@ -153,6 +156,7 @@ class Transport:
         if any(url.scheme == "https" for url in self._urls) and access.folder and not access.tls:
             (access.folder / "ca.pem").read_bytes()
         self._member = _Member(turn=0)
+        self._overloaded_until = 0.0
         self._token: str | None = None  # None before the login; "" if none is needed
         self.closed = False
         self.outage: Outage | None = None  # what all calls have met since the last answer
@@ -195,7 +199,8 @@ class Transport:
             member, sent = self._member, now()
             if self._token is None:  # a login can be slow at every member, and no hold depends on this call
                 rounds = max(rounds, min(tries, 2))
-            until = min(deadline, sent + takes + self._member_timeout * 2**rounds)
+            factor = max(2**rounds, _OVERLOAD_FACTOR if sent < self._overloaded_until else 1)
+            until = min(deadline, sent + takes + self._member_timeout * factor)
             try:
                 answer = self._try(member, method, request, until)
             except RefusedError:
@@ -203,8 +208,10 @@ class Transport:
                 raise
             except (OSError, http.client.HTTPException) as error:
                 self._note_failure(member, error, own)
-                if tries or not self._is_only_slow(member, method, error):
-                    self._leave(member)
+                if not tries and self._is_only_slow(member, method, error):
+                    self._note_overload()
+                elif until < deadline or now() < until:  # a try that the deadline cut short is not the member's fault
+                    self._leave(member, timed_out=isinstance(error, TimeoutError))
                 if isinstance(error, TimeoutError) and now() > until + _STALL_SECONDS and not stalled:
                     # This thread could not run, so the answer may have come in time. It gets one more try.
                     deadline, stalled = max(deadline, now() + takes + self._member_timeout), True
@@ -240,7 +247,7 @@ class Transport:
             raise TimeoutError("timed out")
         try:
             waited = now() - began
-            return self._take(member.turn) or self._connect(member.turn, deadline), waited
+            return self._take(member.turn) or self._connect(member.turn, deadline + waited), waited
         finally:
             handshakes.release()
 
@@ -272,9 +279,16 @@ class Transport:
         """Report whether it is answering other calls. Leaving would cost all connections, and so add to the load."""
         return isinstance(failure, TimeoutError) and now() - member.answered.get(method, 0) < self._member_timeout / 2
 
-    def _leave(self, member: _Member) -> None:
-        if self._member is member:  # otherwise another call has left it already
-            self._member = _Member(member.turn + 1)
+    def _note_overload(self) -> None:
+        """Give all calls more time for a while. Each one that times out costs a handshake, and is done again."""
+        self._overloaded_until = now() + _OVERLOAD_SPAN * self._member_timeout
+
+    def _leave(self, member: _Member, *, timed_out: bool) -> None:
+        if self._member is not member:  # another call has left it already
+            return
+        if timed_out and now() < member.began + _OVERLOAD_SPAN * self._member_timeout:  # it is the second in a row
+            self._note_overload()
+        self._member = _Member(member.turn + 1, now() if timed_out else -math.inf)
 
     def _post(self, connection: _Connection, path: str, request: JSON, deadline: float) -> JSON:
         if (token := self._token) is not None:

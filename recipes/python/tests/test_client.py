@@ -235,6 +235,16 @@ class ClientTest(unittest.TestCase):
         with mock.patch("coordd._transport.now", clock), mock.patch.object(self.client._core.transport, "_try", stall):
             self.assertTrue(self.client.verify("token", "name"))
 
+    def test_later_calls_get_more_time_once_two_members_have_timed_out(self) -> None:
+        tries = mock.Mock(side_effect=[TimeoutError, {}, TimeoutError, {}, {}])
+        with (
+            mock.patch("coordd._transport.now", return_value=100),
+            mock.patch.multiple(self.client._core.transport, _try=tries, _token=""),
+        ):
+            for _ in range(3):
+                self.client.verify("token", "name")
+        self.assertEqual([call.args[-1] for call in tries.call_args_list[::2]], [102, 102, 106])
+
     def test_bad_input(self) -> None:
         options: list[dict[str, Any]] = [
             {"ttl": 0},
