@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // TestLockCredentials: an application gets its own locks, and no others.
@@ -182,5 +183,22 @@ func (s site) testExistingUsers(t *testing.T) {
 	s.expect(t, "coordctl $root credentials grant old --lock-prefix blog/", "Restart")
 	if out := s.Coordctl(t, "credentials", "new", "newest", "--locks"); strings.Contains(out, "Warning") {
 		t.Errorf("all users share their locks, but: %s", out)
+	}
+}
+
+// TestCredentialsOfTheEnvironment: the variable serves a caller that names no cluster and no user, and no other caller.
+func TestCredentialsOfTheEnvironment(t *testing.T) {
+	s := site{harness.StartProtected(t, 1)}
+	folder := s.NewCredentials(t, "shop", "--lock-prefix", "shop/")
+	t.Setenv(credentials.Variable, folder)
+	if user := connectWith(t, "").Username; user != "shop" {
+		t.Errorf("recipes.Connect has logged in as %q", user)
+	}
+	for _, args := range [][]string{{"lock", "shop/a", "true"}, append(s.AsRoot(), "user", "list")} {
+		cmd := s.Command(t, harness.Coordctl, args...)
+		cmd.Env = append(cmd.Env, credentials.Variable+"="+folder)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("coordctl %q: %v\n%s", args, err, out)
+		}
 	}
 }

@@ -3,21 +3,15 @@
 package languages
 
 import (
-	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/fence"
 )
 
 const clientsPage = "../../docs/CLIENTS.md"
@@ -34,7 +28,7 @@ func codeOf(t *testing.T, page, language string) (code string) {
 	return code
 }
 
-// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages.
+// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages. e2e/manual runs the one in Go.
 func testManual(t *testing.T, s *site, py, node language) {
 	member := harness.StartSpec(t, cluster.Spec{Plain: true}).Members[0]
 	here := strings.NewReplacer("127.0.0.1:2379", strings.TrimPrefix(member.ClientURL, "http://"), "/etc/myapp/coordd", s.credentials)
@@ -57,24 +51,4 @@ func testManual(t *testing.T, s *site, py, node language) {
 			t.Errorf("the %s of %s prints\n%s\nwant %q", c.language, c.page, out, c.want)
 		}
 	}
-
-	indented := "\t" + strings.ReplaceAll(codeOf(t, clientsPage, "go"), "\n", "\n\t")
-	if !strings.Contains(string(harness.ReadFile(t, "manual_test.go")), indented) {
-		t.Error("goOfTheManual differs from the manual")
-	}
-	testenv.Must(t, goOfTheManual(harness.Context(t), member.ClientURL))
-}
-
-func goOfTheManual(ctx context.Context, endpoint string) error {
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
-	if err == nil {
-		defer client.Close()
-		err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
-			return recipes.NewMutex(session, "jobs/weekly", nil).Do(ctx, func(ctx context.Context, token fence.Token) error {
-				fmt.Println("working with", token) // stop when ctx ends
-				return nil
-			})
-		})
-	}
-	return err
 }

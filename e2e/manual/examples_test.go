@@ -28,7 +28,6 @@ var forContributors = []string{"ARCHITECTURE", "CRASH-SAFETY", "PERFORMANCE", "R
 // heading or the language.
 var elsewhere = map[string]string{
 	"ACCESS Credentials":            "e2e/authz TestCredentials",
-	"CLIENTS go":                    "e2e/languages TestLibraries",
 	"CLIENTS js":                    "e2e/languages TestLibraries",
 	"CLIENTS python":                "e2e/languages TestLibraries",
 	"FENCING lua":                   "e2e/databases TestRedisScriptOfTheManual",

@@ -25,8 +25,6 @@ import (
 	"fmt"
 	"log"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -35,8 +33,10 @@ func main() {
 	ctx := context.Background()
 GO
 text README 'client, err :=' >>main.go
-echo '}' >>main.go
-go run . | has 'working with f1:'
+echo '{' >>main.go
+text CLIENTS 'client, err :=' >>main.go
+echo '}}' >>main.go
+go run . | grep -c 'working with f1:' | has 2
 cd ..
 
 coordctl run --lock nightly-backup -- sleep infinity &
