@@ -23,7 +23,7 @@ type sessionsServer struct {
 	*service
 }
 
-// maxRenewedHolds bounds the holds of one renewal. Each costs a few reads.
+// maxRenewedHolds bounds the holds of one renewal. Each costs a few local reads.
 const maxRenewedHolds = 128
 
 // sessionID names a session. It has the epoch because a backup has leases too: a restore brings back sessions that had
@@ -97,7 +97,7 @@ func (s *sessionsServer) Renew(ctx context.Context, r *coordv1.RenewSessionReque
 	}
 	response := &coordv1.RenewSessionResponse{ValidForMs: validForMs(renewed.GetTTL())}
 	for _, held := range r.GetHolds() {
-		if err := s.reportHold(ctx, id, held, response); err != nil {
+		if err := s.reportHold(rpc.CaughtUp(ctx), id, held, response); err != nil {
 			return nil, err
 		}
 	}

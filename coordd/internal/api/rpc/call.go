@@ -40,6 +40,15 @@ type unaryCall struct {
 type scope struct {
 	identity *streamIdentity // nil: the metadata and the connection identify the caller
 	call     *unaryCall      // nil within streams and long calls, whose requests may run in parallel
+	caughtUp bool            // see CaughtUp
+}
+
+// CaughtUp marks the context of a call that has made a linearizable read. The member then has every write from before the
+// call. So further reads for this call are linearizable too, without another round trip to the leader for each.
+func CaughtUp(ctx context.Context) context.Context {
+	s := scopeOf(ctx)
+	s.caughtUp = true
+	return s.in(ctx)
 }
 
 type scopeKey struct{}
@@ -91,7 +100,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 // respond calls the handler if the call is accepted. Its errors are in wire form. Handlers may return a response with an
 // error: the client gets only the error.
 func (c *unaryCall) respond(ctx context.Context, handler grpc.UnaryHandler) (response any, err error) {
-	ctx = scope{scopeOf(ctx).identity, c}.in(ctx)
+	ctx = scope{identity: scopeOf(ctx).identity, call: c}.in(ctx)
 	err = c.server.accept(ctx, c.method, c.request, func() (err error) {
 		response, err = handler(ctx, c.request)
 		return err

@@ -78,7 +78,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 func AsCaller(ctx context.Context) func(context.Context) context.Context {
 	md, _ := metadata.FromIncomingContext(ctx)
 	from, outside := peer.FromContext(ctx)
-	long := scope{identity: scopeOf(ctx).identity}
+	long := scope{identity: scopeOf(ctx).identity, caughtUp: scopeOf(ctx).caughtUp}
 	return func(other context.Context) context.Context {
 		if outside {
 			other = peer.NewContext(other, from)

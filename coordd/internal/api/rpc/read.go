@@ -52,7 +52,7 @@ func (s *Server) ReadRange(ctx context.Context, r *pb.RangeRequest, options kvco
 // waiting call holds no permit of the limiter, but counts toward its user's share.
 func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, serializable bool, read func(kvcore.ReadOptions) (R, error)) (response R, err error) {
 	attempt := func(options kvcore.ReadOptions) (proto.Message, error) {
-		err := s.Read(ctx, r, serializable, func() (err error) {
+		err := s.Read(ctx, r, serializable || scopeOf(ctx).caughtUp, func() (err error) {
 			response, err = read(options)
 			return err
 		})
