@@ -48,8 +48,8 @@ class Session:
         self.id: str = opened["session"]
         self.shared = shared
         self.suspect = False  # A call was aborted, so the session may have ended.
-        self.claims: set[Claim] = set()  # Only Sessions changes claims and names.
-        self.names: set[str] = set()  # Those of all claims so far.
+        self.claims: set[Claim] = set()  # Only Sessions changes claims and claims_ever.
+        self.claims_ever = 0
         self.discarded: Future[None] = Future()  # Setting it closes the session in the background.
         self.closed: Future[None] = Future()  # The cluster was told of the end, or has not answered the first call.
         self._runtime = runtime
@@ -60,10 +60,9 @@ class Session:
         self._deadline: float = sent + self._validity
         runtime.scheduler.spawn(self._run)
 
-    def has_room(self, name: str) -> bool:
-        """A session serves each name only once, because etcd's layout has one key for a name and a lease."""
-        full = len(self.claims) >= _MAX_CLAIMS or len(self.names) >= _MAX_CLAIMS_EVER
-        if not self.shared or full or name in self.names:
+    def has_room(self) -> bool:
+        full = len(self.claims) >= _MAX_CLAIMS or self.claims_ever >= _MAX_CLAIMS_EVER
+        if not self.shared or full:
             return False
         return not self.suspect and self.remaining() > self._validity / 2
 
@@ -158,7 +157,7 @@ class Sessions:
         """Find a session for a claim, or open one with a blocking call."""
         with self._lock:
             for session in self._open:
-                if session.has_room(claim.name):
+                if session.has_room():
                     return self._add(session, claim)
         session = Session(self._runtime, since, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
         with self._lock:
@@ -174,5 +173,5 @@ class Sessions:
 
     def _add(self, session: Session, claim: Claim) -> Session:
         session.claims.add(claim)
-        session.names.add(claim.name)
+        session.claims_ever += 1
         return session
