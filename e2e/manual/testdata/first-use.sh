@@ -42,6 +42,7 @@ cd ..
 coordctl run --lock nightly-backup -- sleep infinity &
 await 'coordctl locks | has holding'
 example COORDCTL '$ coordctl locks' | has 'lock nightly-backup'
+example NAMES '$ coordctl run' 2>&1 | has 'is separate from the lock'
 
 coordctl put /teams/a/key value
 example LIMITS 'coordctl du' | has /teams/a/
