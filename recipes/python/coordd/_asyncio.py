@@ -12,10 +12,11 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from ._acquisition import CLEANUP_SECONDS
+from ._acquisition import CLEANUP_SECONDS, Acquisition
 from ._base import BaseClient, BaseLock
 from ._callbacks import check_arguments, check_result
 from ._clock import now
+from ._deadlock import enter_async_block
 from ._errors import Error
 from ._future import Future, subscribed, time_left
 from ._grant import BaseHold, Grant, format_scheduled
@@ -116,7 +117,9 @@ class AsyncBlock(BaseLock):
     """The async with statement, which the locks of both clients have."""
 
     async def __aenter__(self) -> AsyncHold:
-        self._entered = await self._acquire_async()
+        acquisition = self._new_acquisition()
+        enter_async_block(acquisition)
+        self._entered = await self._acquire_async(acquisition)
         self._scope = _CancelScope(self._entered._grant)
         return self._entered
 
@@ -126,8 +129,8 @@ class AsyncBlock(BaseLock):
         if reason and isinstance(error, asyncio.CancelledError):
             raise reason from error
 
-    async def _acquire_async(self) -> AsyncHold:
-        acquisition, loop = self._new_acquisition(), asyncio.get_running_loop()
+    async def _acquire_async(self, acquisition: Acquisition) -> AsyncHold:
+        loop = asyncio.get_running_loop()
 
         def abandon_if_orphaned() -> None:
             if loop.is_closed():
@@ -157,7 +160,7 @@ class AsyncLock(AsyncBlock):
 
     async def acquire(self) -> AsyncHold:
         """Wait for the hold. It lasts until release is awaited, here or on the hold. A loss cancels no task."""
-        self._hold = await self._acquire_async()
+        self._hold = await self._acquire_async(self._new_acquisition())
         return self._hold
 
     async def release(self) -> None:

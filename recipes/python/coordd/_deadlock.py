@@ -1,12 +1,16 @@
-"""Keeps a blocking call from waiting for what only its own thread can release."""
+"""Keeps a call from waiting for what only its own thread or task can release."""
 
+import asyncio
 import math
+from weakref import WeakKeyDictionary
 
 from ._acquisition import Acquisition
 from ._clock import now
 from ._errors import BusyError, DeadlockError, RefusedError, UnavailableError
 from ._owner import Owner
-from ._registry import rivals
+from ._registry import are_rivals, rivals
+
+_async_blocks: WeakKeyDictionary[asyncio.Task[object], list[Acquisition]] = WeakKeyDictionary()
 
 
 def prevent_deadlock(acquisition: Acquisition, owner: Owner) -> None:
@@ -31,6 +35,18 @@ def prevent_deadlock(acquisition: Acquisition, owner: Owner) -> None:
         raise error
     if unlimited and request.shared and any(other.grant for other in stuck):
         acquisition.fail_if_blocked(error)  # Only a writer can be ahead, and it waits for this thread's reader.
+
+
+def enter_async_block(acquisition: Acquisition) -> None:
+    """Note an async with statement. Raise if it would wait without limit for the end of one that encloses it."""
+    if not (task := asyncio.current_task()):
+        return
+    enclosing = [other for other in _async_blocks.get(task, ()) if _stays(other)]
+    request = acquisition.request
+    for other in enclosing:
+        if acquisition.deadline == math.inf and are_rivals(acquisition, other) and request.excludes(other.request):
+            raise DeadlockError(f"this task holds {request.name} already: locks are not reentrant")
+    _async_blocks[task] = [*enclosing, acquisition]
 
 
 def _stays(acquisition: Acquisition) -> bool:

@@ -19,6 +19,7 @@ class Owner:
 
     def __init__(self, caller: FrameType | None = None) -> None:
         """caller is the frame that has called __enter__, if one has."""
+        self._has_block = caller is not None
         self._thread = threading.get_ident()  # Under gevent, all greenlets see the event loop of one.
         self._loop = _running_loop()
         self._task = asyncio.current_task() if self._loop else None
@@ -33,7 +34,15 @@ class Owner:
             return False
         if self._loop and self._loop is present._loop:
             return True
+        if not self._has_block:
+            return _is_only_thread()
         return not self._with_statements.isdisjoint(map(id, _stack(inspect.currentframe())))
+
+
+def _is_only_thread() -> bool:
+    """Report whether the application has no other thread, which could release a hold."""
+    others = (thread for thread in threading.enumerate() if thread is not threading.current_thread())
+    return all(thread.name.startswith("coordd ") for thread in others)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

@@ -23,13 +23,17 @@ def acquisitions() -> Iterator[Acquisition]:
 def rivals(of: Acquisition) -> Iterator[tuple[Acquisition, Owner]]:
     """Yield those who hold or want the same thing in the same cluster."""
     for other, owner in _owners.copy().items():
-        if (
-            other.request.name == of.request.name
-            and other.request.kind == of.request.kind
-            and not other.runtime.scheduler.inherited()
-            and other.runtime.transport.shares_member(of.runtime.transport)
-        ):
+        if are_rivals(of, other):
             yield other, owner
+
+
+def are_rivals(own: Acquisition, other: Acquisition) -> bool:
+    return (
+        other.request.name == own.request.name
+        and other.request.kind == own.request.kind
+        and not other.runtime.scheduler.inherited()
+        and other.runtime.transport.shares_member(own.runtime.transport)
+    )
 
 
 @atexit.register

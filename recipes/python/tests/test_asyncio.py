@@ -128,6 +128,14 @@ class AsyncioTest(AsyncTest):
         self.assertRaises(coordd.DeadlockError, blocking.lock(self.name).acquire)
         await waiter
 
+    async def test_task_does_not_wait_for_its_own_block(self) -> None:
+        async with self.client.lock(self.name):
+            child = asyncio.create_task(self.use(self.client.lock(self.name)))
+            with self.assertRaises(coordd.DeadlockError):
+                await self.use(self.client.lock(self.name))
+        await child
+        await self.use(self.client.lock(self.name))
+
     async def test_blocking_call_waits_for_another_thread(self) -> None:
         blocking = connect(self)
         hold = await asyncio.to_thread(blocking.lock(self.name).acquire)

@@ -155,6 +155,9 @@ class ClientTest(unittest.TestCase):
         self.assertLessEqual(max(most), 8)
 
     def test_any_thread_releases_what_was_acquired(self) -> None:
+        other_thread = threading.Timer(600, print)  # Without one, the second wait would be a deadlock.
+        other_thread.start()
+        self.addCleanup(other_thread.cancel)
         lock = self.client.lock(self.id())
         self.assertRaisesRegex(RuntimeError, "not acquired", lock.release)
         hold = lock.acquire()
@@ -187,6 +190,11 @@ class ClientTest(unittest.TestCase):
         with client.semaphore(name, limit=2), client.semaphore(name):
             self.assertRaises(coordd.DeadlockError, client.semaphore(name).acquire)
 
+    def test_only_thread_does_not_wait_for_its_own_hold(self) -> None:
+        self.addCleanup(self.client.lock(self.id()).acquire().release)
+        with mock.patch("threading.enumerate", return_value=[threading.current_thread()]):  # Other tests leave some.
+            self.assertRaises(coordd.DeadlockError, self.client.lock(self.id()).acquire)
+
     def test_block_that_another_thread_leaves_is_no_deadlock(self) -> None:
         @contextmanager
         def dependency() -> Iterator[None]:
@@ -205,7 +213,7 @@ class ClientTest(unittest.TestCase):
         signal.signal(signal.SIGINT, signal.default_int_handler)
         Network(self, self.client).on_waiting = partial(signal.pthread_kill, threading.get_ident(), signal.SIGINT)
         hold = connect(self).lock(self.id()).acquire()
-        self.assertRaises(KeyboardInterrupt, self.client.lock(self.id()).acquire)
+        self.assertRaises(KeyboardInterrupt, self.client.lock(self.id(), wait=600).acquire)
         hold.release()
         self.client.lock(self.id(), wait=100).acquire().release()
 
