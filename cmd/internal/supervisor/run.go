@@ -20,7 +20,7 @@ func LookPath(name string) (string, error) {
 }
 
 // Run runs a command. After a normal end, it returns as Group says, and leaves other processes alone. If the command was
-// interrupted by TERM, INT, Stop or an Action, or was Aborted, Run returns only when all descendants have ended. The
+// interrupted by TERM, INT, Stop or an Action, or died of a signal, Run returns only when all descendants have ended. The
 // error is a *DiedError, or says why the command did not start.
 //
 // The caller must start no other process meanwhile: Run could mistake it for an orphan of a dead supervisor.
@@ -121,7 +121,7 @@ func (j *job) observe(s state) {
 	if s.Ended { // Ctrl-C also reaches the command directly, and its end can overtake the caller's copy of the signal
 		flushSignals(j.signals, j.forward)
 	}
-	if j.died != nil || s.Action != None || j.result().Aborted() {
+	if j.died != nil || s.Action != None || s.Status.Signaled() {
 		j.interrupted = true
 	}
 }

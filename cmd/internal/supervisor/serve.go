@@ -109,6 +109,9 @@ func (s *server) handle(r request) {
 	if r.Signal != 0 {
 		s.tree.signal(r.Signal)
 	}
+	if asksToEnd(r.Signal) { // a stopped process, such as one that has read from the terminal, cannot act on it
+		s.tree.signal(syscall.SIGCONT)
+	}
 }
 
 func (s *server) remaining() time.Duration { return max(s.Expiry-now(), 0) }

@@ -92,9 +92,10 @@ type Result struct {
 }
 
 // Aborted reports whether a signal that asks for its end has ended the command's process. A crash does not count.
-func (r Result) Aborted() bool {
-	aborts := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
-	return r.Status.Signaled() && slices.Contains(aborts, r.Status.Signal())
+func (r Result) Aborted() bool { return r.Status.Signaled() && asksToEnd(r.Status.Signal()) }
+
+func asksToEnd(s syscall.Signal) bool {
+	return slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}, s)
 }
 
 // Process is a descendant of a command.

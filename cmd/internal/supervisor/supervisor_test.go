@@ -133,6 +133,30 @@ func TestSuccessAfterTERMIsNoNormalEnd(t *testing.T) {
 	s.wantEnd(Terminated)
 }
 
+func TestCrashIsNoNormalEnd(t *testing.T) {
+	s := newScript(t, `(read x <&3) & kill -USR1 $$`)
+	waiting := make(chan []Process, 1)
+	s.Waiting = waiting
+	s.start(true)
+	select {
+	case <-waiting:
+	case <-s.ended:
+		t.Error("Run has returned while a descendant works")
+	}
+	fmt.Fprintln(s.socket)
+	s.wantEnd(None)
+}
+
+func TestStoppedCommandActsOnTERM(t *testing.T) {
+	s := newScript(t, `trap 'exit 0' TERM; (kill -STOP $$; echo ready; read x <&3) & wait`)
+	stop := make(chan struct{})
+	s.Stop = stop
+	s.start(true)
+	s.wantLine("ready")
+	close(stop)
+	s.wantEnd(None)
+}
+
 func TestNothingStartsWhenKILLIsDue(t *testing.T) {
 	inBothModes(t, func(t *testing.T, separate bool) {
 		s := newScript(t, "")
