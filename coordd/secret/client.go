@@ -112,7 +112,10 @@ func (f *followedFile) config() *tls.Config {
 			if k, err := Load(f.name); err == nil {
 				f.last.Store(k)
 			}
-			return f.last.Load().VerifyServer(state.PeerCertificates)
+			if err := f.last.Load().VerifyServer(state.PeerCertificates); err != nil {
+				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+			}
+			return nil
 		},
 	}
 }

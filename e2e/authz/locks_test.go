@@ -29,6 +29,7 @@ func TestLockCredentials(t *testing.T) {
 	s.NewCredentials(t, "admin", "--role", "root")
 	t.Run("own names", s.testOwnNames)
 	t.Run("other names", s.testOtherNames)
+	t.Run("other cluster", s.testOtherCluster)
 	t.Run("lists", s.testLists)
 	t.Run("ask and break", s.testAskAndBreak)
 	t.Run("advice", s.testAdvice)
@@ -200,5 +201,13 @@ func TestCredentialsOfTheEnvironment(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("coordctl %q: %v\n%s", args, err, out)
 		}
+	}
+}
+
+// testOtherCluster: waiting mends no certificate, so a command without a timeout must end.
+func (s site) testOtherCluster(t *testing.T) {
+	other := site{harness.StartProtected(t, 1)}
+	for _, access := range []string{"--credentials shop", "--secret-file " + s.SecretFile} {
+		s.expect(t, "! coordctl --dial-timeout 1s --command-timeout 1s --endpoints "+other.Members[0].ClientURL+" "+access+" lock shop/a true", "Error:")
 	}
 }

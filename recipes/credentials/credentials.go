@@ -163,8 +163,9 @@ func (f *Folder) tls() *tls.Config {
 			}
 			cert := state.PeerCertificates[0] // a server always has one
 			if _, err := cert.Verify(x509.VerifyOptions{Roots: last.Load(), DNSName: serverName}); err != nil {
-				return fmt.Errorf("%s does not accept its certificate, which is from %q: it belongs to another cluster, or the secret has changed and the folder needs the new %s",
+				why := fmt.Errorf("%s does not accept its certificate, which is from %q: it belongs to another cluster, or the secret has changed and the folder needs the new %s",
 					filepath.Join(f.Dir, CAFile), cert.Issuer.CommonName, CAFile)
+				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: why}
 			}
 			return nil
 		},

@@ -90,8 +90,7 @@ func isCertificateError(err error) bool {
 	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
 		return strings.Contains(alert.Error(), "certificate")
 	}
-	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
-		errors.As(err, new(x509.CertificateInvalidError))
+	return errors.As(err, new(*tls.CertificateVerificationError))
 }
 
 // checkForm returns an error for an endpoint to which etcd's client cannot connect.
