@@ -14,19 +14,20 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// electTTLSeconds is how many seconds a crashed leader remains the leader.
+// electTTLSeconds is the default of --ttl, as in etcdctl.
 const electTTLSeconds = 60
 
 func electCommand(f *pflag.FlagSet) command {
 	listen := f.BoolP("listen", "l", false, "print each leader's key and proposal, until interrupted")
 	etcdLayout := f.Bool("etcd-layout", true, "also take part in the election of etcdctl and etcd's library, and print its keys")
+	ttlSeconds := f.Int64("ttl", electTTLSeconds, "seconds until a crashed leader is replaced")
 	yield := f.Bool("yield", false, "resign on request, see coordctl locks ask")
 	return command{
 		use:   "elect <election-name> [proposal]",
 		short: "Stand for election and lead until interrupted, or watch who leads",
 		long: `Stand for election and lead until interrupted, or with --listen watch who leads. A leader prints its key and
-proposal; a listener prints those of each leader. A leader that crashes is replaced after 60 s. A candidate waits through
-outages of the cluster.
+proposal; a listener prints those of each leader. A candidate waits through outages of the cluster. A leader that is cut
+off exits with 1 just before another one can lead. To have your work stopped in time, use coordctl run instead.
 
 coordctl and the Go, Python and Node libraries elect one leader for each name. etcdctl and etcd's client library have
 their own election. coordctl wins that one too, if the user may write the keys below NAME/.
@@ -34,10 +35,11 @@ their own election. coordctl wins that one too, if the user may write the keys b
 coordctl locks ask NAME --kind election asks the leader to resign. It prints the request, and resigns if it has --yield.`,
 		example: `  coordctl elect scheduler 10.0.0.7:9000
   coordctl elect --listen scheduler
-  coordctl elect --yield scheduler 10.0.0.7:9000`,
+  coordctl elect --ttl 10 --yield scheduler 10.0.0.7:9000`,
 		longRunning: true,
 		formats:     allFormats,
 		args:        between(1, 2, "the name of an election, and may have a proposal"),
+		check:       func(request) error { return checkTTL(*ttlSeconds) },
 		run: func(r request) error {
 			switch {
 			case len(r.args) == 1 && !*listen:
@@ -47,13 +49,13 @@ coordctl locks ask NAME --kind election asks the leader to resign. It prints the
 			case *listen:
 				return r.follow(func(r request) error { return listenToElection(r, *etcdLayout) })
 			}
-			return lead(r, *etcdLayout, *yield)
+			return lead(r, *ttlSeconds, *etcdLayout, *yield)
 		},
 	}
 }
 
 // lead campaigns, and then leads until it is interrupted.
-func lead(r request, etcdLayout, yield bool) error {
+func lead(r request, ttlSeconds int64, etcdLayout, yield bool) error {
 	defer r.untilInterrupted()()
 	var leadership *recipes.Leadership
 	campaign := func(r request) (err error) {
@@ -62,7 +64,7 @@ func lead(r request, etcdLayout, yield bool) error {
 		})
 		return err
 	}
-	w := wait{ttlSeconds: electTTLSeconds, timeout: noTimeout, until: campaign}
+	w := wait{ttlSeconds: ttlSeconds, timeout: noTimeout, until: campaign}
 	return withEtcdctlCode(r.holdingAfter(w, func(r request) error {
 		if err := showHeld(r, cmp.Or(leadership.EtcdKey(), leadership.Key())); err != nil {
 			return err

@@ -76,6 +76,10 @@ func awaitEnd(r request, h *recipes.Hold, yield bool) error {
 		case <-r.ctx.Done():
 			return nil
 		case <-h.Context().Done():
+			// A script learns of the loss when coordctl exits. That must not wait for a cluster that does not answer.
+			if errors.Is(r.owner.Valid(), recipes.ErrSessionExpired) {
+				r.owner.Detach()
+			}
 			return fmt.Errorf("%w: %w", errLost, whyLost(h))
 		case <-askedFor:
 			askedFor = nil

@@ -96,7 +96,7 @@ Exit codes:
   126  the command cannot be run
   127  the command is not found
   1    the cluster refused, was still away at the end of --timeout, or did not confirm the release
-  2    the login has failed
+  2    the same, for the login
   128  wrong arguments`,
 		example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
   coordctl run --lock nightly-backup --timeout 0 -- backup   # fails if it runs elsewhere
