@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +24,8 @@ import (
 const localEndpoint = "127.0.0.1:2379"
 
 // Connect returns a client for the folder dir, which `coordctl credentials new` has made. It waits until it has logged
-// in, or ctx ends; after that, ctx has no effect. The caller closes the client.
+// in, or ctx ends; after that, ctx has no effect. If it must wait, it logs why with [log/slog.Default]. The caller closes
+// the client.
 //
 // If dir is "", the environment variable COORDD_CREDENTIALS names the folder. Without that variable, the client is for
 // a store without users at 127.0.0.1:2379.
@@ -67,7 +69,11 @@ func (l *firstLogin) intercept(ctx context.Context, method string, request, repl
 	if l.ctx == nil {
 		return invoke(ctx, method, request, reply, conn, opts...)
 	}
-	err := invoke(l.ctx, method, request, reply, conn, opts...)
+	// The first try fails if no member can be reached, and so tells why.
+	err := invoke(l.ctx, method, request, reply, conn, append(slices.Clip(opts), grpc.WaitForReady(false))...)
+	if IsOutage(rpctypes.Error(err)) && l.ctx.Err() == nil {
+		logOutage(err)
+	}
 	for IsOutage(rpctypes.Error(err)) && retry.Sleep(l.ctx, restartDelay) {
 		err = invoke(l.ctx, method, request, reply, conn, opts...)
 	}

@@ -92,10 +92,13 @@ func (s *Session) isConnected() bool {
 	return conn == nil || conn.GetState() == connectivity.Ready
 }
 
+// sessionKind is the kind of an Event about a session.
+const sessionKind = "session"
+
 // notifyNoSession reports that the store does not answer a request for a session.
 func (o *SessionOptions) notifyNoSession(after time.Duration, err error) {
 	if o.Notify != nil {
-		o.Notify(Event{State: Unavailable, Kind: "session", What: "session", After: after, Err: err})
+		o.Notify(Event{State: Unavailable, Kind: sessionKind, What: sessionKind, After: after, Err: err})
 	}
 }
 

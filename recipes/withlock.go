@@ -2,14 +2,11 @@ package recipes
 
 import (
 	"context"
-	"errors"
-	"log/slog"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
-	"github.com/coordd/coordd/recipes/retry"
 )
 
 // WithLock waits for the lock with this name, calls f once, and releases the lock. It waits through outages of the store
@@ -17,12 +14,12 @@ import (
 // answering, it ends a second before another client can get the lock.
 //
 // The error joins that of f with an unconfirmed release, or with ErrLost if the lock has not lasted until f returned.
-// Outages and the warnings of SessionOptions.Warn are logged with [slog.Default].
+// Outages and the warnings of SessionOptions.Warn are logged with [log/slog.Default].
 //
-// Each call has a session of its own, with the default TTL. For other options, or to share one session among many
-// calls, use [NewSessionProvider] and [Mutex.WithHold].
+// Concurrent calls with one client share a session with the default TTL, and queue inside the process. For other
+// options, use [NewSessionProvider] and [Mutex.WithHold].
 func WithLock(ctx context.Context, client *clientv3.Client, name string, f func(context.Context, fence.Token) error) error {
-	return holdOnce(ctx, client, lockAcquirer(name), passToken(f))
+	return holdOnce(ctx, client, target{lockKind, name}, lockAcquirer(name), passToken(f))
 }
 
 // WithSemaphore is [WithLock] for one slot of a semaphore. limit is stored if the semaphore has none yet.
@@ -30,7 +27,7 @@ func WithSemaphore(ctx context.Context, client *clientv3.Client, name string, li
 	acquire := func(ctx context.Context, s *Session) (*Hold, error) {
 		return NewSemaphore(s, name, &SemaphoreOptions{Limit: limit}).Acquire(ctx, 1)
 	}
-	return holdOnce(ctx, client, acquire, passToken(f))
+	return holdOnce(ctx, client, target{semaphoreKind, name}, acquire, passToken(f))
 }
 
 // Lead is [WithLock] for one term as the leader of an election. Others read value, such as an address, with [Leader].
@@ -43,7 +40,7 @@ func Lead(ctx context.Context, client *clientv3.Client, name, value string, f fu
 		}
 		return leadership.Hold(), nil
 	}
-	return holdOnce(ctx, client, campaign, passToken(f))
+	return holdOnce(ctx, client, target{electionKind, name}, campaign, passToken(f))
 }
 
 // Leader returns the value of the leader of an election, or ErrNoLeader.
@@ -59,7 +56,7 @@ func Leader(ctx context.Context, client *clientv3.Client, name string) (string, 
 func RunOnce(
 	ctx context.Context, client *clientv3.Client, name string, scheduled time.Time, f func(context.Context, fence.Token) error,
 ) (ran bool, err error) {
-	err = holdOnce(ctx, client, lockAcquirer(name), func(ctx context.Context, h *Hold) (err error) {
+	err = holdOnce(ctx, client, target{lockKind, name}, lockAcquirer(name), func(ctx context.Context, h *Hold) (err error) {
 		ran, err = h.RunOnce(ctx, scheduled, 0, func(ctx context.Context) error { return f(ctx, h.Token()) })
 		return err
 	})
@@ -78,44 +75,13 @@ func lockAcquirer(name string) acquirer {
 	}
 }
 
-// holdOnce calls f with a hold. After each outage it waits for the hold again, with a new session, unless f has begun.
-func holdOnce(ctx context.Context, client *clientv3.Client, acquire acquirer, f func(context.Context, *Hold) error) error {
-	begun, abandoned := false, clientv3.NoLease
-	work := carryToken(func(ctx context.Context, h *Hold) error {
-		begun = true
-		return f(ctx, h)
-	})
-	try := func() error {
-		s, err := NewSession(ctx, client, holdOnceOptions(ctx))
-		if err != nil {
-			return err
+// holdOnce calls f with a hold.
+func holdOnce(ctx context.Context, client *clientv3.Client, t target, acquire acquirer, f func(context.Context, *Hold) error) error {
+	shared := callerGroups.join(client, newCallerGroup)
+	defer func() {
+		if last := callerGroups.leave(client); last {
+			_ = shared.sessions.Close() // do reports a release that is not confirmed
 		}
-		defer s.Close() // do reports a release that is not confirmed
-		// After an outage, each lease has its whole TTL again. So the last try may still be ahead in the queue.
-		_ = s.revoke(ctx, abandoned) // if this fails, the lease expires
-		abandoned = s.lease
-		return do(ctx, func(ctx context.Context) (*Hold, error) { return acquire(ctx, s) }, work)
-	}
-	for {
-		err := try()
-		if begun || ctx.Err() != nil || !IsOutage(err) {
-			return err
-		}
-		if !retry.Sleep(ctx, restartDelay) {
-			return errors.Join(ctx.Err(), err)
-		}
-	}
-}
-
-// holdOnceOptions returns the options of a session that logs its warnings, and why it waits for the store.
-func holdOnceOptions(ctx context.Context) *SessionOptions {
-	return &SessionOptions{
-		GracePeriod: time.Second,
-		Warn:        func(warning error) { slog.WarnContext(ctx, warning.Error()) },
-		Notify: func(e Event) {
-			if e.State == Unavailable && ctx.Err() == nil {
-				slog.WarnContext(ctx, "recipes: waiting for the store", "error", e.Err)
-			}
-		},
-	}
+	}()
+	return do(ctx, func(ctx context.Context) (*Hold, error) { return shared.acquire(ctx, t, acquire) }, carryToken(f))
 }

@@ -98,7 +98,7 @@ func (p *Proxy) stopListening() {
 	if socket, err := p.listener.SyscallConn(); err == nil {
 		_ = socket.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RD) }) // other systems refuse
 	}
-	p.listener.Close()
+	_ = p.listener.Close() // it was open, and has nothing to flush
 }
 
 func (p *Proxy) accept(ctx context.Context) {

@@ -92,7 +92,9 @@ func TestWarningsComeBeforeTheGrant(t *testing.T) {
 		defer warned.Close()
 		acquire := func(limit int64, want error) {
 			t.Helper()
-			go recipes.NewSemaphore(warned, "x", &recipes.SemaphoreOptions{Limit: limit}).Acquire(t.Context(), 1)
+			go func() {
+				_, _ = recipes.NewSemaphore(warned, "x", &recipes.SemaphoreOptions{Limit: limit}).Acquire(t.Context(), 1)
+			}()
 			time.Sleep(time.Second)
 			var got error
 			if len(warnings) > 0 {

@@ -3,6 +3,8 @@ package coordtest_test
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,4 +106,35 @@ func TestLeaderNeedsNoSession(t *testing.T) {
 	if _, after := recipes.Leader(t.Context(), client, "x"); err != nil || !errors.Is(after, recipes.ErrNoLeader) {
 		t.Errorf("Lead returned %v, and Leader afterwards %v", err, after)
 	}
+}
+
+// A burst of callers has one session and one waiter in the store, so another process need not wait for all of them.
+func TestWithLockQueuesInTheProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		client := server.NewClient(t)
+		var calls sync.WaitGroup
+		var served atomic.Int64
+		for range 20 {
+			calls.Go(func() {
+				err := recipes.WithLock(within(t, time.Minute), client.Client, "x", func(ctx context.Context, _ fence.Token) error {
+					time.Sleep(time.Second)
+					served.Add(1)
+					return recipes.WithLock(ctx, client.Client, "x", nil)
+				})
+				if !errors.Is(err, recipes.ErrAlreadyHeld) {
+					t.Errorf("a nested call has returned %v", err)
+				}
+			})
+		}
+		time.Sleep(time.Second / 2)
+		if leases, err := client.Leases(t.Context()); err != nil || len(leases.Leases) != 1 {
+			t.Errorf("the leases are %v, %v", leases, err)
+		}
+		hold := newUser(t, server, 10).lock(t, "x")
+		if before, err := served.Load(), hold.Unlock(t.Context()); before != 2 || err != nil {
+			t.Errorf("another process has waited for %d callers: %v", before, err)
+		}
+		calls.Wait()
+	})
 }
