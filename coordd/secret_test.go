@@ -56,7 +56,6 @@ func check(t *testing.T, err error) {
 func withSecret(t *testing.T, cfg Config, line string) Config {
 	t.Helper()
 	cfg.SecretFile, cfg.BcryptCost = secretFile(t, line), 4
-	cfg.HeartbeatInterval, cfg.ElectionTimeout = 20*time.Millisecond, 200*time.Millisecond
 	for _, urls := range []*[]string{&cfg.ListenClientURLs, &cfg.AdvertiseClientURLs, &cfg.ListenPeerURLs, &cfg.InitialAdvertisePeerURLs} {
 		*urls = member.AllWithTLS(*urls)
 	}
@@ -392,7 +391,7 @@ func TestAnotherSecretFoundsNoSecondCluster(t *testing.T) {
 	fresh.awaitKeys("fruit")
 	fresh.stop()
 
-	fresh.DataDir, fresh.Join, fresh.ElectionTimeout = t.TempDir(), fresh.ListenPeerURLs, time.Second // it waits long for a call
+	fresh.DataDir, fresh.Join = t.TempDir(), fresh.ListenPeerURLs
 	writeSecrets(t, fresh.SecretFile, secret.New())
 	fresh.start()
 	fresh.awaitReason("calls from 127.0.0.1, and it has another secret")
