@@ -21,25 +21,64 @@ var callerGroups refCounted[*clientv3.Client, *callerGroup]
 // callerGroup is what the concurrent calls of one client share. A session for each would overload the store: its
 // streams each cost a login.
 type callerGroup struct {
-	sessions *SessionProvider
-	turns    refCounted[target, chan struct{}] // each has a value while a caller waits for its target in the store
+	client *clientv3.Client
+	turns  refCounted[target, chan struct{}] // each has a value while a caller waits for its target in the store
+
+	mu       sync.Mutex // guards sessions, and their callers
+	sessions []*sharedSession
 }
+
+// sharedSession is a session with the number of callers that wait or hold with it.
+type sharedSession struct {
+	*SessionProvider
+	callers int
+}
+
+// maxSessionCallers bounds the keys of a lease. For each new one, the store checks the permissions for all others.
+const maxSessionCallers = 128
 
 // target is what a caller waits for.
 type target struct{ kind, name string }
 
 func (t target) isHeldBy(h *Hold) bool { return t == target{h.entry.what, h.entry.name()} }
 
-func newCallerGroup(client *clientv3.Client) *callerGroup {
-	return &callerGroup{sessions: NewSessionProvider(client, &SessionOptions{
+func newCallerGroup(client *clientv3.Client) *callerGroup { return &callerGroup{client: client} }
+
+// joinSession returns a session that has room for one more caller, until leave.
+func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	i := slices.IndexFunc(g.sessions, func(s *sharedSession) bool { return s.callers < maxSessionCallers })
+	if i < 0 {
+		i = len(g.sessions)
+		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, sharedSessionOptions())})
+	}
+	s := g.sessions[i]
+	s.callers++
+	return s.SessionProvider, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		s.callers--
+	}
+}
+
+// close closes the sessions, after the last caller has left.
+func (g *callerGroup) close() {
+	for _, s := range g.sessions {
+		_ = s.Close() // each caller has reported a release that is not confirmed
+	}
+}
+
+func sharedSessionOptions() *SessionOptions {
+	return &SessionOptions{
 		GracePeriod: time.Second,
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
-			if e.Kind == sessionKind && e.After > 0 { // not each caller that waits behind the one which opens it
+			if e.Kind == sessionKind && e.After > time.Second { // a shorter wait shows only an early deadline
 				logOutage(e.Err)
 			}
 		},
-	})}
+	}
 }
 
 func logOutage(why error) { slog.Warn("recipes: the store does not answer", "error", why) }
@@ -48,24 +87,36 @@ func logOutage(why error) { slog.Warn("recipes: the store does not answer", "err
 // between ours.
 func (g *callerGroup) acquire(ctx context.Context, t target, acquire acquirer) (*Hold, error) {
 	if slices.ContainsFunc(nestedIn(ctx), t.isHeldBy) { // the callers in the queue may wait for this one
-		return g.acquireThroughOutages(ctx, acquire)
+		return g.acquireInSession(ctx, acquire)
 	}
 	turn := g.turns.join(t, func(target) chan struct{} { return make(chan struct{}, 1) })
 	defer g.turns.leave(t)
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()
-		return g.acquireThroughOutages(ctx, acquire)
+		return g.acquireInSession(ctx, acquire)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("recipes: wait for the %s %q: %w", t.kind, t.name, context.Cause(ctx))
 	}
 }
 
+// acquireInSession counts the caller toward a session until its wait or its hold has ended.
+func (g *callerGroup) acquireInSession(ctx context.Context, acquire acquirer) (*Hold, error) {
+	sessions, leave := g.joinSession()
+	hold, err := acquireThroughOutages(ctx, sessions, acquire)
+	if err != nil {
+		leave()
+		return nil, err
+	}
+	context.AfterFunc(hold.Context(), leave)
+	return hold, nil
+}
+
 // acquireThroughOutages calls acquire, and again with a new session after each outage.
-func (g *callerGroup) acquireThroughOutages(ctx context.Context, acquire acquirer) (*Hold, error) {
+func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire acquirer) (*Hold, error) {
 	for {
 		var hold *Hold
-		s, err := g.sessions.Session(ctx)
+		s, err := sessions.Session(ctx)
 		if err == nil {
 			hold, err = acquire(ctx, s)
 		}
@@ -76,38 +127,4 @@ func (g *callerGroup) acquireThroughOutages(ctx context.Context, acquire acquire
 			return nil, errors.Join(ctx.Err(), err)
 		}
 	}
-}
-
-// refCounted keeps a value for each key that has users. Its zero value is ready, and safe for concurrent use.
-type refCounted[K comparable, V any] struct {
-	mu     sync.Mutex
-	values map[K]V
-	users  map[K]int
-}
-
-// join adds a user, and returns the value of its key. The first user creates it.
-func (r *refCounted[K, V]) join(key K, create func(K) V) V {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.users == nil {
-		r.values, r.users = map[K]V{}, map[K]int{}
-	}
-	if r.users[key] == 0 {
-		r.values[key] = create(key)
-	}
-	r.users[key]++
-	return r.values[key]
-}
-
-// leave removes a user, and with the last one the value.
-func (r *refCounted[K, V]) leave(key K) (last bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.users[key]--
-	if r.users[key] > 0 {
-		return false
-	}
-	delete(r.users, key)
-	delete(r.values, key)
-	return true
 }

@@ -3,6 +3,7 @@ package recipes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -24,8 +25,8 @@ import (
 const localEndpoint = "127.0.0.1:2379"
 
 // Connect returns a client for the folder dir, which `coordctl credentials new` has made. It waits until it has logged
-// in, or ctx ends; after that, ctx has no effect. If it must wait, it logs why with [log/slog.Default]. The caller closes
-// the client.
+// in, or ctx ends; after that, ctx has no effect. If it must wait, it logs why with [log/slog.Default]. A wrong password
+// or CA is an error. The caller closes the client.
 //
 // If dir is "", the environment variable COORDD_CREDENTIALS names the folder. Without that variable, the client is for
 // a store without users at 127.0.0.1:2379.
@@ -71,6 +72,9 @@ func (l *firstLogin) intercept(ctx context.Context, method string, request, repl
 	}
 	// The first try fails if no member can be reached, and so tells why.
 	err := invoke(l.ctx, method, request, reply, conn, append(slices.Clip(opts), grpc.WaitForReady(false))...)
+	if isUntrusted(err) {
+		return errors.New(status.Convert(err).Message()) // without the code, so that nobody retries
+	}
 	if IsOutage(rpctypes.Error(err)) && l.ctx.Err() == nil {
 		logOutage(err)
 	}
@@ -81,4 +85,9 @@ func (l *firstLogin) intercept(ctx context.Context, method string, request, repl
 		return fmt.Errorf("%w: %s", l.ctx.Err(), status.Convert(err).Message())
 	}
 	return err
+}
+
+// isUntrusted reports whether a call has failed with a tls.CertificateVerificationError. gRPC keeps only its text.
+func isUntrusted(err error) bool {
+	return strings.Contains(status.Convert(err).Message(), "tls: failed to verify certificate")
 }

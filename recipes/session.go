@@ -201,10 +201,12 @@ func ResumeSession(ctx context.Context, client *clientv3.Client, lease clientv3.
 	return s.start(), nil
 }
 
+var errNoClient = errors.New("recipes: session without a client")
+
 // prepareSession returns a session that has no lease yet.
 func prepareSession(client *clientv3.Client, o *SessionOptions, now func() time.Duration) (*Session, error) {
 	if client == nil {
-		return nil, errors.New("recipes: session without a client")
+		return nil, errNoClient
 	}
 	options := withDefaults(o)
 	if err := options.Validate(); err != nil {

@@ -11,12 +11,12 @@ import (
 
 // WithLock waits for the lock with this name, calls f once, and releases the lock. It waits through outages of the store
 // until ctx ends. The context of f carries the token, and ends with ctx and when the lock is lost. If the store stops
-// answering, it ends a second before another client can get the lock.
+// answering, it ends a second before another client can get the lock. Closing the client counts as the end of ctx.
 //
 // The error joins that of f with an unconfirmed release, or with ErrLost if the lock has not lasted until f returned.
 // Outages and the warnings of SessionOptions.Warn are logged with [log/slog.Default].
 //
-// Concurrent calls with one client share a session with the default TTL, and queue inside the process. For other
+// Concurrent calls with one client share sessions with the default TTL, and queue inside the process. For other
 // options, use [NewSessionProvider] and [Mutex.WithHold].
 func WithLock(ctx context.Context, client *clientv3.Client, name string, f func(context.Context, fence.Token) error) error {
 	return holdOnce(ctx, client, target{lockKind, name}, lockAcquirer(name), passToken(f))
@@ -33,14 +33,21 @@ func WithSemaphore(ctx context.Context, client *clientv3.Client, name string, li
 // Lead is [WithLock] for one term as the leader of an election. Others read value, such as an address, with [Leader].
 // To campaign again after each term, call Lead in a loop.
 func Lead(ctx context.Context, client *clientv3.Client, name, value string, f func(context.Context, fence.Token) error) error {
+	election := target{electionKind, name}
 	campaign := func(ctx context.Context, s *Session) (*Hold, error) {
+		switch enclosing, err := s.nestedOn(ctx, election.isHeldBy); {
+		case err != nil:
+			return nil, err
+		case len(enclosing) > 0:
+			return nil, ErrAlreadyHeld
+		}
 		leadership, err := NewElection(s, name, nil).Campaign(ctx, value)
 		if err != nil {
 			return nil, err
 		}
 		return leadership.Hold(), nil
 	}
-	return holdOnce(ctx, client, target{electionKind, name}, campaign, passToken(f))
+	return holdOnce(ctx, client, election, campaign, passToken(f))
 }
 
 // Leader returns the value of the leader of an election, or ErrNoLeader.
@@ -77,10 +84,15 @@ func lockAcquirer(name string) acquirer {
 
 // holdOnce calls f with a hold.
 func holdOnce(ctx context.Context, client *clientv3.Client, t target, acquire acquirer, f func(context.Context, *Hold) error) error {
+	if client == nil {
+		return errNoClient
+	}
+	ctx, stop := join(ctx, client.Ctx())
+	defer stop()
 	shared := callerGroups.join(client, newCallerGroup)
 	defer func() {
 		if last := callerGroups.leave(client); last {
-			_ = shared.sessions.Close() // do reports a release that is not confirmed
+			shared.close()
 		}
 	}()
 	return do(ctx, func(ctx context.Context) (*Hold, error) { return shared.acquire(ctx, t, acquire) }, carryToken(f))

@@ -210,4 +210,9 @@ func (s site) testOtherCluster(t *testing.T) {
 	for _, access := range []string{"--credentials shop", "--secret-file " + s.SecretFile} {
 		s.expect(t, "! coordctl --dial-timeout 1s --command-timeout 1s --endpoints "+other.Members[0].ClientURL+" "+access+" lock shop/a true", "Error:")
 	}
+	folder := other.NewCredentials(t, "lost", "--locks")
+	harness.WriteFile(t, folder+"/"+credentials.EndpointsFile, []byte(s.Members[0].ClientURL))
+	if _, err := recipes.Connect(harness.Context(t), folder); err == nil || recipes.IsOutage(err) {
+		t.Errorf("recipes.Connect has returned %v", err)
+	}
 }

@@ -3,6 +3,7 @@ package coordtest_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -97,6 +98,9 @@ func TestShortCallsDoNotRepeatFailedWork(t *testing.T) {
 func TestLeaderNeedsNoSession(t *testing.T) {
 	client := coordtest.Start(t).NewClient(t).Client
 	err := recipes.Lead(t.Context(), client, "x", "me", func(ctx context.Context, _ fence.Token) error {
+		if err := recipes.Lead(ctx, client, "x", "nested", nil); !errors.Is(err, recipes.ErrAlreadyHeld) {
+			t.Errorf("a nested call has returned %v", err)
+		}
 		leader, err := recipes.Leader(ctx, client, "x")
 		if leader != "me" {
 			t.Errorf("the leader is %q", leader)
@@ -136,5 +140,49 @@ func TestWithLockQueuesInTheProcess(t *testing.T) {
 			t.Errorf("another process has waited for %d callers: %v", before, err)
 		}
 		calls.Wait()
+	})
+}
+
+func TestManyNamesShareFewSessions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := coordtest.Start(t).NewClient(t)
+		var calls, holding sync.WaitGroup
+		end := make(chan struct{})
+		for i := range 130 {
+			holding.Add(1)
+			calls.Go(func() {
+				err := recipes.WithLock(t.Context(), client.Client, strconv.Itoa(i), func(context.Context, fence.Token) error {
+					holding.Done()
+					<-end
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			holding.Wait()
+		}
+		if leases, err := client.Leases(t.Context()); err != nil || len(leases.Leases) != 2 {
+			t.Errorf("the leases are %v, %v; want two", leases, err)
+		}
+		close(end)
+		calls.Wait()
+	})
+}
+
+func TestShortCallsStopWithTheirClient(t *testing.T) {
+	forEachShortCall(t, func(t *testing.T, server *coordtest.Server, start shortCall) {
+		client := server.NewClient(t)
+		err := <-start(client, func(ctx context.Context, _ fence.Token) error {
+			client.Close()
+			time.Sleep(time.Millisecond)
+			if ctx.Err() == nil {
+				t.Error("the work may go on")
+			}
+			return nil
+		})
+		if err == nil {
+			t.Error("the call reports a release")
+		}
 	})
 }

@@ -165,6 +165,9 @@ func (f *Folder) tls() *tls.Config {
 			if _, err := cert.Verify(x509.VerifyOptions{Roots: last.Load(), DNSName: serverName}); err != nil {
 				why := fmt.Errorf("%s does not accept its certificate, which is from %q: it belongs to another cluster, or the secret has changed and the folder needs the new %s",
 					filepath.Join(f.Dir, CAFile), cert.Issuer.CommonName, CAFile)
+				if errors.As(err, new(x509.HostnameError)) {
+					why = fmt.Errorf("a folder of credentials needs the name %s in the server's certificate: %v", serverName, err)
+				}
 				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: why}
 			}
 			return nil
