@@ -105,7 +105,10 @@ func Start(tb testing.TB, cfg Config) *Member {
 func StartFast(tb testing.TB, self *coordpb.Member, others []uint64, change func(*rpc.Config)) *Member {
 	tb.Helper()
 	return Start(tb, Config{Self: self, Others: others, Tick: 10 * time.Millisecond, Change: func(c *rpc.Config) {
-		c.ElectionTimeout, c.StrictReconfigCheck, c.Connections.MinPingInterval = 50*time.Millisecond, false, 0
+		c.StrictReconfigCheck, c.Connections.MinPingInterval = false, 0
+		if len(others) > 0 { // it is meant to stall; any other must not take a busy machine for that
+			c.ElectionTimeout = 50 * time.Millisecond
+		}
 		if change != nil {
 			change(c)
 		}

@@ -313,17 +313,19 @@ func TestCoordServesManyWaiters(t *testing.T) {
 	const waiters = 100
 	r := newHarness(t, nil)
 	first := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).Granted()
-	granted := make(chan *coordv1.Granted, waiters)
+	granted, failed := make(chan *coordv1.Granted, waiters), make(chan error, waiters)
 	for range waiters {
 		a := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l", TtlSeconds: 60})
 		go func() {
 			for {
 				e, err := a.Recv()
 				if err != nil {
+					failed <- err
 					return
 				}
 				if g := e.GetGranted(); g != nil {
 					granted <- g
+					return
 				}
 			}
 		}()
@@ -337,7 +339,12 @@ func TestCoordServesManyWaiters(t *testing.T) {
 		if r.queue(t) == 0 {
 			return
 		}
-		next := <-granted
+		var next *coordv1.Granted
+		select {
+		case next = <-granted:
+		case err := <-failed:
+			t.Fatalf("a waiter has failed: %v", err)
+		}
 		if next.GetCreateRevision() <= last.GetCreateRevision() {
 			t.Fatalf("the lock went to revision %d after revision %d", next.GetCreateRevision(), last.GetCreateRevision())
 		}
