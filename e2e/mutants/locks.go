@@ -31,7 +31,7 @@ var locks = []mutant{
 		edit{"recipes/entry.go", `createdAt(e.key, e.revision)`, `clientv3.Compare(clientv3.CreateRevision(e.key), ">", 0)`}),
 	mutate("locks/other-layout", "a lock in both layouts does not wait for locks in etcd's layout",
 		test{unitTest, "./recipes", "TestBothLayoutsExcludeAll"},
-		edit{"recipes/etcdqueue.go", `if l.waitsFor(`, `if false && l.waitsFor(`}),
+		edit{"recipes/etcdqueue.go", `if l.covers(`, `if false && l.covers(`}),
 	mutate("locks/D3-two-snapshots", "a candidate wins although its own key may be gone",
 		test{unitTest, "./recipes", "TestElectionHasNoPhantomLeaderWithoutWatch"},
 		edit{"recipes/entry.go", `transact(ctx, whole, ops, `, `transact(ctx, nil, ops, `}),
