@@ -20,8 +20,9 @@ func lockCommand(f *pflag.FlagSet) command {
 	return command{
 		use:   "lock <lockname> [-- exec-command arg1 arg2 ...]",
 		short: "Hold a lock while a command runs, or until interrupted",
-		long: `Hold a lock while a command runs, or until interrupted. coordctl run, etcdctl lock, etcd's library and coordd's recipes
-use the same locks. Without a command, coordctl prints the key of the lock when it holds it.
+		long: `Hold a lock while a command runs, or until interrupted. coordctl run and coordd's libraries use the same locks. So do
+etcdctl lock and etcd's library, if the user may write the keys below NAME/. coordctl waits for the lock through outages of
+the cluster. Without a command, it prints the key of the lock when it holds it.
 
 The command gets these variables. Its exit code is coordctl's, or 128 and the number of the signal that ended it.
 

@@ -50,8 +50,8 @@ func runCommand(f *pflag.FlagSet) command {
 	return command{
 		use:   "run --lock NAME [flags] -- command [arg...]",
 		short: "Run a command under a lock or in a slot of a semaphore",
-		long: `Run a command under a lock, or with -n in one of several slots. coordctl lock, etcdctl lock, coordd's recipes and etcd's
-library use the same locks. The command gets these variables:
+		long: `Run a command under a lock, or with -n in one of several slots. coordctl lock and coordd's libraries use the same locks.
+So do etcdctl lock and etcd's library, if the user may write the keys below NAME/. The command gets these variables:
 
   COORDD_TOKEN          the fencing token, see docs/FENCING.md
   COORDD_SORT_KEY       the token as a text that a database can compare
@@ -63,7 +63,7 @@ The command runs in its own process group. coordctl passes on the signals INT, T
 Ctrl-Z. The command gets no terminal input: use coordctl lock for interactive commands. coordctl releases the lock when
 all processes of the group have ended. A daemon that has left the group lives on.
 
-After TERM, INT or --yield, or if one of INT, TERM, HUP, QUIT and KILL has ended the command, coordctl keeps the lock until
+After TERM, INT or --yield, or if the command has died of a signal, coordctl keeps the lock until
 all descendants of the command have ended, in any group or session. It names those for which it waits. A further TERM or
 INT then also sends TERM to those outside the group.
 
