@@ -63,7 +63,7 @@ func (s site) testElection(t *testing.T) {
 	listener.await("web-1")
 
 	second := s.coordctl(t, "elect", name, "web-2")
-	harness.AwaitKeys(t, s.connect(t), name+"/", 2)
+	harness.AwaitKeys(t, s.connect(t), "/coordd/elections/%2Fapp%2Fscheduler/q/", 2) // the candidate's value and identity
 	if strings.Contains(second.output()+listener.output(), "web-2") {
 		t.Fatal("both candidates lead")
 	}
