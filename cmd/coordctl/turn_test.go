@@ -49,8 +49,8 @@ func TestCommandsWaitThroughAnOutage(t *testing.T) {
 	testenv.Must(t, err)
 	defer proxy.Close()
 	x := &tool{direct.program, proxy.Address()}
-	holder := direct.start(t, "lock", "--ttl", "600", "taken")
-	holder.line(t)
+	holder, awaitKey := direct.startLogged(t, "lock --ttl 600 taken")
+	awaitKey("taken/")
 	_, standby := x.startLogged(t, "run --lock taken --ttl 5 -- echo turn")
 	awaitKeys(t, c, "taken/", 2)
 
