@@ -27,7 +27,7 @@ func electCommand(f *pflag.FlagSet) command {
 		short: "Stand for election and lead until interrupted, or watch who leads",
 		long: `Stand for election and lead until interrupted, or with --listen watch who leads. A leader prints its key and
 proposal; a listener prints those of each leader. A candidate waits through outages of the cluster. A leader that is cut
-off exits with 1 just before another one can lead. To have your work stopped in time, use coordctl run instead.
+off exits with 1 just before another one can lead. It stops no other process.
 
 coordctl and the Go, Python and Node libraries elect one leader for each name. etcdctl and etcd's client library have
 their own election. coordctl wins that one too, if the user may write the keys below NAME/.

@@ -78,7 +78,7 @@ func (t *tree) reap(s *state) {
 	s.Empty = childless || !t.separate && t.coreEnded
 }
 
-// collect reaps the dead among the children that target names, and reports whether none is left.
+// collect reaps the children that have exited. target selects them, as in wait4. It reports whether no such child is left.
 func (t *tree) collect(target int, s *state) (none bool) {
 	for {
 		var status syscall.WaitStatus
