@@ -28,7 +28,7 @@ func codeOf(t *testing.T, page, language string) (code string) {
 	return code
 }
 
-// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages. e2e/manual runs the one in Go.
+// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages. e2e/manual runs those in Go and the shell.
 func testManual(t *testing.T, s *site, py, node language) {
 	member := harness.StartSpec(t, cluster.Spec{Plain: true}).Members[0]
 	here := strings.NewReplacer("127.0.0.1:2379", strings.TrimPrefix(member.ClientURL, "http://"), "/etc/myapp/coordd", s.credentials)
@@ -41,7 +41,6 @@ func testManual(t *testing.T, s *site, py, node language) {
 	}{
 		{clientsPage, "python", py, "manual.py", []string{"working with f1:"}},
 		{clientsPage, "js", node, "manual.mjs", []string{"working with f1:"}},
-		{clientsPage, "sh", language{dir: t.TempDir(), interpreter: "sh"}, "manual.sh", []string{"working with f1:"}},
 		{"../../recipes/python/README.md", "python", py, "readme.py", append(readme, "cleaning")},
 		{"../../recipes/node/README.md", "js", node, "readme.mjs", readme}, // Python has run the job
 	} {

@@ -49,9 +49,8 @@ var elsewhere = map[string]string{
 func TestEachExampleRunsOrIsASketch(t *testing.T) {
 	examples := readExamples(t)
 	var run []example
-	for _, file := range scripts(t) {
-		_, used := expand(t, file, examples)
-		run = append(run, used...)
+	for _, s := range readScripts(t, pageScripts, ownScripts) {
+		run = append(run, s.examples...)
 	}
 	for _, e := range examples {
 		isTested := slices.Contains(run, e) || elsewhere[e.page+" "+e.heading] != "" || elsewhere[e.page+" "+e.language] != ""

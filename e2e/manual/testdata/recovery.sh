@@ -1,8 +1,9 @@
 # A member is rebuilt, and then loses the others. systemctl starts it with the variables of its file, as the unit does.
 addresses 10.0.0.{1,2,3}
 export COORDCTL_ENDPOINTS=10.0.0.1:2379
-C=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
-mkdir /etc/coordd others
+C=a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380
+coordctl secret new /etc/coordd/secret
+mkdir others
 touch /etc/coordd/coordd.env
 systemctl() {
 	[ "$1" = restart ] || return 0
@@ -12,6 +13,7 @@ systemctl() {
 }
 (cd others && member b 2 && member c 3)
 systemctl restart
+coordctl credentials new app --prefix greeting
 coordctl put greeting hello
 stop
 example MAINTENANCE 'coordctl check data'
@@ -22,8 +24,8 @@ coordctl get greeting | has hello
 (cd others && stop)
 example CLUSTER 'echo COORDD_FORCE'
 example CLUSTER 'sed -i /FORCE'
-coordctl put greeting again
+coordctl --credentials app put greeting again
 stop
 example BACKUP 'coordctl snapshot restore /var/lib/coordd/member'
-coordd --data-dir /var/lib/coordd-new
+coordd --data-dir /var/lib/coordd-new --secret-file /etc/coordd/secret
 await 'coordctl --endpoints 127.0.0.1:2379 get greeting | has again'

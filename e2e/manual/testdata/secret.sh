@@ -1,13 +1,5 @@
 # Three machines with --join and a secret. The other two have networks of their own.
-ip link add bridge up type bridge
-ip address add 10.0.0.1/24 dev bridge
-for n in 2 3; do
-	ip netns add m$n
-	ip link add m$n up master bridge type veth peer name eth0 netns m$n
-	ip -n m$n address add 10.0.0.$n/24 dev eth0
-	ip -n m$n link set eth0 up
-	ip -n m$n link set lo up
-done
+machines 2 3
 others() {
 	for n in 2 3; do
 		ip netns exec m$n coordd --name m$n --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /etc/coordd/secret >>m$n.log 2>&1 &

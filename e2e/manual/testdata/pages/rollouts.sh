@@ -1,0 +1,26 @@
+on_client ROLLOUTS --role operator
+mkdir -p /etc/locksmith/locksmithd.yaml.d
+text ROLLOUTS 'rollouts:' >/etc/locksmith/locksmithd.yaml.d/50-own.yaml
+agent web web-1
+
+# The reader closes the laptop instead of waiting.
+locksmithctl() {
+	if [[ $* == *--wait ]]; then
+		command locksmithctl rollout cancel --group web || true
+		command locksmithctl "$@" --wait-timeout 2s || [[ $? == @(4|124) ]]
+	else
+		command locksmithctl "$@"
+	fi
+}
+example ROLLOUTS '$ locksmithctl rollout start --group web --dry-run' | has web-1
+example ROLLOUTS '$ locksmithctl rollout start --group web --at'
+export LOCKSMITHCTL_GROUP=web
+example ROLLOUTS '$ locksmithctl rollout status' || [ $? = 4 ]
+example ROLLOUTS 'locksmithctl rollout start --group web --restart'
+on_client README --role operator
+example README 'locksmithctl rollout start'
+(! locksmithctl --group web rollout status) | has 'expires before' # the agent's blackout
+locksmithctl --group web explain web-1 | has 'Rollout:'
+locksmithctl --group web plan | has 'is not over'
+example ROLLOUTS '$ locksmithctl rollout pause'
+locksmithctl rollout list | has canceled
