@@ -45,6 +45,7 @@ linters:
             - pkg: github.com/coordd/coordd/
           allow:
             - github.com/coordd/coordd/proto/coordv1
+            - github.com/coordd/coordd/proto/reserved
             - github.com/coordd/coordd/recipes/credentials
             - github.com/coordd/coordd/recipes/fence$
             - github.com/coordd/coordd/recipes/input

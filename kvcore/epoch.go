@@ -13,13 +13,14 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // EpochKey is an ordinary key that holds the epoch of fencing tokens, in decimal. A
 // missing key means 0. Tokens are made from revisions, and a revision counts only within
 // its epoch, so the epoch rises whenever revisions may have gone back. Clients read the
 // key; on any etcd, they may also write it.
-const EpochKey = "/coordd/epoch"
+const EpochKey = reserved.Epoch
 
 // epochDueKey, in bucket meta, marks that the epoch must be raised. It holds a log index,
 // 8 bytes big-endian. Only a request after that index clears the mark: earlier ones were

@@ -10,10 +10,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // DefaultBarrierPrefix is where the keys of barriers live by default.
-const DefaultBarrierPrefix = "/coordd/barriers"
+const DefaultBarrierPrefix = reserved.Barriers
 
 // BarrierOptions are a barrier's options; a zero field means its default.
 type BarrierOptions struct {

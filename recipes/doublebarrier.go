@@ -9,11 +9,13 @@ import (
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Bounds and defaults of double barriers.
 const (
-	DefaultDoubleBarrierPrefix = "/coordd/double-barriers"
+	DefaultDoubleBarrierPrefix = reserved.DoubleBarriers
 	// MaxParties lets one transaction compare the key of each party: etcd allows 128 operations in one.
 	MaxParties = 100
 )

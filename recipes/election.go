@@ -10,12 +10,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
 // DefaultElectionPrefix is the default of ElectionOptions.Prefix.
-const DefaultElectionPrefix = "/coordd/elections"
+const DefaultElectionPrefix = reserved.Elections
 
 // ElectionOptions are an election's options; a zero field means its default.
 type ElectionOptions struct {

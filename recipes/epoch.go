@@ -12,16 +12,15 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // EpochKey is the key of the store's epoch, a decimal number; without the key the epoch is 0. The epoch is part of
 // every token, because revisions of two epochs cannot be compared. It must rise whenever the store's revisions may have
 // gone back, as after a restore from a backup. A restored or forced coordd cluster raises it before it lets a client
 // write. For other stores call BumpEpoch before any client reconnects.
-const EpochKey = commonPrefix + "epoch"
-
-// commonPrefix begins the default prefixes of all recipes.
-const commonPrefix = "/coordd/"
+const EpochKey = reserved.Epoch
 
 // ReadEpoch reads the epoch, linearizably, and the mod revision of its key, 0 if there is no key. A transaction that
 // compares this mod revision commits only while the epoch is unchanged. It is an error if the value is not an epoch.
@@ -128,7 +127,7 @@ func (s *Session) readEpoch(ctx context.Context) (err error) {
 // beginEpoch creates the epoch of a namespace, if the user may: a restore raises only the epochs that exist. A new
 // epoch ends the sessions that began without one, so beginEpoch creates none while anybody holds or waits.
 func (s *Session) beginEpoch(ctx context.Context) error {
-	unused := clientv3.Compare(clientv3.LeaseValue(commonPrefix).WithPrefix(), "=", clientv3.NoLease)
+	unused := clientv3.Compare(clientv3.LeaseValue(reserved.Recipes).WithPrefix(), "=", clientv3.NoLease)
 	_, err := s.client.Txn(ctx).
 		If(absent(EpochKey), unused).
 		Then(clientv3.OpPut(EpochKey, strconv.FormatInt(time.Now().UnixMicro(), 10))).

@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // These tests check that a full store and a limit refuse the beginning of work, never its end.
@@ -40,7 +41,7 @@ func (f *fixture) fill() (free func()) {
 func limitedFixture(t *testing.T, keys, bytes int64) *fixture {
 	t.Helper()
 	f := realCoordd.ownFixture(t)
-	limit := &coordv1.LimitRequest{Prefix: []byte(commonPrefix), MaxKeys: &keys, MaxBytes: &bytes}
+	limit := &coordv1.LimitRequest{Prefix: []byte(reserved.Recipes), MaxKeys: &keys, MaxBytes: &bytes}
 	if _, err := coordv1.NewSpaceClient(f.client.ActiveConnection()).Limit(t.Context(), limit); err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +222,7 @@ func TestRefusedLocksLeaveNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.session.Detach() // waits for removals in the background, and leaves the lease
-	if keys := f.below(commonPrefix); len(keys) > 0 {
+	if keys := f.below(reserved.Recipes); len(keys) > 0 {
 		t.Errorf("nobody holds or waits, and the store has %q", keys)
 	}
 }

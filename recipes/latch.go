@@ -10,11 +10,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Bounds and defaults of latches.
 const (
-	DefaultLatchPrefix = "/coordd/latches"
+	DefaultLatchPrefix = reserved.Latches
 	MaxLatchCount      = 10_000
 )
 

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
 // DefaultLockPrefix is the default of MutexOptions.Prefix.
-const DefaultLockPrefix = "/coordd/locks"
+const DefaultLockPrefix = reserved.Locks
 
 // MutexOptions are the options of a Mutex or an RWMutex; a zero field means its default.
 type MutexOptions struct {

@@ -15,11 +15,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
 // DefaultQueuePrefix is the default of QueueOptions.Prefix.
-const DefaultQueuePrefix = "/coordd/queues"
+const DefaultQueuePrefix = reserved.Queues
 
 // QueueOptions are a queue's options; a zero field means its default.
 type QueueOptions struct {

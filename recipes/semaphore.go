@@ -13,12 +13,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
 // Bounds and defaults of SemaphoreOptions.
 const (
-	DefaultSemaphorePrefix = "/coordd/semaphores"
+	DefaultSemaphorePrefix = reserved.Semaphores
 	MaxLimit               = 1 << 30
 )
 

@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // NewFleet returns all groups below a prefix together, which policies call the cluster.
@@ -84,15 +86,15 @@ func (s *Snapshot) Holders() (all []Record) {
 // Parts of the key space. In all but the first, the next part of a key is the name of a
 // group.
 const (
-	termsOfCluster = "/slots/cluster/"
-	termsOfGroups  = "/slots/groups/"
+	termsOfCluster = reserved.ClusterTerms
+	termsOfGroups  = reserved.GroupTerms
 	holders        = "/slots/holders/"
 	queues         = "/queue/"
 	agents         = "/agents/"
 	histories      = "/history/"
 
-	missingPolicies = "/slots/missing/"
-	schedules       = "/slots/schedules/"
+	missingPolicies = reserved.MissingPolicies
+	schedules       = reserved.Schedules
 	entries         = "/machines/"
 	missingMarks    = "/missing/"
 )

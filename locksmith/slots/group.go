@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Scope has one policy and one standing: it is a group, or all groups together. It may be used
@@ -147,7 +149,7 @@ func (s *Scope) changeStanding(ctx context.Context, what string, p writeClass, e
 
 // Default names.
 const (
-	DefaultPrefix = "locksmith" // of the keys of all programs of this project
+	DefaultPrefix = reserved.Locksmith // of the keys of all programs of this project
 	// DefaultHolders is the prefix of the keys of all slots below DefaultPrefix.
 	DefaultHolders = DefaultPrefix + holders
 	DefaultGroup   = "default" // of machines that configure none
@@ -288,4 +290,4 @@ func (g *Group) SetMax(ctx context.Context, n int) (old int, err error) {
 }
 
 // RolloutPrefix returns the start of the keys of rollouts, for the prefix of the slots. Users need a permission for each.
-func RolloutPrefix(prefix string) string { return prefix + "-rollouts/" }
+func RolloutPrefix(prefix string) string { return prefix + reserved.Rollouts }

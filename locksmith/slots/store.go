@@ -159,6 +159,9 @@ func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...
 		copies.Add(1)
 		return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
 	})
+	if errors.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" { // callers of Txn know their keys better
+		err = withNeededRole(err, t.prefix, ops)
+	}
 	return resp, copies.Load() > 1, err
 }
 

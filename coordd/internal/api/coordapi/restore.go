@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,30 +22,6 @@ const (
 	maxComparedBytes = 16 << 20 // of keys and values, and one more pair
 	maxReportedBytes = 1 << 20  // of keys, and one more key
 )
-
-// coordinationKey matches the keys that say who may act now. An earlier state of them would let two act at once, or nobody.
-// Recipes with a prefix of their own are not among them: names such as "limit" and "count" are too common.
-var coordinationKey = regexp.MustCompile(`^/coordd/|^locksmith(-rollouts)?/` +
-	// The keys of recipes in a namespace.
-	`|/coordd/(epoch$|(locks|semaphores|elections|queues|barriers|double-barriers|latches)/)` +
-	// The keys of locksmith in a namespace, or with another prefix.
-	`|/slots/(cluster/(policy|standing)|groups/[^/]+/(policy|standing)|holders/[^/]+/[^/]+|(missing|schedules)/[^/]+)$` +
-	`|/slots/(cluster/require-claims$|members/[0-9a-f]+/[0-9a-f]+(/|$))|/canary-hints/[^/]+/` +
-	`|-rollouts/((records/[^/]+|drafts)/[0-9a-f]+|targets/[0-9a-f]+/[^/]+/[^/]*)$` +
-	`|/rollouts/[0-9a-f]+/(progress|pending/\d+)/[^/]+/[^/]*$` +
-	`|/history/[^/]+/[0-9a-f]{16}-[a-z]+-[^/]*$` +
-	// The reboot lock in the v2 API.
-	`|/coreos\.com/updateengine/rebootlock`)
-
-// Other programs may have keys like those of locksmith's machines and notifications, so there the value must match too.
-var (
-	fleetKey   = regexp.MustCompile(`/((machines|missing)/[^/]+/[^/]+/[^/]*|notifications/[^/]+)$`)
-	fleetValue = regexp.MustCompile(`^\{("id":".*","group":".*,"seen":"|"outbox":\[\{"id":"\w+","event":|"told":\{|"history":\d+[,}])`)
-)
-
-func isCoordination(kv *mvccpb.KeyValue) bool {
-	return coordinationKey.Match(kv.GetKey()) || fleetKey.Match(kv.GetKey()) && fleetValue.Match(kv.GetValue())
-}
 
 func (s *server) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*coordv1.RestoreResponse, error) {
 	if err := validateRestore(r); err != nil {

@@ -1,6 +1,7 @@
 package coordapi
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -190,13 +191,42 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 	r.Put(t, "/v2/keys/coreos.com/updateengine/rebootlock/semaphore", "v")
 	want := r.values(t)
 	settings := []string{"/config/coordd/port", "/config/limit", "/config/locksmith/window", "/coordd.yaml", "/game/slots/1", "/shop/history/2026/1",
-		"/shop/machines/a/b/c", "/shop/notifications/ann", "/app/rollouts/1/progress", "/argo-rollouts/config"}
+		"/shop/machines/a/b/c", "/shop/notifications/ann", "/app/rollouts/1/progress", "/argo-rollouts/config", "/users/ran", "/users/ran/unfinished", "/v2/keys//a"}
 	for _, key := range settings {
 		r.Put(t, key, "v")
 	}
 	outcomes, _ := r.restoreAll(t, &coordv1.RestoreRequest{Revision: 1})
 	if got := r.values(t); !maps.Equal(got, want) || len(outcomes) != len(want)+len(settings) {
 		t.Errorf("the restore reports %v and leaves %q, want %q", outcomes, slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
+	}
+}
+
+func TestRestoreRepeatsNoJob(t *testing.T) {
+	r := newHarness(t, nil)
+	session, err := recipes.NewSession(t.Context(), r.Client, &recipes.SessionOptions{TTLSeconds: 3600})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	for _, prefix := range []string{recipes.DefaultLockPrefix, "/shop/jobs"} {
+		var runs []int64 // a revision during each run
+		run := func() {
+			_, err := recipes.NewMutex(session, "bill", &recipes.MutexOptions{Prefix: prefix}).RunOnce(t.Context(), time.Unix(1e9, 0), func(context.Context, *recipes.Hold) error {
+				runs = append(runs, r.Store.Revision())
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		run()
+		for _, revision := range []int64{runs[0], 1} {
+			r.restoreAll(t, &coordv1.RestoreRequest{Revision: revision})
+			run()
+		}
+		if len(runs) != 1 {
+			t.Errorf("the job below %s ran %d times", prefix, len(runs))
+		}
 	}
 }
 

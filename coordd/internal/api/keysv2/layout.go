@@ -3,11 +3,13 @@ package keysv2
 import (
 	"path"
 	"strings"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Root is the prefix of all nodes in URLs and in the v3 key space. The key Root itself holds the record of the
 // last write: see record.
-const Root = "/v2/keys"
+const Root = reserved.V2Nodes
 
 // maxDepth is the maximum depth of the tree. A write reads each directory above its node, and a
 // transaction has a limited number of operations.

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // RebootLock connects the semaphores of CoreOS's locksmith with the member's reboot slots, which other
@@ -31,11 +33,11 @@ type RebootLock struct {
 // the slots first.
 
 const (
-	rebootLockBase = "/coreos.com/updateengine/rebootlock"
+	rebootLockBase = reserved.V2RebootLock
 	// newSemaphore is the value of a semaphore after its removal.
 	newSemaphore = `{"semaphore":1,"max":1,"holders":[]}`
 	// removedLock exists if the semaphore of machines without a named group was ever removed.
-	removedLock = "/v2/removed" + rebootLockBase + "/semaphore"
+	removedLock = reserved.V2Removed + rebootLockBase + "/semaphore"
 )
 
 // semaphorePath returns the path of a group's semaphore.
