@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
@@ -26,7 +28,9 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/kvcore/backend"
 )
 
 // serviceMethods lists all calls of etcd's API, by full name.
@@ -228,9 +232,9 @@ func TestPasswordsTakeTurns(t *testing.T) {
 		var done sync.WaitGroup
 		login := func(host, user string) {
 			done.Go(func() {
-				err := p.withPermit(from(host), user, func() error {
+				err := p.withPermit(from(host), user, func() (time.Duration, error) {
 					order = append(order, host+" "+user)
-					return nil
+					return 0, nil
 				})
 				if err != nil {
 					t.Error(err)
@@ -309,31 +313,71 @@ func TestCorrectPasswordIsRemembered(t *testing.T) {
 	}
 }
 
+// TestFailedLoginsTakeEqualTime guesses twice for each of several names at once, with one turn for all hashes.
+func TestFailedLoginsTakeEqualTime(t *testing.T) {
+	hashed := func(cost int) string {
+		return base64.StdEncoding.EncodeToString(must.Get(bcrypt.GenerateFromPassword([]byte("right"), cost)))
+	}
+	table := newAuthHarness(t, nil).Store.Auth()
+	for _, add := range []*pb.AuthUserAddRequest{
+		{Name: "cheap", HashedPassword: hashed(bcrypt.MinCost)}, {Name: "costly", HashedPassword: hashed(bcrypt.MinCost + 2)},
+		{Name: "no hash"}, {Name: "no password", Options: &authpb.UserAddOptions{NoPassword: true}},
+	} {
+		var err error
+		if table, _, err = table.Apply(add, nil, func(backend.Bucket, []byte, []byte) {}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPasswords(bcrypt.MinCost, time.Minute)
+		p.permits, p.delay.cheapest = make(chan struct{}, 1), func() time.Duration { return time.Millisecond }
+		const each = 6 * time.Millisecond
+		began := time.Now()
+		var names sync.WaitGroup
+		for _, name := range []string{"cheap", "costly", "no hash", "no password", "unknown", "also unknown"} {
+			names.Go(func() {
+				var guesses sync.WaitGroup
+				for range 2 {
+					guesses.Go(func() {
+						if p.Check(t.Context(), table, name, "wrong") == nil {
+							t.Errorf("%s has logged in", name)
+						}
+					})
+				}
+				if guesses.Wait(); time.Since(began) != 2*each {
+					t.Errorf("two guesses for %s took %v, want %v", name, time.Since(began), 2*each)
+				}
+			})
+		}
+		synctest.Wait()
+		if err := p.Check(t.Context(), table, "root", "r"); err != nil || time.Since(began) > 0 {
+			t.Errorf("a correct login beside the guesses took %v: %v", time.Since(began), err)
+		}
+		names.Wait()
+
+		p.delay.after(time.Hour, table, began)
+		if got := p.delay.after(0, table, began.Add(slowestKept)); got != maxSlowest {
+			t.Errorf("after a stall, a failure takes %v, want %v", got, maxSlowest)
+		}
+		if got := p.delay.after(0, table, began.Add(2*slowestKept)); got != each {
+			t.Errorf("long after a stall, a failure takes %v, want %v", got, each)
+		}
+	})
+}
+
 // TestUnknownUserCostsAHash checks that the comparison for an unknown user does real work.
 func TestUnknownUserCostsAHash(t *testing.T) {
-	p := newPasswords(bcrypt.MinCost+1, time.Minute)
-	if cost, err := bcrypt.Cost(p.dummyHash); err != nil || cost != bcrypt.MinCost+1 {
-		t.Errorf("the hash for unknown users, %q, has cost %d, %v", p.dummyHash, cost, err)
-	}
-	if err := bcrypt.CompareHashAndPassword(p.dummyHash, nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
-		t.Errorf("a comparison with the hash %q returned %v, want a mismatch", p.dummyHash, err)
+	if err := bcrypt.CompareHashAndPassword(dummyHash, nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+		t.Errorf("a comparison with the hash %q returned %v, want a mismatch", dummyHash, err)
 	}
 }
 
 // TestWrongNameLooksLikeWrongPassword checks that a wrong name and a wrong password are handled alike: both wait for a
-// turn, cost the same comparison, and get the same answer.
+// turn, and get the same answer.
 func TestWrongNameLooksLikeWrongPassword(t *testing.T) {
 	r := newAuthHarness(t, nil)
 	table := r.Store.Auth()
 	p := newPasswords(bcrypt.MinCost, 0)
-	hash, err := table.PasswordHash("root")
-	if err != nil {
-		t.Fatal(err)
-	}
-	theirs, err := bcrypt.Cost(hash)
-	if ours, errOurs := bcrypt.Cost(p.dummyHash); err != nil || errOurs != nil || ours != theirs {
-		t.Errorf("the hash of a user has cost %d (%v), that for unknown users %d (%v)", theirs, err, ours, errOurs)
-	}
 	guesses := map[string][2]string{"wrong password": {"root", "x"}, "wrong name": {"nobody", "r"}, "no name": {"", ""}}
 	for range cap(p.permits) {
 		p.permits <- struct{}{}

@@ -7,15 +7,14 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"runtime"
-	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore/auth"
-	"golang.org/x/crypto/bcrypt"
 )
 
 const (
@@ -39,9 +38,7 @@ type Passwords struct {
 	timeout time.Duration
 	permits chan struct{} // capacity: hashes in parallel
 	key     [sha256.Size]byte
-	// dummyHash is a hash to compare with if the user does not exist, so that the answer takes the same time as for an
-	// existing user.
-	dummyHash []byte
+	delay   *failureDelay
 
 	mu      sync.Mutex // guards all below
 	correct map[[sha256.Size]byte]struct{}
@@ -57,39 +54,40 @@ type passwordQueue struct {
 	permits chan struct{} // capacity: hashes in parallel
 }
 
-// unknownUser stands for all names that no user has.
-const unknownUser = "?"
-
 func newPasswords(cost int, timeout time.Duration) *Passwords {
-	const saltAndHash = 53 // characters after the cost
 	p := &Passwords{
-		cost:      cost,
-		timeout:   timeout,
-		permits:   make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		dummyHash: fmt.Appendf(nil, "$2a$%02d$%s", cost, strings.Repeat(".", saltAndHash)),
-		correct:   map[[sha256.Size]byte]struct{}{},
-		queues:    map[passwordCaller]*passwordQueue{},
+		cost:    cost,
+		timeout: timeout,
+		permits: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		delay:   newFailureDelay(),
+		correct: map[[sha256.Size]byte]struct{}{},
+		queues:  map[passwordCaller]*passwordQueue{},
 	}
 	rand.Read(p.key[:]) // never fails
 	return p
 }
 
 func (p *Passwords) Hash(ctx context.Context, password string) (hash []byte, err error) {
-	err = p.withPermit(ctx, "", func() error {
+	err = p.withPermit(ctx, "", func() (time.Duration, error) {
 		hash, err = bcrypt.GenerateFromPassword([]byte(password), p.cost)
-		return err
+		return 0, err
 	})
 	return hash, err
 }
 
 // Check returns nil if the password is correct for the user. It fails with auth.ErrWrongPassword, or as
-// auth.Table.PasswordHash does.
+// auth.Table.PasswordHash does. A failure takes the same time whether the user exists or not.
 func (p *Passwords) Check(ctx context.Context, table *auth.Table, user, password string) error {
-	hash, unknown := table.PasswordHash(user)
-	if errors.Is(unknown, auth.ErrWrongPassword) {
-		hash, user = p.dummyHash, unknownUser
-	} else if unknown != nil {
-		return unknown
+	hash, refusal := table.PasswordHash(user)
+	if errors.Is(refusal, auth.ErrNotEnabled) {
+		return refusal
+	}
+	if refusal == nil {
+		refusal = auth.ErrWrongPassword
+	}
+	hasHash := len(hash) > 0
+	if !hasHash {
+		hash = dummyHash
 	}
 	m := hmac.New(sha256.New, p.key[:])
 	m.Write(hash) // it has a fixed length
@@ -98,12 +96,14 @@ func (p *Passwords) Check(ctx context.Context, table *auth.Table, user, password
 	if p.remembers(sum) {
 		return nil
 	}
-	return p.withPermit(ctx, user, func() error {
+	return p.withPermit(ctx, user, func() (time.Duration, error) {
 		if p.remembers(sum) { // another request may have checked the same password meanwhile
-			return nil
+			return 0, nil
 		}
-		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil || unknown != nil {
-			return auth.ErrWrongPassword
+		began := time.Now()
+		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil || !hasHash {
+			total := min(p.delay.after(time.Since(began), table, began), p.timeout/2)
+			return total - time.Since(began), refusal
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -111,7 +111,7 @@ func (p *Passwords) Check(ctx context.Context, table *auth.Table, user, password
 			clear(p.correct)
 		}
 		p.correct[sum] = struct{}{}
-		return nil
+		return 0, nil
 	})
 }
 
@@ -123,8 +123,8 @@ func (p *Passwords) remembers(sum [sha256.Size]byte) bool {
 }
 
 // withPermit waits until the user's queue, the host's and this member's have a free turn, and then calls f. user is who tries
-// to log in, or "".
-func (p *Passwords) withPermit(ctx context.Context, user string, f func() error) error {
+// to log in, or "". For the pause that f returns, it keeps only the user's turn, so that the pause delays nobody else.
+func (p *Passwords) withPermit(ctx context.Context, user string, f func() (pause time.Duration, err error)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, raftnode.ErrTimeout)
 	defer cancel()
 	host := hostOf(ctx)
@@ -133,15 +133,31 @@ func (p *Passwords) withPermit(ctx context.Context, user string, f func() error)
 		return err
 	}
 	defer leave()
-	lines := []chan struct{}{ofHost, p.permits}
+	var own []chan struct{}
 	if user != "" {
 		ofUser, leave, err := p.enter(passwordCaller{host, user}, maxPasswordsOfUser, 1)
 		if err != nil {
 			return err
 		}
 		defer leave()
-		lines = append([]chan struct{}{ofUser}, lines...)
+		own = append(own, ofUser)
 	}
+	return withTurns(ctx, own, func() error {
+		var pause time.Duration
+		err := withTurns(ctx, []chan struct{}{ofHost, p.permits}, func() (err error) {
+			pause, err = f()
+			return err
+		})
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+		return err
+	})
+}
+
+// withTurns calls f while it has a turn in each of the lines.
+func withTurns(ctx context.Context, lines []chan struct{}, f func() error) error {
 	for _, permits := range lines {
 		select {
 		case permits <- struct{}{}:
