@@ -43,6 +43,9 @@ type Config struct {
 
 	SecretFile string // has the cluster's secret, from which both ports get their certificates; see package secret
 	AllowPlain bool   // with SecretFile: also serve without TLS, and everybody, while an open cluster moves to the secret
+	// ClientNames are more DNS names and IP addresses for the certificate of the client port, such as those of a load
+	// balancer. They are not advertised. They need SecretFile.
+	ClientNames []string
 
 	ClientTLS              TLS // for client connections
 	PeerTLS                TLS // for connections between members
@@ -165,7 +168,7 @@ func Defaults() Config {
 // Validate returns the first invalid setting as ErrConfig.
 func (c *Config) Validate() error {
 	for _, validate := range []func() error{
-		c.validateWords, c.validateSecret, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateMemory, c.validateFleetLock, c.validateObserver,
+		c.validateWords, c.validateSecret, c.validateClientNames, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateMemory, c.validateFleetLock, c.validateObserver,
 	} {
 		if err := validate(); err != nil {
 			return err

@@ -4,15 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/netip"
-	"net/url"
 	"os"
 	"os/user"
-	"slices"
 	"strconv"
-	"strings"
 	"syscall"
-	"unicode"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 )
@@ -89,23 +84,6 @@ func (c *Config) settleProtected() error {
 	}
 	c.InitialAdvertisePeerURLs = member.AllWithTLS(c.InitialAdvertisePeerURLs) // with AllowPlain, they may lack it
 	return nil
-}
-
-// certifiedHosts returns the names and addresses by which clients may know this machine.
-func (c *Config) certifiedHosts() []string {
-	name, _ := os.Hostname() // may be empty
-	hosts := []string{"localhost", "127.0.0.1", "::1", name}
-	for _, s := range slices.Concat(c.AdvertiseClientURLs, c.InitialAdvertisePeerURLs, c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs) {
-		if u, err := url.Parse(strings.TrimSpace(s)); err == nil && !isSocket(u) {
-			host, _, _ := strings.Cut(u.Hostname(), "%") // without the zone of an IPv6 address
-			hosts = append(hosts, host)
-		}
-	}
-	slices.Sort(hosts)
-	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool {
-		ip, _ := netip.ParseAddr(host)
-		return host == "" || ip.IsUnspecified() || strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII })
-	})
 }
 
 // secretFileError says what to do about a secret file that cannot be used.

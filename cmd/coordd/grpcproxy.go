@@ -115,7 +115,7 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 	asForMembers := newFlagSet()
 	bindFlags(asForMembers, &s.settings)
 	for _, name := range []string{
-		"secret-file", "allow-plain", "client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
+		"secret-file", "allow-plain", "client-names", "client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
 		"grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout",
 	} {
 		f.AddFlag(asForMembers.Lookup(name))
