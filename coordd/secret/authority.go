@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,9 +23,11 @@ import (
 const ServerName = "coordd"
 
 const (
-	// The purposes of the two CAs. With only one, every client could present itself as a member.
+	// The purposes of the CAs. With only one, every client could present itself as a member. Users have their own, because
+	// earlier releases accept any name that the CA for clients has signed, and would not notice a revocation.
 	forMembers = "members"
 	forClients = "clients"
+	forUsers   = "users"
 
 	fingerprintBytes = 8
 )
@@ -32,8 +35,8 @@ const (
 // authorities are the CAs of one secret. Nothing about them may ever change: clients keep them as ca.pem, and members of
 // different releases must compute the same ones.
 type authorities struct {
-	fingerprint      string
-	members, clients tls.Certificate
+	fingerprint             string
+	members, clients, users tls.Certificate
 }
 
 func derive(key []byte) (*authorities, error) {
@@ -46,6 +49,9 @@ func derive(key []byte) (*authorities, error) {
 		return nil, err
 	}
 	if a.clients, err = deriveCA(key, forClients, a.fingerprint); err != nil {
+		return nil, err
+	}
+	if a.users, err = deriveCA(key, forUsers, a.fingerprint); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -89,7 +95,7 @@ func deriveKey(key []byte, purpose string) (private *ecdsa.PrivateKey, err error
 }
 
 // newTemplate returns a certificate that is valid on every clock: RFC 5280 defines its end as no expiry. An expiry would
-// protect nothing, since the process that has the key has the secret too.
+// protect nothing, since the process that has the key has the secret too. A user certificate ends with its [User.Login].
 func newTemplate(commonName string) *x509.Certificate {
 	return &x509.Certificate{
 		Subject:   pkix.Name{CommonName: commonName},
@@ -147,7 +153,7 @@ func (k *Keyring) ClientCAsPEM() []byte {
 // It verifies nothing.
 func FingerprintOf(cert *x509.Certificate) string {
 	words := strings.Split(cert.Issuer.CommonName, " ")
-	if len(words) != 3 || words[0] != ServerName || words[1] != forMembers && words[1] != forClients {
+	if len(words) != 3 || words[0] != ServerName || !slices.Contains([]string{forMembers, forClients, forUsers}, words[1]) {
 		return ""
 	}
 	if id, err := hex.DecodeString(words[2]); err != nil || len(id) != fingerprintBytes {

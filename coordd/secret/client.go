@@ -84,7 +84,7 @@ func (k *Keyring) rootCertificate(request *tls.CertificateRequestInfo) (*tls.Cer
 	trusted := slices.IndexFunc(k.secrets, func(a *authorities) bool {
 		return slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return slices.Equal(name, a.clients.Leaf.RawSubject) })
 	})
-	cert, err := issue(&k.secrets[max(trusted, 0)].clients, "root", nil, x509.ExtKeyUsageClientAuth)
+	cert, err := issue(&k.secrets[max(trusted, 0)].clients, rootUser, nil, x509.ExtKeyUsageClientAuth)
 	return &cert, err
 }
 

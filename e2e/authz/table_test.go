@@ -137,6 +137,7 @@ var table = []row{
 	{"coord.v1.Voters/Plan", `{}`, anyUser},
 	{"coord.v1.Retention/Get", `{}`, anyUser},
 	{"coord.v1.Retention/Set", `{}`, roleRoot.failing("give the seconds")},
+	{"coord.v1.Users/GetLogin", `{}`, roleRoot.failing("user name not found")},
 	{"coord.v1.Turns/Enter", `{"txn": {"success": [{"request_put": {"key": </b/q/1>}}]}, "queue": </b/q/>, "key": </b/q/1>}`, keysOfB},
 
 	// Members. $learner has never run.

@@ -84,6 +84,15 @@ func (t *Table) PasswordHash(name string) ([]byte, error) {
 	return u.Password, nil
 }
 
+// StoredHash is like PasswordHash, but also works while authentication is disabled. It is
+// empty if the user does not exist or has no password.
+func (t *Table) StoredHash(name string) []byte {
+	if u := t.user(name); u != nil && !u.Options.GetNoPassword() {
+		return u.Password
+	}
+	return nil
+}
+
 // NoPassword reports whether a user exists that can have no password.
 func (t *Table) NoPassword(name string) bool {
 	u := t.user(name)

@@ -14,13 +14,12 @@
 package coordv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	etcdserverpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -703,9 +702,19 @@ type SecretState struct {
 	// plain_clients has hosts that have lately been connected to a client port without TLS; of many, some.
 	PlainClients []string `protobuf:"bytes,5,rep,name=plain_clients,json=plainClients,proto3" json:"plain_clients,omitempty"`
 	// stranger is a host that has lately called the peer port and claimed another secret. Anybody can claim that.
-	Stranger      string `protobuf:"bytes,6,opt,name=stranger,proto3" json:"stranger,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stranger string `protobuf:"bytes,6,opt,name=stranger,proto3" json:"stranger,omitempty"`
+	// client_names has the machine's --client-names, sorted.
+	ClientNames []string `protobuf:"bytes,7,rep,name=client_names,json=clientNames,proto3" json:"client_names,omitempty"`
+	// certified_hosts has all DNS names and IP addresses for which the client port has a certificate. Earlier releases leave
+	// it empty.
+	CertifiedHosts []string `protobuf:"bytes,8,rep,name=certified_hosts,json=certifiedHosts,proto3" json:"certified_hosts,omitempty"`
+	// accepts_user_certificates is false for earlier releases.
+	AcceptsUserCertificates bool `protobuf:"varint,9,opt,name=accepts_user_certificates,json=acceptsUserCertificates,proto3" json:"accepts_user_certificates,omitempty"`
+	// old_certificate_users has users that have lately been connected with a valid certificate from another secret than the
+	// first; of many, some. Only callers with role root see them.
+	OldCertificateUsers []string `protobuf:"bytes,10,rep,name=old_certificate_users,json=oldCertificateUsers,proto3" json:"old_certificate_users,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *SecretState) Reset() {
@@ -778,6 +787,34 @@ func (x *SecretState) GetStranger() string {
 		return x.Stranger
 	}
 	return ""
+}
+
+func (x *SecretState) GetClientNames() []string {
+	if x != nil {
+		return x.ClientNames
+	}
+	return nil
+}
+
+func (x *SecretState) GetCertifiedHosts() []string {
+	if x != nil {
+		return x.CertifiedHosts
+	}
+	return nil
+}
+
+func (x *SecretState) GetAcceptsUserCertificates() bool {
+	if x != nil {
+		return x.AcceptsUserCertificates
+	}
+	return false
+}
+
+func (x *SecretState) GetOldCertificateUsers() []string {
+	if x != nil {
+		return x.OldCertificateUsers
+	}
+	return nil
 }
 
 // BackupState is the last report of a continuous backup.
@@ -2534,6 +2571,103 @@ func (x *AutoCompaction) GetRetention() string {
 	return ""
 }
 
+type GetLoginRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Password      string                 `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLoginRequest) Reset() {
+	*x = GetLoginRequest{}
+	mi := &file_coordv1_view_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLoginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLoginRequest) ProtoMessage() {}
+
+func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
+func (*GetLoginRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *GetLoginRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *GetLoginRequest) GetPassword() string {
+	if x != nil {
+		return x.Password
+	}
+	return ""
+}
+
+type GetLoginResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// login changes each time the password is set. It reveals nothing about the password, and grants nothing.
+	Login         string `protobuf:"bytes,1,opt,name=login,proto3" json:"login,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLoginResponse) Reset() {
+	*x = GetLoginResponse{}
+	mi := &file_coordv1_view_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLoginResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLoginResponse) ProtoMessage() {}
+
+func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
+func (*GetLoginResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *GetLoginResponse) GetLogin() string {
+	if x != nil {
+		return x.Login
+	}
+	return ""
+}
+
 var File_coordv1_view_proto protoreflect.FileDescriptor
 
 const file_coordv1_view_proto_rawDesc = "" +
@@ -2599,7 +2733,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\ahost_id\x18\x15 \x01(\tR\x06hostId\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x81\x03\n" +
 	"\vSecretState\x12\"\n" +
 	"\ffingerprints\x18\x01 \x03(\tR\ffingerprints\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1f\n" +
@@ -2607,7 +2741,12 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"allowPlain\x12\x1a\n" +
 	"\bswitched\x18\x04 \x01(\bR\bswitched\x12#\n" +
 	"\rplain_clients\x18\x05 \x03(\tR\fplainClients\x12\x1a\n" +
-	"\bstranger\x18\x06 \x01(\tR\bstranger\"J\n" +
+	"\bstranger\x18\x06 \x01(\tR\bstranger\x12!\n" +
+	"\fclient_names\x18\a \x03(\tR\vclientNames\x12'\n" +
+	"\x0fcertified_hosts\x18\b \x03(\tR\x0ecertifiedHosts\x12:\n" +
+	"\x19accepts_user_certificates\x18\t \x01(\bR\x17acceptsUserCertificates\x122\n" +
+	"\x15old_certificate_users\x18\n" +
+	" \x03(\tR\x13oldCertificateUsers\"J\n" +
 	"\vBackupState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtime_millis\x18\x02 \x01(\x03R\n" +
@@ -2737,7 +2876,12 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"B\n" +
 	"\x0eAutoCompaction\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x1c\n" +
-	"\tretention\x18\x02 \x01(\tR\tretention*t\n" +
+	"\tretention\x18\x02 \x01(\tR\tretention\"A\n" +
+	"\x0fGetLoginRequest\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"(\n" +
+	"\x10GetLoginResponse\x12\x14\n" +
+	"\x05login\x18\x01 \x01(\tR\x05login*t\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_LOCK\x10\x01\x12\x12\n" +
@@ -2757,7 +2901,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x04Plan\x12\x15.coord.v1.PlanRequest\x1a\x16.coord.v1.PlanResponse2\x91\x01\n" +
 	"\tRetention\x12A\n" +
 	"\x03Get\x12\x1d.coord.v1.GetRetentionRequest\x1a\x1b.coord.v1.RetentionResponse\x12A\n" +
-	"\x03Set\x12\x1d.coord.v1.SetRetentionRequest\x1a\x1b.coord.v1.RetentionResponse2\x90\x01\n" +
+	"\x03Set\x12\x1d.coord.v1.SetRetentionRequest\x1a\x1b.coord.v1.RetentionResponse2J\n" +
+	"\x05Users\x12A\n" +
+	"\bGetLogin\x12\x19.coord.v1.GetLoginRequest\x1a\x1a.coord.v1.GetLoginResponse2\x90\x01\n" +
 	"\x06Places\x12L\n" +
 	"\aObserve\x12\x1e.coord.v1.ObservePlacesRequest\x1a\x1f.coord.v1.ObservePlacesResponse0\x01\x128\n" +
 	"\x05Break\x12\x16.coord.v1.BreakRequest\x1a\x17.coord.v1.BreakResponse2\x84\x01\n" +
@@ -2778,7 +2924,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -2815,11 +2961,13 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*SetRetentionRequest)(nil),         // 32: coord.v1.SetRetentionRequest
 	(*RetentionResponse)(nil),           // 33: coord.v1.RetentionResponse
 	(*AutoCompaction)(nil),              // 34: coord.v1.AutoCompaction
-	nil,                                 // 35: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 36: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 37: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 38: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 39: coord.v1.Place
+	(*GetLoginRequest)(nil),             // 35: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 36: coord.v1.GetLoginResponse
+	nil,                                 // 37: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 38: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 39: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 40: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 41: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
@@ -2827,12 +2975,12 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	14, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
 	6,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	5,  // 4: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	37, // 5: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	38, // 6: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	39, // 5: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	40, // 6: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 7: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	19, // 8: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	8,  // 9: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	35, // 10: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	37, // 10: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
 	7,  // 11: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
 	6,  // 12: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
 	34, // 13: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
@@ -2845,9 +2993,9 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	20, // 20: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
 	23, // 21: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
 	0,  // 22: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	39, // 23: coord.v1.Listing.places:type_name -> coord.v1.Place
+	41, // 23: coord.v1.Listing.places:type_name -> coord.v1.Place
 	28, // 24: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	36, // 25: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	38, // 25: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
 	34, // 26: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
 	1,  // 27: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
 	10, // 28: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
@@ -2856,23 +3004,25 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	17, // 31: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
 	31, // 32: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
 	32, // 33: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	21, // 34: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	24, // 35: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	26, // 36: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	29, // 37: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 38: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	11, // 39: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	13, // 40: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	16, // 41: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	18, // 42: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	33, // 43: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	33, // 44: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	22, // 45: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	25, // 46: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	27, // 47: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	30, // 48: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	38, // [38:49] is the sub-list for method output_type
-	27, // [27:38] is the sub-list for method input_type
+	35, // 34: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	21, // 35: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	24, // 36: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	26, // 37: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	29, // 38: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 39: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	11, // 40: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	13, // 41: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	16, // 42: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	18, // 43: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	33, // 44: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	33, // 45: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	36, // 46: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	22, // 47: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	25, // 48: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	27, // 49: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	30, // 50: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	39, // [39:51] is the sub-list for method output_type
+	27, // [27:39] is the sub-list for method input_type
 	27, // [27:27] is the sub-list for extension type_name
 	27, // [27:27] is the sub-list for extension extendee
 	0,  // [0:27] is the sub-list for field type_name
@@ -2894,9 +3044,9 @@ func file_coordv1_view_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
-			NumServices:   5,
+			NumServices:   6,
 		},
 		GoTypes:           file_coordv1_view_proto_goTypes,
 		DependencyIndexes: file_coordv1_view_proto_depIdxs,

@@ -27,6 +27,7 @@ type server struct {
 	coordv1.UnimplementedRecoveryServer
 	coordv1.UnimplementedHoldsServer
 	coordv1.UnimplementedTurnsServer
+	coordv1.UnimplementedUsersServer
 	*service
 }
 
@@ -47,6 +48,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterSpaceServer(core.GRPC, most)
 	coordv1.RegisterHistoryServer(core.GRPC, most)
 	coordv1.RegisterRecoveryServer(core.GRPC, most)
+	coordv1.RegisterUsersServer(core.GRPC, most)
 	coordv1.RegisterRetentionServer(core.GRPC, &retentionServer{service: base})
 	core.CheckEncoded = checkRestoreParts
 }

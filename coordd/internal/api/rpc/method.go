@@ -51,7 +51,7 @@ func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 	m.health = isOneOf("grpc.health.v1.Health")
 	m.admin = isOneOf("etcdserverpb.Cluster", "etcdserverpb.Maintenance")
 	m.maintenance = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters", "coord.v1.Retention")
-	m.data = !m.health && !m.admin && !m.maintenance && !isOneOf("etcdserverpb.Auth")
+	m.data = !m.health && !m.admin && !m.maintenance && !isOneOf("etcdserverpb.Auth", "coord.v1.Users")
 	if m.data {
 		m.prefix = prefix
 	}

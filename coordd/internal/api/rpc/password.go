@@ -67,6 +67,17 @@ func newPasswords(cost int, timeout time.Duration) *Passwords {
 	return p
 }
 
+// Compare fails with auth.ErrWrongPassword unless hash is that of the password. Unlike Check, it does not hide whether a user
+// exists, so it is only for requests of administrators.
+func (p *Passwords) Compare(ctx context.Context, hash []byte, password string) error {
+	return p.withPermit(ctx, "", func() error {
+		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil {
+			return auth.ErrWrongPassword
+		}
+		return nil
+	})
+}
+
 func (p *Passwords) Hash(ctx context.Context, password string) (hash []byte, err error) {
 	err = p.withPermit(ctx, "", func() (time.Duration, error) {
 		hash, err = bcrypt.GenerateFromPassword([]byte(password), p.cost)
