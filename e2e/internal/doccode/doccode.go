@@ -1,0 +1,48 @@
+// Package doccode reads the blocks of code in the manual, so that tests run what readers copy.
+package doccode
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
+)
+
+// Block is a block of code without its indentation.
+type Block struct {
+	Language string // "" for an indented block
+	Code     string
+}
+
+// block matches fenced code with its language, or else indented code.
+var block = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```|^\n((?:    [^\n]*\n)+)")
+
+// Blocks returns the blocks of a text in Markdown.
+func Blocks(text string) (all []Block) {
+	for _, m := range block.FindAllStringSubmatch(text+"\n", -1) {
+		all = append(all, Block{m[1], Unindent(m[2] + m[3])})
+	}
+	return all
+}
+
+// Unindent removes the indentation of the first line from all lines.
+func Unindent(code string) string {
+	indent := code[:len(code)-len(strings.TrimLeft(code, " "))]
+	return strings.ReplaceAll("\n"+code, "\n"+indent, "\n")[1:]
+}
+
+// Find returns the code of the only block in docs/PAGE.md that has this beginning.
+func Find(t testing.TB, page, beginning string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(testenv.Root(t), "docs", page+".md"))
+	testenv.Must(t, err)
+	found := slices.DeleteFunc(Blocks(string(text)), func(b Block) bool { return !strings.HasPrefix(b.Code, beginning) })
+	if len(found) != 1 {
+		t.Fatalf("%d blocks of the page %s begin with %q, want one", len(found), page, beginning)
+	}
+	return found[0].Code
+}
