@@ -35,7 +35,7 @@ var credentialsCommand = command{
 	example: `  coordctl credentials new web-7 --role reboots
   coordctl credentials grant web-7 --lock-prefix cron/
   coordctl credentials renew web-7`,
-	sub: []command{withFlags(newCredentialsCommand), withFlags(grantCredentialsCommand), withFlags(renewCredentialsCommand)},
+	sub: []command{withFlags(newCredentialsCommand), withFlags(grantCredentialsCommand), withFlags(renewCredentialsCommand), withFlags(kubernetesCredentialsCommand)},
 }
 
 func newCredentialsCommand(f *pflag.FlagSet) command {

@@ -25,10 +25,12 @@ Secrets, as deploy/kubernetes does. It creates those that are missing, and chang
 
   PREFIX-peer     members show it to each other; signed by PREFIX-peer-ca
   PREFIX-server   members show it to clients; signed by PREFIX-ca
-  PREFIX-client   for clients, as the user root; signed by PREFIX-ca
+  PREFIX-client   for administrators and the backup, as the user root; signed by PREFIX-ca
 
 Each has the keys tls.crt, tls.key and ca.crt. A CA and its certificates expire ten years after its creation.
-It fails, and creates nothing, if the Secrets would not work together or lack one of the names, or if a client could act as a member.`,
+It fails, and creates nothing, if the Secrets would not work together or lack one of the names, or if a client could act as a member.
+
+'coordctl credentials kubernetes' makes the Secret of an application.`,
 		example: `  coordctl tls-secrets coordd --api-server https://kubernetes.default.svc \
     --hosts coordd,localhost --peer-hosts '*.coordd-members'`,
 		offline: true,

@@ -160,7 +160,7 @@ var notRun = map[string][]string{
 		"coordctl check data", "coordctl convert", "coordctl debug db", "coordctl debug hash", "coordctl debug snap", "coordctl debug wal",
 		"coordctl options", "coordctl snapshot restore", "coordctl snapshot status", "locksmithd config",
 	},
-	"asks Kubernetes; see e2e/kubernetes":     {"coordctl tls-secrets"},
+	"asks Kubernetes; see e2e/kubernetes":     {"coordctl tls-secrets", "coordctl credentials kubernetes"},
 	"needs a secret; see e2e/secret":          {"coordctl secret ca", "coordctl secret new", "coordctl secret status", "coordctl secret switch"},
 	"starts its own cluster":                  {"coordctl play"},
 	"needs a secret; see credentials_test.go": {"coordctl console", "coordctl credentials new", "coordctl credentials renew"},

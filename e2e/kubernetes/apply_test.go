@@ -20,6 +20,8 @@ const (
 	manifests = "../../deploy/kubernetes"
 	// firstRelease has a Job and rolling updates for Kubernetes, and no secret for Compose.
 	firstRelease = "750879d"
+	// rootRelease is the last one that gave applications the Secret of root.
+	rootRelease = "8266758"
 )
 
 // edited returns a copy of the manifests with a change in kustomization.yaml.
@@ -34,13 +36,13 @@ func edited(t *testing.T, from, to string) string {
 	return dir
 }
 
-// releasedDeploy returns the directory deploy of firstRelease.
-func releasedDeploy(t *testing.T) string {
+// releasedDeploy returns the directory deploy of a release.
+func releasedDeploy(t *testing.T, commit string) string {
 	dir := t.TempDir()
-	extract := exec.CommandContext(t.Context(), "sh", "-c", `git archive "$0" | tar x -C "$1"`, firstRelease+":deploy", dir)
+	extract := exec.CommandContext(t.Context(), "sh", "-c", `git archive "$0" | tar x -C "$1"`, commit+":deploy", dir)
 	extract.Dir = "../.."
 	if out, err := extract.CombinedOutput(); err != nil {
-		t.Fatalf("read the manifests of %s: %v: %s", firstRelease, err, out)
+		t.Fatalf("read the manifests of %s: %v: %s", commit, err, out)
 	}
 	return dir
 }

@@ -48,7 +48,7 @@ type project struct {
 
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	p := readProject(t, releasedDeploy(t)+"/compose.yaml")
+	p := readProject(t, releasedDeploy(t, firstRelease)+"/compose.yaml")
 	all := slices.Sorted(maps.Keys(p.Services))
 	p.up(all...)
 	p.coordctl("coordd-0", "put greeting hello")

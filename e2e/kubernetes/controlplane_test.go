@@ -104,9 +104,13 @@ func (p *controlPlane) start(t *testing.T, program string, args ...string) {
 func (p *controlPlane) kubectl(ctx context.Context, namespace string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
+	return output(p.control, p.kubectlCommand(ctx, namespace, args...))
+}
+
+func (p *controlPlane) kubectlCommand(ctx context.Context, namespace string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, p.kubectlPath, append([]string{"--namespace", namespace, "--warnings-as-errors"}, args...)...)
 	cmd.Dir, cmd.Env = "../..", p.environment()
-	return output(p.control, cmd)
+	return cmd
 }
 
 // environment returns the variables of kubectl.

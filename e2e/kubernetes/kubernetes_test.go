@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -110,7 +109,7 @@ func checkBudget(t *testing.T, r *release) {
 
 // testVolumes begins with an upgrade from the first release.
 func testVolumes(t *testing.T, r *release) {
-	r.run("apply -k " + releasedDeploy(t) + "/kubernetes")
+	r.run("apply -k " + releasedDeploy(t, firstRelease) + "/kubernetes")
 	r.awaitReady(3)
 	l, old := r.startLoad(), t.TempDir()+"/old"
 	r.install(edited(t, "newTag: latest", "newTag: v2"))
@@ -135,10 +134,14 @@ func testVolumes(t *testing.T, r *release) {
 	}
 }
 
+// testReplicas begins with the manifests of rootRelease. Its load keeps the Secret of root when users are turned on.
 func testReplicas(t *testing.T, r *release) {
-	r.apply()
+	r.run("apply -k " + releasedDeploy(t, rootRelease) + "/kubernetes")
 	r.awaitReady(3)
 	l := r.startLoad()
+	l.awaitWrite(t)
+	r.install(manifests)
+	checkApplication(t, r)
 	r.run("scale statefulset/coordd --replicas=5")
 	r.works(l, 5)
 	if r.script(manifests, func(string) {}) == nil || r.run("get statefulset/coordd --output=jsonpath={.spec.replicas}") != "5" {
@@ -174,9 +177,7 @@ func testBackup(t *testing.T, r *release) {
 	r.run("wait --for=create pod/coordd-backup-0 --timeout=" + waitTimeout.String())
 	r.install(manifests)
 	r.awaitReady(3)
-	for _, line := range []string{"user add root --no-password", "user grant-role root root", "auth enable"} {
-		r.coordctl("coordd-0", line)
-	}
+	r.turnUsersOn()
 	l := r.startLoad()
 	r.delete("pod coordd-backup-0 coordd-0 coordd-1 coordd-2")
 	r.awaitReady(3)
@@ -184,13 +185,7 @@ func testBackup(t *testing.T, r *release) {
 	r.awaitBackup(keys[len(keys)-1])
 
 	before := r.voters()
-	for _, line := range commandsUnder(t, "### Backups") {
-		if pod, command, ok := strings.Cut(strings.TrimPrefix(line, "exec "), " -- coordctl "); ok {
-			r.coordctl(pod, command)
-		} else {
-			r.run(line)
-		}
-	}
+	r.follow(example(t, "kubectl exec coordd-backup-0"))
 	r.awaitReady(3)
 	if r.voters()["coordd-0"] == before["coordd-0"] {
 		t.Fatal("the old cluster still runs")
@@ -198,16 +193,4 @@ func testBackup(t *testing.T, r *release) {
 	r.have(keys, 3)
 	keys = l.awaitWrite(t)
 	r.awaitBackup(keys[len(keys)-1])
-}
-
-// commandsUnder returns the arguments of kubectl in a section of the manual.
-func commandsUnder(t *testing.T, heading string) (lines []string) {
-	page, err := os.ReadFile("../../docs/KUBERNETES.md")
-	testenv.Must(t, err)
-	_, section, _ := strings.Cut(string(page), heading)
-	section, _, _ = strings.Cut(section, "\n#")
-	for _, m := range regexp.MustCompile(`(?m)^    kubectl (.*)$`).FindAllStringSubmatch(section, -1) {
-		lines = append(lines, m[1])
-	}
-	return lines
 }

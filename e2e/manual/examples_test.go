@@ -44,6 +44,7 @@ var elsewhere = map[string]string{
 	"REBOOTS yaml":                  "locksmith/internal/config TestDocsExamples",
 
 	"LOCKSMITH Restart a service on one machine after another": "e2e/machines TestRestartLocks",
+	"KUBERNETES Credentials for an application":                "e2e/kubernetes TestKubernetes",
 }
 
 func TestEachExampleRunsOrIsASketch(t *testing.T) {

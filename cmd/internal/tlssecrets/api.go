@@ -72,12 +72,17 @@ func NewAPI(server *url.URL, account fs.FS) (*API, error) {
 	}, nil
 }
 
+// typeTLS is the type of a Secret with the keys tls.crt and tls.key.
+const typeTLS = "kubernetes.io/tls"
+
+type metadata struct {
+	Name string `json:"name"`
+}
+
 type secret struct {
-	Metadata struct {
-		Name string `json:"name"`
-	} `json:"metadata"`
-	Type string `json:"type"`
-	Data pair   `json:"data"`
+	Metadata metadata `json:"metadata"`
+	Type     string   `json:"type"`
+	Data     pair     `json:"data"`
 
 	isNew bool // this run has made it
 }

@@ -1,4 +1,4 @@
-// Package tlssecrets creates the certificates of a cluster as Secrets of Kubernetes.
+// Package tlssecrets creates the certificates of a cluster and of its applications as Secrets of Kubernetes.
 //
 // Each Secret has the keys tls.crt, tls.key and ca.crt, like those of cert-manager. A CA is stored before its
 // certificates, and no Secret is ever changed. So a run can be interrupted and repeated.
@@ -95,8 +95,7 @@ func (p *plan) ensure(ctx context.Context, name string, generate func() (pair, e
 	if !errors.Is(err, errMissing) {
 		return s, err
 	}
-	s = &secret{Type: "kubernetes.io/tls", isNew: true}
-	s.Metadata.Name = name
+	s = &secret{Metadata: metadata{name}, Type: typeTLS, isNew: true}
 	if s.Data, err = generate(); err != nil {
 		return nil, fmt.Errorf("make the certificate for Secret %s: %w", name, err)
 	}
