@@ -70,11 +70,11 @@ func newPasswords(cost int, timeout time.Duration) *Passwords {
 // Compare fails with auth.ErrWrongPassword unless hash is that of the password. Unlike Check, it does not hide whether a user
 // exists, so it is only for requests of administrators.
 func (p *Passwords) Compare(ctx context.Context, hash []byte, password string) error {
-	return p.withPermit(ctx, "", func() error {
+	return p.withPermit(ctx, "", func() (time.Duration, error) {
 		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil {
-			return auth.ErrWrongPassword
+			return 0, auth.ErrWrongPassword
 		}
-		return nil
+		return 0, nil
 	})
 }
 
