@@ -117,16 +117,20 @@ func (s *session) readAccess(cfg *clientv3.Config) (err error) {
 	return nil
 }
 
-// explainRefusal names the grant for a refused lock, and replaces advice that does not fit a cluster with a secret.
+// explainRefusal names the grant for a refused command, and replaces advice that does not fit a cluster with a secret.
 func (r request) explainRefusal(err error) error {
 	if _, explained := errors.AsType[*advisedError](err); explained {
 		return err
 	}
-	denied := errors.Is(err, rpctypes.ErrPermissionDenied)
-	if denied {
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		if advice := r.adviseOnDeniedLock(); advice != "" {
 			return &advisedError{err, advice}
 		}
+		whom := "this user"
+		if r.folder != "" && r.user == "" {
+			whom = "the user in " + r.folder
+		}
+		return &advisedError{err, fmt.Sprintf("no role of %s permits it; %s", whom, r.adviseOnDenied())}
 	}
 	switch {
 	case !r.isProtected():
@@ -136,8 +140,6 @@ func (r request) explainRefusal(err error) error {
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		return &advisedError{err, fmt.Sprintf("the user was deleted, or its password has changed; if %s has the new one, run the command again, "+
 			"and otherwise `coordctl credentials new` or `renew` on a member", r.folder)}
-	case denied:
-		return &advisedError{err, fmt.Sprintf("no role of the user in %s permits it; run this on a member, or give other --credentials", r.folder)}
 	}
 	return err
 }

@@ -70,7 +70,7 @@ func (s *session) addSuggestions(root *cobra.Command) {
 		"lease revoke": {leases}, "lease timetolive": {leases}, "lease keep-alive": {leases},
 		"member remove": {members}, "member update": {members}, "member promote": {members}, "move-leader": {members},
 		"user get": {users}, "user delete": {users}, "user passwd": {users}, "user grant-role": {users, roles}, "user revoke-role": {users, roles},
-		"credentials grant": {users}, "credentials renew": {users}, "role get": {roles}, "role delete": {roles},
+		"credentials grant": {users}, "credentials renew": {users}, "role get": {roles}, "role delete": {roles}, "role reset": {roles},
 		"role grant-permission": {roles, permissions, keys, keys}, "role revoke-permission": {roles, keys, keys},
 		"barrier release": {barriers}, "barrier wait": {barriers}, "barrier enter": {namesBelow(recipes.DefaultDoubleBarrierPrefix)},
 		"latch count-down": {latches}, "latch delete": {latches}, "latch count": {latches}, "latch wait": {latches},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/locksmith/setting"
-	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -26,8 +26,8 @@ func (w *rights) bind(f *pflag.FlagSet) {
 	f.StringArrayVar(&w.prefixes, "prefix", nil, "permit the keys and the locks with this `prefix`; can be repeated")
 	f.StringArrayVar(&w.lockPrefixes, "lock-prefix", nil, "permit the locks, elections and other recipes whose names have this `prefix`; can be repeated")
 	f.BoolVar(&w.locks, "locks", false, "permit all locks, elections and queues")
-	f.StringVar(&w.locksmithPrefix, "locksmith-prefix", slots.DefaultPrefix, "store.prefix of locksmithd, for the roles reboots and operator")
-	setChoices(f, "role", roleReboots, roleOperator, roleLockViewer, auth.Root)
+	f.StringVar(&w.locksmithPrefix, "locksmith-prefix", reserved.Locksmith, "store.prefix of locksmithd, for the roles reboots and operator")
+	setChoices(f, "role", reserved.RoleReboots, reserved.RoleOperator, reserved.RoleLockViewer, auth.Root)
 }
 
 func (w *rights) check(r request) error {
@@ -40,12 +40,13 @@ func (w *rights) check(r request) error {
 		return badArguments("--prefix is empty; for all keys, give --role root")
 	case slices.Contains(w.lockPrefixes, ""):
 		return badArguments("--lock-prefix is empty; for all locks, give --locks")
-	case r.changed("locksmith-prefix") && !slices.Contains(w.names, roleReboots) && !slices.Contains(w.names, roleOperator):
+	case r.changed("locksmith-prefix") && !slices.Contains(w.names, reserved.RoleReboots) && !slices.Contains(w.names, reserved.RoleOperator):
 		return badArguments("--locksmith-prefix needs --role reboots or --role operator")
 	case setting.Name(w.locksmithPrefix) != nil, strings.Trim(w.locksmithPrefix, "/") != w.locksmithPrefix, strings.Contains(w.locksmithPrefix, "*"):
 		return badArguments("--locksmith-prefix %q must be a name without * that neither begins nor ends with a slash", w.locksmithPrefix)
 	}
 	for _, prefix := range w.prefixes {
+		w.warnOfReservedKeys(r, prefix)
 		if !strings.HasSuffix(prefix, "/") {
 			r.notef("Warning: --prefix %q does not end with a slash, so it also permits keys such as %q.", prefix, prefix+"2/x")
 		}
@@ -61,6 +62,16 @@ func (w *rights) check(r request) error {
 		}
 	}
 	return nil
+}
+
+// warnOfReservedKeys warns if a value of --prefix includes keys that the built-in roles protect.
+func (w *rights) warnOfReservedKeys(r request, prefix string) {
+	for _, e := range reserved.Table(w.locksmithPrefix) {
+		if len(e.Writers) > 0 && strings.HasPrefix(e.Keys, prefix) {
+			r.notef("Warning: --prefix %q also permits changing the reserved keys %s (%s).", prefix, e.Keys, e.Purpose)
+			return
+		}
+	}
 }
 
 // hasKeys reports whether the flags permit the keys with a prefix, and so its locks in etcd's layout.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -89,7 +90,8 @@ func readPassword(in io.Reader, enter byte) (string, error) {
 		case c == ctrlU:
 			line = nil
 		case c == '\b', c == deleteKey:
-			line = line[:max(len(line)-1, 0)]
+			_, size := utf8.DecodeLastRune(line)
+			line = line[:len(line)-size]
 		default:
 			line = append(line, c)
 		}

@@ -12,6 +12,7 @@ func TestReadPassword(t *testing.T) {
 		"secret":             "secret", // the end of a pipe
 		"with space\nrest":   "with space",
 		"sx\x7fecrex\x08t\n": "secret", // backspace
+		"secreß\x7ft\n":      "secret",
 		"\x7fsecret\n":       "secret",
 		"wrong\x15secret\n":  "secret", // Ctrl-U
 		"secret\x04":         "secret", // Ctrl-D

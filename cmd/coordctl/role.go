@@ -18,7 +18,7 @@ var roleCommand = command{
 	example: `  coordctl role add readers
   coordctl role grant-permission --prefix readers read /config/
   coordctl role get readers`,
-	sub: []command{withFlags(roleGrantCommand), withFlags(roleRevokeCommand), {
+	sub: []command{withFlags(roleGrantCommand), withFlags(roleRevokeCommand), roleResetCommand, {
 		use:     "add <role name>",
 		short:   "Add a role without permissions",
 		example: `  coordctl role add readers`,
@@ -126,6 +126,10 @@ func roleGrantCommand(f *pflag.FlagSet) command {
 		},
 		ask: func(r request) (result, error) {
 			resp, err := r.RoleGrantPermission(r.ctx, r.args[0], cmp.Or(p.key, openEnd), p.end, kind)
+			if _, isBuiltIn := builtInRole(r.args[0]); isBuiltIn && err == nil && r.isProtected() {
+				r.notef("Warning: %s is a built-in role, so this applies to all credentials that have it. `coordctl role reset %s` takes it back.",
+					r.args[0], shellWord(r.args[0]))
+			}
 			return done((*pb.AuthRoleGrantPermissionResponse)(resp), "Role %s updated", r.args[0]), err
 		},
 	}

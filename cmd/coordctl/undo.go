@@ -38,7 +38,7 @@ func undoCommand(f *pflag.FlagSet) command {
 		long: `Give a key the value that it had at a time or revision, or delete it if it did not exist then.
 
 Undo skips keys with a lease, now or then, the keys of locks and reboots (/coordd/, locksmith/ and locksmith-rollouts/,
-also in namespaces), and keys that somebody changes meanwhile. For a single key, that is an error.
+also in namespaces), the last runs of jobs, and keys that somebody changes meanwhile. For a single key, that is an error.
 
 With --prefix, it prints a line for each key that differs, with -w json an object. It writes up to 128 keys in a transaction
 (--max-txn-ops of the server), so programs may see the states in between. It fails at the end if a key was changed meanwhile

@@ -77,11 +77,17 @@ other users of the machine can then see it.`,
 		check: func(r request) (err error) {
 			name = r.args[0]
 			switch before, after, hasPassword := strings.Cut(name, ":"); {
-			case *noPassword:
+			case *noPassword && *password != "":
+				r.notef("Warning: --no-password overrides --new-user-password, so the user gets no password.")
 				*password = ""
-			case *password != "":
+			case *noPassword, *password != "":
 			case hasPassword && before == "":
 				return badArguments("empty user name is not allowed")
+			case hasPassword && after == "" && r.isProtected():
+				return badArguments("the password after the colon is empty, so anybody could log in as %s; give one, or --no-password", before)
+			case hasPassword && after == "":
+				name = before
+				r.notef("Warning: the password is empty, so anybody can log in as %s.", name)
 			case hasPassword:
 				name, *password = before, after
 			default:

@@ -128,6 +128,7 @@ var commands = []command{
 	{"root", "coordctl user grant-role new new", outcome{}},
 	{"root", "coordctl user revoke-role new new", outcome{}},
 	{"root", "coordctl credentials grant new --lock-prefix new/", outcome{}},
+	{"root", "coordctl role reset lock-prefix:new/", outcome{}},
 	{"root", "coordctl role delete new", outcome{}},
 	{"root", "coordctl user delete new", outcome{}},
 	{"root", "coordctl member add new --learner --peer-urls http://127.0.0.1:1", outcome{}},

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// ensure creates or completes the role.
+func (o *role) ensure(r request) error {
+	missing, err := timedCall(r, o.findMissing)
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	return o.complete(r, missing)
+}
+
+// complete sets the limits of the role, and grants it the missing permissions in their order.
+func (o *role) complete(r request, missing []permit) error {
+	for _, prefix := range o.limited {
+		if err := r.timed(func(r request) error { return limitUnlessLimited(r, prefix) }); err != nil {
+			r.notef("Warning: %s has no limit, so a machine can fill the store. When all members answer, run this, "+
+				"with fewer bytes if the quota is below 2 GiB: coordctl limit %[1]s --bytes %d", prefix, maxBytesOfMachines)
+		}
+	}
+	for _, p := range missing {
+		err := r.timed(func(r request) error {
+			return errorOf(r.RoleGrantPermission(r.ctx, o.name, p.key, p.end, clientv3.PermissionType(p.kind)))
+		})
+		if err != nil {
+			return fmt.Errorf("the role %s is not complete, so run the command again: %w", o.name, err)
+		}
+	}
+	return nil
+}
+
+// findMissing returns the permissions that the role lacks. It adds a role that does not exist, unless it is the administrator's.
+func (o *role) findMissing(r request) ([]permit, error) {
+	if o.name == auth.Root {
+		return nil, nil
+	}
+	found, err := r.RoleGet(r.ctx, o.name)
+	switch isNew := errors.Is(err, rpctypes.ErrRoleNotFound); {
+	case isNew && len(o.permissions) == 0:
+		return nil, &advisedError{badArguments("there is no role %q", o.name),
+			"give reboots, operator, lock-viewer, root (also for the backup), or one that `coordctl role list` shows"}
+	case isNew:
+		if _, err := r.RoleAdd(r.ctx, o.name); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
+			return nil, err
+		}
+		return o.permissions, nil
+	case err != nil || len(o.permissions) == 0:
+		return nil, err
+	}
+	has := permitsOf(found)
+	missing, extra := without(o.permissions, has), without(has, o.permissions)
+	switch {
+	case len(extra) == 0 && len(missing) > 0:
+		return missing, o.checkMayGrow(r)
+	case len(extra) == 0:
+	case len(missing) == 0:
+		r.notef("Warning: somebody has given the role %s further permissions. %s.", o.name, o.resetAdvice())
+	default:
+		return nil, &advisedError{fmt.Errorf("the role %s exists, with other permissions than this command gives it", o.name),
+			o.resetAdvice()}
+	}
+	return missing, nil
+}
+
+func (o *role) resetAdvice() string {
+	return fmt.Sprintf("`coordctl role get %s` shows them; `coordctl role reset %[1]s` gives it the built-in ones, for all its users", shellWord(o.name))
+}
+
+// checkMayGrow fails if a user has the role although it is incomplete. An administrator has made or narrowed such a
+// role, since this command grants only complete ones.
+func (o *role) checkMayGrow(r request) error {
+	user, err := findUserWithRole(r, o.name)
+	if err != nil || user == "" {
+		return err
+	}
+	found, err := r.RoleGet(r.ctx, o.name) // a concurrent command may have completed and granted it
+	if err != nil || len(without(o.permissions, permitsOf(found))) == 0 {
+		return err
+	}
+	return &advisedError{fmt.Errorf("the role %s exists with fewer permissions than this command gives it, and its user %s would gain the others", o.name, user),
+		o.resetAdvice()}
+}
+
+// findUserWithRole returns a user that has a role, or "".
+func findUserWithRole(r request, role string) (string, error) {
+	all, err := r.UserList(r.ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, name := range all.Users {
+		switch user, err := r.UserGet(r.ctx, name); {
+		case errors.Is(err, rpctypes.ErrUserNotFound): // deleted meanwhile
+		case err != nil:
+			return "", err
+		case slices.Contains(user.Roles, role):
+			return name, nil
+		}
+	}
+	return "", nil
+}
+
+func without(all, others []permit) []permit {
+	return slices.DeleteFunc(slices.Clone(all), func(p permit) bool { return slices.Contains(others, p) })
+}
+
+func limitUnlessLimited(r request, prefix string) error {
+	space := coordv1.NewSpaceClient(r.ActiveConnection())
+	usage, err := space.GetUsage(r.ctx, &coordv1.GetUsageRequest{Prefix: []byte(prefix), Limited: true})
+	isLimit := func(f *coordv1.Folder) bool { return string(f.GetPrefix()) == prefix && f.GetMaxBytes() > 0 }
+	if err != nil || slices.ContainsFunc(usage.GetFolders(), isLimit) {
+		return err
+	}
+	if _, err := space.Limit(r.ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))}); err != nil {
+		return err
+	}
+	r.notef("Limited %s to %s; lower that if the quota is below 2 GiB. Its history has a limit too, which 'coordctl retention' keeps free.",
+		prefix, humanBytes(maxBytesOfMachines))
+	return nil
+}
