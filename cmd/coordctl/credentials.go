@@ -84,12 +84,13 @@ Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials
 }
 
 func renewCredentialsCommand(f *pflag.FlagSet) command {
-	var i issuer
+	i := issuer{updates: true}
 	i.bind(f)
 	return command{
 		use:   "renew NAME",
 		short: "Give a user a new password, and write its folder again",
-		long: `Give the user NAME a new password, and write its folder with the present CA and endpoints. The roles stay.
+		long: `Give the user NAME a new password, and write it and the present CA to its folder. The roles stay, and so do the owners
+and modes of the files. The folder keeps its endpoints, unless you give --client-urls.
 
 The old password stops working at once. A running program logs in with the new one when its folder has it. Until then it
 cannot renew its locks, and loses them within their TTL. A running 'coordctl watch' may end.`,
@@ -103,6 +104,7 @@ cannot renew its locks, and loses them within their TTL. A running 'coordctl wat
 // issuer makes the credentials of one user.
 type issuer struct {
 	folder   newFolder
+	updates  bool // the folder may be in use, so it keeps its endpoints
 	isMoving bool // a member still serves clients without credentials
 	usersOn  bool
 }
@@ -120,6 +122,7 @@ func (i *issuer) run(r request, issue func(request) error) error {
 	if err := i.check(r); err != nil {
 		return err
 	}
+	i.folder.keepsEndpoints = i.updates && len(i.folder.endpoints) == 0 && i.folder.hasEndpoints()
 	return r.connect(r.endpoints, func(r request) (err error) {
 		if i.folder.cas, err = r.readCAs(); err != nil {
 			return err
@@ -130,8 +133,27 @@ func (i *issuer) run(r request, issue func(request) error) error {
 		if err := issue(r); err != nil {
 			return err
 		}
+		if err := i.readKeptEndpoints(r); err != nil {
+			return err
+		}
 		return r.print(i.result())
 	})
+}
+
+// readKeptEndpoints replaces the members' endpoints with those that the folder has kept, and says if they differ.
+func (i *issuer) readKeptEndpoints(r request) error {
+	if !i.folder.keepsEndpoints {
+		return nil
+	}
+	written, err := credentials.Read(i.folder.dir)
+	if err != nil {
+		return &advisedError{fmt.Errorf("the folder is written, but clients cannot use it: %w", err), "correct that file"}
+	}
+	if ofMembers := i.folder.endpoints; len(ofMembers) > 0 && !slices.Equal(slices.Sorted(slices.Values(written.Endpoints)), ofMembers) {
+		r.sayBack("The folder keeps its endpoints. Those of the members are %s.", strings.Join(ofMembers, ","))
+	}
+	i.folder.endpoints = written.Endpoints
+	return nil
 }
 
 func (i *issuer) check(r request) error {
@@ -183,11 +205,11 @@ func (i *issuer) inspect(r request) error {
 	if len(i.folder.endpoints) == 0 {
 		machines, wanted := voterURLs(view)
 		i.folder.endpoints = clientURLs(slices.Concat(machines...))
-		if len(machines) < wanted {
+		if len(machines) < wanted && !i.folder.keepsEndpoints {
 			r.notef("Warning: the folder names only %d of %d voters. When the others run, add their URLs to its file endpoints.", len(machines), wanted)
 		}
 	}
-	if len(i.folder.endpoints) == 0 {
+	if len(i.folder.endpoints) == 0 && !i.folder.keepsEndpoints {
 		return badArguments("no member advertises a host and port; give --client-urls")
 	}
 	status, err := r.AuthStatus(r.ctx)
@@ -333,7 +355,7 @@ func (i *issuer) renew(r request) error {
 		return fmt.Errorf("the old password may have ended, so run the command again: %w", err)
 	}
 	if err := i.folder.finish(password); err != nil {
-		return err
+		return fmt.Errorf("the old password has ended, and the new one is in %s: %w", filepath.Join(i.folder.dir, pendingFile), err)
 	}
 	err := r.timed(func(r request) error { return errorOf(r.Authenticate(r.ctx, name, password)) })
 	if err != nil && !errors.Is(err, rpctypes.ErrAuthNotEnabled) { // such as for a user with --no-password

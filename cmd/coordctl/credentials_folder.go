@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/recipes/credentials"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // pendingFile has the password until the cluster accepts it.
@@ -19,6 +20,8 @@ type newFolder struct {
 	dir, user string
 	endpoints []string
 	cas       []byte
+
+	keepsEndpoints bool // its file stays as it is
 }
 
 // checkOwner fails unless the folder is missing, empty, or that of the user.
@@ -29,10 +32,28 @@ func (f *newFolder) checkOwner() error {
 	} else if err != nil {
 		return err
 	}
-	if user, _ := os.ReadFile(filepath.Join(f.dir, credentials.UserFile)); strings.TrimSpace(string(user)) != f.user {
-		return &advisedError{fmt.Errorf("the folder %s has other files than the credentials of %s", f.dir, f.user), "choose another with --dir"}
+	content, err := os.ReadFile(filepath.Join(f.dir, credentials.UserFile))
+	if err == nil && len(content) == 0 && len(entries) == 1 { // an attempt has ended in its first write
+		return nil
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	_, err = input.ParseFile(content, func(user string) (string, error) {
+		if strings.TrimSpace(user) != f.user {
+			return "", errors.New("it does not have that name")
+		}
+		return user, nil
+	})
+	if err != nil {
+		return &advisedError{fmt.Errorf("the folder %s has other files than the credentials of %s (file user: %w)", f.dir, f.user, err), "choose another with --dir"}
 	}
 	return nil
+}
+
+// hasEndpoints reports whether the folder names endpoints already.
+func (f *newFolder) hasEndpoints() bool {
+	info, err := os.Stat(filepath.Join(f.dir, credentials.EndpointsFile))
+	return err == nil && info.Size() > 0
 }
 
 // checkUnused is checkOwner, and also fails if the folder is complete. It returns the password of an attempt that has
@@ -49,7 +70,7 @@ func (f *newFolder) checkUnused() (pending string, err error) {
 	return string(password), nil
 }
 
-// begin writes everything, but leaves the password pending.
+// begin writes everything, but leaves the password pending. It fails if finish could not replace the password.
 func (f *newFolder) begin(password string) error {
 	if err := os.MkdirAll(filepath.Dir(filepath.Clean(f.dir)), 0o755); err != nil {
 		return err
@@ -57,10 +78,16 @@ func (f *newFolder) begin(password string) error {
 	if err := os.MkdirAll(f.dir, 0o700); err != nil {
 		return err
 	}
+	if err := f.checkWritable(credentials.PasswordFile); err != nil {
+		return err
+	}
 	for _, file := range [][2]string{
 		{credentials.UserFile, f.user}, {credentials.EndpointsFile, strings.Join(f.endpoints, ",")},
 		{credentials.CAFile, string(f.cas)}, {pendingFile, password},
 	} {
+		if file[0] == credentials.EndpointsFile && f.keepsEndpoints {
+			continue
+		}
 		if err := f.write(file[0], file[1]); err != nil {
 			return err
 		}
@@ -75,6 +102,22 @@ func (f *newFolder) finish(password string) error {
 	return os.Remove(filepath.Join(f.dir, pendingFile))
 }
 
+// checkWritable fails if a file exists, and write could not open it.
+func (f *newFolder) checkWritable(name string) error {
+	root, err := os.OpenRoot(f.dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	file, err := root.OpenFile(name, os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("write to the folder %s: %w", f.dir, err)
+	}
+	return file.Close()
+}
+
 // write keeps the owner and the mode of a file that exists, since a running program may depend on them. It adds no line
 // break, which not every reader would remove. It follows no link out of the folder, which may belong to that program.
 func (f *newFolder) write(name, content string) error {
@@ -83,10 +126,32 @@ func (f *newFolder) write(name, content string) error {
 		return err
 	}
 	defer root.Close()
-	file, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	file, err := root.OpenFile(name, os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		file, err = createInFolder(root, name)
+	}
 	if err != nil {
 		return fmt.Errorf("write to the folder %s: %w", f.dir, err)
 	}
-	_, err = file.WriteString(content)
+	if _, err = file.WriteString(content); err == nil {
+		err = file.Truncate(int64(len(content))) // not before, or a full disk or a crash would leave the file empty
+	}
 	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// createInFolder creates a file for those who may read the folder's password, or else for the owner of its file user. If
+// the caller may not give the file away, it stays private.
+func createInFolder(root *os.Root, name string) (*os.File, error) {
+	mode := fs.FileMode(0o600)
+	model, err := root.Stat(credentials.PasswordFile)
+	if err == nil {
+		mode |= model.Mode().Perm()
+	} else {
+		model, _ = root.Stat(credentials.UserFile) // a new folder has no model
+	}
+	file, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil && model != nil && chownLike(file, model) == nil {
+		_ = file.Chmod(mode) // some file systems have no modes
+	}
+	return file, err
 }

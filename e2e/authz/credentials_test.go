@@ -223,6 +223,15 @@ func (s site) testRenew(t *testing.T) {
 	s.Coordctl(t, "credentials", "renew", "renewed")
 	harness.Put(t, client, "/renewed/x", "a running program follows")
 	s.expect(t, "! coordctl --credentials renewed-copy get /renewed/x", "authentication failed", "its password has changed")
+
+	endpoints, edited := filepath.Join(folder, credentials.EndpointsFile), "https://balancer.invalid:1 # ours\n"
+	harness.WriteFile(t, endpoints, []byte(edited))
+	s.expect(t, "coordctl $root credentials renew renewed", "keeps its endpoints", "for https://balancer.invalid:1")
+	if got := string(harness.ReadFile(t, endpoints)); got != edited {
+		t.Errorf("the endpoints are %q, want %q", got, edited)
+	}
+	s.Coordctl(t, "credentials", "renew", "renewed", "--client-urls", s.Members[0].ClientURL)
+	s.expect(t, "coordctl --credentials renewed get /renewed/x")
 }
 
 func (s site) testDeletedUser(t *testing.T) {
@@ -293,6 +302,7 @@ func (s site) testMistakes(t *testing.T) {
 	} {
 		s.expect(t, "! coordctl $root credentials "+line, want)
 	}
+	s.expect(t, "! coordctl $root user add wrong:", "anybody could log in")
 	if _, err := os.Stat(filepath.Join(s.Dir, "wrong")); err == nil || users() {
 		t.Error("a refused command has left a folder or a user")
 	}
