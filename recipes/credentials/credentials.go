@@ -5,25 +5,19 @@
 //	endpoints   the https URLs of the members, separated by commas
 //	ca.pem      the CAs of the members' certificates
 //
-// Any etcd library can use these files. Most Go programs need only recipes.Connect.
+// Other files are ignored. Any etcd library can use these files. Most Go programs need only recipes.Connect.
 package credentials
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
-	"unicode"
-	"unicode/utf8"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	grpccredentials "google.golang.org/grpc/credentials"
@@ -44,7 +38,7 @@ const (
 
 const (
 	serverName   = "coordd" // is in the certificate of every member
-	maxFileBytes = 64 << 10
+	maxFileBytes = 1 << 20
 )
 
 // Folder is the content of a folder at one moment.
@@ -72,13 +66,11 @@ func read(dir string) (f *Folder, err error) {
 	if _, err := os.Stat(dir); err != nil { // also of "", which Join would take for the working directory
 		return nil, err
 	}
-	f = &Folder{Dir: dir}
-	if f.User, err = readFile(dir, UserFile, parseLine); err != nil {
+	current, err := readLogin(dir)
+	if err != nil {
 		return nil, err
 	}
-	if f.Password, err = readFile(dir, PasswordFile, parseLine); err != nil {
-		return nil, err
-	}
+	f = &Folder{Dir: dir, User: current.user, Password: current.passwords[0]}
 	if f.Endpoints, err = readFile(dir, EndpointsFile, parseEndpoints); err != nil {
 		return nil, err
 	}
@@ -101,40 +93,10 @@ func readFile[T any](dir, name string, parse func(string) (T, error)) (value T, 
 	if err != nil {
 		return value, err
 	}
-	const byteOrderMark = "\ufeff" // some editors add it
-	if value, err = parse(strings.TrimSpace(strings.TrimPrefix(string(content), byteOrderMark))); err != nil {
+	if value, err = input.ParseFile(content, parse); err != nil {
 		return value, &fs.PathError{Op: "read", Path: path, Err: err}
 	}
 	return value, nil
-}
-
-func parseLine(text string) (string, error) {
-	if text == "" || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
-		return "", errors.New("it must have one line of text")
-	}
-	return text, nil
-}
-
-func parseEndpoints(text string) ([]string, error) {
-	endpoints := input.Words(text)
-	if len(endpoints) == 0 {
-		return nil, errors.New("it has no endpoint")
-	}
-	for i, endpoint := range endpoints {
-		u, err := url.Parse(endpoint)
-		if err != nil || u.Hostname() == "" || u.Port() == "" || strings.TrimSuffix(endpoint, "/") != "https://"+u.Host {
-			return nil, fmt.Errorf("endpoint %d does not have the form https://HOST:PORT", i+1)
-		}
-	}
-	return endpoints, nil
-}
-
-func parseCAs(text string) (*x509.CertPool, error) {
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(text)) {
-		return nil, errors.New("it has no certificate")
-	}
-	return roots, nil
 }
 
 // String names the folder and its user, so that printing a Folder shows no password.
@@ -146,7 +108,7 @@ func (f *Folder) Config() clientv3.Config {
 	secure := f.tls()
 	return clientv3.Config{
 		Endpoints: f.Endpoints, Username: f.User, Password: f.Password, TLS: secure,
-		DialOptions: append(RequireTLS(secure), grpc.WithChainUnaryInterceptor(f.renewLogin)),
+		DialOptions: append(RequireTLS(secure), grpc.WithChainUnaryInterceptor(f.renewLogins())),
 	}
 }
 
@@ -173,16 +135,6 @@ func (f *Folder) tls() *tls.Config {
 			return nil
 		},
 	}
-}
-
-// renewLogin is a gRPC interceptor. It gives logins with the folder's password the one that is there now.
-func (f *Folder) renewLogin(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if login, ok := request.(*pb.AuthenticateRequest); ok && login.Name == f.User && login.Password == f.Password {
-		if now, err := read(f.Dir); err == nil {
-			request = &pb.AuthenticateRequest{Name: now.User, Password: now.Password}
-		}
-	}
-	return invoke(ctx, method, request, reply, conn, opts...)
 }
 
 // RequireTLS returns dial options with which etcd's client asks every endpoint for secure.ServerName, over TLS. Without

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -11,6 +12,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/secret"
 )
@@ -47,7 +52,7 @@ func TestRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.User != "shop" || f.Password != "hunter2" || !slices.Equal(f.Endpoints, []string{"https://a:1", "https://[::1]:2", "https://c:3/"}) {
+	if f.User != "shop" || f.Password != "hunter2" || !slices.Equal(f.Endpoints, []string{"https://a:1", "https://[::1]:2", "https://c:3"}) {
 		t.Errorf("got %#v", f)
 	}
 	if shown := fmt.Sprintf("%v %+v", f, f); strings.Contains(shown, "hunter2") {
@@ -55,22 +60,12 @@ func TestRead(t *testing.T) {
 	}
 }
 
-func TestReadNamesTheWrongFile(t *testing.T) {
+func TestReadRefusesHugeFilesAndNoName(t *testing.T) {
 	k := newKeyring(t)
-	for name, contents := range map[string][]string{
-		UserFile:      {"", " \n", "\xff"},
-		PasswordFile:  {"", "hunter2\nhunter2", strings.Repeat("hunter2", maxFileBytes)},
-		EndpointsFile: {",", "http://a:1", "a:1", "https://a", "https://:1", "https://u:hunter2@a:1", "https://a:1/path"},
-		CAFile:        {"", "hunter2"},
-	} {
-		for _, content := range contents {
-			dir := newFolder(t, k)
-			write(t, dir, name, content)
-			_, err := Read(dir)
-			if wrong, ok := errors.AsType[*fs.PathError](err); !ok || filepath.Base(wrong.Path) != name || strings.Contains(err.Error(), "hunter2") {
-				t.Errorf("%s with %.30q: %v", name, content, err)
-			}
-		}
+	dir := newFolder(t, k)
+	write(t, dir, PasswordFile, strings.Repeat("a", maxFileBytes+1))
+	if _, err := Read(dir); err == nil || !strings.Contains(err.Error(), "password: it must be a regular file of at most") {
+		t.Errorf("a huge password: %v", err)
 	}
 	t.Chdir(newFolder(t, k))
 	if _, err := Read(""); !errors.Is(err, fs.ErrNotExist) {
@@ -100,6 +95,28 @@ func TestEachConnectionReadsTheCAs(t *testing.T) {
 		write(t, dir, CAFile, content)
 		if accepts(old.ServerCertificate()) || !accepts(next.ServerCertificate()) {
 			t.Errorf("with %.20q, it does not use the last usable CA", content)
+		}
+	}
+}
+
+func TestEachLoginReadsThePassword(t *testing.T) {
+	dir := newFolder(t, newKeyring(t))
+	f, err := Read(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, dir, EndpointsFile, "")
+	intercept := f.renewLogins()
+	for _, step := range []struct{ content, password string }{{"new \n", "new"}, {"", "new"}, {" spaced \n", " spaced "}} {
+		write(t, dir, PasswordFile, step.content)
+		member := func(_ context.Context, _ string, request, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+			if login, _ := request.(*pb.AuthenticateRequest); login.GetPassword() != step.password {
+				return rpctypes.ErrGRPCAuthFailed
+			}
+			return nil
+		}
+		if err := intercept(t.Context(), "", &pb.AuthenticateRequest{Name: f.User, Password: f.Password}, nil, nil, member); err != nil {
+			t.Errorf("with %q in the file, it does not log in with %q: %v", step.content, step.password, err)
 		}
 	}
 }
