@@ -54,7 +54,7 @@ func TestLibraries(t *testing.T) {
 	})
 	t.Run("manual", func(t *testing.T) {
 		t.Parallel()
-		testManual(t, shared, libraries[0], libraries[1])
+		testManual(t, libraries[0], libraries[1])
 	})
 	t.Run("secret", func(t *testing.T) {
 		t.Parallel()
@@ -104,11 +104,14 @@ func install(t *testing.T) []language {
 
 // testOwnTests runs the tests that are written in each language, on the installed packages.
 func testOwnTests(t *testing.T, s *site, py, node language) {
-	vectors, err := filepath.Abs("../../recipes/fence/vectors.json")
+	root, err := filepath.Abs("../..")
 	testenv.Must(t, err)
-	env := []string{"env", "VECTORS=" + vectors, "CREDENTIALS=" + s.credentials}
+	env := []string{
+		"env", "CREDENTIALS=" + s.credentials, "VECTORS=" + root + "/recipes/fence/vectors.json",
+		"FOLDERS=" + root + "/recipes/credentials/testdata/folders.json", "ANSWERS=" + root + "/e2e/languages/testdata/answers.json",
+	}
 	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "discover")...)
-	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs", "waiting.test.cjs")...)
+	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs")...)
 }
 
 // command returns a process that ends with the test at the latest.

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -28,10 +27,12 @@ func codeOf(t *testing.T, page, language string) (code string) {
 	return code
 }
 
-// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages. e2e/manual runs those in Go and the shell.
-func testManual(t *testing.T, s *site, py, node language) {
-	member := harness.StartSpec(t, cluster.Spec{Plain: true}).Members[0]
-	here := strings.NewReplacer("127.0.0.1:2379", strings.TrimPrefix(member.ClientURL, "http://"), "/etc/myapp/coordd", s.credentials)
+// testManual runs the programs of docs/CLIENTS.md and of the libraries' pages, with the credentials that they name.
+// e2e/manual runs those in Go and the shell.
+func testManual(t *testing.T, py, node language) {
+	store := harness.StartProtected(t, 1)
+	jobs := "COORDD_CREDENTIALS=" + store.NewCredentials(t, "weekly", "--lock-prefix", "jobs/")
+	here := strings.NewReplacer("/etc/myapp/coordd", store.NewCredentials(t, "myapp", "--locks"))
 	readme := []string{"/coordd/semaphores/uploads", "10.0.0.7:9000", "writing"}
 	for _, c := range []struct {
 		page, language string
@@ -46,7 +47,7 @@ func testManual(t *testing.T, s *site, py, node language) {
 	} {
 		harness.WriteFile(t, filepath.Join(c.in.dir, c.file), []byte(here.Replace(codeOf(t, c.page, c.language))))
 		path := "PATH=" + testenv.Bin(t) + ":" + os.Getenv("PATH")
-		if out := run(t, c.in.dir, "env", "-i", path, c.in.interpreter, c.file); !harness.ContainsAll(out, c.want) {
+		if out := run(t, c.in.dir, "env", "-i", path, jobs, c.in.interpreter, c.file); !harness.ContainsAll(out, c.want) {
 			t.Errorf("the %s of %s prints\n%s\nwant %q", c.language, c.page, out, c.want)
 		}
 	}

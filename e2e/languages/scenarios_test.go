@@ -4,7 +4,9 @@ package languages
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +19,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/coordd/coordd/coordd/certs"
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -37,6 +41,7 @@ var scenarios = map[string]func(*testing.T, stage){
 	"run once":        testRunOnce,
 	"new credentials": testNewCredentials,
 	"bad credentials": testBadCredentials,
+	"server names":    testServerNames,
 	"bad endpoints":   testBadEndpoints,
 }
 
@@ -201,9 +206,9 @@ func testNewCredentials(t *testing.T, s stage) {
 	folder := newCredentials(t, user, s.Endpoints()...)
 	c := s.start(t, task{Credentials: folder})
 	c.holds(t)
-	_, err := s.root.UserChangePassword(harness.Context(t), user, "new password")
+	_, err := s.root.UserChangePassword(harness.Context(t), user, " new password ")
 	testenv.Must(t, err)
-	replace(t, folder, "password", "new password")
+	replace(t, folder, "password", " new password ")
 	c.ask(t, "return", "returned null")
 	s.wantPlaces(t, 0)
 }
@@ -215,7 +220,7 @@ func testBadCredentials(t *testing.T, s stage) {
 		{"user", user, "RefusedError", "permission denied"},
 		{"user", "", "RefusedError", "give credentials"},
 		{"password", "wrong", "RefusedError", "authentication failed"},
-		{"ca.pem", string(harness.ReadFile(t, harness.NewCA(t, "other").File)), "UnavailableError", "certificate"},
+		{"ca.pem", string(harness.ReadFile(t, harness.NewCA(t, "other").File)), "UnavailableError", "ca.pem does not accept its certificate"},
 	} {
 		task := task{Credentials: newCredentials(t, user, s.Endpoints()...)}
 		if c.kind == "UnavailableError" {
@@ -228,17 +233,28 @@ func testBadCredentials(t *testing.T, s stage) {
 	}
 }
 
+// serveTLS returns the URL of a server that the folders of a site trust.
+func serveTLS(t *testing.T, handler http.HandlerFunc) string {
+	server := httptest.NewUnstartedServer(handler)
+	server.TLS = cluster.TLS()
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
 // testBadEndpoints: a client passes what does not serve it, and follows a new list of endpoints.
 func testBadEndpoints(t *testing.T, s stage) {
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	proxy := serveTLS(t, func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "<h1>Bad Gateway</h1>", http.StatusBadGateway)
-	}))
-	t.Cleanup(proxy.Close)
+	})
 	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	t.Cleanup(func() { silent.Close() })
-	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.ThirdReleased), Plain: true})
-	bad := []string{harness.FreeAddress(t), proxy.URL, older.Endpoints()[0], "https://" + silent.Addr().String()}
+	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.ThirdReleased), Flags: siteFlags})
+	harness.AddUser(t, harness.NewClient(t, older.Endpoints()...), "app", "/coordd/", authpb.READWRITE)
+	s.start(t, task{Credentials: newCredentials(t, "app", older.Endpoints()...)}).
+		expect(t, "RefusedError: "+older.Endpoints()[0]+": it does not know this call")
+	bad := []string{harness.FreeAddress(t), proxy, older.Endpoints()[0], "https://" + silent.Addr().String()}
 
 	folder := newCredentials(t, "app", append(bad, s.Endpoints()[0])...)
 	c := s.start(t, task{Credentials: folder})
@@ -246,19 +262,39 @@ func testBadEndpoints(t *testing.T, s stage) {
 	c.ask(t, "return", "returned null")
 
 	asked := make(chan struct{}, 1)
-	moved := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	moved := serveTLS(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		select {
 		case asked <- struct{}{}:
 		default:
 		}
-	}))
-	t.Cleanup(moved.Close)
-	replace(t, folder, "endpoints", moved.URL)
+	})
+	replace(t, folder, "endpoints", moved)
 	c = s.start(t, task{Credentials: folder})
 	harness.Await(t, "the client does not call", func() bool { return len(asked) > 0 })
 	replace(t, folder, "endpoints", s.Endpoints()[1])
 	c.holds(t)
+}
+
+// testServerNames: a certificate must be for coordd or for the host of the endpoint. A client that trusts a secret asks
+// for coordd.
+func testServerNames(t *testing.T, s stage) {
+	ca := harness.NewCA(t, "own")
+	var endpoints []string
+	for _, name := range []string{"web.example", "coordd"} {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintf(w, `{"token": "t", "leader": {"value": %q}}`, name+" as "+r.TLS.ServerName)
+		}))
+		server.TLS = ca.Config(t, ca.CA.Issue(t, ca.Dir, name, name, func(c *x509.Certificate) { certs.SetHosts(c, name) }))
+		server.StartTLS()
+		t.Cleanup(server.Close)
+		endpoints = append(endpoints, server.URL)
+	}
+	folder := newCredentials(t, "app", endpoints...)
+	keyring, err := secret.Parse([]byte(secret.New()))
+	testenv.Must(t, err)
+	replace(t, folder, "ca.pem", string(harness.ReadFile(t, ca.File))+string(keyring.ClientCAsPEM()))
+	s.start(t, task{Call: "leader", Credentials: folder}).expect(t, `returned "coordd as coordd"`)
 }
 
 // testOutage: holders stop by their own clock when the only member freezes. Their member wants client certificates.

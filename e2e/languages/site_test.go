@@ -25,9 +25,11 @@ type site struct {
 	credentials string // folder of a user who may only use locks
 }
 
+var siteFlags = []string{"--client-cert-auth=false", "--trusted-ca-file=", "--bcrypt-cost=4"}
+
 func newSite(t *testing.T) *site {
 	t.Helper()
-	c := harness.StartCluster(t, 3, "--client-cert-auth=false", "--trusted-ca-file=", "--bcrypt-cost=4")
+	c := harness.StartCluster(t, 3, siteFlags...)
 	s := &site{Cluster: c, root: harness.NewClient(t, c.Endpoints()...)}
 	harness.AddUser(t, s.root, "app", "/coordd/", authpb.READWRITE)
 	s.credentials = newCredentials(t, "app", c.Endpoints()...)

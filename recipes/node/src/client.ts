@@ -3,12 +3,14 @@
 import { hostname } from "node:os";
 import { type Access, withEnvironment } from "./access.js";
 import { Acquisition, type AttemptWork, type Context } from "./acquisition.js";
+import { isForeignToken } from "./answers.js";
 import { checkOptions, checkResult, type Kinds } from "./arguments.js";
 import type { Target } from "./attempt.js";
-import { ClosedError, Code, isRefusal, RefusedError } from "./errors.js";
+import { ClosedError, Code, isRefusal } from "./errors.js";
 import type { Hold } from "./hold.js";
 import { Queues } from "./queue.js";
 import { Sessions } from "./session.js";
+import { Settings } from "./settings.js";
 import { onAbort } from "./signals.js";
 import { now, onDeadline } from "./time.js";
 import { Transport } from "./transport.js";
@@ -98,7 +100,7 @@ export class Client {
     }
     if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a number above 0`);
     const memberTimeoutMs = Math.min((ttlSeconds * 1000) / 8, timeoutMs / 4, 2000);
-    this.#transport = new Transport(withEnvironment(access), memberTimeoutMs, (error) => {
+    this.#transport = new Transport(new Settings(withEnvironment(access)), memberTimeoutMs, (error) => {
       for (const acquisition of this.#active.keys()) acquisition.noteOutage(error);
     });
     this.#context = {
@@ -177,7 +179,7 @@ export class Client {
     try {
       return (await this.#call<{ standing?: string }>("holds/verify", { token, name })).standing === "STANDING_CURRENT";
     } catch (error) {
-      if (error instanceof RefusedError && /no token of that|malformed token/.test(error.message)) return false;
+      if (isForeignToken(error)) return false;
       throw error;
     }
   }

@@ -4,12 +4,14 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TLSSocket } from "node:tls";
-import { type Access, readTLS } from "./access.js";
-import { CertificateError, Code, messageOf, RefusedError } from "./errors.js";
+import { decode, isCertificateAlert } from "./answers.js";
+import { CertificateError, messageOf, RefusedError } from "./errors.js";
+import type { Settings } from "./settings.js";
 import { onAbort } from "./signals.js";
 import { now, onIOTimeout } from "./time.js";
 
-const refusals: readonly number[] = Object.values(Code);
+/** A member that is silent from the start is left after this time, however long its answer may take. */
+const maxConnectMs = 4000;
 const maxAnswerBytes = 8 << 20;
 const agentOptions = { keepAlive: true, maxFreeSockets: 32 };
 /** A handshake takes the CPU time of many requests. Too many in one turn of the event loop would delay the renewals. */
@@ -29,37 +31,18 @@ export interface Reply<T> {
   sent: number;
 }
 
-/** Returns the answer in a response. Any error but a `RefusedError` says that another member may do better. */
-function decode(status: number | undefined, body: string): unknown {
-  const answer = body.startsWith("{") ? (JSON.parse(body) as { code?: number; message?: string }) : undefined;
-  if (answer && status === 200) return answer;
-  const { code = 0, message = `HTTP ${status}: ${JSON.stringify(body.slice(0, 100))}` } = answer ?? {};
-  if (code === Code.notFound && message === "Not Found") {
-    throw new Error("it does not know this call: it is etcd, or an older coordd");
-  }
-  const full = code === 8 && !message.includes("too many"); // a full store, unlike overload, lasts
-  throw full || refusals.includes(code) ? new RefusedError(message, code) : new Error(message);
-}
-
-/** Reports whether a request has failed because one side does not accept the other's certificate. */
-function failedByCertificate({ socket }: http.ClientRequest, error: unknown): boolean {
-  if (socket instanceof TLSSocket && socket.authorizationError) return true;
-  return /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test((error as NodeJS.ErrnoException).code ?? "");
-}
-
 /** A pool of connections. Idle ones do not keep the process alive. */
 export class Connections {
   readonly #agents = new Map<string, http.Agent>(); // by member
   #connects = 0; // in this turn of the event loop
 
-  constructor(private readonly access: Access) {}
+  constructor(private readonly settings: Settings) {}
 
   async post<T>(path: string, request: object, options: PostOptions): Promise<Reply<T>> {
     const { url, signal } = options;
-    const agent = this.#agents.get(url.origin) ?? new (url.protocol === "https:" ? https : http).Agent(agentOptions);
-    this.#agents.set(url.origin, agent);
     for (;;) {
       signal?.throwIfAborted();
+      const agent = this.#agent(url);
       const hasIdle = Object.keys(agent.freeSockets).length > 0;
       if (hasIdle || this.#takeConnect()) return this.#send(agent, path, JSON.stringify(request), options);
       await nextTurn();
@@ -68,6 +51,25 @@ export class Connections {
 
   close(): void {
     for (const agent of this.#agents.values()) agent.destroy();
+  }
+
+  #agent(url: URL): http.Agent {
+    const known = this.#agents.get(url.origin);
+    if (known) return known;
+    const options = { ...agentOptions, ...this.settings.identityCheck(url) };
+    const agent = new (url.protocol === "https:" ? https : http).Agent(options);
+    this.#agents.set(url.origin, agent);
+    return agent;
+  }
+
+  /**
+   * Closes the idle connections of an agent, and the others after their requests. Behind a load balancer they may all
+   * lead to the member that has failed, and only a new connection reaches another one.
+   */
+  #retire({ origin }: URL, agent: http.Agent): void {
+    if (this.#agents.get(origin) === agent) this.#agents.delete(origin);
+    agent.maxFreeSockets = 0;
+    for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
   }
 
   /** Counts a new connection, or returns false if this turn has had its share. */
@@ -89,17 +91,20 @@ export class Connections {
       path: url.pathname.replace(/\/$/, "") + path,
       headers: { "content-type": "application/json", ...(token && { authorization: token }) },
       agent,
-      ...(secure && (readTLS(this.access) as https.RequestOptions)),
+      ...(secure && (this.settings.tls() as https.RequestOptions)),
     });
+    const timeOut = () => call.destroy(new Error("timed out"));
+    const cancelConnectTimeout = call.reusedSocket ? undefined : onIOTimeout(maxConnectMs, timeOut);
     // The request is sent after the handshake, so that a slow handshake does not shorten a lease.
     let sent = 0;
     const send = () => {
+      cancelConnectTimeout?.();
       sent = now();
       call.end(json);
     };
-    if (secure && !call.reusedSocket) call.once("socket", (socket) => socket.once("secureConnect", send));
-    else send();
-    const cancelTimeout = onIOTimeout(timeoutMs, () => call.destroy(new Error("timed out")));
+    if (call.reusedSocket) send();
+    else call.once("socket", (socket) => socket.once(secure ? "secureConnect" : "connect", send));
+    const cancelTimeout = onIOTimeout(timeoutMs, timeOut);
     const ignoreAbort = onAbort(signal, () => call.destroy(new Error("aborted")));
     try {
       const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
@@ -110,12 +115,16 @@ export class Connections {
         body += chunk;
         if (body.length > maxAnswerBytes) throw new Error("the answer is too long");
       }
-      return { answer: decode(response.statusCode, body) as T, sent };
+      return { answer: decode(response.statusCode ?? 0, body) as T, sent };
     } catch (error) {
-      throw !(error instanceof RefusedError) && failedByCertificate(call, error)
-        ? new CertificateError(messageOf(error))
-        : error;
+      if (error instanceof RefusedError || signal?.aborted) throw error;
+      this.#retire(url, agent);
+      if (call.socket instanceof TLSSocket && call.socket.authorizationError) {
+        throw new CertificateError(this.settings.explainUntrusted(messageOf(error)));
+      }
+      throw isCertificateAlert(error) ? new CertificateError(messageOf(error)) : error;
     } finally {
+      cancelConnectTimeout?.();
       cancelTimeout();
       ignoreAbort();
     }

@@ -51,15 +51,17 @@ export class TokenError extends CoorddError {
 /** Each member has failed because of a certificate. Unlike an outage, that does not end by itself. */
 export class CertificateError extends UnavailableError {}
 
-/** The status codes of gRPC that mean a refusal. */
+/** The status codes of gRPC that can mean a refusal. */
 export const Code = {
   invalidArgument: 3,
   notFound: 5,
   alreadyExists: 6,
   permissionDenied: 7,
+  resourceExhausted: 8,
   failedPrecondition: 9,
   aborted: 10,
   outOfRange: 11,
+  unimplemented: 12,
   unauthenticated: 16,
 } as const;
 

@@ -1,12 +1,9 @@
-import { type Access, readLogin } from "./access.js";
+import { isWrongPassword, wantsLogin } from "./answers.js";
 import type { Connections, PostOptions } from "./connections.js";
 import { Code, isRefusal, RefusedError } from "./errors.js";
+import type { Settings } from "./settings.js";
 import { abortable } from "./signals.js";
 import { onIOTimeout } from "./time.js";
-
-const wantsLogin = (error: unknown): error is RefusedError =>
-  error instanceof RefusedError &&
-  (error.code === Code.unauthenticated || /(user name is empty|auth store is old)$/.test(error.message));
 
 /** Logs in once for all calls, because a login costs the member a password hash. */
 export class Login {
@@ -14,7 +11,7 @@ export class Login {
   readonly #pending = new Map<string, Promise<string>>(); // by member, so that a silent one delays no other
 
   constructor(
-    private readonly access: Access,
+    private readonly settings: Settings,
     private readonly connections: Connections,
   ) {}
 
@@ -59,13 +56,17 @@ export class Login {
   }
 
   async #authenticate(options: PostOptions): Promise<string> {
-    const login = readLogin(this.access);
-    if (!login.name) return "";
-    try {
-      return (await this.connections.post<{ token: string }>("/v3/auth/authenticate", login, options)).answer.token;
-    } catch (error) {
-      if (isRefusal(error, Code.failedPrecondition)) return ""; // the cluster has no users yet
-      throw error;
+    const name = this.settings.user();
+    const passwords = name ? this.settings.passwords() : [];
+    for (const password of passwords) {
+      const login = { name, password };
+      try {
+        return (await this.connections.post<{ token: string }>("/v3/auth/authenticate", login, options)).answer.token;
+      } catch (error) {
+        if (isRefusal(error, Code.failedPrecondition)) break; // The cluster has no users yet.
+        if (password === passwords.at(-1) || !isWrongPassword(error)) throw error;
+      }
     }
+    return "";
   }
 }

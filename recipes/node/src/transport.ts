@@ -1,13 +1,16 @@
 // Calls to a cluster, with failover and bounded concurrency.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Access, readLogin, readTLS, readUrls } from "./access.js";
+import { UnknownCallError, unavailable, withGrant } from "./answers.js";
 import { Connections, type Reply } from "./connections.js";
-import { CertificateError, messageOf, RefusedError, UnavailableError } from "./errors.js";
+import { CertificateError, Code, RefusedError, type UnavailableError } from "./errors.js";
 import { Limiter } from "./limiter.js";
 import { Login } from "./login.js";
+import type { Settings } from "./settings.js";
 
 const maxSpareConnections = 16;
+/** A connection may stay silent after an outage has ended. With this limit, a client is back within 10 s. */
+const maxTryMs = 8000;
 
 export interface CallOptions {
   timeoutMs: number;
@@ -16,13 +19,6 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
   /** The result of `Transport.reserve`. By default a call shares connections with others. */
   connections?: Connections;
-}
-
-/** Returns the error of a call that has had these failures, by member. */
-function unavailable(failures: ReadonlyMap<string, unknown>): UnavailableError {
-  const reasons = [...failures].map(([member, error]) => `${member}: ${messageOf(error)}`);
-  const lasting = [...failures.values()].every((error) => error instanceof CertificateError);
-  return new (lasting ? CertificateError : UnavailableError)(`no member answers: ${reasons.join("; ")}`);
 }
 
 /** Stays with one member until it fails. */
@@ -49,31 +45,30 @@ export class Transport {
   #turn = 0; // how many members were left; it selects the present one
 
   constructor(
-    private readonly access: Access,
+    private readonly settings: Settings,
     /** After how long a silent member is left. */
     private readonly memberTimeoutMs: number,
     /** Hears of each failure during an outage. */
     private readonly onOutage: (error: UnavailableError) => void,
   ) {
-    this.#common = new Connections(access);
-    this.#slow = new Connections(access);
-    this.#login = new Login(access, this.#common);
-    this.#urls = readUrls(access);
-    readLogin(access); // a folder that lacks a file fails now
-    if (this.#urls.some((url) => url.protocol === "https:")) readTLS(access);
+    this.#common = new Connections(settings);
+    this.#slow = new Connections(settings);
+    this.#login = new Login(settings, this.#common);
+    this.#urls = settings.urls();
   }
 
   /** Calls a method of coord.v1 that is safe to repeat. */
   async call<T>(method: string, request: object, options: CallOptions): Promise<Reply<T>> {
     const { takesMs = 0, signal, connections = takesMs > 0 ? this.#slow : this.#common } = options;
     const failures = new Map<string, unknown>();
+    const unaware = new Set<string>(); // These members do not know the method.
     let leftMs = Math.max(takesMs + options.timeoutMs, 1);
     for (let tries = 0; leftMs > 0; tries++) {
       signal?.throwIfAborted();
       const turn = this.#turn;
       const url = this.#member();
-      const loginMs = Math.min(leftMs, this.#tryTimeoutMs(tries));
-      const timeoutMs = Math.min(leftMs, takesMs + loginMs);
+      const loginMs = Math.min(leftMs, this.#tryTimeoutMs(tries, 0));
+      const timeoutMs = Math.min(leftMs, this.#tryTimeoutMs(tries, takesMs));
       const post = (token: string) =>
         connections.post<T>(`/coord.v1/${method}`, request, { url, timeoutMs, token, signal });
       const start = performance.now();
@@ -85,8 +80,9 @@ export class Transport {
         signal?.throwIfAborted();
         if (error instanceof RefusedError) {
           this.outage = undefined;
-          throw error;
+          throw error.code === Code.permissionDenied ? withGrant(error, request, this.settings.user()) : error;
         }
+        if (error instanceof UnknownCallError) this.#refuseIfAllUnaware(url, error, unaware);
         // The first failure says the most, because the last try may have had little time.
         if (!failures.has(url.origin) || error instanceof CertificateError) failures.set(url.origin, error);
       }
@@ -114,7 +110,7 @@ export class Transport {
 
   /** Returns connections that no other caller uses until `unreserve`. */
   reserve(): Connections {
-    return this.#spare.pop() ?? new Connections(this.access);
+    return this.#spare.pop() ?? new Connections(this.settings);
   }
 
   unreserve(connections: Connections): void {
@@ -125,6 +121,13 @@ export class Transport {
   close(): void {
     this.closed = true;
     for (const connections of [this.#common, this.#slow, ...this.#spare]) connections.close();
+  }
+
+  #refuseIfAllUnaware(url: URL, failure: UnknownCallError, unaware: Set<string>): void {
+    unaware.add(url.href);
+    if (!this.#urls.every(({ href }) => unaware.has(href))) return;
+    this.outage = undefined;
+    throw new RefusedError(`${url.origin}: ${failure.message}`, Code.unimplemented);
   }
 
   #reportOutage(error: UnavailableError): void {
@@ -138,18 +141,14 @@ export class Transport {
   }
 
   /** If all members were too slow, each gets more time. */
-  #tryTimeoutMs(tries: number): number {
+  #tryTimeoutMs(tries: number, takesMs: number): number {
     // A login can be slow at every member, and before the first one no hold depends on this call.
     const doublings = Math.max(this.#rounds(tries), this.#login.hasSucceeded ? 0 : Math.min(tries, 2));
-    return this.memberTimeoutMs * 2 ** doublings;
+    return Math.min(takesMs + this.memberTimeoutMs * 2 ** doublings, maxTryMs);
   }
 
   #member(): URL {
-    try {
-      this.#urls = readUrls(this.access);
-    } catch {
-      // While the file is being replaced, the last endpoints serve.
-    }
+    this.#urls = this.settings.urls();
     return this.#urls[this.#turn % this.#urls.length] as URL;
   }
 }

@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 import os
 import socket
-import ssl
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from ._answers import ALREADY_EXISTS, JSON, is_certificate_failure
 from ._attempt import Attempt
 from ._clock import now
 from ._errors import BusyError, ClosedError, Error, LostError, RefusedError, UnavailableError
@@ -20,7 +20,6 @@ from ._request import Request
 from ._runtime import Runtime
 from ._scheduler import first
 from ._session import RETRY_SECONDS
-from ._transport import ALREADY_EXISTS, JSON
 
 T = TypeVar("T")
 
@@ -222,8 +221,7 @@ class Acquisition:
 
     def _outlasts(self, error: UnavailableError) -> bool:
         """Report whether the wait goes on after this error. Waiting does not mend a certificate."""
-        untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError)
-        return self._through_outages and now() < self.deadline and not untrusted
+        return self._through_outages and now() < self.deadline and not is_certificate_failure(error.__cause__)
 
     def _discard_attempt(self) -> Attempt | None:
         attempt, self._attempt = self._attempt, None

@@ -3,6 +3,7 @@
 import uuid
 from contextlib import suppress
 
+from ._answers import ABORTED, JSON
 from ._clock import now
 from ._errors import Error, LostError, RefusedError
 from ._future import Future
@@ -11,7 +12,6 @@ from ._request import Request
 from ._runtime import Runtime
 from ._scheduler import first
 from ._session import RETRY_SECONDS, Claim
-from ._transport import ABORTED, JSON
 
 _MAX_RETRY_SECONDS = 3
 

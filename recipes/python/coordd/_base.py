@@ -9,13 +9,15 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Generic, TypeVar
 
+from ._access import Access
 from ._acquisition import Acquisition
+from ._answers import JSON, NOT_FOUND, is_foreign_token
 from ._errors import ClosedError, RefusedError
 from ._owner import Owner
 from ._registry import acquisitions, register
 from ._request import Request
 from ._runtime import Options, Runtime
-from ._transport import JSON, NOT_FOUND, Access, Transport
+from ._transport import Transport
 
 LockT = TypeVar("LockT")
 
@@ -64,7 +66,7 @@ class Core:
         try:
             answer = self._call("holds/verify", {"token": token, "name": name}, since)
         except RefusedError as refusal:
-            if "no token of that" in str(refusal) or "malformed token" in str(refusal):
+            if is_foreign_token(refusal):
                 return False
             raise
         return answer.get("standing") == "STANDING_CURRENT"
@@ -110,7 +112,7 @@ class BaseClient(Generic[LockT]):
             raise ValueError(f"timeout is {timeout!r}; give seconds above 0")
         if not isinstance(wait_through_outages, bool):
             raise TypeError(f"wait_through_outages is {wait_through_outages!r}; give True or False")
-        if all(given is None for given in (endpoints, credentials, user, tls)):
+        if not credentials and all(given is None for given in (endpoints, user, tls)):
             credentials = os.environ.get("COORDD_CREDENTIALS")
         if endpoints is not None and not isinstance(endpoints, str):
             endpoints = ",".join(endpoints)

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from datetime import datetime, timezone
 from typing import Any
 
+from ._answers import JSON
 from ._attempt import Attempt
 from ._errors import ClosedError, Error, LostError, UnavailableError
 from ._future import Future
 from ._runtime import Runtime
-from ._transport import JSON
 
 
 def format_scheduled(scheduled: datetime) -> str:

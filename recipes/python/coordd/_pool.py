@@ -7,10 +7,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import TypeVar
 
+from ._answers import JSON
 from ._clock import now
 from ._future import Future
 from ._scheduler import IDLE_SECONDS, Scheduler
-from ._transport import JSON, Transport
+from ._transport import Transport
 
 T = TypeVar("T")
 

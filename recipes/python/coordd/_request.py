@@ -4,8 +4,8 @@ import math
 from dataclasses import dataclass
 from typing import Literal
 
+from ._answers import JSON
 from ._clock import now
-from ._transport import JSON
 
 
 @dataclass(frozen=True)

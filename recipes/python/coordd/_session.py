@@ -11,12 +11,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from ._answers import ABORTED
 from ._clock import now
 from ._errors import Error, RefusedError, UnavailableError
 from ._future import Future
 from ._pool import Pool
 from ._scheduler import first
-from ._transport import ABORTED
 
 if TYPE_CHECKING:
     from ._runtime import Runtime

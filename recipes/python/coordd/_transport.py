@@ -7,64 +7,38 @@ import itertools
 import json
 import math
 import random
-import ssl
 import threading
 import time
 from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
-from typing import Any
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import SplitResult
 
+from ._access import Access
+from ._answers import (
+    FAILED_PRECONDITION,
+    JSON,
+    PERMISSION_DENIED,
+    UNIMPLEMENTED,
+    UnknownCallError,
+    decode,
+    is_certificate_failure,
+    is_wrong_password,
+    wants_login,
+    with_grant,
+)
 from ._clock import now
 from ._errors import RefusedError, UnavailableError
 
-JSON = dict[str, Any]
-
-NOT_FOUND, ALREADY_EXISTS, FAILED_PRECONDITION, ABORTED, UNAUTHENTICATED = 5, 6, 9, 10, 16
-_REFUSALS = {3, NOT_FOUND, ALREADY_EXISTS, 7, FAILED_PRECONDITION, ABORTED, 11, UNAUTHENTICATED}
+# A connection may stay silent after an outage has ended. With these limits, a client is back within 10 s.
+_MAX_TRY_SECONDS = 8
+_MAX_CONNECT_SECONDS = 4
 _STALL_SECONDS = 1
 _OVERLOAD_FACTOR = 3  # of the time for a member; a renewal can still try a second one
 _OVERLOAD_SPAN = 16  # in times for a member
 _MAX_HANDSHAKES = 2  # for each method
 _MAX_IDLE_CONNECTIONS = 64
 _MAX_ANSWER_BYTES = 8 << 20
-
-
-@dataclass(frozen=True)
-class Access:
-    """How to reach a cluster. What is not given comes from the credentials folder, which is read for each use."""
-
-    endpoints: str | None
-    folder: Path | None
-    user: str | None
-    password: str | None = field(repr=False)
-    tls: ssl.SSLContext | None
-
-    def urls(self) -> list[SplitResult]:
-        text = self._setting(self.endpoints, "endpoints", "127.0.0.1:2379")
-        scheme = "https://" if self.tls or self.folder else "http://"
-        urls = [urlsplit(word if "://" in word else scheme + word) for word in text.replace(",", " ").split()]
-        if not urls or any(
-            u.scheme not in ("http", "https") or not u.hostname or u.port == 0 or u.username for u in urls
-        ):
-            raise ValueError("endpoints must be URLs without a user, such as https://10.0.0.1:2379")
-        if self.tls and any(u.scheme == "http" for u in urls):
-            raise ValueError("with tls, endpoints must begin with https://")
-        return urls
-
-    def login(self) -> JSON | None:
-        name = self._setting(self.user, "user", "")
-        return {"name": name, "password": self._setting(self.password, "password", "")} if name else None
-
-    def context(self) -> ssl.SSLContext:
-        return self.tls or ssl.create_default_context(cafile=self.folder and self.folder / "ca.pem")
-
-    def _setting(self, given: str | None, file: str, default: str) -> str:
-        if given is not None:
-            return given
-        return (self.folder / file).read_text("utf-8").rstrip("\r\n") if self.folder else default
 
 
 class _Connection:
@@ -74,12 +48,8 @@ class _Connection:
         self.turn = turn
         self.answered = False  # the last request, in full
         self._prefix = url.path.rstrip("/")
-        self.http = (
-            http.client.HTTPSConnection(url.netloc, context=access.context())
-            if url.scheme == "https"
-            else http.client.HTTPConnection(url.netloc)
-        )
-        self.http.timeout = max(deadline - now(), 0.001)
+        self.http = access.connection(url)
+        self.http.timeout = min(max(deadline - now(), 0.001), _MAX_CONNECT_SECONDS)
         self.http.connect()
 
     def post(self, path: str, request: JSON, token: str, deadline: float) -> JSON:
@@ -92,25 +62,7 @@ class _Connection:
         with self.http.getresponse() as response:
             body = response.read(_MAX_ANSWER_BYTES)
             self.answered = response.isclosed() and self.http.sock is not None
-        with suppress(ValueError):
-            answer = json.loads(body)
-            if isinstance(answer, dict) and response.status == 200:
-                return answer
-            if isinstance(answer, dict) and "message" in answer:
-                raise _error_of(answer.get("code", 0), str(answer["message"]))
-        raise ConnectionError(f"HTTP {response.status}: {body[:100]!r}")
-
-
-def _error_of(code: int, message: str) -> Exception:
-    if code == NOT_FOUND and message == "Not Found":  # of the path, and not of what the request names
-        return ConnectionError("it does not know this call: it is etcd, or an older coordd")
-    if code in _REFUSALS or (code == 8 and "too many" not in message):  # a full store, unlike overload, lasts
-        return RefusedError(message, code)
-    return ConnectionError(message)
-
-
-def _wants_login(refusal: RefusedError) -> bool:
-    return refusal.code == UNAUTHENTICATED or str(refusal).endswith(("user name is empty", "auth store is old"))
+        return decode(response.status, body)
 
 
 class Outage:
@@ -127,10 +79,10 @@ class Outage:
         self.last = now()
 
     def error(self) -> UnavailableError:
-        """Return the error for a caller. It has a cause only if no member's certificate is trusted."""
+        """Return the error for a caller. It has a cause only if a certificate fails at every member."""
         failures = self._failures.copy()
         error = UnavailableError("no member answers: " + "; ".join(f"{url}: {why}" for url, why in failures.items()))
-        if all(isinstance(failure, ssl.SSLCertVerificationError) for failure in failures.values()):
+        if all(is_certificate_failure(failure) for failure in failures.values()):
             error.__cause__ = next(iter(failures.values()), None)
         return error
 
@@ -152,9 +104,6 @@ class Transport:
         self._access = access
         self._member_timeout = member_timeout  # seconds after which a silent member is left
         self._urls = access.urls()
-        access.login()  # a folder that lacks a file fails now
-        if any(url.scheme == "https" for url in self._urls) and access.folder and not access.tls:
-            (access.folder / "ca.pem").read_bytes()
         self._member = _Member(turn=0)
         self._overloaded_until = 0.0
         self._token: str | None = None  # None before the login; "" if none is needed
@@ -190,23 +139,24 @@ class Transport:
         """
         deadline = now() + takes + timeout
         own, stalled = Outage(), False
+        unaware: set[SplitResult] = set()  # These members do not know the method.
         for tries in itertools.count():
-            rounds = min(tries // len(self._urls), 4)  # if all members were too slow, each gets more time
-            if rounds:
+            if rounds := self._rounds(tries):
                 time.sleep(max(0, min(random.uniform(0.02, 0.1) * rounds, deadline - now())))
             if tries and now() >= deadline:
                 break
             member, sent = self._member, now()
-            if self._token is None:  # a login can be slow at every member, and no hold depends on this call
-                rounds = max(rounds, min(tries, 2))
-            factor = max(2**rounds, _OVERLOAD_FACTOR if sent < self._overloaded_until else 1)
-            until = min(deadline, sent + takes + self._member_timeout * factor)
+            until = min(deadline, sent + self._try_seconds(tries, takes))
             try:
                 answer = self._try(member, method, request, until)
-            except RefusedError:
+            except RefusedError as refusal:
                 self.outage = None
+                if refusal.code == PERMISSION_DENIED:
+                    raise with_grant(refusal, request, self._access.user()) from None
                 raise
             except (OSError, http.client.HTTPException) as error:
+                if isinstance(error, UnknownCallError):
+                    self._refuse_if_all_unaware(member, error, unaware)
                 self._note_failure(member, error, own)
                 if not tries and self._is_only_slow(member, method, error):
                     self._note_overload()
@@ -224,6 +174,18 @@ class Transport:
         """Close the idle connections, and keep none from now on."""
         self.closed = True
         self._take(turn=math.inf)
+
+    def _rounds(self, tries: int) -> int:
+        """Return how often a call has tried all members, but at most 4."""
+        return min(tries // len(self._urls), 4)
+
+    def _try_seconds(self, tries: int, takes: float) -> float:
+        """Return the time for the next try. If all members were too slow, each gets more."""
+        doublings = self._rounds(tries)
+        if self._token is None:  # A login can be slow at every member, and no hold depends on this call.
+            doublings = max(doublings, min(tries, 2))
+        factor = max(1 << doublings, _OVERLOAD_FACTOR if now() < self._overloaded_until else 1)
+        return max(min(takes + self._member_timeout * factor, _MAX_TRY_SECONDS), takes + self._member_timeout)
 
     def _try(self, member: _Member, method: str, request: JSON, deadline: float) -> JSON:
         if not (connection := self._take(member.turn)):
@@ -264,16 +226,24 @@ class Transport:
         return None
 
     def _connect(self, turn: int, deadline: float) -> _Connection:
-        with suppress(OSError, ValueError):  # while the file is being replaced, the last endpoints serve
-            self._urls = self._access.urls()
+        self._urls = self._access.urls()
+        return _Connection(self._url(turn), self._access, turn, deadline)
+
+    def _url(self, turn: int) -> SplitResult:
         urls = self._urls
-        return _Connection(urls[turn % len(urls)], self._access, turn, deadline)
+        return urls[turn % len(urls)]
+
+    def _refuse_if_all_unaware(self, member: _Member, failure: UnknownCallError, unaware: set[SplitResult]) -> None:
+        unaware.add(url := self._url(member.turn))
+        if unaware.issuperset(self._urls):
+            self.outage = None
+            self._leave(member, timed_out=False)  # The next call reads the endpoints again.
+            raise RefusedError(f"{url.geturl()}: {failure}", UNIMPLEMENTED) from None
 
     def _note_failure(self, member: _Member, failure: Exception, own: Outage) -> None:
-        urls = self._urls
         self.outage = shared = self.outage or Outage()
         for outage in own, shared:
-            outage.add(urls[member.turn % len(urls)].geturl(), failure, members=len(set(urls)))
+            outage.add(self._url(member.turn).geturl(), failure, members=len(set(self._urls)))
 
     def _is_only_slow(self, member: _Member, method: str, failure: Exception) -> bool:
         """Report whether it is answering other calls. Leaving would cost all connections, and so add to the load."""
@@ -295,13 +265,13 @@ class Transport:
             try:
                 return connection.post(path, request, token, deadline)
             except RefusedError as refusal:
-                if not _wants_login(refusal):
+                if not wants_login(refusal):
                     raise
         token = self._replace_token(token, connection, deadline)
         try:
             return connection.post(path, request, token, deadline)
         except RefusedError as refusal:
-            if not _wants_login(refusal):
+            if not wants_login(refusal):
                 raise
             if token:  # the member has not heard of the login yet
                 raise ConnectionError(str(refusal)) from refusal
@@ -319,10 +289,15 @@ class Transport:
                 self._logging_in.release()
 
     def _log_in(self, connection: _Connection, deadline: float) -> str:
-        login = self._access.login()
-        try:
-            return str(connection.post("/v3/auth/authenticate", login, "", deadline)["token"]) if login else ""
-        except RefusedError as refusal:
-            if refusal.code == FAILED_PRECONDITION:  # the cluster has no users yet
-                return ""
-            raise
+        name = self._access.user()
+        passwords = self._access.passwords() if name else []
+        for password in passwords:
+            login = {"name": name, "password": password}
+            try:
+                return str(connection.post("/v3/auth/authenticate", login, "", deadline)["token"])
+            except RefusedError as refusal:
+                if refusal.code == FAILED_PRECONDITION:  # The cluster has no users yet.
+                    break
+                if password == passwords[-1] or not is_wrong_password(refusal):
+                    raise
+        return ""

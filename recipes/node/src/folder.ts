@@ -1,0 +1,122 @@
+// Folders of credentials. Go and Python have the same grammar: see recipes/credentials/testdata/folders.json.
+
+import { isUtf8 } from "node:buffer";
+import { X509Certificate } from "node:crypto";
+import { readFileSync, statSync } from "node:fs";
+import { messageOf } from "./errors.js";
+
+const maxFileBytes = 1 << 20;
+/** Comments and quotes count as spaces. */
+const separatorPattern = /#[^\r\n]*|[,;"'`“”„‘’‚«»]/g;
+const ipv6Pattern = /^\[\w*:\w*:/;
+const endpointPattern = /^(?:(https?):\/\/)?([\p{L}\p{N}_.-]+|\[[\da-f:.]+\])(?::(\d+))?((?:\/[^/]+)*)\/*$/iu;
+const certificatePattern = /^-----BEGIN ((?:TRUSTED )?CERTIFICATE)-----[^-]+-----END \1-----/gm;
+
+/** A file of a folder. It must be usable at first; later, its last usable content serves while it is replaced. */
+export class File<T> {
+  #last: { content: Buffer; value: T } | undefined;
+
+  constructor(
+    readonly path: string,
+    private readonly parse: (text: string) => T,
+  ) {}
+
+  value(): T {
+    try {
+      const content = this.#read();
+      if (!this.#last || (content.length > 0 && !content.equals(this.#last.content))) {
+        this.#last = { content, value: this.#decode(content) };
+      }
+    } catch (error) {
+      if (!this.#last) throw error;
+    }
+    return this.#last.value;
+  }
+
+  #read(): Buffer {
+    const info = statSync(this.path); // Opening a pipe would block.
+    if (!info.isFile() || info.size > maxFileBytes) {
+      throw new TypeError(`${this.path}: it must be a regular file of at most ${maxFileBytes} bytes`);
+    }
+    return readFileSync(this.path);
+  }
+
+  #decode(content: Buffer): T {
+    const text = new TextDecoder().decode(content); // It drops a byte-order mark.
+    try {
+      // Bytes that are not UTF-8 become null characters, which only a comment may have.
+      return this.parse(isUtf8(content) ? text : text.replaceAll("\ufffd", "\0"));
+    } catch (error) {
+      const cause = wrongEncoding(content);
+      throw new TypeError(`${this.path}: ${cause ? `${cause}: save it as UTF-8` : messageOf(error)}`);
+    }
+  }
+}
+
+function wrongEncoding(content: Buffer): string | undefined {
+  const bytes = content.toString("latin1");
+  if (/^(\xff\xfe|\xfe\xff)/.test(bytes)) return "it is in UTF-16";
+  for (const [i, line] of bytes.split("\n").entries()) {
+    if (line.includes("\0")) return `line ${i + 1} has null bytes, as text in UTF-16 does`;
+    if (!isUtf8(Buffer.from(line, "latin1"))) return `line ${i + 1} is not in UTF-8`;
+  }
+  return undefined;
+}
+
+function parseLine(text: string): string {
+  const line = text.trim();
+  if (!line || /[\0\r\n]/.test(line)) throw new Error("it must have one line of text");
+  return line;
+}
+
+/** Returns the name, or "" for a client that does not log in. */
+export function parseUser(text: string): string {
+  return text.trim() && parseLine(text);
+}
+
+/** Returns the passwords to try. Spaces around the line are usually a slip, but may be part of the password. */
+export function parsePasswords(text: string): string[] {
+  return [...new Set([parseLine(text), text.replace(/^[\r\n]+|[\r\n]+$/g, "")])];
+}
+
+/** Returns the URLs. Errors quote nothing, since a URL may have a password. */
+export function parseEndpoints(text: string, allowHttp: boolean): URL[] {
+  let list = text.replace(separatorPattern, " ").trim();
+  if (list.startsWith("[") && list.endsWith("]") && !ipv6Pattern.test(list)) list = list.slice(1, -1);
+  const words = list.match(/\S+/g);
+  if (!words) throw new Error("it has no endpoint");
+  return words.map((word, i) => {
+    const malformed = `endpoint ${i + 1} does not have the form https://HOST:PORT`;
+    const [, scheme = "https", host, port, path] = endpointPattern.exec(word) ?? [];
+    const href = `${scheme}://${host}:${port ?? ""}${path}`;
+    if (!host || Number(port) === 0 || !URL.canParse(href)) throw new Error(malformed);
+    const url = new URL(href);
+    if (url.protocol === "http:" && !allowHttp) {
+      throw new Error(`${malformed}: http:// would send the password in the clear`);
+    }
+    return url;
+  });
+}
+
+export interface CAs {
+  pem: string;
+  /** Whether one of them is the CA of a secret. */
+  hasSecret: boolean;
+}
+
+/** Returns the undamaged certificates. There must be one, or Node would trust the CAs of the system. */
+export function parseCAs(text: string): CAs {
+  const blocks = text.trim().match(certificatePattern) ?? [];
+  const subjects = blocks.map(subjectOf);
+  const pem = blocks.filter((_, i) => subjects[i] !== undefined).join("\n");
+  if (!pem) throw new Error("it has no certificate");
+  return { pem, hasSecret: subjects.some((subject) => subject?.startsWith("CN=coordd clients ")) };
+}
+
+function subjectOf(block: string): string | undefined {
+  try {
+    return new X509Certificate(block).subject;
+  } catch {
+    return undefined;
+  }
+}
