@@ -18,6 +18,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // DefaultFile is where a member keeps the cluster's secret. Clients use it if they can read it, unless their settings
@@ -69,9 +71,11 @@ type Keyring struct {
 }
 
 // Parse returns the keyring for the content of a file.
-func Parse(content []byte) (*Keyring, error) {
+func Parse(content []byte) (*Keyring, error) { return input.ParseFile(content, parseLines) }
+
+func parseLines(text string) (*Keyring, error) {
 	k := &Keyring{}
-	for i, line := range strings.Split(strings.TrimPrefix(string(content), "\ufeff"), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
@@ -135,7 +139,9 @@ func checkFile(name string, info fs.FileInfo) error {
 	case info.Size() > maxFileBytes:
 		return errors.New("it is too large for a file of secrets")
 	case runtime.GOOS != "windows" && info.Mode().Perm()&0o006 != 0:
-		return fmt.Errorf("every account of this machine may use it (mode %04o); run 'chmod o-rw %s'", info.Mode().Perm(), name)
+		// A read-only mount does not show that the file is private: systemd's ProtectSystem makes one of /etc.
+		return fmt.Errorf("every account of this machine may use it (mode %04o); run 'chmod o-rw %s'. "+
+			"If a container mounts it read-only, set 'defaultMode: 0440' and fsGroup (Kubernetes), or 'mode: 0440' and gid (Docker)", info.Mode().Perm(), name)
 	}
 	return nil
 }

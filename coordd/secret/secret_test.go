@@ -51,6 +51,8 @@ func TestParseRefusesOtherText(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                                     "no secret",
 		"# only a comment\n":                   "no secret",
+		"\xff\xfec\x00o\x00":                   "UTF-16",
+		good + "\nc\x00o\x00":                  "line 2 has null bytes",
 		"mytoken":                              "line 1 is no secret",
 		good[:len(good)-1]:                     "damaged",
 		good + "00":                            "damaged",
