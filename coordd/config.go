@@ -46,6 +46,9 @@ type Config struct {
 	// ClientNames are more DNS names and IP addresses for the certificate of the client port, such as those of a load
 	// balancer. They are not advertised. They need SecretFile.
 	ClientNames []string
+	// EmptySecretSetting names a setting for SecretFile that is present but empty, such as a variable. Then a machine without
+	// certificates of its own starts only with the data of an open cluster that it has served.
+	EmptySecretSetting string
 
 	ClientTLS              TLS // for client connections
 	PeerTLS                TLS // for connections between members

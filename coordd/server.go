@@ -97,6 +97,9 @@ func (s *Server) start(cfg *Config) (err error) {
 	if s.storage, err = storage.Open(cfg.forStorage(s.ports.security.peer.Dial, s.log)); err != nil {
 		return err
 	}
+	if err := cfg.admitEmptySecret(s.storage, s.log); err != nil {
+		return err
+	}
 	s.followAddress(cfg)
 	if s.storage.Store == nil {
 		search := &bootstrap.Search{
@@ -249,6 +252,9 @@ func (s *Server) Alive(ctx context.Context) error {
 func Rebuild(ctx context.Context, cfg Config, log *slog.Logger) error {
 	if err := cfg.settle(); err != nil {
 		return err
+	}
+	if cfg.missesSecret() {
+		return cfg.emptySecretError()
 	}
 	if cfg.ForceNewCluster {
 		return fmt.Errorf("%w: %s with --force-new-cluster: give one of them", ErrConfig, damage.RebuildFlag)

@@ -94,7 +94,11 @@ func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) e
 			return fmt.Errorf("%s%s: unknown setting", block, key)
 		}
 		text, err := textOf(value, f.Value.Type() == "duration")
-		if f.Changed || err == nil && text == "" { // programs that generate such files write all settings
+		if f.Changed {
+			continue
+		}
+		if err == nil && text == "" { // programs that generate such files write all settings
+			_ = flags.SetAnnotation(f.Name, emptyIn, []string{path}) // the flag exists
 			continue
 		}
 		if f.Value.Type() == "duration" && isFewNanoseconds(value) {

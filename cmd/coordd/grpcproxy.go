@@ -72,6 +72,9 @@ So it must reach those URLs too, and --cert must be valid there.
 
 // run serves clients until ctx ends.
 func (s *proxySettings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Writer) error {
+	if err := s.checkSecretFlag(flags); err != nil {
+		return err
+	}
 	if s.debug {
 		s.log.level = "debug"
 	}

@@ -214,6 +214,9 @@ func warnUnused(logs *logs, flags *pflag.FlagSet, unknown []string) {
 
 // read sets flags from the environment and the configuration file. It returns variables that match no flag.
 func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
+	if err := cfg.checkSecretFlag(flags); err != nil {
+		return nil, err
+	}
 	for _, prefix := range []string{"COORDD_", "ETCD_"} { // the first takes precedence; 'member add' prints etcd's names
 		more, err := environment.Set(flags, prefix, os.Environ())
 		if err != nil {
@@ -232,9 +235,7 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 	if len(cfg.Observe) > 0 && !flags.Changed("listen-peer-urls") {
 		cfg.ListenPeerURLs = nil // others copy the store from an observer only if its operator wants that
 	}
-	if flags.Changed("secret-file") && cfg.SecretFile == "" {
-		return nil, errors.New("--secret-file is empty: give the file from 'coordctl secret new', or leave the setting out")
-	}
+	cfg.noteEmptySecret(flags)
 	if cfg.SecretFile != "" && !cfg.AllowPlain {
 		for _, urls := range defaultURLs(flags, &cfg.Config) {
 			*urls = withHTTPS(*urls)

@@ -39,7 +39,7 @@ func (s *Storage) openCopy() error {
 	if s.InMemory {
 		s.FS = disk.NewVolatile()
 	}
-	root := filepath.Join(s.Dir.Data, "observer")
+	root := s.Dir.Copies()
 	if err := s.lockDir(root, filepath.Join(root, "lock")); err != nil {
 		return err
 	}

@@ -56,6 +56,9 @@ func (l Layout) Member() string {
 	return filepath.Join(l.Data, "member")
 }
 
+// Copies returns the directory of an observer with --observe.
+func (l Layout) Copies() string { return filepath.Join(l.Data, "observer") }
+
 // Rebuilding returns the path of the file that holds a [Rebuild].
 func (l Layout) Rebuilding() string { return filepath.Join(l.Member(), "rebuilding") }
 

@@ -10,7 +10,7 @@ import (
 // It lies beside the data, so it goes when they go.
 func (l Layout) Protected(observes bool) string {
 	if observes {
-		return filepath.Join(l.Data, "observer", "protected")
+		return filepath.Join(l.Copies(), "protected")
 	}
 	return filepath.Join(l.Member(), "protected")
 }

@@ -1,0 +1,68 @@
+package coordd
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+
+	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
+)
+
+// An empty setting for the secret is usually a variable that a template has not filled, so it must not found or join an open
+// cluster. But a machine that has served such a cluster keeps starting: a refusal would turn an upgrade into an outage.
+
+// missesSecret reports whether the setting for the secret is empty, and no certificates take its place.
+func (c *Config) missesSecret() bool {
+	hasCertificates := c.ClientTLS.Enabled() && c.PeerTLS.verifies()
+	return c.EmptySecretSetting != "" && !c.hasSecret() && !hasCertificates
+}
+
+func (c *Config) emptySecretError() error {
+	return fmt.Errorf("%w: %s is empty, so this machine would serve everybody: give the file from 'coordctl secret new', or for an open cluster leave the setting out",
+		ErrConfig, c.EmptySecretSetting)
+}
+
+// checkEmptySecret refuses a machine without data, before it creates some.
+func (c *Config) checkEmptySecret() error {
+	if !c.missesSecret() {
+		return nil
+	}
+	switch exists, err := c.hasData(); {
+	case err != nil:
+		return c.layout().AdviseAccess(err)
+	case !exists:
+		return c.emptySecretError()
+	}
+	return nil
+}
+
+// hasData reports whether the machine has the log of a member or the copy of an observer.
+func (c *Config) hasData() (bool, error) {
+	if c.observes() {
+		_, err := os.Stat(c.layout().Copies())
+		return err == nil && !c.inMemory(), nil
+	}
+	observer, err := c.layout().Observer(disk.OS())
+	if err != nil {
+		return false, err
+	}
+	if observer.Cluster != 0 {
+		return true, nil
+	}
+	return wal.Exists(disk.OS(), c.layout().Log())
+}
+
+// admitEmptySecret warns of the setting. It refuses data that have never served: they may be from the backup of a protected cluster.
+func (c *Config) admitEmptySecret(data *storage.Storage, log *slog.Logger) error {
+	if !c.missesSecret() {
+		return nil
+	}
+	if data.Store == nil || !data.Observes() && !data.HasRun(data.MemberID) {
+		return c.emptySecretError()
+	}
+	log.Warn("the setting for the secret is empty; this machine starts because its cluster is open. Remove the setting, or move the cluster to a secret: see docs/SECRET.md",
+		"setting", c.EmptySecretSetting)
+	return nil
+}
