@@ -50,7 +50,7 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 		return nil, err
 	}
 	c := &clients{cfg: cfg, replica: r, backup: loadBackupReport(cfg, r.Logger)}
-	if c.rpc, err = c.newRPC(); err != nil {
+	if c.rpc, err = c.newRPC(p); err != nil {
 		return nil, err
 	}
 	c.rpc.Metrics.MustRegister(slices.Concat(r.Collectors(), p.security.collectors(), c.backup.collectors())...)
@@ -78,7 +78,7 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 }
 
 // newRPC returns the gRPC server for clients.
-func (c *clients) newRPC() (*api.Server, error) {
+func (c *clients) newRPC(p *ports) (*api.Server, error) {
 	hasServed, joins, err := c.replica.History()
 	if err != nil {
 		return nil, err
@@ -92,10 +92,15 @@ func (c *clients) newRPC() (*api.Server, error) {
 	if c.replica.InMemory {
 		memberSnapshot = c.replica.MemberSnapshot
 	}
+	var switched func() bool
+	if c.cfg.hasSecret() {
+		switched = p.security.peer.RequiresTLS
+	}
 	return api.New(rpc.Config{
 		MemberSnapshot:      memberSnapshot,
 		Namespace:           c.cfg.Namespace,
 		ProxyURL:            c.cfg.ProxyURL,
+		Switched:            switched,
 		Node:                c.replica.Node,
 		Store:               c.replica.Store,
 		ClusterID:           c.replica.ClusterID,

@@ -17,6 +17,9 @@ func (c *Config) hasSecret() bool { return c.SecretFile != "" }
 // onlySecret reports whether the ports serve nobody without TLS, and no stranger while users are off.
 func (c *Config) onlySecret() bool { return c.hasSecret() && !c.AllowPlain }
 
+// startsSwitched reports whether the machine calls the others only with TLS from its start.
+func (c *Config) startsSwitched() bool { return c.onlySecret() || c.protected }
+
 // scheme returns that of the URLs which the settings leave out.
 func (c *Config) scheme(t *TLS) string {
 	if c.onlySecret() || t.Enabled() {
@@ -97,7 +100,8 @@ func (c *Config) secretFileError(err error) error {
 		if g, err := user.LookupGroupId(group); err == nil {
 			group = g.Name
 		}
-		return fmt.Errorf("%w: --secret-file: %w; run 'chgrp %s %s' and 'chmod 640 %[4]s'", ErrConfig, err, group, c.SecretFile)
+		return fmt.Errorf("%w: --secret-file: %w; run 'chgrp %s %s' and 'chmod 640 %[4]s'. If a container mounts it, set fsGroup (Kubernetes) or gid (Docker) to %d, with the mode 0440",
+			ErrConfig, err, group, c.SecretFile, os.Getgid())
 	}
 	return fmt.Errorf("%w: --secret-file: %w", ErrConfig, err)
 }

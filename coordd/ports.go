@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +28,7 @@ type ports struct {
 	given                   []Socket // those of Config.Sockets that no URL uses yet
 	security                security
 	plainClients            clientconn.PlainHosts // only with Config.AllowPlain
+	switched                atomic.Bool           // no connection to another machine lacks TLS; set by Server.recheck
 
 	log *slog.Logger
 	run func(serve func() error) // in a goroutine of its own

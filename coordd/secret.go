@@ -23,7 +23,7 @@ import (
 //	AllowPlain, switched    everybody         with TLS               no
 //	neither                 only with TLS     with TLS               no, once it has reached its cluster
 //
-// The member records carry the switch: 'coordctl secret switch' gives all of them https, when all machines have the secret.
+// The member records carry the switch: 'coordctl secret switch' gives one after the other https, when all machines have the secret.
 
 const (
 	// recheckInterval is the time until a change of the secret or of a CA file closes connections.
@@ -35,7 +35,9 @@ const (
 // recheck follows the files of TLS until Stop.
 func (s *Server) recheck(cfg *Config) {
 	for p := s.ports; retry.Sleep(s.ctx, min(recheckInterval, cfg.ElectionTimeout)); {
+		required := p.security.peer.RequiresTLS()
 		p.security.peer.Recheck(clientconn.IsClosed)
+		p.switched.Store(required) // Recheck has closed the last connections without TLS
 		if p.security.client != nil {
 			p.security.client.Recheck(clientconn.IsClosed)
 		}
@@ -105,7 +107,7 @@ func (p *ports) secretState(cfg *Config) *coordv1.SecretState {
 	if !cfg.hasSecret() {
 		return nil
 	}
-	state := &coordv1.SecretState{AllowPlain: cfg.AllowPlain, Switched: p.security.peer.RequiresTLS(), PlainClients: p.plainClients.List()}
+	state := &coordv1.SecretState{AllowPlain: cfg.AllowPlain, Switched: cfg.startsSwitched() || p.switched.Load(), PlainClients: p.plainClients.List()}
 	for _, source := range []*tlsconfig.Source{p.security.client, p.security.peer} { // each reads the file itself
 		var err error
 		if state.Fingerprints, err = source.Fingerprints(); err != nil {

@@ -158,7 +158,7 @@ func openTLS(cfg *Config, log *slog.Logger) (s security, err error) {
 		}
 	}
 	s.peer, err = cfg.openSide(&cfg.PeerTLS, "peer", "peer-", cfg.ListenPeerURLs, log)
-	if err == nil && (cfg.onlySecret() || cfg.protected) {
+	if err == nil && cfg.startsSwitched() {
 		s.peer.RequireTLS()
 	}
 	return s, err

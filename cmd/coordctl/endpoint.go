@@ -71,8 +71,7 @@ func forTargets(cluster *bool, run func(r request, targets []string) error) func
 		if len(targets) == 0 {
 			return errors.New("no member has announced a client address; name them with --endpoints")
 		}
-		r.followMove(targets)
-		return run(r, targets)
+		return run(r, r.followMove(targets))
 	}
 }
 

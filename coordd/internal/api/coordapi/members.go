@@ -27,7 +27,7 @@ func (s *server) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStr
 		if err != nil {
 			return err
 		}
-		if now = s.redact(now, id, users); !proto.Equal(now, shown) || time.Since(shownAt) >= keepaliveInterval {
+		if now = s.redact(s.AdvertiseView(ctx, now), id, users); !proto.Equal(now, shown) || time.Since(shownAt) >= keepaliveInterval {
 			if err := stream.Send(now); err != nil {
 				return err
 			}

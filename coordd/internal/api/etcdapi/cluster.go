@@ -28,7 +28,7 @@ func (s *Services) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb
 		host, _ := os.Hostname() // the name is for operators only
 		members = []*pb.Member{{Name: host, ClientURLs: []string{s.ProxyURL}}}
 	}
-	return &pb.MemberListResponse{Header: s.Header(0), Members: members}, nil // as in etcd, without a revision
+	return &pb.MemberListResponse{Header: s.Header(0), Members: s.AdvertiseMembers(ctx, members)}, nil // as in etcd, without a revision
 }
 
 func (s *Services) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
@@ -43,7 +43,7 @@ func (s *Services) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.M
 		return nil, err
 	}
 	added, err := s.addMember(ctx, urls, r.GetIsLearner())
-	return &pb.MemberAddResponse{Header: s.Header(0), Member: added.GetMember(), Members: added.GetMembers()}, err
+	return &pb.MemberAddResponse{Header: s.Header(0), Member: added.GetMember(), Members: s.AdvertiseMembers(ctx, added.GetMembers())}, err
 }
 
 // peerURLs returns URLs in the form that the store keeps.
@@ -66,7 +66,7 @@ func (s *Services) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) 
 		return nil, err
 	}
 	members, err := s.removeMember(ctx, r.GetID())
-	return &pb.MemberRemoveResponse{Header: s.Header(0), Members: coordpb.EtcdMembers(members)}, err
+	return &pb.MemberRemoveResponse{Header: s.Header(0), Members: s.AdvertiseMembers(ctx, coordpb.EtcdMembers(members))}, err
 }
 
 // removeMember asks another voter to remove this member. The removed member may be switched off once the removal is
@@ -99,7 +99,7 @@ func (s *Services) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) 
 	}
 	response, err := s.Node.ProposeTimed(ctx, &pb.MemberUpdateRequest{ID: r.GetID(), PeerURLs: urls}, rpc.TimesOf(ctx))
 	updated, _ := response.(*pb.MemberUpdateResponse)
-	return &pb.MemberUpdateResponse{Header: s.Header(0), Members: updated.GetMembers()}, err
+	return &pb.MemberUpdateResponse{Header: s.Header(0), Members: s.AdvertiseMembers(ctx, updated.GetMembers())}, err
 }
 
 // MemberPromote asks the leader, which decides.
@@ -127,7 +127,7 @@ func (s *Services) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest
 	if refusal != nil {
 		return nil, refusal
 	}
-	return &pb.MemberPromoteResponse{Header: s.Header(0), Members: coordpb.EtcdMembers(members)}, nil
+	return &pb.MemberPromoteResponse{Header: s.Header(0), Members: s.AdvertiseMembers(ctx, coordpb.EtcdMembers(members))}, nil
 }
 
 // Successor returns the connected voter that is to take over from this member. It fails if this member does not lead or no

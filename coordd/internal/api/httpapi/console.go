@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -20,7 +21,7 @@ const fieldBytes = 16 << 10
 // serveConsole serves the console's page, and the two routes that only the page uses. They need no user.
 func serveConsole(mux *routes.Mux, cfg Config, limits jsonLimits) {
 	mux.Handle("GET "+console.Path, console.New())
-	mux.HandleFunc("GET "+console.Path+"status", (&healthHandler{Config: cfg}).consoleStatus)
+	mux.Handle("GET "+console.Path+"status", markTLS(http.HandlerFunc((&healthHandler{Config: cfg}).consoleStatus)))
 	mux.Handle("POST "+console.Path+"parse", limits.bound(boundBody(http.HandlerFunc(parseField), fieldBytes, fieldBytes)))
 	mux.HandleFunc("/{$}", console.RedirectBrowsers)
 }
@@ -46,7 +47,7 @@ func (h *healthHandler) consoleStatus(w http.ResponseWriter, r *http.Request) {
 			return // a client that hangs up must not get the list
 		}
 		code = http.StatusServiceUnavailable
-		answer.Members = h.consoleMembers()
+		answer.Members = h.consoleMembers(r.Context())
 	}
 	digest := sha256.New()
 	for _, m := range h.Store.Members() {
@@ -58,11 +59,11 @@ func (h *healthHandler) consoleStatus(w http.ResponseWriter, r *http.Request) {
 }
 
 // consoleMembers returns no members on a proxy, whose clients are to stay with it.
-func (h *healthHandler) consoleMembers() (all []consoleMember) {
+func (h *healthHandler) consoleMembers(ctx context.Context) (all []consoleMember) {
 	if h.ProxyURL != "" {
 		return nil
 	}
-	for _, m := range h.Members().GetMembers() {
+	for _, m := range h.AdvertiseView(ctx, h.Members()).GetMembers() {
 		all = append(all, consoleMember{
 			Name: m.GetName(), ClientURLs: m.GetClientUrls(), Learner: m.GetIsLearner(), Answered: m.GetAnswered(), Asked: m.GetId() == h.MemberID,
 		})

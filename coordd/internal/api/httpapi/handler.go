@@ -12,11 +12,12 @@ import (
 	"net/http/pprof"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/coordd/coordd/coordd/internal/api/routes"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/kvcore"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // connKey is in the context of each request: net/http gives a handler its connection in no other way.
@@ -73,12 +74,12 @@ func NewHandler(cfg Config) http.Handler {
 		memory: cmp.Or(cfg.JSONBytes, JSONBytes), maxBody: bodyFactor * cfg.MaxRequestBytes,
 		refused: &cfg.RefusedForMemory, clientIDOf: cfg.ClientID,
 	}
-	gateway := limits.bound(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)))
-	mux.Handle("/v3/", gateway)
+	gateway := markTLS(limits.bound(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps))))
+	mux.Handle("/v3/", adaptToPatroni(gateway))
 	mux.Handle("/v3beta/", gateway)
 	mux.Handle("/coord.v1/", boundUnacked(gateway))
 	if cfg.KeysV2 != nil {
-		mux.Handle("/v2/", limits.bound(cfg.KeysV2))
+		mux.Handle("/v2/", markTLS(limits.bound(cfg.KeysV2)))
 	}
 	if cfg.EnableConsole {
 		serveConsole(mux, cfg, limits)
@@ -97,6 +98,16 @@ func NewHandler(cfg Config) http.Handler {
 		return withFleetLock(mux, cfg.FleetLock)
 	}
 	return mux
+}
+
+// markTLS tells the services whether a request has arrived over TLS.
+func markTLS(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS != nil {
+			r = r.WithContext(rpc.OverTLS(r.Context()))
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // onlyGet rejects all other methods, even HEAD, as etcd does.

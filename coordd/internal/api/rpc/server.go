@@ -91,6 +91,8 @@ type Config struct {
 	// ProxyURL replaces the members in responses to MemberList, so that clients that look for members stay with this
 	// server. Empty: they get the members.
 	ProxyURL string
+	// Switched reports whether this machine calls all others with its secret. It is nil on a machine without one.
+	Switched func() bool
 
 	Quota *maintenance.Quota
 	// RebootSlots has the keys that a user must be able to read to learn which members reboot.

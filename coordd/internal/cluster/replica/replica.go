@@ -89,6 +89,7 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 	r.Transport = peer.New(peer.Config{
 		Self:              r.self,
 		CallsOnly:         r.Observes(),
+		HasSecret:         r.HasSecret,
 		Origin:            r.presence.Origin,
 		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
 		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },

@@ -30,6 +30,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -47,6 +48,7 @@ const maxCallers = 64
 type Config struct {
 	Self
 	CallsOnly bool // make requests, but open no message streams: this process is an observer
+	HasSecret bool // the cluster may be moving to it; see [KnownURLs.switched]
 	// Origin returns what this member tells those that it calls.
 	Origin func() Origin
 	// ReportUnreachable is called after messages to a member were dropped or its stream broke; one call may
@@ -108,6 +110,19 @@ func (k KnownURLs) All() []string {
 	return slices.Compact(slices.Sorted(slices.Values(urls)))
 }
 
+// switched is All with TLS wherever the member's record has it. During the move to a secret, a member tells its old URLs for a
+// while. Ignoring their scheme makes the connections to it switch once, when its record changes.
+func (k KnownURLs) switched() []string {
+	urls := k.All()
+	for i, url := range urls {
+		if secure := member.WithTLS(url); slices.Contains(k.Recorded, secure) {
+			urls[i] = secure
+		}
+	}
+	slices.Sort(urls)
+	return slices.Compact(urls)
+}
+
 // connect replaces the sender of a member, unless its URLs stay the same.
 func (t *Transport) connect(id uint64, change func(*KnownURLs)) error {
 	t.mu.Lock()
@@ -118,6 +133,9 @@ func (t *Transport) connect(id uint64, change func(*KnownURLs)) error {
 	}
 	change(&known)
 	all := known.All()
+	if t.config.HasSecret {
+		all = known.switched()
+	}
 	s, err := old, error(nil)
 	if t.ctx.Err() != nil {
 		err = ErrStopped

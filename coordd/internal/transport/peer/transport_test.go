@@ -2,8 +2,11 @@ package peer_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -321,4 +324,31 @@ func TestServerTellsWhoHungUp(t *testing.T) {
 			t.Errorf("HungUp was called for member %x, want %x", id, alice)
 		}
 	})
+}
+
+// During the move to a secret, a member tells a URL without TLS after its record has got one with TLS.
+func TestConnectionSwitchesToTLSWithTheRecord(t *testing.T) {
+	r := newReceiver(t)
+	var plainDials atomic.Int64
+	tr := newTransport(t, func(c *peer.Config) {
+		c.HasSecret = true
+		c.TLS = func(_ net.Conn, _ string, secure bool) *tls.Config {
+			if !secure {
+				plainDials.Add(1)
+			}
+			return nil
+		}
+	})
+	if err := tr.Add(bob, []string{"https://" + r.address}); err != nil {
+		t.Fatal(err)
+	}
+	for _, exact := range []bool{true, false} {
+		if err := tr.Called(bob, peer.Origin{URLs: []string{"http://" + r.address}, Exact: exact}); err != nil {
+			t.Fatal(err)
+		}
+		tr.connected()
+	}
+	if n := plainDials.Load(); n > 0 {
+		t.Errorf("%d connections have not asked for TLS", n)
+	}
 }
