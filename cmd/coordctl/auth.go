@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 var authCommand = command{
@@ -17,12 +19,19 @@ var authCommand = command{
   coordctl auth enable
   coordctl --user root auth disable`,
 	sub: []command{withFlags(authEnableCommand), {
-		use:     "disable",
-		short:   "Disable authentication: every client may do everything",
+		use:   "disable",
+		short: "Disable authentication: every client may do everything",
+		long: `Disable authentication: every client may do everything.
+
+A cluster with a secret does not open: it then serves only the holders of the secret, and refuses all credentials.`,
 		example: `  coordctl --user root auth disable`,
 		formats: allFormats,
 		ask: func(r request) (result, error) {
+			closes := r.isProtected() && viewOf(r).RefusesStrangers()
 			resp, err := r.AuthDisable(r.ctx)
+			if err == nil && closes {
+				r.notef("Warning: until 'coordctl auth enable', only the holders of the secret are served. Clients with credentials are refused.")
+			}
 			return done((*pb.AuthDisableResponse)(resp), "Authentication Disabled"), err
 		},
 	}, {
@@ -60,10 +69,25 @@ The holder of a cluster's secret is root, and need not create it.`,
 						return err
 					}
 				}
+				warnOfPlainClients(r)
 				return r.timed(enableAuth)
 			})
 		},
 	}
+}
+
+// warnOfPlainClients names the clients that have not followed the move to a secret.
+func warnOfPlainClients(r request) {
+	report := secretReport{Machines: secretsOf(timedView(r))}
+	if plain := report.plainClients(); plain != "" {
+		r.notef("Warning: clients have lately called without TLS: %s. With users on, they are refused, or send their passwords in clear.", plain)
+	}
+}
+
+// timedView returns the state of the machines, or nil if the store does not tell it in time.
+func timedView(r request) *coordv1.ObserveMembersResponse {
+	view, _ := timedCall(r, func(r request) (*coordv1.ObserveMembersResponse, error) { return viewOf(r), nil })
+	return view
 }
 
 // enableAuth also warns if root cannot log in with a password, or if its password is empty. Only a login attempt shows

@@ -52,51 +52,8 @@ func showSecrets(r request, lost []string) error {
 	return unsafe
 }
 
-var secretSwitchCommand = command{
-	use:   "switch",
-	short: "Make the machines of an open cluster call each other with TLS",
-	long: `Make the machines of an open cluster call each other with TLS: it changes the peer URLs of all members to https.
-Before, restart each machine with --secret-file and --allow-plain. If one lacks the secret, nothing changes.
-
-From then on, no machine starts without the secret. You can repeat the command.`,
-	example: `  coordctl secret switch`,
-	formats: simpleFormat,
-	run:     func(r request) error { return r.connect(r.endpoints, switchToSecret) },
-}
-
 // settleTime is how long the reports of the machines may lag behind their files and restarts.
 const settleTime = 3 * time.Second
-
-func switchToSecret(r request) error {
-	report, err := r.awaitSecrets(settleTime, nil, (*secretReport).agrees)
-	if err != nil {
-		return err
-	}
-	if err := report.disagreement(); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
-	if len(report.Machines[0].Fingerprints) == 0 {
-		return errors.New("nothing was changed: no machine has a secret. " + restartWithSecret)
-	}
-	for id, urls := range report.withoutTLS {
-		err := r.timed(func(r request) error {
-			_, err := r.MemberUpdate(r.ctx, id, urls)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("change the URLs of member %s; repeat the command: %w", hexID(id), err)
-		}
-	}
-	if report, err = r.awaitSecrets(settleTime+r.commandTimeout, nil, (*secretReport).switched); err != nil {
-		return err
-	}
-	if !report.switched() {
-		return errors.New("the members' URLs have https, but not all machines have confirmed the switch; see 'coordctl secret status'")
-	}
-	next, _ := report.next() // they agree
-	_, err = fmt.Fprintf(r.stdout, "All machines call each other with TLS.\n%s\n", next)
-	return err
-}
 
 // secretReport is what the machines say about their secrets.
 type secretReport struct {
@@ -106,10 +63,12 @@ type secretReport struct {
 	Safe         bool             `json:"safe"`
 	Next         string           `json:"next,omitempty"`
 
-	withoutTLS map[uint64][]string // the members whose peer URLs lack TLS, and the URLs that they need
-	lost       []string            // --lost
-	mayVote    []string            // those of them that can get a vote
-	hasClients bool                // users are off, and there are some besides root
+	withoutTLS   []plainMember
+	halfSwitched bool     // other members have TLS already
+	leader       uint64   // 0 if no member leads
+	lost         []string // --lost
+	mayVote      []string // those of them that can get a vote
+	hasClients   bool     // users are off, and there are some besides root
 }
 
 // machineSecrets has the fields of coordv1.SecretState.
@@ -148,6 +107,11 @@ func (r request) awaitSecrets(timeout time.Duration, lost []string, enough func(
 		if err != nil {
 			return nil, noView(ctx, err)
 		}
+		for _, m := range view.GetMembers() {
+			if m.GetState().GetStatus().GetLeader() == m.GetId() {
+				report.leader = m.GetId()
+			}
+		}
 		if report.setMachines(secretsOf(view)); first {
 			limit.Reset(timeout)
 		}
@@ -172,16 +136,16 @@ func (s *secretReport) askCluster(r request) error {
 	if err != nil {
 		return err
 	}
-	s.withoutTLS = map[uint64][]string{}
 	for _, m := range list.Members {
 		var urls []string
 		for _, url := range m.GetPeerURLs() {
 			urls = append(urls, strings.NewReplacer("http://", "https://", "unix://", "unixs://").Replace(url))
 		}
 		if !slices.Equal(urls, m.GetPeerURLs()) {
-			s.withoutTLS[m.GetID()] = urls
+			s.withoutTLS = append(s.withoutTLS, plainMember{m.GetID(), cmp.Or(m.GetName(), hexID(m.GetID())), urls})
 		}
 	}
+	s.halfSwitched = 0 < len(s.withoutTLS) && len(s.withoutTLS) < len(list.Members)
 	auth, err := r.AuthStatus(r.ctx)
 	if err != nil {
 		return err
@@ -266,6 +230,10 @@ func (s *secretReport) hosts(seenBy func(machineSecrets) []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), ", ")
 }
 
+func (s *secretReport) plainClients() string {
+	return s.hosts(func(m machineSecrets) []string { return m.PlainClients })
+}
+
 func (s *secretReport) agrees() bool { return s.disagreement() == nil }
 
 func (s *secretReport) switched() bool {
@@ -311,18 +279,20 @@ func (s *secretReport) next() (string, error) {
 	if err := s.disagreement(); err != nil {
 		return "", fmt.Errorf("the next step is not safe: %w", err)
 	}
-	plain := s.hosts(func(m machineSecrets) []string { return m.PlainClients })
+	plain := s.plainClients()
 	strangers := s.hosts(func(m machineSecrets) []string { return strings.Fields(m.Stranger) })
 	open, inUse := s.names(func(m machineSecrets) bool { return m.AllowPlain }), s.Machines[0].Fingerprints
 	switch {
 	case len(inUse) == 0:
 		return "The cluster has no secret. To move it to one: " + restartWithSecret + ".", nil
+	case s.halfSwitched:
+		return "Next: run 'coordctl secret switch'. The switch is half done, so every machine needs the secret already.", nil
 	case !s.switched():
 		return "Next: run 'coordctl secret switch'.", nil
 	case open != "" && plain != "" && s.UsersEnabled:
 		return "Next: restart " + open + " without --allow-plain, one after the other. That cuts off the clients that have lately called without TLS: " + plain + ".", nil
 	case open != "" && plain != "":
-		return "Next: give credentials and https endpoints to the clients that have lately called without TLS: " + plain + ".", nil
+		return "Next: give credentials and https endpoints to the clients that have lately called without TLS: " + plain + ". Restart those that discover members, such as Patroni.", nil
 	case open != "" && !s.UsersEnabled:
 		return "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others.", nil
 	case open != "":

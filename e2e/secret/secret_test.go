@@ -3,10 +3,13 @@
 package secret_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/coordd/secret"
@@ -27,6 +30,10 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			f.await(f.open(), "secret switch", 1, "no machine has a secret")
 
 			for i, m := range f.machines {
+				if i == 1 { // only the first serves TLS
+					f.await(f.holder(), "member list", 0, withTLS([]string{f.machines[0].ClientURL})[0])
+					f.await(f.holder(), "member list", 0, m.ClientURL)
+				}
 				if i == 3 {
 					f.await(f.open(), "secret switch", 1, "nothing was changed: no secret on "+m.Name)
 				}
@@ -34,8 +41,15 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 				harness.AwaitLog(t, m, "not protected")
 			}
 			f.await(f.holder(), "secret status", 0, "Next: run 'coordctl secret switch'")
+			// An interrupted switch leaves this state.
+			f.await(f.holder(), fmt.Sprintf("member update %x --peer-urls %s", before[0].ID, withTLS(before[0].PeerURLs)[0]), 0, "updated")
+			f.await(f.holder(), "secret status", 0, "The switch is half done")
+			f.await(f.open(), "endpoint health --cluster", 0, f.machines[0].ClientURL)
 			f.await(f.holder(), "secret switch", 0, "All machines call each other with TLS")
 			client, _ := f.credentials("app")
+			for _, discovering := range []*clientv3.Client{plainClient, client} {
+				harness.Await(t, "no member list", func() bool { return discovering.Sync(harness.Context(t)) == nil })
+			}
 			moved := startLoad(t, client, "moved")
 			f.await(f.holder(), "secret status", 0, "called without TLS: 127.0.0.1 on n")
 
@@ -44,7 +58,10 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			harness.StartReady(t, f.machines[0], "--secret-file", f.fileOf(f.machines[0]), "--allow-plain")
 			plain.end("the switch")
 
-			f.await(f.holder(), "auth enable", 0, "Enabled")
+			forgotten := harness.NewClient(t, f.machines[1].ClientURL)
+			harness.Get(t, forgotten, "k")
+			f.await(f.holder(), "auth enable", 0, "clients have lately called without TLS")
+			forgotten.Close()
 			moved.check("auth enable")
 			for _, m := range f.machines {
 				f.useSecret(m)
@@ -52,7 +69,7 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			}
 			f.await(f.holder(), "secret status", 0, "nothing is left to do")
 			moved.end("the restarts without --allow-plain")
-			f.await(f.holder(), "auth disable", 0, "Disabled")
+			f.await(f.holder(), "auth disable", 0, "only the holders of the secret are served")
 			f.await(f.holder(), "secret status", 0, "Next: run 'coordctl auth enable'")
 
 			for _, m := range before {
@@ -178,4 +195,21 @@ func TestRestoreNeedsNoAllowPlain(t *testing.T) {
 	if log := harness.LogOf(t, m); strings.Contains(log, "give --allow-plain") {
 		t.Errorf("the restored member advises --allow-plain:\n%s", log)
 	}
+}
+
+// A backup does not say whether its cluster was protected.
+func TestEmptySecretSettingStartsNoRestoredCluster(t *testing.T) {
+	t.Parallel()
+	settings, backup := filepath.Join(t.TempDir(), "coordd.yaml"), filepath.Join(t.TempDir(), "backup.db")
+	harness.WriteFile(t, settings, []byte("secret-file:\n"))
+	m := harness.StartSpec(t, cluster.Spec{Plain: true, Join: 1}).Members[0]
+	harness.MustRun(t, coordctl, "--endpoints", m.ClientURL, "snapshot", "save", backup)
+	m.Stop()
+	m.Flags = append(m.Flags, "--config-file", settings)
+	harness.StartReady(t, m)
+	harness.AwaitLog(t, m, "the setting for the secret is empty")
+	m.Stop()
+	harness.RemoveAll(t, m.DataDir)
+	harness.MustRun(t, coordctl, "snapshot", "restore", backup, "--data-dir", m.DataDir)
+	harness.ExpectRefusal(t, m, "secret-file in "+settings+" is empty")
 }
