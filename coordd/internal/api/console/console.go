@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Path is the URL path of the page. The page's files refer to each other and to the API by relative URLs.
@@ -85,18 +87,20 @@ func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(content))
 }
 
-// load reads the embedded files. It panics if one of them has an unknown type.
+// load reads the embedded files, and adds the generated one. It panics if one of them has an unknown type.
 func load() map[string]*file {
-	files := map[string]*file{}
-	entries, _ := embedded.ReadDir("page")                 // reading embedded files never fails
-	w, _ := gzip.NewWriterLevel(nil, gzip.BestCompression) // the level is valid
+	contents := map[string][]byte{"reserved.js": reservedModule()}
+	entries, _ := embedded.ReadDir("page") // reading embedded files never fails
 	for _, entry := range entries {
-		name := entry.Name()
+		contents[entry.Name()], _ = embedded.ReadFile("page/" + entry.Name())
+	}
+	files := map[string]*file{}
+	w, _ := gzip.NewWriterLevel(nil, gzip.BestCompression) // the level is valid
+	for name, plain := range contents {
 		contentType := contentTypes[path.Ext(name)]
 		if contentType == "" {
 			panic("console: " + name + " has no content type")
 		}
-		plain, _ := embedded.ReadFile("page/" + name)
 		var zipped bytes.Buffer
 		w.Reset(&zipped)
 		_, _ = w.Write(plain) // a buffer never fails
@@ -104,4 +108,10 @@ func load() map[string]*file {
 		files[name] = &file{contentType, fmt.Sprintf("%.8x", sha256.Sum256(plain)), plain, zipped.Bytes()}
 	}
 	return files
+}
+
+// reservedModule returns the reserved keys and the built-in roles that the page names, as a JavaScript module.
+func reservedModule() []byte {
+	return fmt.Appendf(nil, "export const rebootKeys = %q, rolloutKeys = %q, operatorRole = %q, viewerRole = %q;\n",
+		reserved.Locksmith+"/", reserved.Locksmith+reserved.Rollouts, reserved.RoleOperator, reserved.RoleLockViewer)
 }

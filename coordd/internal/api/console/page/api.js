@@ -28,15 +28,10 @@ export function onSignIn(ask) {
 }
 
 export async function authenticate(name, password) {
-  session = {name, token: await tokenOf(name, password)};
-  sessionStorage.setItem(storageKey, JSON.stringify(session));
-}
-
-// tokenOf proves a password.
-export async function tokenOf(name, password) {
   const response = await send("v3/auth/authenticate", {name, password}, AbortSignal.timeout(silenceMillis));
   if (!response.ok) throw await refusalOf(response);
-  return (await response.json().catch(lost)).token;
+  session = {name, token: (await response.json().catch(lost)).token};
+  sessionStorage.setItem(storageKey, JSON.stringify(session));
 }
 
 export function signOut() {
@@ -106,9 +101,16 @@ async function post(path, request, signal) {
     const response = await send(path, request, signal);
     if (response.ok) return response;
     const refusal = await refusalOf(response);
+    if (refusal.message === "permission denied") refusal.message += `; it needs ${neededFor(path)}`;
     if (!needsUser(refusal)) throw refusal;
     await signedIn(asked);
   }
+}
+
+// neededFor names the role, or the flag of coordctl credentials grant, that permits a call.
+function neededFor(path) {
+  if (/\/(holds|places|lease)\//.test(path)) return "credentials with --lock-prefix or --prefix for all that the holder has";
+  return /kv\/(range|txn)|watch|history|recovery|getusage/.test(path) ? "credentials with --prefix for these keys" : "the role root";
 }
 
 // signedIn waits for a user after a call was refused with this session.

@@ -6,7 +6,8 @@ import {button, el, render} from "./dom.js";
 import {count, duration, many, moment, since} from "./format.js";
 import {go, link} from "./route.js";
 import {fromText, label, name as keyName, typed, typedLabel} from "./bytes.js";
-import {begin, empty, hint, listen, load, quoted, refused} from "./state.js";
+import {viewerRole} from "./reserved.js";
+import {begin, empty, grant, hint, listen, load, refused} from "./state.js";
 import {events, get, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
@@ -104,7 +105,7 @@ const idOf = (place) => `${place.key} ${place.create_revision}`;
 function nothing(others, partial) {
   if (partial) {
     return refused(hint(`Nobody holds anything here that ${user()} may see. An administrator lets a user see all holders with:`,
-      `coordctl credentials grant ${quoted(user() ?? "USER")} --role lock-viewer`), "all keys");
+      grant(viewerRole)), "all keys");
   }
   if (others > 0) return empty("Nobody holds or waits for anything of this name.");
   return empty("Nobody holds anything. Run a job under a lock, and it appears here:", "coordctl lock nightly -- sleep 60");

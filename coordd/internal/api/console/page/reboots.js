@@ -7,7 +7,8 @@ import {button, cell, el, render, table} from "./dom.js";
 import {readCount, readDuration} from "./fields.js";
 import {duration, many, moment, since, when} from "./format.js";
 import {link} from "./route.js";
-import {begin, empty, listen, load, toRead} from "./state.js";
+import {operatorRole, rebootKeys} from "./reserved.js";
+import {begin, empty, listen, load, orRole, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf} from "./timeline.js";
 
@@ -38,7 +39,7 @@ const events = {
 export function show(main, {place, options: {machine}}) {
   const group = toText(place) || "default";
   const signal = begin(draw);
-  const needs = () => toRead("locksmith/");
+  const needs = () => [toRead(rebootKeys), orRole(operatorRole)];
   const read = (what, request = {}) => call(`locksmith/v1/${what}`, {group, ...request}, signal);
   let plan;
   let lines = historyLines;

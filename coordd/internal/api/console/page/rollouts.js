@@ -8,7 +8,8 @@ import {readFuture, readList} from "./fields.js";
 import {many, moment, when} from "./format.js";
 import {awaitsCancel, choice, holdButton, notesOf, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
-import {begin, empty, followChanges, load, toRead} from "./state.js";
+import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
+import {begin, empty, followChanges, load, orRole, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf, timeline} from "./timeline.js";
 
@@ -22,7 +23,7 @@ const reasonField = {label: "Reason", required: true, maxlength: 200};
 export function show(main, {place, options}) {
   const group = toText(place) || "default";
   const signal = begin(draw);
-  const needs = () => [toRead("locksmith/"), toRead("locksmith-rollouts/")];
+  const needs = () => [toRead(rebootKeys), toRead(rolloutKeys), orRole(operatorRole)];
   let wanted = ""; // part of the names of the machines in the picture
 
   followChanges();

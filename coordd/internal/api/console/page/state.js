@@ -149,9 +149,13 @@ export const refused = (needs, what = "this") =>
 // toRead names the permission to read keys, with the command that grants it.
 export function toRead(keys, isPrefix = true) {
   const which = !keys ? "all keys" : isPrefix ? `the keys that begin with ${name(keys)}` : `the key ${name(keys)}`;
-  return hint(`It needs permission to read ${which}. An administrator can grant that on the screen Users, or with:`,
+  return hint(`It needs permission to read ${which}. An administrator can grant that to a custom role on the screen Users, or with:`,
     `coordctl role grant-permission ROLE ${isPrefix ? "--prefix " : ""}read ${quotedBytes(keys)}`);
 }
+
+// grant returns the command that gives the user a built-in role.
+export const grant = (role) => `coordctl credentials grant ${quoted(user() ?? "USER")} --role ${role}`;
+export const orRole = (role) => hint(`The role ${role} includes this, and also permits changes:`, grant(role));
 
 // quoted returns a text as one word for a shell.
 export const quoted = (text) => /^[\w/.:,=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;

@@ -1,6 +1,6 @@
 // The screen Users: who may sign in, and what each role permits.
 
-import {call, signOut, tokenOf, user} from "./api.js";
+import {call, signOut, user} from "./api.js";
 import {after, label, name, typedLabel} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
@@ -86,18 +86,22 @@ async function isPermitted(role, wanted) {
   return perm.some((one) => describe(one) === describe(wanted));
 }
 
-// hasPassword can prove a password only while users are on. Otherwise any change of users after a revision counts.
-async function hasPassword({name, password}, revision) {
-  const {enabled, authRevision} = await auth("status");
-  if (authRevision === revision || !await hasUser(name)) return false;
-  return !enabled || tokenOf(name, password).catch((error) => /authentication failed/.test(error.message) ? false : Promise.reject(error));
+const hasPassword = ({name, password}) => call("coord.v1/users/getlogin", {user: name, password})
+  .catch((error) => /authentication failed|not found/.test(error.message) ? false : Promise.reject(error));
+
+// send makes a change. The store accepts and ignores a password for a user that was created without one.
+async function send(what, request) {
+  const answer = await auth(what, request);
+  if (what === "user/changepw" && request.name !== user() && !await hasPassword(request)) {
+    throw new Error("This user was created without a password, and cannot get one.");
+  }
+  return answer;
 }
 
-// change asks a question, and then makes the request that request returns for the answers. check gets that request, and the revision
-// of the users before it.
+// change asks a question, and then makes the request that request returns for the answers. check gets that request.
 const change = (what, request, check, news, question) => ask({...question, run: async (fields, tools) => {
-  const [wanted, revision] = [request(fields), all.value?.revision];
-  await tools.change({send: () => auth(what, wanted), check: () => check(wanted, revision), news});
+  const wanted = request(fields);
+  await tools.change({send: () => send(what, wanted), check: () => check(wanted), news});
   all.reload();
 }});
 
@@ -175,7 +179,7 @@ const turnOn = () => change("enable", () => {
 
 const turnOff = () => ask({
   title: "Turn users off?", action: "Turn them off", danger: true,
-  text: "Everybody who reaches a member can then read, change and delete everything. Users and roles stay stored.",
+  text: "Everybody who reaches a member can then read, change and delete everything. A cluster with a secret instead refuses all but its holders. Users and roles stay stored.",
   run: async (_, tools) => {
     await tools.change({send: () => auth("disable"), check: not(areOn), news: "Users are off."});
     signOut();
