@@ -34,21 +34,22 @@ func checkLocksSurvive(r request) error {
 	if err != nil {
 		return err
 	}
-	missing := map[string]string{} // the role that lacks each prefix
+	missing := map[string][]string{} // the users who may lack each prefix
 	for _, keys := range leases {
-		forbidden, role := forbiddenToHolder(users, keys)
+		forbidden, holders := forbiddenToHolder(users, keys)
 		for _, key := range forbidden {
-			missing[line.Printable(key[:strings.LastIndexByte(key, '/')+1])] = role
+			missing[line.Printable(key[:strings.LastIndexByte(key, '/')+1])] = holders
 		}
 	}
 	if len(missing) == 0 {
 		return nil
 	}
 	prefixes := slices.Sorted(maps.Keys(missing))
+	holders := missing[prefixes[0]]
 	return &advisedError{
 		fmt.Errorf("holders would lose their locks, which also have keys that their users may not write, in: %s", line.Few(prefixes, ", ", maxPrefixesShown)),
-		fmt.Sprintf("permit each, as with `coordctl role grant-permission %s readwrite --prefix %s`; if root holds them, add --force. Holders without credentials lose theirs anyway: `coordctl secret status` lists hosts that call without TLS",
-			shellWord(missing[prefixes[0]]), shellWord(prefixes[0])),
+		fmt.Sprintf("permit each to every user who takes that lock (perhaps %s), as with %s; if root holds them, add --force. Holders without credentials lose theirs anyway: `coordctl secret status` lists hosts that call without TLS",
+			line.Few(holders, ", ", maxPrefixesShown), grantLine(holders[0], "--prefix", prefixes[0])),
 	}
 }
 
@@ -111,18 +112,21 @@ func writePermissions(r request) (users map[string][]role, err error) {
 }
 
 // forbiddenToHolder returns the keys of a lease that its likely holder may not write: the user who may write most of them.
-// It also returns a role by which that user may write the others. If no user may write any of the keys, the holder is root,
+// It also returns all users who are equally likely. If no user may write any of the keys, the holder is root,
 // and the results are empty.
-func forbiddenToHolder(users map[string][]role, keys []string) (fewest []string, roleName string) {
+func forbiddenToHolder(users map[string][]role, keys []string) (fewest []string, holders []string) {
 	count := len(keys)
 	for _, user := range slices.Sorted(maps.Keys(users)) {
 		forbidden := keys
 		for _, role := range users[user] {
 			forbidden = slices.DeleteFunc(slices.Clone(forbidden), role.has)
-			if len(forbidden) < count {
-				fewest, count, roleName = forbidden, len(forbidden), role.name
-			}
+		}
+		switch {
+		case len(forbidden) < count:
+			fewest, count, holders = forbidden, len(forbidden), []string{user}
+		case len(forbidden) == count && count < len(keys):
+			holders = append(holders, user)
 		}
 	}
-	return fewest, roleName
+	return fewest, holders
 }

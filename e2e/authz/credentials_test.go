@@ -352,8 +352,8 @@ func TestCredentialsDuringAMove(t *testing.T) {
 	_, err = sessions.Acquire(harness.Context(t), lock)
 	testenv.Must(t, err)
 
-	s.expect(t, "! coordctl $root auth enable", "would lose their locks", "role grant-permission locks readwrite --prefix job/")
-	s.expect(t, "coordctl $root role grant-permission locks readwrite --prefix job/")
+	s.expect(t, "! coordctl $root auth enable", "would lose their locks", "credentials grant shop --prefix job/")
+	s.expect(t, "coordctl $root credentials grant shop --prefix job/")
 	s.expect(t, "coordctl $root auth enable")
 	_, err = sessions.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: session.Session})
 	testenv.Must(t, err)

@@ -16,5 +16,3 @@ await 'coordctl endpoint health'
 coordctl() { command coordctl "$@" <<<$'secret\nsecret\nsecret'; }
 example ACCESS 'coordctl user add root'
 coordctl --user alice put /app/key value
-example FLEETLOCK 'coordctl --user root'
-coordctl --user root user get fleetlock | has reboots

@@ -1,0 +1,3 @@
+on_member FLEETLOCK
+example FLEETLOCK 'coordctl user add fleetlock'
+coordctl user get fleetlock | has reboots
