@@ -203,13 +203,14 @@ func (s *session) explain(doing string, err error) error {
 	case s.client.Credentials != "" && errors.Is(err, rpctypes.ErrAuthFailed):
 		hint = "The user was deleted, or has another password than that in " + s.client.Credentials + ". Run 'coordctl credentials new' or 'renew' on a member."
 	case s.client.Credentials != "" && errors.Is(err, rpctypes.ErrPermissionDenied):
-		hint = "The credentials in " + s.client.Credentials + " do not permit this. Run it on a member, or give -credentials with the role operator."
+		hint = "The credentials in " + s.client.Credentials + " do not permit this. Run it on a member, or have the role granted: coordctl credentials grant USER --role ROLE"
 	case errors.Is(err, fs.ErrPermission) && s.client.Credentials+s.client.SecretFile != "":
 		hint = "Run this as root, or give your own -credentials."
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		hint = "Check -etcd-username and -etcd-password."
 	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrUserEmpty):
-		hint = "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + s.prefix() + "/."
+		hint = "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + s.prefix() + "/,\n" +
+			"or -credentials with the role reboots or operator."
 	case isDown:
 		hint = "Start the store, or correct -endpoint."
 	case errors.Is(err, context.DeadlineExceeded):

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // response is the status and the body of a reply. One that refuses a request is also its error.
@@ -43,6 +44,8 @@ const (
 	maxNamedHolder = 5       // holders that a response names
 )
 
+const accessAdvice = "; the client's certificate, --fleet-lock-user of coordd or --credentials of locksmithctl serve must name a user with the role " + reserved.RoleReboots
+
 // responseFor converts an error to a response. There are few kinds, because clients use them as labels of metrics.
 func responseFor(err error) response {
 	is := func(known ...error) bool {
@@ -61,7 +64,7 @@ func responseFor(err error) response {
 		return response{http.StatusConflict, "failed_lock_refused", text}
 	case is(rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound),
 		is(rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed):
-		return response{http.StatusForbidden, "permission_denied", text}
+		return response{http.StatusForbidden, "permission_denied", text + accessAdvice}
 	case is(rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt), coordv1.LacksSpace(err),
 		is(context.DeadlineExceeded, context.Canceled), ofStore.Code() == codes.Unavailable, status.Code(err) == codes.Unavailable:
 		return response{http.StatusServiceUnavailable, "store_unavailable", text}

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -30,7 +31,8 @@ type listing struct {
 func (s *Store) list(ctx context.Context, prefix string) (*listing, error) {
 	resp, err := s.read(ctx, clientv3.OpGet(recipes.EpochKey), clientv3.OpGet(prefix, clientv3.WithPrefix()))
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		return nil, fmt.Errorf("%w: the user must be able to read %s and the keys below %s", err, recipes.EpochKey, Prefix(s.prefix))
+		return nil, fmt.Errorf("%w: the user must be able to read %s and the keys below %s, as with the role %s or %s",
+			err, recipes.EpochKey, Prefix(s.prefix), reserved.RoleReboots, reserved.RoleOperator)
 	}
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -98,7 +99,8 @@ func (s *Store) commit(ctx context.Context, conditions []clientv3.Cmp, ops ...cl
 	}
 	resp, err := slots.Txn(ctx, s.client, "write rollout", conditions, ops...)
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		return false, fmt.Errorf("%w: to change rollouts, a user needs the permission to write the keys below %s and %s/", err, Prefix(s.prefix), s.prefix)
+		return false, fmt.Errorf("%w: to change rollouts, a user needs the permission to write the keys below %s and %s/, as with the role %s",
+			err, Prefix(s.prefix), s.prefix, reserved.RoleOperator)
 	}
 	if err != nil {
 		return false, err

@@ -7,13 +7,15 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/plan"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 type apiError struct {
@@ -89,7 +91,7 @@ func apiErrorOf(err error) apiError {
 		{rpctypes.ErrInvalidAuthToken, codes.Unauthenticated, "log in again"},
 		{rpctypes.ErrAuthOldRevision, codes.InvalidArgument, "log in again"},
 		{rpctypes.ErrUserNotFound, codes.FailedPrecondition, "log in as another user"},
-		{rpctypes.ErrPermissionDenied, codes.PermissionDenied, "the user needs permission to read and write keys that start with " + keys + ", and for rollouts with " + rolloutKeys},
+		{rpctypes.ErrPermissionDenied, codes.PermissionDenied, "the role " + reserved.RoleOperator + " permits reading and writing all keys that start with " + keys + " and " + rolloutKeys},
 		{context.DeadlineExceeded, codes.Unavailable, "check that a majority of the members is running, and try again"},
 	} {
 		if errors.Is(err, known.is) {
