@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -100,6 +101,8 @@ func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duratio
 			return &failure{text: text, code: exitNotAcquired}
 		case errors.Is(err, recipes.ErrNoLimit):
 			return &failure{text: text, hint: "Use --limit, or run: coordctl semaphore limit NAME N"}
+		case errors.Is(err, rpctypes.ErrPermissionDenied):
+			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant USER --lock-prefix NAME/"}
 		}
 		return err
 	})

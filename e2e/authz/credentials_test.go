@@ -103,6 +103,7 @@ func (s site) testMachine(t *testing.T) {
 	for _, line := range []string{"policy --max 9", "set-max 9", "policy --count-missing", "policy --cluster --max 9", "pause --cluster --reason test", "policy --pause-between 1m"} {
 		s.expect(t, "! "+as+line, "permission denied", "role operator")
 	}
+	s.expect(t, "! "+as+"start-slot acquire java --limit 3", "--lock-prefix NAME/")
 	writes := []clientv3.Op{
 		clientv3.OpDelete("locksmith/slots/groups/", clientv3.WithPrefix()),
 		clientv3.OpDelete("locksmith/slots/groups/any/", clientv3.WithPrefix()),
@@ -192,6 +193,7 @@ func (s site) testApplication(t *testing.T) {
 	for _, line := range []string{"epoch bump", "del --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
 		s.expect(t, "! coordctl --credentials app "+line, "permission denied")
 	}
+	s.expect(t, "! locksmithctl --credentials app status", "the role reboots or operator")
 	s.expect(t, "! coordctl $root --user app:wrong get /app/x", "authentication failed") // and does not act as root
 }
 
