@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -104,7 +103,7 @@ func enableAuth(r request) error {
 	}
 	if _, err := r.Authenticate(r.ctx, "root", ""); err == nil {
 		r.notef("Warning: the password of root is empty, so anybody can log in as root.")
-	} else if strings.Contains(err.Error(), "no password user") && r.secretFile == "" {
+	} else if isNoPasswordUser(err) && r.secretFile == "" {
 		r.notef("Warning: root has no password. Only a client whose TLS certificate has the common name root can now administer users and the cluster.")
 	}
 	return nil

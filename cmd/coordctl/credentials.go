@@ -357,8 +357,7 @@ func (i *issuer) renew(r request) error {
 	if err := i.folder.finish(password); err != nil {
 		return fmt.Errorf("the old password has ended, and the new one is in %s: %w", filepath.Join(i.folder.dir, pendingFile), err)
 	}
-	err := r.timed(func(r request) error { return errorOf(r.Authenticate(r.ctx, name, password)) })
-	if err != nil && !errors.Is(err, rpctypes.ErrAuthNotEnabled) { // such as for a user with --no-password
+	if err := r.timed(func(r request) error { return tryNewPassword(r, name, password) }); err != nil {
 		return fmt.Errorf("try the new password: %w", err)
 	}
 	return nil

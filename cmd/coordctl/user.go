@@ -1,13 +1,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 var userCommand = command{
@@ -117,9 +121,36 @@ func userPasswdCommand(f *pflag.FlagSet) command {
 		},
 		ask: func(r request) (result, error) {
 			resp, err := r.UserChangePassword(r.ctx, r.args[0], password)
+			if err == nil && errors.Is(tryNewPassword(r, r.args[0], password), errTakesNoPassword) { // after other errors it is changed
+				err = errTakesNoPassword
+			}
 			return done((*pb.AuthUserChangePasswordResponse)(resp), "Password updated"), err
 		},
 	}
+}
+
+var errTakesNoPassword error = &advisedError{errors.New("the user was created without a password, and cannot get one"),
+	"delete it and add it again, or use another user: `coordctl credentials new NAME --role root` makes an administrator"}
+
+// tryNewPassword checks a password that was just set, because the store accepts and ignores one for a user without
+// a password. While users are off, etcd and earlier releases cannot tell, and it succeeds.
+func tryNewPassword(r request, user, password string) error {
+	switch _, err := r.Authenticate(r.ctx, user, password); {
+	case isNoPasswordUser(err):
+		return errTakesNoPassword
+	case !errors.Is(err, rpctypes.ErrAuthNotEnabled):
+		return err
+	}
+	_, err := coordv1.NewUsersClient(r.ActiveConnection()).GetLogin(r.ctx, &coordv1.GetLoginRequest{User: user, Password: password})
+	if errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
+		return errTakesNoPassword
+	}
+	return ifUnimplemented(err, nil)
+}
+
+// isNoPasswordUser reports whether a login has failed because the user has no password. etcd has no code for that.
+func isNoPasswordUser(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "no password user")
 }
 
 func userGetCommand(f *pflag.FlagSet) command {

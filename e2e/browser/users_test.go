@@ -141,5 +141,14 @@ func TestManageUsers(t *testing.T) {
 	p.press("Turn users off…")
 	p.confirm("Turn them off")
 	p.sees("Users are off")
-	put(t, connect(t, c), "without", "a user")
+	store := connect(t, c)
+	put(t, store, "without", "a user")
+
+	_, err := store.UserAddWithOptions(harness.Context(t), "host", "", &clientv3.UserAddOptions{NoPassword: true})
+	testenv.Must(t, err)
+	p.pressIn("host", "New password…")
+	p.fill("password", "new")
+	p.fill("again", "new")
+	p.press("Change the password")
+	p.sees("cannot get one")
 }
