@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -52,7 +53,7 @@ func (c *Config) forReplica(data *storage.Storage, p *ports, fail func(error)) r
 		Comparer:        &maintenance.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
 		ClientURLs: c.advertised(p.clientURLs), Zone: c.Zone, Version: cmp.Or(c.Version, "unknown"), VoteOnlyIfListed: c.VoteOnlyIfListed,
-		Secret: func() *coordv1.SecretState { return p.secretState(c) }, Fail: fail,
+		SecretState: func(users *auth.Table) *coordv1.SecretState { return p.secretState(c, users) }, Fail: fail,
 	}
 }
 

@@ -41,7 +41,7 @@ func (c *Config) validateSecret() error {
 	case client.Auto:
 		return fmt.Errorf("%w: --secret-file with --auto-tls: the secret makes the certificate; remove --auto-tls", ErrConfig)
 	case client.checksOthers():
-		return fmt.Errorf("%w: with --secret-file, clients log in with passwords: remove --trusted-ca-file, --client-cert-auth, --client-crl-file and --client-cert-allowed-hostname, or the secret", ErrConfig)
+		return fmt.Errorf("%w: with --secret-file, clients get passwords and certificates from 'coordctl credentials new': remove --trusted-ca-file, --client-cert-auth, --client-crl-file and --client-cert-allowed-hostname, or the secret", ErrConfig)
 	case c.TLSMaxVersion == "TLS1.2":
 		return fmt.Errorf("%w: --tls-max-version TLS1.2: with --secret-file, members use TLS1.3", ErrConfig)
 	case c.AllowPlain:

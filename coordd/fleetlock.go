@@ -34,6 +34,9 @@ func (c *Config) validateFleetLock() error {
 		return fmt.Errorf("%w: --fleet-lock: this program does not support it", ErrConfig)
 	case !f.Enabled && (len(f.Groups) > 0 || f.TokenFile != "" || f.User != ""):
 		return fmt.Errorf("%w: --fleet-lock-groups, --fleet-lock-token-file and --fleet-lock-user need --fleet-lock", ErrConfig)
+	case f.User != "" && f.TokenFile == "" && c.hasSecret():
+		return fmt.Errorf("%w: --fleet-lock-user %q acts only for requests that show a token: give --fleet-lock-token-file. "+
+			"Clients with a certificate from 'coordctl credentials new' act as their own user, and need neither flag", ErrConfig, f.User)
 	case f.User != "" && f.TokenFile == "" && !c.verifiesHTTPClients():
 		return fmt.Errorf("%w: --fleet-lock-user %q acts only for requests that show a token or a verified certificate, and none can: "+
 			"give --fleet-lock-token-file, or --client-cert-auth and an https URL for HTTP clients", ErrConfig, f.User)

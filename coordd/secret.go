@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 	"github.com/coordd/coordd/coordd/internal/transport/tlsconfig"
+	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
@@ -28,7 +29,8 @@ import (
 const (
 	// recheckInterval is the time until a change of the secret or of a CA file closes connections.
 	recheckInterval = time.Second
-	// plainMemory is for how many election timeouts a client without TLS stays listed after its last connection.
+	// plainMemory is for how many election timeouts a client without TLS, or with an old certificate, stays listed after its
+	// last connection.
 	plainMemory = 30
 )
 
@@ -103,7 +105,7 @@ func allUseTLS(members []*coordpb.Member) bool {
 }
 
 // secretState returns what this machine tells 'coordctl secret status', or nil if it has no secret.
-func (p *ports) secretState(cfg *Config) *coordv1.SecretState {
+func (p *ports) secretState(cfg *Config, users *auth.Table) *coordv1.SecretState {
 	if !cfg.hasSecret() {
 		return nil
 	}
@@ -118,6 +120,7 @@ func (p *ports) secretState(cfg *Config) *coordv1.SecretState {
 	if call != nil && time.Since(call.At) < quietFor*cfg.ElectionTimeout && !slices.Contains(state.Fingerprints, call.Theirs) { // our file may have been the wrong one
 		state.Stranger = call.Host
 	}
+	p.security.reportCertificates(state, cfg, users)
 	return state
 }
 

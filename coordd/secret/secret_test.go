@@ -40,6 +40,9 @@ func TestCAsStayTheSameForEver(t *testing.T) {
 	if want := "7146cb291b5e8f32 f481dcc12fc59d616a9ef73f9f0b94f2222c3be2bd4963364dc594c32278941b bb4276717589be1ce9b87d48a7ba9123c60a81b605d183bea16a3746e61adeca"; got != want {
 		t.Errorf("fingerprint and hashes of the CAs are\n%s, want\n%s", got, want)
 	}
+	if got, want := fmt.Sprintf("%x", sha256.Sum256(k.secrets[0].users.Leaf.Raw)), "4e78a47ec1a7eb4cdb70b53079e9e1a70643844461c30378ea388ce332ca466d"; got != want {
+		t.Errorf("the hash of the CA for users is %s, want %s", got, want)
+	}
 }
 
 func TestParseRefusesOtherText(t *testing.T) {
@@ -87,18 +90,44 @@ func TestLoadRefusesAFileThatOthersMayUse(t *testing.T) {
 	}
 }
 
+func TestUserCertificateNeverNamesRoot(t *testing.T) {
+	k := keyring(t, New())
+	for _, user := range []User{{"root", "x"}, {"", "x"}, {"app", ""}} {
+		if _, err := k.UserCertificate(user); err == nil {
+			t.Errorf("%+v got a certificate", user)
+		}
+	}
+	cert, err := k.UserCertificate(User{"app", "x"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]User{"app": {"app", "x"}, "root": {}} {
+		cert.Leaf.Subject.CommonName = name
+		if got, ok := UserOf(cert.Leaf); !ok || got != want {
+			t.Errorf("the user of the name %s is %+v, %t; want %+v", name, got, ok, want)
+		}
+	}
+}
+
 func TestEachCertificateHasOnePurpose(t *testing.T) {
 	k, other := keyring(t, New()), keyring(t, New())
 	member, err1 := k.MemberCertificate()
 	server, err2 := k.ServerCertificate("10.0.0.1")
 	root, err3 := k.rootCertificate(&tls.CertificateRequestInfo{})
-	if err := errors.Join(err1, err2, err3); err != nil {
+	user, err4 := k.UserCertificate(User{Name: "app", Login: "x"})
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		t.Fatal(err)
 	}
 	checks := map[string]func(*Keyring, []*x509.Certificate) error{
 		"member": (*Keyring).VerifyMember, "server": (*Keyring).VerifyServer, "root": (*Keyring).VerifyRoot,
 	}
-	for is, cert := range map[string]*x509.Certificate{"member": member.Leaf, "server": server.Leaf, "root": root.Leaf} {
+	for is, cert := range map[string]*x509.Certificate{"member": member.Leaf, "server": server.Leaf, "root": root.Leaf, "user": user.Leaf} {
+		if err := k.VerifyCaller([]*x509.Certificate{cert}); (err == nil) != (is == "root" || is == "user") {
+			t.Errorf("certificate of %s as that of a caller: %v", is, err)
+		}
+		if _, ok := UserOf(cert); ok != (is == "user") {
+			t.Errorf("certificate of %s is a user certificate: %t", is, ok)
+		}
 		for as, verify := range checks {
 			if err := verify(k, []*x509.Certificate{cert}); (err == nil) != (is == as) {
 				t.Errorf("certificate of %s as that of %s: %v", is, as, err)

@@ -16,13 +16,10 @@ import (
 const rebootsBody = 16 << 10
 
 // withCaller tells services in this process who makes a request: the user of the token in the header
-// Authorization, or else of the client's certificate. Browsers send certificates automatically, so
-// the certificate is ignored for pages that this member did not serve. longCall is rpc.Server.LongCall.
+// Authorization, or else of the client's certificate. longCall is rpc.Server.LongCall.
 func withCaller(next http.Handler, longCall func(context.Context) context.Context) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r = r.WithContext(callerOf(r)); !isCrossOrigin(r) {
-			r = withCertificate(r)
-		}
+		r = withCertificate(r.WithContext(callerOf(r)))
 		next.ServeHTTP(w, r.WithContext(longCall(r.Context())))
 	})
 }
@@ -54,10 +51,11 @@ func withFleetLock(next, fleetLock http.Handler) http.Handler {
 }
 
 // withCertificate shows the client to the services in the same form as for a gRPC connection: with its
-// certificate, if it has one.
+// certificate, if it has one. Browsers send certificates automatically, so the certificate is ignored for
+// pages that this member did not serve.
 func withCertificate(r *http.Request) *http.Request {
 	shown := &peer.Peer{}
-	if r.TLS != nil {
+	if r.TLS != nil && !isCrossOrigin(r) {
 		shown.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 	}
 	return r.WithContext(peer.NewContext(r.Context(), shown))

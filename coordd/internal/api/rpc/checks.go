@@ -7,7 +7,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/internal/api/token"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
@@ -125,9 +124,10 @@ func (s *Server) isCurrent(o *operation) (wait func() error, err error) {
 // isPermitted refuses a write only if this member knows the newest users: they may have given the caller the permission.
 func (s *Server) isPermitted(o *operation) (wait func() error, err error) {
 	o.by, o.users, err = s.Authorize(o.ctx, o.request)
-	if !o.current && (errors.Is(err, token.ErrUnknown) || !o.reads && IsRefusal(err)) {
+	if !o.current && (mayBeLag(err) || !o.reads && IsRefusal(err)) {
 		return nil, errNotCurrent
 	}
+	s.logInvalidCertificate(o.ctx, err)
 	return nil, err
 }
 

@@ -9,7 +9,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -21,18 +20,14 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// gatewayHeader marks calls from an HTTP gateway. The certificate of such a connection belongs to the gateway, not to
-// its client.
-const gatewayHeader = "grpcgateway-accept"
-
 // errLoginEnded ends a long call whose caller must log in again: the user has a new password, or users were enabled
 // or disabled after the call began.
 var errLoginEnded = status.Error(codes.Unavailable, "coordd: users or passwords changed; log in again")
 
 // identify returns the caller's identity and the table of users that it checked. The token in the metadata decides,
 // or without one the certificate of the connection. The identity is zero if the caller has neither, or users are
-// disabled. The user that a certificate names may not exist: then the caller may do what needs no permission. identify
-// does not wait. It fails with token.ErrUnknown if another member may know the token.
+// disabled. The user of a commonName may not exist: then the caller may do what needs no permission. identify
+// does not wait. If its error is one of mayBeLag, another member may know the caller.
 func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, error) {
 	table := s.Store.Auth() // load it before the token check: a change of users may end the token
 	if !table.Enabled() {
@@ -62,6 +57,9 @@ func (s *Server) admitWithoutUsers(ctx context.Context) error {
 	if l := scopeOf(ctx).identity; l != nil && l.member {
 		return nil
 	}
+	if _, ok := certifiedUser(ctx); ok {
+		return errCertificateNeedsUsers
+	}
 	if name, _ := commonName(ctx); name != auth.Root {
 		return auth.ErrUserEmpty
 	}
@@ -84,8 +82,8 @@ func (s *Server) identifyCaller(ctx context.Context, table *auth.Table) (auth.Id
 		}
 		return auth.Identity{User: user, Revision: table.Revision()}, nil
 	}
-	if name, ok := commonName(ctx); ok && s.ClientCertAuth {
-		return auth.Identity{User: name, Revision: table.Revision()}, nil
+	if s.ClientCertAuth {
+		return identifyByCertificate(ctx, table)
 	}
 	return auth.Identity{}, nil
 }
@@ -100,20 +98,8 @@ func tokenOf(ctx context.Context) (string, bool) {
 	return "", false
 }
 
-// commonName returns the common name of the caller's verified certificate, unless the caller is a gateway.
-func commonName(ctx context.Context) (string, bool) {
-	p, ok := peer.FromContext(ctx)
-	if !ok || len(metadata.ValueFromIncomingContext(ctx, gatewayHeader)) > 0 {
-		return "", false
-	}
-	info, _ := p.AuthInfo.(credentials.TLSInfo)
-	for _, chain := range info.State.VerifiedChains {
-		if len(chain) > 0 {
-			return chain[0].Subject.CommonName, true
-		}
-	}
-	return "", false
-}
+// mayBeLag reports whether identify has refused a token or a certificate that may be newer than this member's users.
+func mayBeLag(err error) bool { return isAny(err, token.ErrUnknown, errInvalidCertificate) }
 
 // streamIdentity is the identity of a long call. The caller authenticates once and stays authenticated until the user gets a
 // new password: a lock must not be lost because a token expires.
@@ -134,9 +120,10 @@ func (s *Server) LongCall(ctx context.Context) context.Context {
 		return scope{identity: l}.in(ctx)
 	}
 	id, table, err := s.identify(ctx)
-	if errors.Is(err, token.ErrUnknown) {
+	if mayBeLag(err) {
 		if err = s.Node.ReadIndex(ctx); err == nil {
 			id, table, err = s.identify(ctx)
+			s.logInvalidCertificate(ctx, err)
 		}
 	}
 	l := &streamIdentity{enabled: table.Enabled(), named: id != auth.Identity{}, user: id.User, err: err}
@@ -211,7 +198,7 @@ func hostOf(ctx context.Context) string {
 }
 
 // Authorize checks whether the caller may make a request, by the users and roles that this member knows. It returns the
-// caller's identity and those users and roles. It does not wait, and fails with token.ErrUnknown as identify does.
+// caller's identity and those users and roles. It does not wait, and fails as identify does.
 func (s *Server) Authorize(ctx context.Context, r proto.Message) (auth.Identity, *auth.Table, error) {
 	if _, ok := r.(*pb.AuthStatusRequest); ok {
 		if _, shown := tokenOf(ctx); !shown {

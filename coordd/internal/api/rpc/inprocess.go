@@ -26,8 +26,7 @@ func (s *Server) Conn() grpc.ClientConnInterface {
 
 // InProcess returns a client of this member's KV service, whose calls are checked like calls over gRPC. They have the
 // identity of user if users are enabled. If user is empty, they have the identity in the certificate of the context's
-// peer. If onlyProven is set, calls for a peer without a verified certificate have no identity. The client stops with the
-// server.
+// peer. If onlyProven is set, calls for a peer without a commonName do not act as user. The client stops with the server.
 func (s *Server) InProcess(user string, onlyProven bool) *clientv3.Client {
 	conn := s.GRPC.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		_, outside := peer.FromContext(ctx)

@@ -135,6 +135,7 @@ type Server struct {
 	rangeTimes   map[bool]prometheus.Observer // by success
 	slowCalls    atomic.Uint64
 	slowLines    clientconn.LogLimiter // of the log
+	refusalLines clientconn.LogLimiter // about certificates
 	health       *health.Server
 	stall        stall
 	checks       []check // of reads and writes

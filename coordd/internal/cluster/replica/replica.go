@@ -23,6 +23,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -45,7 +46,7 @@ type Config struct {
 	Version          string // of the program
 	VoteOnlyIfListed bool   // stay an observer unless Join has one of PeerURLs
 
-	Secret func() *coordv1.SecretState // what an observer tells about its secret
+	SecretState func(*auth.Table) *coordv1.SecretState // see Replica.Secret
 
 	// Fail is called when the replica cannot continue, also with [storage.ErrRestart]. It must not block.
 	Fail func(error)
@@ -155,3 +156,6 @@ func (r *Replica) nodeFailed(err error) {
 		r.Fail(r.VoidLog(err))
 	}
 }
+
+// Secret returns what this machine reports about its secret, or nil if it has none.
+func (r *Replica) Secret() *coordv1.SecretState { return r.SecretState(r.Store.Auth()) }

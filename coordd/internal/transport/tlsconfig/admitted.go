@@ -15,10 +15,11 @@ import (
 type admission struct {
 	by    *credentials // that have last passed check; owned by Recheck
 	check func(*credentials) error
+	user  *userCertificate // nil if the other end has shown none
 }
 
 func (s *Source) admit(conn net.Conn, by *credentials, check func(*credentials) error) {
-	s.admitted.Store(conn, &admission{by, check})
+	s.admitted.Store(conn, &admission{by: by, check: check})
 }
 
 // admitChain admits a connection whose other end has shown a certificate of the CAs in the files. One that expires later
@@ -47,6 +48,9 @@ func (s *Source) Recheck(isClosed func(net.Conn) bool) {
 	var why error
 	for key, value := range s.admitted.Range {
 		conn, a := key.(net.Conn), value.(*admission)
+		if a.user != nil {
+			s.users.add(*a.user, time.Now())
+		}
 		if isClosed(conn) {
 			s.admitted.Delete(conn)
 			continue

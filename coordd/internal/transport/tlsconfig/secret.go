@@ -59,6 +59,16 @@ func (s *Source) Fingerprints() (inUse []string, unusable error) {
 	return s.current.secret.Fingerprints(), unusable
 }
 
+// Hosts returns the names and addresses for which a client port with a secret has a certificate. The addresses in a given
+// certificate do not count: isAskedFor cannot see that a client has dialed them through a load balancer.
+func (s *Source) Hosts() []string {
+	hosts := append([]string{secret.ServerName}, s.options.Secret.Hosts...)
+	if given := s.load().cert; given != nil {
+		hosts = append(hosts, given.Leaf.DNSNames...)
+	}
+	return hosts
+}
+
 // serveWithSecret completes the configuration for one handshake. Members check no addresses: their CA signs nobody else.
 func (s *Source) serveWithSecret(config *tls.Config, m *credentials, hello *tls.ClientHelloInfo) {
 	config.Certificates = []tls.Certificate{m.secret.cert}
@@ -66,7 +76,7 @@ func (s *Source) serveWithSecret(config *tls.Config, m *credentials, hello *tls.
 		s.readHint(m, hello)
 		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, m.secret.MemberCAs()
 	} else {
-		config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, m.secret.ClientCAs()
+		config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, m.secret.CallerCAs()
 	}
 	if m.cert != nil && isAskedFor(m.cert.Leaf, hello) {
 		config.Certificates = []tls.Certificate{*m.cert}
@@ -76,7 +86,8 @@ func (s *Source) serveWithSecret(config *tls.Config, m *credentials, hello *tls.
 		case s.options.Secret.Members:
 			s.admit(hello.Conn, m, func(now *credentials) error { return now.secret.VerifyMember(chain) })
 		case len(chain) > 0:
-			s.admit(hello.Conn, m, func(now *credentials) error { return now.secret.VerifyRoot(chain) })
+			check := func(now *credentials) error { return now.secret.VerifyCaller(chain) }
+			s.admitted.Store(hello.Conn, &admission{by: m, check: check, user: userCertificateOf(chain[0])})
 		}
 		return nil
 	}

@@ -59,6 +59,7 @@ type Source struct {
 
 	admitted   sync.Map    // *admission by net.Conn
 	required   atomic.Bool // see RequireTLS
+	users      seenUsers
 	stranger   atomic.Pointer[Stranger]
 	mismatched atomic.Pointer[time.Time] // when that was last logged
 }

@@ -1,0 +1,27 @@
+package coordd
+
+import (
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// maxReportedUsers bounds the list of users in the report that each machine sends about once a second.
+const maxReportedUsers = 32
+
+// reportCertificates adds to a machine's report which certificates its client port presents and accepts.
+func (s security) reportCertificates(state *coordv1.SecretState, cfg *Config, users *auth.Table) {
+	state.ClientNames, state.CertifiedHosts, state.AcceptsUserCertificates = cfg.clientNames(), s.client.Hosts(), true
+	var names []string
+	for _, user := range s.client.OldCertificateUsers(time.Now().Add(-plainMemory * cfg.ElectionTimeout)) {
+		if !rpc.IsRevoked(user, users) {
+			names = append(names, user.Name)
+		}
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	state.OldCertificateUsers = names[:min(len(names), maxReportedUsers)]
+}
