@@ -35,7 +35,7 @@ var credentialsCommand = command{
 	example: `  coordctl credentials new web-7 --role reboots
   coordctl credentials grant web-7 --lock-prefix cron/
   coordctl credentials renew web-7`,
-	sub: []command{withFlags(newCredentialsCommand), withFlags(grantCredentialsCommand), withFlags(renewCredentialsCommand), withFlags(kubernetesCredentialsCommand)},
+	sub: []command{withFlags(newCredentialsCommand), withFlags(grantCredentialsCommand), withFlags(renewCredentialsCommand), withFlags(refreshCredentialsCommand), withFlags(kubernetesCredentialsCommand)},
 }
 
 func newCredentialsCommand(f *pflag.FlagSet) command {
@@ -63,7 +63,10 @@ A new role reboots limits the two prefixes that it writes to 100 MB each, so tha
 default quota. With a smaller quota, lower each to a sixteenth of it: see 'coordctl limit'.
 
 Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
---credentials.`,
+--credentials.
+
+Programs that know no passwords, such as kube-apiserver, need --certificate. The certificate has the user's rights, and ends
+when the user is deleted or gets a new password.`,
 		example: `  coordctl credentials new web-7 --role reboots
   coordctl credentials new shop --lock-prefix shop/
   coordctl credentials new backup --role root --dir /etc/coordd/backup`,
@@ -93,7 +96,9 @@ func renewCredentialsCommand(f *pflag.FlagSet) command {
 and modes of the files. The folder keeps its endpoints, unless you give --client-urls.
 
 The old password stops working at once. A running program logs in with the new one when its folder has it. Until then it
-cannot renew its locks, and loses them within their TTL. A running 'coordctl watch' may end.`,
+cannot renew its locks, and loses them within their TTL. A running 'coordctl watch' may end.
+
+The user's certificates end too. The folder gets a new one if it had one, or with --certificate. That needs the secret.`,
 		example: `  coordctl credentials renew web-7`,
 		formats: plainFormats,
 		args:    oneNonEmpty("the name of a user"),
@@ -103,15 +108,17 @@ cannot renew its locks, and loses them within their TTL. A running 'coordctl wat
 
 // issuer makes the credentials of one user.
 type issuer struct {
-	folder   newFolder
-	updates  bool // the folder may be in use, so it keeps its endpoints
-	isMoving bool // a member still serves clients without credentials
-	usersOn  bool
+	folder    newFolder
+	certifier certifier
+	updates   bool // the folder may be in use, so it keeps its endpoints
+	isMoving  bool // a member still serves clients without credentials
+	usersOn   bool
 }
 
 func (i *issuer) bind(f *pflag.FlagSet) {
 	f.StringVar(&i.folder.dir, "dir", "", "`folder` to write (default ./NAME)")
 	f.StringSliceVar(&i.folder.endpoints, "client-urls", nil, "`URLs` at which the client reaches the cluster (default those of the members)")
+	i.certifier.bind(f)
 }
 
 var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$`)
@@ -128,6 +135,9 @@ func (i *issuer) run(r request, issue func(request) error) error {
 			return err
 		}
 		if err := r.timed(i.inspect); err != nil {
+			return err
+		}
+		if err := i.certifier.prepare(r, &i.folder); err != nil {
 			return err
 		}
 		if err := issue(r); err != nil {
@@ -201,6 +211,7 @@ func (i *issuer) inspect(r request) error {
 	if err != nil {
 		return err
 	}
+	warnOfUncertifiedHosts(r, secretsOf(view), i.folder.endpoints)
 	i.isMoving = !view.RefusesStrangers()
 	if len(i.folder.endpoints) == 0 {
 		machines, wanted := voterURLs(view)
@@ -278,6 +289,7 @@ func (i *issuer) create(r request, roles []role) error {
 		i.turnUsersOn,
 		func(r request) error { return errorOf(r.UserAdd(r.ctx, i.folder.user, password)) },
 		func(r request) error { return setRandomPassword(r, i.folder.user, password) },
+		func(r request) error { return i.certifier.issue(r, &i.folder, password) },
 	}
 	for _, role := range roles {
 		steps = append(steps, func(r request) error { return errorOf(r.UserGrantRole(r.ctx, i.folder.user, role.name)) })
@@ -359,6 +371,9 @@ func (i *issuer) renew(r request) error {
 	}
 	if err := r.timed(func(r request) error { return tryNewPassword(r, name, password) }); err != nil {
 		return fmt.Errorf("try the new password: %w", err)
+	}
+	if err := i.certifier.issue(r, &i.folder, password); err != nil {
+		return fmt.Errorf("the folder has the new password, but no valid certificate, so run the command again: %w", err)
 	}
 	return nil
 }

@@ -23,7 +23,8 @@ func secretStatusCommand(f *pflag.FlagSet) command {
 		use:   "status",
 		short: "Show which secrets the machines use, and the next step",
 		long: `Show the fingerprints of the secrets that each member and observer uses, and the next step of a change of the secret
-or of the move of an open cluster.
+or of the move of an open cluster. It also names members whose --client-names differ, and users with a certificate of an
+old secret.
 
 It exits with 1 while the next step is not safe: if the machines differ, a member does not answer, a file cannot be used,
 or an observer of --lost can get a vote.
@@ -81,6 +82,14 @@ type machineSecrets struct {
 	Switched     bool     `json:"switched"`
 	PlainClients []string `json:"plain_clients,omitempty"`
 	Stranger     string   `json:"stranger,omitempty"`
+
+	ClientNames         []string `json:"client_names,omitempty"`
+	OldCertificateUsers []string `json:"old_certificate_users,omitempty"`
+
+	isSilent                bool // it has not answered
+	acceptsUserCertificates bool
+	certifiedHosts          []string
+	clientURLs              []string // that it advertises
 }
 
 // differsInTLS reports whether the machine has answered TLS without it, or the reverse. Only Go's texts of these errors arrive here.
@@ -174,10 +183,12 @@ func (s *secretReport) askCandidates(r request) error {
 }
 
 func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
-	add := func(id uint64, name, role string, s *coordv1.SecretState, silence string) {
+	add := func(id uint64, name, role string, urls []string, s *coordv1.SecretState, silence string) {
 		all = append(all, machineSecrets{
 			Name: cmp.Or(name, hexID(id)), Role: role, Fingerprints: append([]string{}, s.GetFingerprints()...), Error: cmp.Or(silence, s.GetError()),
 			AllowPlain: s.GetAllowPlain(), Switched: s.GetSwitched(), PlainClients: s.GetPlainClients(), Stranger: s.GetStranger(),
+			ClientNames: s.GetClientNames(), OldCertificateUsers: s.GetOldCertificateUsers(), isSilent: silence != "",
+			acceptsUserCertificates: s.GetAcceptsUserCertificates(), certifiedHosts: s.GetCertifiedHosts(), clientURLs: urls,
 		})
 	}
 	for _, m := range view.GetMembers() {
@@ -185,11 +196,11 @@ func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
 		if !m.GetAnswered() {
 			silence = "no answer: " + m.GetError()
 		}
-		add(m.GetId(), m.GetName(), "member", m.GetState().GetSecret(), silence)
+		add(m.GetId(), m.GetName(), "member", m.GetClientUrls(), m.GetState().GetSecret(), silence)
 	}
 	slices.SortFunc(all, func(a, b machineSecrets) int { return strings.Compare(a.Name, b.Name) })
 	for _, o := range view.GetObservers() {
-		add(o.GetId(), o.GetName(), "observer", o.GetSecret(), "")
+		add(o.GetId(), o.GetName(), "observer", o.GetClientUrls(), o.GetSecret(), "")
 	}
 	return all
 }
@@ -298,8 +309,7 @@ func (s *secretReport) next() (string, error) {
 	case open != "":
 		return "Next: restart " + open + " without --allow-plain, one after the other.", nil
 	case len(inUse) > 1:
-		return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem, then move the new line to the top. "+
-			"If it is the new one, delete the other lines.", inUse[0]), nil
+		return s.nextOfChange(), nil
 	case slices.ContainsFunc(s.Lost, func(m machineSecrets) bool { return slices.Contains(m.Fingerprints, inUse[0]) }):
 		return "Next: change the secret. A lost machine has it.", nil
 	case len(s.Lost) < len(s.lost):
@@ -331,6 +341,9 @@ func (s *secretReport) print(t *text) {
 		t.linef("%s\t%s\t-\t-\tlost, but still connected", t.cell([]byte(m.Name)), m.Role)
 	}
 	t.align(0)
+	for _, note := range s.missingNames() {
+		t.linef("\n%s", note)
+	}
 	if s.Next != "" {
 		t.linef("\n%s", s.Next)
 	}

@@ -164,7 +164,7 @@ var notRun = map[string][]string{
 	"asks Kubernetes; see e2e/kubernetes":     {"coordctl tls-secrets", "coordctl credentials kubernetes"},
 	"needs a secret; see e2e/secret":          {"coordctl secret ca", "coordctl secret new", "coordctl secret status", "coordctl secret switch"},
 	"starts its own cluster":                  {"coordctl play"},
-	"needs a secret; see credentials_test.go": {"coordctl console", "coordctl credentials new", "coordctl credentials renew"},
+	"needs a secret; see credentials_test.go": {"coordctl console", "coordctl credentials new", "coordctl credentials renew", "coordctl credentials refresh"},
 	"prints nothing; see cmd/coordctl":        {"coordctl make-mirror"},
 	"needs systemd; see e2e/machines":         {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload"},
 }

@@ -1,0 +1,170 @@
+package main
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/pflag"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/coordd/certs"
+	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// A folder has these files for programs that know no passwords. Our own clients ignore them.
+const (
+	certFile = "cert.pem"
+	keyFile  = "key.pem"
+)
+
+// certifier adds a user certificate to a folder of credentials.
+type certifier struct {
+	wanted  bool            // by the flag, or because the folder has one
+	keyring *secret.Keyring // nil before loadSecret
+}
+
+func (c *certifier) bind(f *pflag.FlagSet) {
+	f.BoolVar(&c.wanted, "certificate", false, "also write cert.pem and key.pem, for programs that know no passwords; it needs the secret")
+}
+
+// prepare fails if the folder needs a certificate and cannot get one. It runs before a new password ends the old certificate.
+func (c *certifier) prepare(r request, f *newFolder) error {
+	if err := c.inspectFolder(f); err != nil || !c.wanted {
+		return err
+	}
+	return c.loadSecret(r)
+}
+
+// inspectFolder sets wanted if the folder has a user certificate. It protects certificates and keys from elsewhere.
+func (c *certifier) inspectFolder(f *newFolder) error {
+	var isForeign bool
+	switch content, err := os.ReadFile(filepath.Join(f.dir, certFile)); {
+	case errors.Is(err, fs.ErrNotExist):
+		_, err := os.Lstat(filepath.Join(f.dir, keyFile))
+		isForeign = err == nil
+	case err != nil:
+		return err
+	case len(content) == 0, isUserCertificate(content): // an interrupted command may leave it empty
+		c.wanted = true
+	default:
+		isForeign = true
+	}
+	switch {
+	case !c.wanted:
+		return nil
+	case isForeign:
+		return &advisedError{fmt.Errorf("the folder %s has a %s or %s that coordctl has not made", f.dir, certFile, keyFile), "move them away first"}
+	}
+	if _, err := os.Stat(f.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(f.checkWritable(certFile), f.checkWritable(keyFile))
+}
+
+func isUserCertificate(content []byte) bool {
+	block, _ := pem.Decode(content)
+	if block == nil {
+		return false
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return false
+	}
+	_, ok := secret.UserOf(cert)
+	return ok
+}
+
+// loadSecret reads the secret, and checks that the machines will accept what it makes. A member that is down does not
+// prevent that, or nobody could replace a stolen certificate meanwhile.
+func (c *certifier) loadSecret(r request) (err error) {
+	if r.secretFile == "" {
+		return needsSecret("signing a certificate")
+	}
+	if c.keyring, err = secret.Load(r.secretFile); err != nil {
+		return err
+	}
+	report, err := r.awaitSecrets(settleTime, nil, func(s *secretReport) bool { return c.checkMachines(s) == nil })
+	if err != nil {
+		return err
+	}
+	if silent := report.names(func(m machineSecrets) bool { return m.isSilent }); silent != "" {
+		r.notef("Warning: no answer from %s. A member with another secret or an earlier release may refuse these credentials.", silent)
+	}
+	return c.checkMachines(report)
+}
+
+func needsSecret(what string) error {
+	return &advisedError{badArguments("%s needs the cluster's secret", what), "run this as root on a member, or give --secret-file in place of --credentials"}
+}
+
+// checkMachines does not compare the secrets of observers: a stolen one keeps the old secret during a change.
+func (c *certifier) checkMachines(s *secretReport) error {
+	ours := c.keyring.Fingerprints()
+	differ := s.names(func(m machineSecrets) bool {
+		return m.Role == "member" && !m.isSilent && !slices.Equal(m.Fingerprints, ours)
+	})
+	if differ != "" {
+		return &advisedError{fmt.Errorf("nothing was changed: this command's secret file differs from the one in use on %s", differ),
+			"use the current file everywhere, and wait until `coordctl secret status` succeeds"}
+	}
+	refuse := s.names(func(m machineSecrets) bool { return !m.isSilent && !m.acceptsUserCertificates })
+	if c.wanted && refuse != "" {
+		return &advisedError{fmt.Errorf("nothing was changed: %s would refuse the certificate", refuse),
+			"upgrade coordd there, and run it with --secret-file"}
+	}
+	return nil
+}
+
+// issue writes a certificate for the user's current password, if one is wanted.
+func (c *certifier) issue(r request, f *newFolder, password string) error {
+	if !c.wanted {
+		return nil
+	}
+	login, err := askLogin(r, f.user, password)
+	if err != nil {
+		return err
+	}
+	return c.write(r, f, login)
+}
+
+// errNoLogins comes from a member of an earlier release.
+var errNoLogins = errors.New("the asked member knows no user certificates; upgrade coordd there")
+
+// askLogin fails unless the password is the user's current one.
+func askLogin(r request, user, password string) (string, error) {
+	return timedCall(r, func(r request) (string, error) {
+		users := coordv1.NewUsersClient(r.ActiveConnection())
+		response, err := users.GetLogin(r.ctx, &coordv1.GetLoginRequest{User: user, Password: password}, grpc.WaitForReady(true))
+		return response.GetLogin(), ifUnimplemented(clientv3.ContextError(r.ctx, err), errNoLogins)
+	})
+}
+
+// write always makes a new key: the one in the folder may be known to others.
+func (c *certifier) write(r request, f *newFolder, login string) error {
+	pair, err := c.keyring.UserCertificate(secret.User{Name: f.user, Login: login})
+	if err != nil {
+		return err
+	}
+	cert, key, err := certs.Encode(pair)
+	if err != nil {
+		return err
+	}
+	if err := f.write(certFile, string(cert)); err != nil { // first, because inspectFolder takes a lone key as foreign
+		return err
+	}
+	if err := f.write(keyFile, string(key)); err != nil {
+		return err
+	}
+	if all := c.keyring.Fingerprints(); len(all) > 1 {
+		r.notef("The secret %s has signed the certificate. If that is the old one, run `coordctl credentials refresh %s` when the new line is at the top.", all[0], f.user)
+	}
+	return nil
+}

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/recipes/credentials"
+)
+
+func refreshCredentialsCommand(f *pflag.FlagSet) command {
+	var i issuer
+	f.StringVar(&i.folder.dir, "dir", "", "`folder` to update (default ./NAME)")
+	i.certifier.bind(f)
+	return command{
+		use:   "refresh NAME",
+		short: "Update the CA and the certificate in a folder when the secret changes",
+		long: `Write ca.pem again in the folder of the user NAME, and also cert.pem and key.pem if the folder has them. Run it after each
+step of a change of the secret, on a member or with --secret-file. Then copy the folder to the client.
+
+The password and the endpoints stay, and running clients keep their access. The folder must have the user's current password.
+An earlier certificate stays valid until its secret is deleted. To end it at once, use 'credentials renew'.`,
+		example: `  coordctl credentials refresh web-7`,
+		formats: plainFormats,
+		args:    oneNonEmpty("the name of a user"),
+		run: func(r request) error {
+			i.folder.user, i.folder.dir = r.args[0], cmp.Or(i.folder.dir, r.args[0])
+			if err := i.checkRefresh(r); err != nil {
+				return err
+			}
+			return r.connect(r.endpoints, i.refresh)
+		},
+	}
+}
+
+func (i *issuer) checkRefresh(r request) error {
+	if err := i.check(r); err != nil {
+		return err
+	}
+	if r.secretFile == "" {
+		return needsSecret("credentials refresh")
+	}
+	if _, err := os.Stat(filepath.Join(i.folder.dir, credentials.PasswordFile)); err != nil {
+		return &advisedError{fmt.Errorf("%s is not a complete folder of credentials: %w", i.folder.dir, err),
+			fmt.Sprintf("name the folder with --dir; if it is lost, `coordctl credentials renew %s` writes one with a new password", i.folder.user)}
+	}
+	if err := i.folder.checkOwner(); err != nil {
+		return err
+	}
+	return i.certifier.inspectFolder(&i.folder)
+}
+
+// refresh writes ca.pem before it reads the folder, so that it also repairs that file. The CAs are public.
+func (i *issuer) refresh(r request) error {
+	if err := i.certifier.loadSecret(r); err != nil {
+		return err
+	}
+	if err := i.folder.write(credentials.CAFile, string(i.certifier.keyring.ClientCAsPEM())); err != nil {
+		return err
+	}
+	login, err := i.provePassword(r)
+	if err != nil {
+		return err
+	}
+	if !i.certifier.wanted {
+		return r.print(i.refreshed(credentials.CAFile))
+	}
+	if err := i.certifier.write(r, &i.folder, login); err != nil {
+		return err
+	}
+	return r.print(i.refreshed(credentials.CAFile, certFile, keyFile))
+}
+
+// provePassword returns the user's login if the folder has its current password. The folder's certificate proves nothing:
+// whoever has stolen the old secret can make one.
+func (i *issuer) provePassword(r request) (string, error) {
+	name, dir := i.folder.user, i.folder.dir
+	folder, err := credentials.Read(dir)
+	if err != nil {
+		return "", err
+	}
+	login, err := askLogin(r, name, folder.Config().Password)
+	switch {
+	case errors.Is(err, rpctypes.ErrUserNotFound):
+		return "", &advisedError{fmt.Errorf("the user %s does not exist", name),
+			fmt.Sprintf("if it should, delete the folder %s and run `coordctl credentials new %s`", dir, name)}
+	case errors.Is(err, rpctypes.ErrAuthFailed):
+		return "", &advisedError{fmt.Errorf("the folder %s does not have the current password of %s", dir, name),
+			fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", name)}
+	case errors.Is(err, errNoLogins) && !i.certifier.wanted:
+		return "", nil
+	}
+	return login, err
+}
+
+func (i *issuer) refreshed(files ...string) result {
+	shown := struct {
+		User  string   `json:"user"`
+		Dir   string   `json:"dir"`
+		Files []string `json:"files"`
+	}{i.folder.user, i.folder.dir, files}
+	return result{json: shown, text: func(t *text) {
+		t.linef("Refreshed %s in the folder %s", strings.Join(files, ", "), shown.Dir)
+		t.quoted("User", shown.User)
+		t.quoted("Dir", shown.Dir)
+		t.names("Files", files)
+	}}
+}
