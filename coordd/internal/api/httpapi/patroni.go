@@ -35,16 +35,17 @@ func adaptToPatroni(gateway http.Handler) http.Handler {
 
 // answerPatroni returns the HTTP status and the body that Patroni gets for an error.
 func answerPatroni(r *http.Request, status int, e gatewayError) (int, any) {
-	lacksToken := e.Message == rpctypes.ErrUserEmpty.Error()
+	needsLogin := e.Code == codes.Unauthenticated || e.Message == rpctypes.ErrUserEmpty.Error()
 	switch {
-	case r.URL.Path == "/v3/cluster/member/list" && lacksToken:
-		// Patroni needs a member list before it logs in. It gets the URL that it has called, and asks again later.
+	case r.URL.Path == "/v3/cluster/member/list" && needsLogin:
+		// Patroni needs a member list before it logs in, at its start and after an outage. It gets the URL that it has called,
+		// and asks again later.
 		called := url.URL{Scheme: "http", Host: r.Host}
 		if r.TLS != nil {
 			called.Scheme = "https"
 		}
 		return http.StatusOK, &pb.MemberListResponse{Members: []*pb.Member{{ClientURLs: []string{called.String()}}}}
-	case r.URL.Path == "/v3/lease/keepalive" && (lacksToken || e.Code == codes.Unauthenticated):
+	case r.URL.Path == "/v3/lease/keepalive" && needsLogin:
 		// Patroni does not log in for a renewal. After an answer without a TTL, it logs in and moves its keys to a new lease.
 		status = http.StatusOK
 	}

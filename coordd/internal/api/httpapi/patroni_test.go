@@ -43,7 +43,7 @@ func TestOnlyPatroniGetsErrorsInItsForm(t *testing.T) {
 		{"/v3/lease/keepalive", rpctypes.ErrGRPCUserEmpty, 200, `{"code":3,"error":"`},
 		{"/v3/lease/keepalive", rpctypes.ErrGRPCInvalidAuthToken, 200, `{"code":16,"error":"`},
 		{"https://store:1/v3/cluster/member/list", rpctypes.ErrGRPCUserEmpty, 200, `{"members":[{"clientURLs":["https://store:1"]}]}`},
-		{"/v3/cluster/member/list", rpctypes.ErrGRPCInvalidAuthToken, 401, `{"code":16,"error":"`},
+		{"http://store:1/v3/cluster/member/list", rpctypes.ErrGRPCInvalidAuthToken, 200, `{"members":[{"clientURLs":["http://store:1"]}]}`},
 	} {
 		h := adaptToPatroni(testLimits(JSONBytes).bound(newGateway(refusingConn{err: c.err}, testRequestBytes, testParts)))
 		if w := ask(h, c.url, strings.NewReader("{}"), "User-Agent", "Patroni/3.0.2"); w.Code != c.status || !strings.HasPrefix(w.Body.String(), c.body) {
