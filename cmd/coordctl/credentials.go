@@ -211,7 +211,9 @@ func (i *issuer) inspect(r request) error {
 	if err != nil {
 		return err
 	}
-	warnOfUncertifiedHosts(r, secretsOf(view), i.folder.endpoints)
+	report := secretReport{Machines: secretsOf(view)}
+	report.warnOfDiscovery(r)
+	warnOfUncertifiedHosts(r, report.Machines, i.folder.endpoints)
 	i.isMoving = !view.RefusesStrangers()
 	if len(i.folder.endpoints) == 0 {
 		machines, wanted := voterURLs(view)

@@ -50,6 +50,9 @@ func showSecrets(r request, lost []string) error {
 	if err := r.print(result{json: report, text: report.print}); err != nil {
 		return err
 	}
+	if report.Safe {
+		report.warnOfDiscovery(r)
+	}
 	return unsafe
 }
 

@@ -54,6 +54,7 @@ func switchToSecret(r request) error {
 	if !report.switched() {
 		return errors.New("not all machines have confirmed the switch; see 'coordctl secret status'")
 	}
+	report.warnOfDiscovery(r)
 	next, _ := report.next() // they agree
 	_, err = fmt.Fprintf(r.stdout, "All machines call each other with TLS.\n%s\n", next)
 	return err
@@ -89,4 +90,26 @@ func switchMember(r request, m plainMember) error {
 		return err
 	}
 	return report.disagreement()
+}
+
+// discoveryWarning names the machines of a moving cluster through which a password could still travel in clear, or returns "".
+func (s *secretReport) discoveryWarning() string {
+	if s.names(func(m machineSecrets) bool { return m.AllowPlain }) == "" {
+		return ""
+	}
+	const risk = "Until then, clients that discover members, such as Patroni, may send their passwords without TLS."
+	if open := s.names(func(m machineSecrets) bool { return !m.isSilent && len(m.Fingerprints) == 0 }); open != "" {
+		return "Warning: restart " + open + " with --secret-file and --allow-plain before you hand out credentials. " + risk
+	}
+	// The releases that tell http URLs to a caller with TLS are those that report no certified hosts.
+	if earlier := s.names(func(m machineSecrets) bool { return m.AllowPlain && len(m.certifiedHosts) == 0 }); earlier != "" {
+		return "Warning: upgrade coordd on " + earlier + " before you hand out credentials. " + risk
+	}
+	return ""
+}
+
+func (s *secretReport) warnOfDiscovery(r request) {
+	if warning := s.discoveryWarning(); warning != "" {
+		r.notef("%s", warning)
+	}
 }
