@@ -133,7 +133,8 @@ func within(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg
 
 // isTestSupport reports whether only tests may import a package.
 func isTestSupport(pkg string) bool {
-	return strings.HasSuffix(pkg, "test") || strings.HasSuffix(pkg, "coordd/internal/sim") || strings.HasSuffix(pkg, "e2e/internal/harness")
+	return strings.HasSuffix(pkg, "test") || strings.HasSuffix(pkg, "coordd/internal/sim") || strings.HasSuffix(pkg, "e2e/internal/harness") ||
+		strings.HasSuffix(pkg, "e2e/internal/patroni")
 }
 
 // TestShippedCodeImportsNoTestSupport checks that programs contain no packages for tests, such as kvtest.
