@@ -1,4 +1,4 @@
-// Package kubetest runs the real API server of Kubernetes for tests of drains. The test stands in for the kubelets
+// Package kubetest runs the real API server of Kubernetes for tests. The test stands in for the kubelets
 // and the controllers. It needs the programs that .ci/run installs in bin/kubernetes.
 package kubetest
 
@@ -37,45 +37,77 @@ func Tool(t *testing.T, name string) string {
 	return path
 }
 
-// Server is an API server with the roles of deploy/locksmith-rbac.yaml. The token of each user is its name.
+// Server is an API server. The token of each user is its name.
 type Server struct {
 	url    string
 	ca     []byte // PEM
 	client *http.Client
+
+	dir     string
+	argv    []string
+	process *exec.Cmd
 }
 
-// Start runs a server at an IP address of this host until the test ends.
+// Start runs a server with the roles of deploy/locksmith-rbac.yaml at an IP address of this host, until the test ends.
 func Start(t *testing.T, ip string) *Server {
 	t.Helper()
-	program, kubectl, dir := Tool(t, "kube-apiserver"), Tool(t, "kubectl"), t.TempDir()
+	kubectl, store := Tool(t, "kubectl"), harness.StartSpec(t, cluster.Spec{Plain: true})
+	s := StartOn(t, ip, "--etcd-servers="+store.Endpoints()[0])
+	harness.WriteFile(t, s.dir+"/kubeconfig", []byte(s.Kubeconfig("admin")))
+	harness.RunInRoot(t, kubectl, "--kubeconfig="+s.dir+"/kubeconfig", "--cache-dir="+s.dir, "apply", "--validate=false", "-f", "deploy/locksmith-rbac.yaml")
+	return s
+}
+
+// StartOn is [Start] without those roles, on the store that the flags name.
+func StartOn(t *testing.T, ip string, storeFlags ...string) *Server {
+	t.Helper()
 	_, port, _ := net.SplitHostPort(harness.FreeAddress(t))
-	s := &Server{url: "https://" + net.JoinHostPort(ip, port)}
-	s.writeCredentials(t, dir, ip)
-	store := harness.StartSpec(t, cluster.Spec{Plain: true})
-	log, err := os.Create(dir + "/log")
-	testenv.Must(t, err)
-	defer log.Close()
-	cmd := exec.CommandContext(t.Context(), program, "--etcd-servers="+store.Endpoints()[0],
-		"--bind-address="+ip, "--secure-port="+port, "--advertise-address="+ip, "--endpoint-reconciler-type=none",
+	s := &Server{url: "https://" + net.JoinHostPort(ip, port), dir: t.TempDir()}
+	s.writeCredentials(t, s.dir, ip)
+	s.argv = append([]string{
+		Tool(t, "kube-apiserver"),
+		"--bind-address=" + ip, "--secure-port=" + port, "--advertise-address=" + ip, "--endpoint-reconciler-type=none",
 		"--tls-cert-file=api.crt", "--tls-private-key-file=api.key", "--token-auth-file=tokens", "--authorization-mode=RBAC",
-		"--service-account-issuer="+s.url, "--service-account-key-file=api.crt", "--service-account-signing-key-file=api.key",
-		"--service-cluster-ip-range=198.51.100.0/24", "--disable-admission-plugins=ServiceAccount")
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, []string{}, log, log, local.Apart()
-	testenv.Must(t, cmd.Start())
+		"--service-account-issuer=" + s.url, "--service-account-key-file=api.crt", "--service-account-signing-key-file=api.key",
+		"--service-cluster-ip-range=198.51.100.0/24", "--disable-admission-plugins=ServiceAccount",
+	}, storeFlags...)
 	t.Cleanup(func() {
-		_ = cmd.Wait() // it is killed
-		if text := harness.ReadFile(t, log.Name()); t.Failed() {
+		s.Stop()
+		if text := s.Log(t); t.Failed() {
 			t.Logf("the log of the API server ends with\n%s", text[max(0, len(text)-1000):])
 		}
 	})
-	harness.AwaitEvery(t, 250*time.Millisecond, "the API server is not ready", func() bool {
-		status, _, _ := s.call(t, http.MethodGet, "/readyz", "")
-		return status == http.StatusOK
-	})
-	harness.WriteFile(t, dir+"/kubeconfig", []byte(s.Kubeconfig("admin")))
-	harness.RunInRoot(t, kubectl, "--kubeconfig="+dir+"/kubeconfig", "--cache-dir="+dir, "apply", "--validate=false", "-f", "deploy/locksmith-rbac.yaml")
+	s.Restart(t)
 	return s
 }
+
+// Restart replaces the server's process, and waits until the new one is ready.
+func (s *Server) Restart(t *testing.T) {
+	t.Helper()
+	s.Stop()
+	log, err := os.OpenFile(s.dir+"/log", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	testenv.Must(t, err)
+	defer log.Close()
+	cmd := exec.CommandContext(t.Context(), s.argv[0], s.argv[1:]...)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = s.dir, []string{"GOGC=400"}, log, log, local.Apart() // saves CPU time
+	testenv.Must(t, cmd.Start())
+	s.process = cmd
+	harness.AwaitEvery(t, 250*time.Millisecond, "the API server is not ready", func() bool {
+		status, _, _ := s.Call(t, http.MethodGet, "/readyz", "")
+		return status == http.StatusOK
+	})
+}
+
+// Stop kills the server.
+func (s *Server) Stop() {
+	if s.process != nil {
+		_ = s.process.Process.Kill() // it may have ended
+		_ = s.process.Wait()         // reports the signal
+	}
+}
+
+// Log returns what the server has logged since its first start.
+func (s *Server) Log(t *testing.T) string { return string(harness.ReadFile(t, s.dir+"/log")) }
 
 func (s *Server) writeCredentials(t *testing.T, dir, ip string) {
 	ca, err := certs.NewCA("kubernetes", nil)
@@ -99,7 +131,8 @@ func (s *Server) Kubeconfig(user string) string {
 		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}`, s.url, base64.StdEncoding.EncodeToString(s.ca), user)
 }
 
-func (s *Server) call(t *testing.T, method, path, body string) (status int, answer []byte, err error) {
+// Call sends a request as the user admin.
+func (s *Server) Call(t *testing.T, method, path, body string) (status int, answer []byte, err error) {
 	request, err := http.NewRequestWithContext(harness.Context(t), method, s.url+path, strings.NewReader(body))
 	if err != nil {
 		return 0, nil, err
@@ -130,7 +163,7 @@ type Object struct {
 // object sends a request that must succeed, except that a GET may find nothing.
 func (s *Server) object(t *testing.T, method, path, body string) (o Object) {
 	t.Helper()
-	status, answer, err := s.call(t, method, path, body)
+	status, answer, err := s.Call(t, method, path, body)
 	if err != nil || status >= http.StatusMultipleChoices && (method != http.MethodGet || status != http.StatusNotFound) {
 		t.Fatalf("%s %s: %v: %s", method, path, err, answer)
 	}
