@@ -45,6 +45,13 @@ var elsewhere = map[string]string{
 
 	"LOCKSMITH Restart a service on one machine after another": "e2e/machines TestRestartLocks",
 	"KUBERNETES Credentials for an application":                "e2e/kubernetes TestKubernetes",
+
+	"MONITORING yaml":              "e2e/programs TestPrograms",
+	"PROGRAMS Change the secret":   "e2e/programs TestPrograms",
+	"PROGRAMS Go, Python and Node": "e2e/programs TestPrograms",
+	"PROGRAMS HAProxy":             "e2e/programs TestPrograms",
+	"PROGRAMS Patroni":             "e2e/programs TestPrograms",
+	"PROGRAMS kube-apiserver":      "e2e/programs TestPrograms",
 }
 
 func TestEachExampleRunsOrIsASketch(t *testing.T) {

@@ -4,9 +4,3 @@ mkdir programs
 PATH=$PWD/programs:$PATH
 example README 'go install' | has 'one at a time'
 programs/locksmithctl --version
-
-example MONITORING 'coordctl endpoint health' | has 'is healthy'
-example MONITORING 'curl' | has coordd_
-cp "$CLONE"/docs/prometheus-*.yaml .
-text MONITORING 'rule_files' >prometheus.yaml
-promtool check config prometheus.yaml
