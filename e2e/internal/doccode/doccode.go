@@ -35,7 +35,7 @@ func Unindent(code string) string {
 	return strings.ReplaceAll("\n"+code, "\n"+indent, "\n")[1:]
 }
 
-// Find returns the code of the only block in docs/PAGE.md that has this beginning.
+// Find returns the code of the only block with this beginning on a page of docs, such as "SECRET".
 func Find(t testing.TB, page, beginning string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(testenv.Root(t), "docs", page+".md"))
