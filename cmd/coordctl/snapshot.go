@@ -62,11 +62,11 @@ func snapshotSaveCommand(f *pflag.FlagSet) command {
 		short: "Save a member's state to a file",
 		long: `Save the state of the member in --endpoints to a file. The file gets its name only when it is complete, on the disk, and
 its checksum is correct. With a pipe or /dev/stdout, check that the exit code is 0. This command has no time limit unless
-you set --command-timeout.
+you set --command-timeout. With --credentials and no --endpoints, it saves any member that it reaches.
 
 coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name that release with --for-etcd.`,
-		example: `  coordctl snapshot save /backup/coordd.db
-  coordctl --endpoints 10.0.0.1:2379 snapshot save /backup/coordd_$(date +%Y%m%d_%H%M%S).db
+		example: `  coordctl snapshot save backup.db
+  coordctl --endpoints 10.0.0.1:2379 snapshot save coordd_$(date +%Y%m%d_%H%M%S).db
   coordctl snapshot save /dev/stdout | gzip > coordd.db.gz
   coordctl snapshot save --for-etcd 3.6 to-etcd.db`,
 		args: oneFile,
@@ -94,6 +94,10 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
 			}
 			if release != "" {
 				out += fmt.Sprintf("Written for etcd %s\n", release)
+				if r.secretFile != "" {
+					r.notef("Note: etcd keeps the users, but cannot use the secret. Unless a user with role root has a password, " +
+						"run `coordctl credentials new admin --role root`, and save again.")
+				}
 			}
 			if isStream(path) { // the snapshot may go to standard output
 				r.stdout = r.stderr
@@ -107,7 +111,7 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
 // saveSnapshot saves to path, for an etcd release unless it is "". It returns the version of the store's layout, or "" if
 // the server does not report it.
 func saveSnapshot(r request, path string, release kvcore.Release) (version string, err error) {
-	if len(r.endpoints) != 1 {
+	if fromFolder := r.folder != "" && !r.changed("endpoints"); len(r.endpoints) != 1 && !fromFolder {
 		return "", fmt.Errorf("a snapshot is the state of one member: --endpoints must name one, not %v", r.endpoints)
 	}
 	err = r.connect(r.endpoints, func(r request) error {
