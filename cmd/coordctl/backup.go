@@ -25,15 +25,15 @@ var backupCommand = command{
 	short: "Keep a continuous backup for point-in-time recovery",
 	long: `Keep a continuous backup in a directory: a base, which is an ordinary backup, and then logs with every change.
 coordctl snapshot restore restores any point in time from it.`,
-	example: `  coordctl backup run /backup/coordd --keep 7d
-  coordctl backup list /backup/coordd
-  coordctl snapshot restore /backup/coordd --at '10 minutes ago' --data-dir /var/lib/coordd`,
+	example: `  coordctl backup run /var/lib/coordd-backup --keep 7d
+  coordctl backup list /var/lib/coordd-backup
+  coordctl snapshot restore /var/lib/coordd-backup --at '10 minutes ago' --data-dir /var/lib/coordd`,
 	sub: []command{withFlags(backupRunCommand), withFlags(backupThinCommand), withFlags(backupVerifyCommand), {
 		use:   "list <directory>",
 		short: "Show which points in time can be restored",
 		long: `Show the ranges of revisions and times that can be restored, oldest first. What lies between two ranges cannot. This
 command reads only the names of the files; backup verify checks their content.`,
-		example: `  coordctl backup list /backup/coordd -w table`,
+		example: `  coordctl backup list /var/lib/coordd-backup -w table`,
 		offline: true,
 		formats: tableFormats,
 		args:    backupDirectory,
@@ -87,7 +87,7 @@ replaced begins a new series, in a subdirectory of its own. Several backups may 
 how far the backup is: see coordctl endpoint status -w table.
 
 With users enabled, the command needs role root, and fails when the user loses it. The files are not encrypted.`,
-		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /backup/coordd --keep 7d
+		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /var/lib/coordd-backup --keep 7d
   systemctl enable --now coordd-backup`,
 		longRunning: true,
 		args:        backupDirectory,
@@ -165,7 +165,7 @@ what can be restored. The exit code is 6 if a file is damaged or missing. Missin
 --max-age finds that, and a copy that is no longer updated. A running backup is at most a minute old, also without writes.
 
 The copy takes as much space in $TMPDIR as the store of a member.`,
-		example: `  coordctl backup verify /backup/coordd --max-age 1h`,
+		example: `  coordctl backup verify /var/lib/coordd-backup --max-age 1h`,
 		offline: true,
 		formats: tableFormats,
 		args:    backupDirectory,
@@ -216,7 +216,7 @@ func backupThinCommand(f *pflag.FlagSet) command {
 		long: `Delete the files that no point in time of the last --keep needs, but never the last state of a series:
 remove its subdirectory when you no longer need it. Join the logs of past hours into one file for each hour.
 The backup may be running, and an interruption does no harm.`,
-		example: `  coordctl backup thin /backup/coordd --keep 7d`,
+		example: `  coordctl backup thin /var/lib/coordd-backup --keep 7d`,
 		offline: true,
 		formats: plainFormats,
 		args:    backupDirectory,

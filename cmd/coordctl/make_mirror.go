@@ -49,8 +49,8 @@ func makeMirrorCommand(f *pflag.FlagSet) command {
 destination, unless it has more operations than --max-txn-ops. Leases are not copied.
 
 Every %v the command prints how many keys it has written or deleted so far.`, mirrorReportInterval),
-		example: `  coordctl --endpoints 10.0.0.1:2379 make-mirror --prefix /config/ 10.9.0.1:2379
-  coordctl make-mirror --prefix /a/ --dest-prefix /b/ --rev 1200 10.9.0.1:2379`,
+		example: `  coordctl --endpoints 10.0.0.1:2379 make-mirror --prefix /config/ --dest-credentials mirror 10.9.0.1:2379
+  coordctl make-mirror --prefix /a/ --dest-prefix /b/ --rev 1200 --dest-credentials mirror 10.9.0.1:2379`,
 		longRunning: true,
 		formats:     allFormats,
 		args:        exactly(1, "one destination"),

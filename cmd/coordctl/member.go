@@ -18,7 +18,7 @@ var memberCommand = command{
 	use:   "member",
 	short: "List, add, remove and change members",
 	example: `  coordctl member list -w table
-  coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
+  coordctl member add n4 --peer-urls=https://10.0.0.4:2380 --learner
   coordctl member promote 8e9e05c52164694d`,
 	sub: []command{
 		withFlags(memberListCommand), withFlags(memberAddCommand), withFlags(memberUpdateCommand), withFlags(memberKeepCommand), memberPlanCommand,
@@ -82,7 +82,7 @@ func memberUpdateCommand(f *pflag.FlagSet) command {
 	return command{
 		use:     "update <memberID>",
 		short:   "Change the peer URLs of a member",
-		example: `  coordctl member update 8e9e05c52164694d --peer-urls=http://10.0.0.5:2380`,
+		example: `  coordctl member update 8e9e05c52164694d --peer-urls=https://10.0.0.5:2380`,
 		args:    oneMember,
 		check: func(r request) error {
 			if err := checkMember(r); err != nil {
@@ -189,8 +189,8 @@ from the environment; each is also a flag.
 
 Use --learner to add a member safely. A learner receives all data but does not vote until you promote it, so the cluster
 keeps its majority even if the new server does not start.`,
-		example: `  coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
-  coordctl member add n4 --peer-urls=http://10.0.0.4:2380`,
+		example: `  coordctl member add n4 --peer-urls=https://10.0.0.4:2380 --learner
+  coordctl member add n4 --peer-urls=https://10.0.0.4:2380`,
 		args: anyArguments,
 		check: func(r request) error {
 			if err := checkMemberName(r.args); err != nil {

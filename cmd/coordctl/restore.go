@@ -50,8 +50,8 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 		example: `  coordctl snapshot restore backup.db --data-dir /var/lib/coordd
   coordctl snapshot restore /var/lib/coordd-backup --at '10 minutes ago' --data-dir /var/lib/coordd
   coordctl snapshot restore backup.db --data-dir /var/lib/coordd --name a --initial-cluster-token restored \
-    --initial-advertise-peer-urls http://10.0.0.1:2380 \
-    --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+    --initial-advertise-peer-urls https://10.0.0.1:2380 \
+    --initial-cluster a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380
   coordctl snapshot restore backup.db --data-dir /var/lib/coordd --bump-revision 1000000000 --mark-compacted`,
 		offline: true,
 		args:    oneFile,

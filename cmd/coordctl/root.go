@@ -17,6 +17,10 @@ func newRootCommand() *cobra.Command {
 		Short: "Command line client for coordd and etcd",
 		Long: `coordctl talks to a coordd or etcd cluster.
 
+If the cluster has a secret, root on a member may run every command. Elsewhere, give --credentials a folder
+from 'coordctl credentials new', made with --prefix for keys, --lock-prefix for the commands under
+"Coordination", or --role root to manage the cluster.
+
 Every global flag can also be set in the environment: --dial-timeout is COORDCTL_DIAL_TIMEOUT
 or ETCDCTL_DIAL_TIMEOUT. The flag wins over COORDCTL_*, which wins over ETCDCTL_*.
 

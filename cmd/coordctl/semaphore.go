@@ -78,8 +78,8 @@ Exit codes without a command:
   125  the slots were lost
   128  wrong arguments`,
 		example: `  coordctl semaphore acquire builders -n 2 --limit 4 -- make -j2
-  coordctl semaphore acquire licences --timeout 0 -- simulate   # fails if no slot is free
-  coordctl semaphore acquire licences --reason "by hand"        # until Ctrl-C`,
+  coordctl semaphore acquire licences --limit 2 --timeout 0 -- simulate   # fails if no slot is free
+  coordctl semaphore acquire licences --reason "by hand"                  # until Ctrl-C`,
 		longRunning: true,
 		formats:     plainFormats,
 		args:        atLeast(1, "the name of a semaphore, and may have a command after --"),

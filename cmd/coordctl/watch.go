@@ -34,7 +34,7 @@ You can also set the key in COORDCTL_WATCH_KEY and COORDCTL_WATCH_RANGE_END, or 
   coordctl watch --prefix /services/ --rev 1200 -w json
   coordctl watch --prefix /config/ --since 1h
   coordctl watch --prefix /config/ -- systemctl reload web
-  echo 'watch --prefix /services/' | coordctl watch -i`,
+  coordctl watch -i                         # then type: watch --prefix /services/`,
 		longRunning: true,
 		formats:     messageFormats,
 		args:        anyArguments,

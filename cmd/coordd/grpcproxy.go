@@ -50,7 +50,7 @@ flags are those of 'etcd grpc-proxy start'.
 It copies the store from the members' peer URLs, which it gets from --endpoints.
 So it must reach those URLs too, and --cert must be valid there.
 'coordd --observe' starts the same with more settings and a copy on disk.`,
-		Example: `  coordd grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 \
+		Example: `  coordd grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 --secret-file /etc/coordd/secret \
     --listen-addr 127.0.0.1:23790 --advertise-client-url 127.0.0.1:23790
 
   # the cluster needs a certificate, and clients of the proxy use TLS
@@ -58,7 +58,7 @@ So it must reach those URLs too, and --cert must be valid there.
     --listen-addr 10.0.0.9:23790 --advertise-client-url https://10.0.0.9:23790 --cert-file proxy.pem --key-file proxy-key.pem
 
   # a program that sees only the keys below team-a/, without that prefix
-  coordd grpc-proxy start --namespace team-a/`,
+  coordd grpc-proxy start --secret-file /etc/coordd/secret --namespace team-a/`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.Flags(), stderr) },
 	}

@@ -82,10 +82,10 @@ occurs more than once, the last one counts; only --join adds up.`,
   coordd --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /etc/coordd/secret
 
   # the first of three members, as with etcd; the others have their own name and addresses
-  coordd --name a --data-dir /var/lib/coordd \
-    --listen-client-urls http://10.0.0.1:2379 --advertise-client-urls http://10.0.0.1:2379 \
-    --listen-peer-urls http://10.0.0.1:2380 --initial-advertise-peer-urls http://10.0.0.1:2380 \
-    --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+  coordd --name a --data-dir /var/lib/coordd --secret-file /etc/coordd/secret \
+    --listen-client-urls https://10.0.0.1:2379 --advertise-client-urls https://10.0.0.1:2379 \
+    --listen-peer-urls https://10.0.0.1:2380 --initial-advertise-peer-urls https://10.0.0.1:2380 \
+    --initial-cluster a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380
 
   # clients need a certificate from the given CA
   coordd --listen-client-urls https://10.0.0.1:2379 --advertise-client-urls https://10.0.0.1:2379 \

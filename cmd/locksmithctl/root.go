@@ -38,6 +38,9 @@ On a machine with locksmithd, its store, prefix, credentials and group apply unl
 says otherwise. Its credentials go only to its own endpoints. lock, unlock, set-max and status use the
 group "default", and warn if the machine has another.
 
+If the store has a secret, credentials with the role reboots may read everything, take and release slots,
+and pause a group. Use the role operator for all other changes.
+
 Flags take one dash or two. Each has an environment variable: LOCKSMITHCTL_ETCD_CAFILE is
 --etcd-cafile. The flag overrides the variable. coordctl's names work too:
 --endpoints, --cacert, --cert, --key and -w.
@@ -53,7 +56,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
   locksmithctl plan
   locksmithctl explain web-7
   locksmithctl pause --reason 'the new kernel does not boot'
-  locksmithctl --endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 --etcd-cafile ca.pem set-max 2
+  locksmithctl --credentials alice set-max 2
   locksmithctl unlock 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1`,
 		Version:       build.Version(),
 		SilenceErrors: true,

@@ -54,7 +54,7 @@ The base URL is http://127.0.0.1:3333/ unless -listen changes it. /healthz and /
 Only machines of -groups get slots; set-max sets their number for each group.
 
 Certificate, key and tokens can be replaced without a restart.`,
-		Example: `  locksmithctl -endpoint http://10.0.0.1:2379,http://10.0.0.2:2379 serve -listen 0.0.0.0:3333
+		Example: `  locksmithctl -endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 serve -listen 0.0.0.0:3333
   locksmithctl serve -groups workers,controllers -token-file /etc/locksmith/tokens \
     -tls-cert-file server.pem -tls-key-file server-key.pem`,
 		Args: cobra.NoArgs,

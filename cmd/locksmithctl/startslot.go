@@ -48,8 +48,10 @@ func newStartSlotAcquireCommand(s *session) *cobra.Command {
 		Short: "Wait for a slot of NAME before the unit starts",
 		Long: `acquire waits for a slot of NAME and takes it for this start of the unit, which systemd's
 INVOCATION_ID identifies. The wait counts towards TimeoutStartSec=, unless the unit has Type=notify and
-NotifyAccess=exec or all. Exit code 124: no slot within --wait.`,
-		Example: `  locksmithctl start-slot acquire java --limit 3 --ttl 2m`,
+NotifyAccess=exec or all. Exit code 124: no slot within --wait.
+
+The role reboots permits only the NAME starting. For another, run 'coordctl credentials grant USER --lock-prefix NAME/'.`,
+		Example: `  locksmithctl start-slot acquire starting --limit 3 --ttl 2m`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {

@@ -41,7 +41,7 @@ SIGTERM ends the agent. It keeps a slot that the machine holds, but leaves the q
 Exit codes:
   0  it was told to end, the machine shuts down, or the strategy is off
   1  it could not start`,
-		Example: `  locksmithd --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379
+		Example: `  locksmithd --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379
   locksmithd --group web --set expected_duration=10m --set metrics.listen=127.0.0.1:9104
   locksmithd check`,
 		Version:       build.Version(),
