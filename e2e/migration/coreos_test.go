@@ -22,7 +22,7 @@ func TestCoreOS(t *testing.T) {
 		"LOCKSMITHD_REBOOT_WINDOW_START": testWindowVariables,
 		"LOCKSMITHD_ENDPOINT": func(r *row) {
 			m := r.machine("a")
-			m.Set(r.code[0], "['http://"+harness.FreeAddress(r.T)+"']")
+			m.Set(r.code[0], "['https://"+harness.FreeAddress(r.T)+"']")
 			m.Env = []string{"LOCKSMITHD_ENDPOINT=" + r.store + "," + strings.Replace(r.store, "127.0.0.1", "localhost", 1)}
 			cycle(m)
 		},
@@ -60,7 +60,7 @@ func TestCoreOS(t *testing.T) {
 				if out, err := r.try(line); err == nil {
 					r.Errorf("%s with the store %s succeeds: %s", line, r.store, out)
 				}
-				r.store = "http://" + harness.FreeAddress(r.T)
+				r.store = "https://" + harness.FreeAddress(r.T)
 			}
 		},
 	})
@@ -94,7 +94,7 @@ func testWindowVariables(r *row) {
 }
 
 func testCredentials(r *row) {
-	r.store = harness.StartSpec(r.T, cluster.Spec{}).Endpoints()[0] // with certificates and users
+	r.store, r.reboots = harness.StartSpec(r.T, cluster.Spec{}).Endpoints()[0], "" // with certificates and users
 	m := r.machine("a")
 	variables, err := cluster.Environ(filepath.Dir(m.Path("ca")))
 	testenv.Must(r, err)

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/agenttest"
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -42,11 +41,15 @@ type row struct {
 	code  []string // what the second column has in backquotes
 	store string   // URL
 	group string
+
+	// The folders of credentials of the agents and of the commands, if the store has a secret.
+	reboots, operator string
 }
 
 // testRows runs the test of each row of a section's tables. Its key is the first column, up to the first comma.
 func testRows(t *testing.T, heading string, tests map[string]func(*row)) {
-	store := harness.StartSpec(t, cluster.Spec{Plain: true}).Endpoints()[0]
+	store := harness.StartProtected(t, 1)
+	reboots, operator := store.NewCredentials(t, "machine", "--role", "reboots"), store.NewCredentials(t, "alice", "--role", "operator")
 	text := regexp.MustCompile(`(?m)^.*\n\|---.*\n`).ReplaceAllString(section(t, heading), "") // the tables' heads
 	for _, cells := range regexp.MustCompile(`(?m)^\| (.+?) \| (.+) \|$`).FindAllStringSubmatch(text, -1) {
 		key, _, _ := strings.Cut(strings.ReplaceAll(cells[1], "`", ""), ",")
@@ -57,7 +60,8 @@ func testRows(t *testing.T, heading string, tests map[string]func(*row)) {
 				t.Fatal("this row has no test")
 			}
 			t.Parallel()
-			test(&row{t, quoted(cells[2]), store, strings.ToLower(strings.Trim(strings.NewReplacer(" ", "-", "_", "-").Replace(key), "-"))})
+			group := strings.ToLower(strings.Trim(strings.NewReplacer(" ", "-", "_", "-").Replace(key), "-"))
+			test(&row{T: t, code: quoted(cells[2]), store: store.Endpoints()[0], group: group, reboots: reboots, operator: operator})
 		})
 	}
 	for key := range tests {
@@ -69,6 +73,7 @@ func testRows(t *testing.T, heading string, tests map[string]func(*row)) {
 func (r *row) machine(name string) *agenttest.Machine {
 	m := agenttest.New(r.T, r.group+"-"+name)
 	m.Set("store.endpoints", "['"+r.store+"']")
+	m.Set("store.credentials", "'"+r.reboots+"'")
 	m.Set("machine.group", r.group)
 	return m
 }
@@ -77,7 +82,7 @@ func (r *row) machine(name string) *agenttest.Machine {
 func (r *row) try(line string) (string, error) {
 	r.Helper()
 	cmd := harness.Command(r.T, harness.Locksmithctl, append([]string{"--endpoint", r.store, "--group", r.group}, strings.Fields(line)[1:]...)...)
-	cmd.Env, cmd.Stderr = []string{}, r.Output()
+	cmd.Env, cmd.Stderr = []string{"LOCKSMITHCTL_CREDENTIALS=" + r.operator, "LOCKSMITHCTL_TIMEOUT=1m"}, r.Output()
 	out, err := cmd.Output()
 	return string(out), err
 }
