@@ -54,7 +54,7 @@ type ended struct {
 
 func newRestarts(t *testing.T, size int) *restarts {
 	t.Helper()
-	return &restarts{newRollout(t, size, 1, func(s *machines.Spec) {
+	return &restarts{newProtectedRollout(t, size, func(s *machines.Spec) {
 		s.Programs["/usr/bin/locksmithctl"] = testenv.Program(t, "locksmithctl")
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")

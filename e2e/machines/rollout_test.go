@@ -39,6 +39,7 @@ type rollout struct {
 	*machines.Fleet
 	members   []*machines.Machine
 	endpoints []string
+	access    []string         // flags with which commands on the host are admitted
 	client    *clientv3.Client // of the test, which is on the bridge
 }
 
@@ -46,11 +47,20 @@ type rollout struct {
 func newRollout(t *testing.T, size, members int, adjust ...func(*machines.Spec)) *rollout {
 	t.Helper()
 	r := &rollout{T: t, Fleet: newFleet(t)}
+	r.addMachines("http", size, members, adjust)
+	r.boot()
+	r.connect()
+	return r
+}
+
+// addMachines adds the machines of [newRollout]. The URLs of the store have the scheme.
+func (r *rollout) addMachines(scheme string, size, members int, adjust []func(*machines.Spec)) {
+	t := r.T
 	var cluster []string
 	for i := range members {
 		address := fmt.Sprintf(machines.IPFormat, machines.FirstIP+i)
-		r.endpoints = append(r.endpoints, "http://"+address+":2379")
-		cluster = append(cluster, fmt.Sprintf("m%d=http://%s:2380", i+1, address))
+		r.endpoints = append(r.endpoints, scheme+"://"+address+":2379")
+		cluster = append(cluster, fmt.Sprintf("m%d=%s://%s:2380", i+1, scheme, address))
 	}
 	for i := range size {
 		spec := machines.Spec{
@@ -75,9 +85,6 @@ func newRollout(t *testing.T, size, members int, adjust ...func(*machines.Spec))
 			r.members = append(r.members, m)
 		}
 	}
-	r.boot()
-	r.connect()
-	return r
 }
 
 // boot turns all machines on and waits until they are up.
@@ -459,7 +466,7 @@ func (r *rollout) endLease(m *machines.Machine) {
 func (r *rollout) locksmithctl(args ...string) string {
 	r.Helper()
 	cmd := exec.CommandContext(harness.WithTimeout(r.T, time.Minute), testenv.Program(r.T, "locksmithctl"),
-		append([]string{"-endpoint", strings.Join(r.endpoints, ",")}, args...)...)
+		slices.Concat([]string{"-endpoint", strings.Join(r.endpoints, ",")}, r.access, args)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		r.Fatalf("locksmithctl %s: %v: %s", strings.Join(args, " "), err, out)

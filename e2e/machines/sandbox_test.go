@@ -103,7 +103,7 @@ func withExamples(s *machines.Spec) {
 // TestExamplesInTheSandbox runs the examples of docs/LOCKSMITH.md with the shipped units. Their programs must see the same
 // as outside the sandbox, and the machine must reboot and return.
 func TestExamplesInTheSandbox(t *testing.T) {
-	r := newRollout(t, 1, 1, withExamples, func(s *machines.Spec) {
+	r := newProtectedRollout(t, 1, withExamples, func(s *machines.Spec) {
 		s.Programs["/usr/bin/locksmithctl"] = testenv.Program(t, "locksmithctl")
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")

@@ -29,7 +29,10 @@ func (r *rollout) testSettings(m *machines.Machine) {
 	execute(r.T, m, "systemctl", "reload", "locksmithd")
 	says("Read-only file system", "locksmithd check")
 	says("Group db:", "locksmithctl plan")
+	says("give your own -credentials", "!", asNobody, "locksmithctl plan")
+	execute(r.T, m, "chown", "65534", "/etc/locksmith/credentials/password")
 	says("Group db:", asNobody, "locksmithctl plan")
+	execute(r.T, m, "chown", "0", "/etc/locksmith/credentials/password")
 
 	m.WriteFile(own, "machine: {gruop: web}\n")
 	if _, err := m.Exec(harness.WithTimeout(r.T, time.Minute), "systemctl", "reload", "locksmithd"); err == nil {
