@@ -13,17 +13,6 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
-// section returns a section of a page, whose path is relative to the module.
-func section(t *testing.T, page, title string) string {
-	t.Helper()
-	_, after, ok := strings.Cut(string(harness.ReadFile(t, "../../"+page)), "\n## "+title+"\n")
-	if !ok {
-		t.Fatalf("the page has no section %q", title)
-	}
-	before, _, _ := strings.Cut(after, "\n## ")
-	return before
-}
-
 // blocks returns the code of a language in a text.
 func blocks(text, language string) string {
 	var code strings.Builder

@@ -357,26 +357,6 @@ func testFleetLockByCertificate(t *testing.T) {
 	}
 }
 
-// TestFleetLockPage runs the commands of docs/FLEETLOCK.md. A comment after each command shows the response, up
-// to "…".
-func TestFleetLockPage(t *testing.T) {
-	t.Parallel()
-	m := harness.StartSpec(t, cluster.Spec{Plain: true, Flags: []string{"--fleet-lock"}}).Members[0]
-	text := section(t, "docs/FLEETLOCK.md", "Test it with curl")
-	script := strings.ReplaceAll(blocks(text, "sh"), "127.0.0.1:2379", strings.TrimPrefix(m.ClientURL, "http://"))
-	got := strings.Split(strings.TrimSpace(run(t, script, "bash", "-eu")), "\n")
-	want := regexp.MustCompile(` # (\{.*)\n`).FindAllStringSubmatch(script, -1)
-	if len(want) != 5 || len(got) != len(want) {
-		t.Fatalf("the commands gave %d answers, the page shows %d:\n%s", len(got), len(want), strings.Join(got, "\n"))
-	}
-	for i, line := range want {
-		shown, _, more := strings.Cut(line[1], "…")
-		if got[i] != shown && !(more && strings.HasPrefix(got[i], shown)) {
-			t.Errorf("answer %d is %s, but the page shows %s", i+1, got[i], line[1])
-		}
-	}
-}
-
 // TestRebootsEndAtALimit uses the servers within a member, which must pass on both the caller and the request for the reserve.
 func TestRebootsEndAtALimit(t *testing.T) {
 	t.Parallel()

@@ -3,12 +3,14 @@
 package manual
 
 import (
+	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/e2e/internal/doccode"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -32,7 +34,6 @@ var elsewhere = map[string]string{
 	"CLIENTS python":                "e2e/languages TestLibraries",
 	"FENCING lua":                   "e2e/databases TestRedisScriptOfTheManual",
 	"FENCING sql":                   "e2e/databases TestSQLOfTheManual",
-	"FLEETLOCK Test it with curl":   "e2e/locks TestFleetLockPage",
 	"INSTALL Compile":               "e2e/operations TestInstall",
 	"INSTALL Install":               "e2e/release TestRelease",
 	"KUBERNETES Backups":            "e2e/kubernetes TestKubernetes",
@@ -76,9 +77,8 @@ func TestNamedTestsExist(t *testing.T) {
 	if len(names) == 0 {
 		t.Error("GUARANTEES.md names no test")
 	}
-	for _, name := range elsewhere {
-		names = append(names, name)
-	}
+	names = slices.AppendSeq(names, maps.Values(elsewhere))
+	names = slices.AppendSeq(names, maps.Values(helpElsewhere))
 	for _, name := range names {
 		dir, test, _ := strings.Cut(name, " ")
 		files, err := filepath.Glob("../../" + dir + "/*_test.go")
@@ -90,11 +90,7 @@ func TestNamedTestsExist(t *testing.T) {
 	}
 }
 
-var (
-	heading = regexp.MustCompile(`\n##+ `)
-	// block matches fenced code, with its indentation and language, or else indented code.
-	block = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```|^\n((?:    [^\n]*\n)+)")
-)
+var heading = regexp.MustCompile(`\n##+ `)
 
 func readExamples(t *testing.T) (all []example) {
 	files, err := filepath.Glob("../../docs/*.md")
@@ -103,19 +99,13 @@ func readExamples(t *testing.T) (all []example) {
 		page, text := strings.TrimSuffix(filepath.Base(file), ".md"), string(harness.ReadFile(t, file))
 		for _, section := range heading.Split(text, -1) {
 			title, _, _ := strings.Cut(section, "\n")
-			for _, m := range block.FindAllStringSubmatch(section+"\n", -1) {
-				isSketch := strings.Contains(section, "sketch") || m[2] == "go" && strings.Contains(text, "examples in Go are sketches")
-				all = append(all, example{page, title, m[2], unindent(m[3] + m[4]), isSketch})
+			for _, block := range doccode.Blocks(section) {
+				isSketch := strings.Contains(section, "sketch") || block.Language == "go" && strings.Contains(text, "examples in Go are sketches")
+				all = append(all, example{page, title, block.Language, block.Code, isSketch})
 			}
 		}
 	}
 	return all
-}
-
-// unindent removes the indentation of the first line from all lines.
-func unindent(code string) string {
-	indent := code[:len(code)-len(strings.TrimLeft(code, " "))]
-	return strings.ReplaceAll("\n"+code, "\n"+indent, "\n")[1:]
 }
 
 func find(examples []example, page, beginning string) []example {

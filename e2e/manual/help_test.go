@@ -14,8 +14,38 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/e2e/internal/doccode"
 	"github.com/coordd/coordd/e2e/testenv"
 )
+
+// helpElsewhere names the tests that stand in for examples which need systemd, Kubernetes or DNS. A key is a pattern.
+var helpElsewhere = map[string]string{
+	"* coordctl credentials kubernetes *":    "e2e/kubernetes TestKubernetes",
+	"coordctl tls-secrets *":                 "e2e/kubernetes TestKubernetes",
+	"coordd gateway start --discovery-srv *": "cmd/coordd TestGatewayEndpoints",
+	"systemctl enable --now coordd-backup":   "e2e/machines TestGuide",
+	"systemctl start lock-restart@nginx":     "e2e/machines TestRestartLocks",
+}
+
+func TestEachExampleOfHelpRuns(t *testing.T) {
+	commands := readHelp(t)
+	var tested []string
+	for _, s := range readScripts(t, pageScripts, ownScripts) {
+		tested = append(tested, s.commands...)
+	}
+	for pattern := range helpElsewhere {
+		found := matching(commands, pattern)
+		if len(found) == 0 {
+			t.Errorf("no example matches %q", pattern)
+		}
+		tested = append(tested, found...)
+	}
+	for _, command := range commands {
+		if !slices.Contains(tested, command) {
+			t.Errorf("run this example of --help in one of testdata/help-*.sh: %s", command)
+		}
+	}
+}
 
 // readHelp returns each command in the examples of the four programs once. It reads their source, which is much faster
 // than asking 150 commands for their help.
@@ -69,7 +99,7 @@ var (
 )
 
 func splitCommands(text string) []string {
-	text = comment.ReplaceAllString(unindent(text), "")
+	text = comment.ReplaceAllString(doccode.Unindent(text), "")
 	return shellCommand.FindAllString(continuation.ReplaceAllString(text, ""), -1)
 }
 

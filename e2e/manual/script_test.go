@@ -26,9 +26,10 @@ type script struct {
 	commands   []string  // of --help
 }
 
-const placeholders = `((?: [\w:/.-]+=\S+)*)`
+const placeholders = `((?: (?:[\w:/.-]+|'[^'\n]+')=\S+)*)`
 
 var (
+	placeholder = regexp.MustCompile(` ([^=]+)=(\S+)`)
 	exampleLine = regexp.MustCompile(`(?m)^\s*?(example|text) (\w+) '([^']+)'` + placeholders)
 	helpLine    = regexp.MustCompile(`(?m)^\t*help '([^']+)'` + placeholders + `(.*)`)
 )
@@ -84,11 +85,14 @@ func (s *script) insertHelp(t *testing.T, commands []string) {
 	})
 }
 
-// fillIn replaces whole words of code, by a list of PLACEHOLDER=VALUE.
+// fillIn replaces whole words of code, by a list of PLACEHOLDER=VALUE. A text in single quotes is one word.
 func fillIn(code, list string) string {
-	for word := range strings.FieldsSeq(list) {
-		placeholder, value, _ := strings.Cut(word, "=")
-		code = regexp.MustCompile(`\b`+regexp.QuoteMeta(placeholder)+`\b`).ReplaceAllLiteralString(code, value)
+	for _, m := range placeholder.FindAllStringSubmatch(list, -1) {
+		word := regexp.QuoteMeta(m[1])
+		if !strings.HasPrefix(word, "'") {
+			word = `\b` + word + `\b`
+		}
+		code = regexp.MustCompile(word).ReplaceAllLiteralString(code, m[2])
 	}
 	return code
 }

@@ -15,10 +15,17 @@ import (
 )
 
 // Systemd stands in for the message bus and the service manager of a machine. It has one unit, which restarts at once and
-// stays active. Package e2e/machines tests with the real ones.
+// stays active. A reboot begins, but stops no process. Package e2e/machines tests with the real ones.
 type Systemd struct {
-	unit     string
-	restarts atomic.Int64
+	unit        string
+	restarts    atomic.Int64
+	isRebooting atomic.Bool
+}
+
+// inhibitor is a lock in the answer of logind's ListInhibitors.
+type inhibitor struct {
+	What, Who, Why, Mode string
+	UID, PID             uint32
 }
 
 // StartSystemd serves the machine's bus until the test ends.
@@ -83,9 +90,15 @@ func authenticate(in *bufio.Reader, out io.Writer) error {
 
 func (s *Systemd) reply(call *dbus.Message) *dbus.Message {
 	reply := &dbus.Message{Headers: map[dbus.HeaderField]dbus.Variant{dbus.FieldReplySerial: dbus.MakeVariant(call.Serial())}}
-	switch call.Headers[dbus.FieldMember].Value() {
+	member := call.Headers[dbus.FieldMember].Value()
+	if member == "Get" {
+		member = call.Body[1] // the name of the property
+	}
+	switch member {
 	case "Hello":
 		reply.Body = []any{":1.1"}
+	case "GetId":
+		reply.Body = []any{"1"}
 	case "LoadUnit":
 		reply.Body = []any{dbus.ObjectPath("/unit")}
 	case "GetAll":
@@ -93,6 +106,14 @@ func (s *Systemd) reply(call *dbus.Message) *dbus.Message {
 	case "RestartUnit":
 		s.restarts.Add(1)
 		reply.Body = []any{dbus.ObjectPath("/job")}
+	case "ListInhibitors":
+		reply.Body = []any{[]inhibitor{}}
+	case "PreparingForShutdown":
+		reply.Body = []any{dbus.MakeVariant(s.isRebooting.Load())}
+	case "RebootWithFlags":
+		s.isRebooting.Store(true)
+		reply.Type = dbus.TypeMethodReply
+		return reply
 	default: // systemd says the same of a job that has finished
 		reply.Type = dbus.TypeError
 		reply.Headers[dbus.FieldErrorName] = dbus.MakeVariant("org.freedesktop.DBus.Error.UnknownObject")

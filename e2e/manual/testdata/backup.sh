@@ -21,7 +21,8 @@ etcdutl() {
 	done
 	await 'curl -f http://10.0.0.1:2379/health'
 }
-example BACKUP 'coordctl --endpoints 10.0.0.1:2379 credentials new admin'
+example BACKUP 'coordctl --endpoints 10.0.0.1:2379 credentials new admin' 2>notes.log
+has 'cannot use the secret' <notes.log
 coordctl --endpoints http://10.0.0.1:2379 --user "app:$(cat app/password)" get /config/port | has 80
 
 C=new=https://10.0.0.4:2380 member new 4

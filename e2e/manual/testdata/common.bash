@@ -73,7 +73,7 @@ machines() {
 }
 
 # These two start a cluster with a secret and users, whose member n1 runs on this machine. The members read the secret from
-# a place where no client looks for it.
+# a place where no client looks for it. three_machines takes further flags for them.
 one_machine() {
 	addresses 10.0.0.1
 	coordctl secret new /run/secret
@@ -84,14 +84,16 @@ one_machine() {
 three_machines() {
 	machines 2 3 4
 	coordctl secret new /run/secret
-	coordd --name n1 --data-dir /var/lib/coordd --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /run/secret
-	join_cluster 2
-	join_cluster 3
+	coordd --name n1 --data-dir /var/lib/coordd --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /run/secret "$@"
+	join_cluster 2 "$@"
+	join_cluster 3 "$@"
 	await 'as_root member list | grep -c ", started,.*false" | has 3 && as_root endpoint health --cluster'
 	await 'as_root credentials new first --role lock-viewer'
 }
+
+# join_cluster N [FLAG]...: starts the machine nN of three_machines.
 join_cluster() {
-	ip netns exec "m$1" coordd --name "n$1" --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /run/secret >>"n$1.log" 2>&1 &
+	ip netns exec "m$1" coordd --name "n$1" --join 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file /run/secret "${@:2}" >>"n$1.log" 2>&1 &
 	echo $! >>pids
 }
 
@@ -155,8 +157,8 @@ end_job() {
 	await "! kill -0 -- -$job"
 }
 
-# try COMMAND [until CONDITION]: runs an example of --help. With a condition, the command must keep running until the
-# condition holds, and is then ended. The condition 'printed TEXT' looks at its output.
+# try COMMAND [until CONDITION]: runs an example of --help. With a condition, the command runs in the background, and is ended
+# as soon as the condition holds. The condition 'printed TEXT' looks at its output.
 try() {
 	echo "\$ $1" >&2
 	if [ "$2" != until ]; then
@@ -166,7 +168,10 @@ try() {
 	local job
 	start_job "unset -f coordd; $1" >try.log 2>&1
 	await "! kill -0 $job || { $3; }"
-	kill -0 $job
+	if ! kill -0 $job; then
+		wait $job
+		eval "$3"
+	fi
 	end_job
 }
 printed() { has "$1" <try.log; }

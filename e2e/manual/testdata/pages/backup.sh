@@ -3,6 +3,7 @@ coordctl put /config/port 80
 example BACKUP 'coordctl --endpoints 10.0.0.1:2379 snapshot save backup' | has REVISION
 
 on_client BACKUP --role root
+coordctl snapshot save any-member.db
 export COORDCTL_CREDENTIALS=$COORDD_CREDENTIALS
 example BACKUP 'coordctl --endpoints 10.0.0.1:2379,' DIR=/var/lib/coordd-backup 2>backup.log &
 unset COORDCTL_CREDENTIALS
