@@ -10,8 +10,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
 var userCommand = command{
@@ -112,6 +110,8 @@ func userPasswdCommand(f *pflag.FlagSet) command {
 	return command{
 		use:   "passwd <user name>",
 		short: "Change a user's password",
+		long: `Change a user's password. The old one stops working at once, and so do the folder and the certificate that
+'coordctl credentials new' has made for the user. 'coordctl credentials renew' also writes those again.`,
 		example: `  coordctl user passwd alice
   pwgen 20 1 | coordctl user passwd deploy --interactive=false`,
 		args: oneUser,
@@ -141,11 +141,14 @@ func tryNewPassword(r request, user, password string) error {
 	case !errors.Is(err, rpctypes.ErrAuthNotEnabled):
 		return err
 	}
-	_, err := coordv1.NewUsersClient(r.ActiveConnection()).GetLogin(r.ctx, &coordv1.GetLoginRequest{User: user, Password: password})
-	if errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
+	switch _, err := askLogin(r, user, password); {
+	case errors.Is(err, rpctypes.ErrAuthFailed):
 		return errTakesNoPassword
+	case errors.Is(err, errNoLogins):
+		return nil
+	default:
+		return err
 	}
-	return ifUnimplemented(err, nil)
 }
 
 // isNoPasswordUser reports whether a login has failed because the user has no password. etcd has no code for that.
