@@ -2,13 +2,10 @@ package coordv1
 
 import (
 	"context"
-	"errors"
-	"strings"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // ReserveHeader is request metadata with which a client marks a transaction or a lease grant as necessary to finish or
@@ -37,16 +34,4 @@ func withReserve(ctx context.Context, value string) context.Context {
 
 // LacksSpace reports whether err says that a full store or the limit of a prefix has refused a write. etcd may have applied
 // the write that made it full, but no store applies the write later.
-func LacksSpace(err error) bool {
-	type statusError interface {
-		error
-		GRPCStatus() *status.Status
-	}
-	if a, ok := errors.AsType[statusError](err); ok {
-		err = rpctypes.Error(a)
-		if s := a.GRPCStatus(); s.Code() == codes.ResourceExhausted && strings.HasPrefix(s.Message(), "coordd: the prefix ") {
-			return true
-		}
-	}
-	return errors.Is(err, rpctypes.ErrNoSpace)
-}
+func LacksSpace(err error) bool { return storeerr.KindOf(err) == storeerr.Full }
