@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 func TestJoinIsRead(t *testing.T) {
@@ -43,7 +45,7 @@ func TestJoinWithClientPortGetsAHint(t *testing.T) {
 	}
 	defer server.Stop()
 	for !strings.Contains(server.Waits(), "port for clients") {
-		if strings.Contains(server.Waits(), waitsPrefix) {
+		if strings.Contains(server.Waits(), storeerr.JoiningText) {
 			t.Fatalf("another port for clients: %s", server.Waits())
 		}
 		time.Sleep(reasonInterval)

@@ -13,12 +13,11 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/httpapi"
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
-	// waitsPrefix begins every answer of a machine that waits. coordctl recognizes it.
-	waitsPrefix = "this machine waits for its cluster"
 	// reasonInterval is the time between two checks whether a machine knows what it waits for.
 	reasonInterval = 20 * time.Millisecond
 	// waitingHeaderBytes limits the headers of a request to a machine that waits.
@@ -85,7 +84,7 @@ func waitingHandler(reason func() string) http.Handler {
 
 func waitsBecause(reason string) string {
 	if reason == "" {
-		return waitsPrefix
+		return storeerr.JoiningText
 	}
-	return waitsPrefix + ": " + reason
+	return storeerr.JoiningText + ": " + reason
 }

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 func dialClient(t *testing.T, url string) *grpc.ClientConn {
@@ -41,7 +43,7 @@ func TestWaitingMachineTellsClientsWhy(t *testing.T) {
 		t.Errorf("the machine waits for %q, want %s", server.Waits(), absent)
 	}
 	for path, want := range map[string]string{
-		"/livez": "ok\n", "/readyz": waitsPrefix, "/health": `{"health":"false"`, "/v3/kv/range": `{"code":14`, "/v2/keys/k": `{"code":14`,
+		"/livez": "ok\n", "/readyz": storeerr.JoiningText, "/health": `{"health":"false"`, "/v3/kv/range": `{"code":14`, "/v2/keys/k": `{"code":14`,
 	} {
 		response, err := http.Get(url + path)
 		if err != nil {

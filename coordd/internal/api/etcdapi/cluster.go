@@ -8,13 +8,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 func (s *Services) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -115,8 +114,7 @@ func (s *Services) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest
 			response, err = s.Member(leader).MemberPromote(ctx, &coordpb.MemberPromoteRequest{Id: r.GetID()})
 			members = response.GetMembers()
 		}
-		switch status.Code(rpc.WireError(err)) {
-		case codes.NotFound, codes.FailedPrecondition, codes.Unimplemented: // the next leader would give the same error
+		if storeerr.IsPermanent(rpc.WireError(err)) { // the next leader would give the same error
 			refusal, err = err, nil
 		}
 		return err

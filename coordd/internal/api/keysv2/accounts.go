@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // account is the JSON form of a user in answers.
@@ -60,9 +62,9 @@ func (h *Handler) deleteUser(ctx context.Context, r *http.Request) (int, any, er
 	name := r.PathValue("name")
 	_, err := h.auth.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: name})
 	switch {
-	case isError(err, rpctypes.ErrGRPCUserNotFound):
+	case storeerr.Is(err, rpctypes.ErrGRPCUserNotFound):
 		err = httpError{http.StatusNotFound, "auth: User " + name + " does not exist"}
-	case isError(err, rpctypes.ErrGRPCInvalidAuthMgmt):
+	case storeerr.Is(err, rpctypes.ErrGRPCInvalidAuthMgmt):
 		err = httpError{http.StatusForbidden, "auth: Cannot delete root user while auth is enabled."}
 	}
 	return http.StatusOK, nil, err
@@ -83,7 +85,7 @@ func (h *Handler) putUser(ctx context.Context, r *http.Request) (int, any, error
 		return 0, nil, httpError{http.StatusBadRequest, "User JSON contains both roles and grant/revoke"}
 	}
 	got, err := h.auth.UserGet(ctx, &pb.AuthUserGetRequest{Name: in.Name})
-	isNew := isError(err, rpctypes.ErrGRPCUserNotFound)
+	isNew := storeerr.Is(err, rpctypes.ErrGRPCUserNotFound)
 	if err != nil && (!isNew || updates) {
 		return 0, nil, err
 	}
@@ -157,12 +159,12 @@ func noRole(name string) httpError {
 func (h *Handler) grantRoles(ctx context.Context, user string, roles []string) error {
 	for _, r := range roles {
 		if r == rootRole {
-			if _, err := h.auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: r}); err != nil && !isError(err, rpctypes.ErrGRPCRoleAlreadyExist) {
+			if _, err := h.auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: r}); err != nil && !storeerr.Is(err, rpctypes.ErrGRPCRoleAlreadyExist) {
 				return err
 			}
 		}
 		_, err := h.auth.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: user, Role: r})
-		if isError(err, rpctypes.ErrGRPCRoleNotFound) {
+		if storeerr.Is(err, rpctypes.ErrGRPCRoleNotFound) {
 			return noRole(r)
 		}
 		if err != nil {
@@ -186,7 +188,7 @@ func (h *Handler) changeUser(ctx context.Context, had []string, in *accountChang
 	}
 	for _, r := range without(had, roles) {
 		_, err := h.auth.UserRevokeRole(ctx, &pb.AuthUserRevokeRoleRequest{Name: in.Name, Role: r})
-		if err != nil && !isError(err, rpctypes.ErrGRPCRoleNotGranted) {
+		if err != nil && !storeerr.Is(err, rpctypes.ErrGRPCRoleNotGranted) {
 			return nil, err
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Error is the error answer that clients get.
@@ -61,45 +61,20 @@ func errorOf(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
-	text := statusOf(err).Message()
+	text := storeerr.Status(err).Message()
 	switch {
-	case isUnauthorized(err):
+	case storeerr.IsAccess(err):
 		return fail(codeUnauthorized, "Insufficient credentials", 0)
-	case isError(err, rpctypes.ErrGRPCRequestTooLarge):
+	case storeerr.Is(err, rpctypes.ErrGRPCRequestTooLarge):
 		return fail(codeTooLarge, text, 0)
-	case isError(err, rpctypes.ErrGRPCNoLeader), isError(err, rpctypes.ErrGRPCLeaderChanged):
+	case storeerr.Is(err, rpctypes.ErrGRPCNoLeader), storeerr.Is(err, rpctypes.ErrGRPCLeaderChanged):
 		return fail(codeLeaderElect, text, 0)
 	}
 	return fail(codeRaftInternal, text, 0)
 }
 
-// isUnauthorized reports whether an error concerns the caller's identity or permissions.
-func isUnauthorized(err error) bool {
-	code := statusOf(err).Code()
-	return code == codes.PermissionDenied || code == codes.Unauthenticated ||
-		isError(err, rpctypes.ErrGRPCUserEmpty) || isError(err, rpctypes.ErrGRPCAuthFailed)
-}
-
-// isRefusal reports whether an error proves that nothing was written.
+// isRefusal reports whether an error proves that nothing was written. Unlike etcd, a full coordd writes nothing.
 func isRefusal(err error) bool {
-	switch statusOf(err).Code() {
-	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted, codes.FailedPrecondition:
-		return true
-	}
 	_, isOurs := errors.AsType[*Error](err)
-	return isOurs
-}
-
-// statusOf returns the gRPC status of an error. Those of [RebootLock] may come from etcd's client.
-func statusOf(err error) *status.Status {
-	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		return status.New(e.Code(), e.Error())
-	}
-	return status.Convert(err)
-}
-
-// isError reports whether an error has the message of a known one. Codes are not enough, because many
-// errors share one.
-func isError(err, known error) bool {
-	return err != nil && statusOf(err).Message() == status.Convert(known).Message()
+	return isOurs || !storeerr.MayHaveApplied(err) || storeerr.KindOf(err) == storeerr.Full
 }

@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // call serves one request for keys.
@@ -116,7 +118,7 @@ func (c *call) send(status int, answer any) error {
 // meanwhile, it starts again.
 func (c *call) get() error {
 	for {
-		if err := c.asMember(c.getOnce); !isError(err, rpctypes.ErrGRPCCompacted) {
+		if err := c.asMember(c.getOnce); !storeerr.Is(err, rpctypes.ErrGRPCCompacted) {
 			return err
 		}
 	}

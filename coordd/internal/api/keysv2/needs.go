@@ -7,6 +7,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // A request for keys is permitted if v3 would permit the caller to read and change the same
@@ -81,7 +83,7 @@ func (h *Handler) check(ctx context.Context, needs ...proto.Message) error {
 // mayRead reports whether the caller may read a node. It is for data that is left out otherwise.
 func (c *call) mayRead(p string) (bool, error) {
 	err := c.check(c.caller, reads(only(p)))
-	if isError(err, rpctypes.ErrGRPCPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrGRPCPermissionDenied) {
 		return false, nil
 	}
 	return err == nil, err

@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // httpError is an error answer outside of /v2/keys.
@@ -68,7 +70,7 @@ func (h *Handler) httpErrorOf(r *http.Request, err error) httpError {
 	if p, ok := errors.AsType[httpError](err); ok {
 		return p
 	}
-	if isUnauthorized(err) {
+	if storeerr.IsAccess(err) {
 		return httpError{http.StatusUnauthorized, "Insufficient credentials"}
 	}
 	name, id := r.PathValue("name"), memberOf(r)
@@ -89,7 +91,7 @@ func (h *Handler) httpErrorOf(r *http.Request, err error) httpError {
 		rpctypes.ErrGRPCPeerURLExist:     {http.StatusConflict, "membership: peerURL exists"},
 		rpctypes.ErrGRPCMemberBadURLs:    {http.StatusBadRequest, "URL address is not host:port"},
 	} {
-		if isError(err, known) {
+		if storeerr.Is(err, known) {
 			return p
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 type permissions struct {
@@ -73,7 +75,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 		return 0, nil, errRootRole
 	}
 	had, err := h.findRole(ctx, in.Name)
-	isNew := isError(err, rpctypes.ErrGRPCRoleNotFound)
+	isNew := storeerr.Is(err, rpctypes.ErrGRPCRoleNotFound)
 	switch {
 	case err != nil && (!isNew || updates):
 		return 0, nil, err
@@ -162,7 +164,7 @@ func (h *Handler) regrant(ctx context.Context, name string, present grants, want
 			perm := &authpb.Permission{PermType: permissionTypes[want[r]], Key: key, RangeEnd: end}
 			_, err = h.auth.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: name, Perm: perm})
 		}
-		if err != nil && !isError(err, rpctypes.ErrGRPCPermissionNotGranted) {
+		if err != nil && !storeerr.Is(err, rpctypes.ErrGRPCPermissionNotGranted) {
 			return err
 		}
 		present[r] = want[r]
@@ -176,7 +178,7 @@ func (h *Handler) deleteRole(ctx context.Context, r *http.Request) (int, any, er
 		return 0, nil, errRootRole
 	}
 	_, err := h.auth.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: name})
-	if isError(err, rpctypes.ErrGRPCRoleNotFound) {
+	if storeerr.Is(err, rpctypes.ErrGRPCRoleNotFound) {
 		err = httpError{http.StatusNotFound, "auth: Role " + name + " doesn't exist."}
 	}
 	return http.StatusOK, nil, err

@@ -6,17 +6,15 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -110,7 +108,8 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 	if err := r.checkGiveUp(status.Convert(err).Message()); err != nil {
 		return err
 	}
-	if r.failures++; isRefusal(err) {
+	r.failures++
+	if storeerr.IsPermanent(err) && storeerr.KindOf(err) != storeerr.OverLimit { // streams of earlier tries may still count
 		if r.refusals++; r.refusals > len(r.Endpoints) { // one member may lag, or have an earlier release
 			return err
 		}
@@ -129,14 +128,6 @@ func (r *runner) checkGiveUp(why string) error {
 		return fmt.Errorf("%w for %v: %s", ErrNotSaved, r.GiveUp, why)
 	}
 	return nil
-}
-
-func isRefusal(err error) bool {
-	code := status.Code(err)
-	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		code = known.Code()
-	}
-	return slices.Contains([]codes.Code{codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument, codes.FailedPrecondition, codes.Unimplemented}, code)
 }
 
 // follow records what one member sends, until that fails.
