@@ -88,7 +88,7 @@ var startsGoroutines = []string{
 	"locksmith/internal/host/probe.go",
 	"locksmith/slots/watch.go",
 	"recipes/electionmirror.go",
-	"recipes/hedge.go",
+	"recipes/internal/hedging/hedging.go",
 	"recipes/list.go",
 	"recipes/session.go",
 }

@@ -75,13 +75,11 @@ func sharedSessionOptions() *SessionOptions {
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
 			if e.Kind == sessionKind && e.After > time.Second { // a shorter wait shows only an early deadline
-				logOutage(e.Err)
+				slog.Warn("recipes: the store does not answer", "error", e.Err)
 			}
 		},
 	}
 }
-
-func logOutage(why error) { slog.Warn("recipes: the store does not answer", "error", why) }
 
 // acquire waits for a hold. Only one caller at a time waits for a target in the store, so other processes get their turn
 // between ours.

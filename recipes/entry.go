@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // entry is one attempt's key in the store, with its related keys. The key is a waiter's or a holder's. Its create
@@ -165,7 +166,7 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 
 // answered counts the end of a creation, unless err leaves open whether the store will still apply it.
 func (e *entry) answered(err error) {
-	if err == nil || isRefusal(err) || coordv1.LacksSpace(err) {
+	if err == nil || !storeerr.MayHaveApplied(err) || coordv1.LacksSpace(err) {
 		e.unanswered--
 	}
 	e.maybeApplied = e.maybeApplied || coordv1.LacksSpace(err)

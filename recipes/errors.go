@@ -1,14 +1,11 @@
 package recipes
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Errors to test for with errors.Is.
@@ -79,49 +76,15 @@ func (e *LostError) Is(target error) bool { return target == ErrLost }
 // Unwrap returns the reason.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// isRefusal reports whether err proves that the request changed nothing. After any other error the store may have applied
-// the request, or may still apply it. That includes "no space": etcd also returns it for a request that it has just
-// applied.
-func isRefusal(err error) bool {
-	switch answer, _ := errors.AsType[rpctypes.EtcdError](err); answer.Code() {
-	case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied, codes.FailedPrecondition, codes.Unauthenticated:
-		return true
-	}
-	return isTransientRefusal(err)
-}
-
 // isTransientRefusal reports whether a member refused a request that another member, or the same one later, may accept.
 func isTransientRefusal(err error) bool {
-	return errors.Is(err, rpctypes.ErrTooManyRequests) || errors.Is(err, rpctypes.ErrNoLeader)
-}
-
-// isUnavailable reports whether no healthy member has answered a request.
-func isUnavailable(err error) bool {
-	code := status.Code(err)
-	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		code = answer.Code()
-	}
-	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
+	return storeerr.IsTransient(err) && !storeerr.MayHaveApplied(err)
 }
 
 // IsOutage reports whether an acquisition, a login or NewSession has failed only because the store was away, overloaded
 // or restored. A caller that has not begun its work can try again with a new session, unless its own context has ended.
 func IsOutage(err error) bool {
-	return isUnavailable(err) || isTransientRefusal(err) || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrEpochChanged)
-}
-
-// isPermanent reports whether a repetition of the request would fail with err again, whatever this try has done.
-func isPermanent(err error) bool {
-	if isRefusal(err) || errors.Is(err, rpctypes.ErrNoSpace) {
-		return !isTransientRefusal(err)
-	}
-	// Other errors come from the client's connection or from a proxy: the request is too large, for example.
-	switch status.Code(err) {
-	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted, codes.Unimplemented,
-		codes.FailedPrecondition:
-		return true
-	}
-	return false
+	return storeerr.IsTransient(err) || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrEpochChanged)
 }
 
 // isDefinite reports whether err is a definite answer from the store, which a repetition would not change.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Event tells SessionOptions.Notify the new state of an acquisition.
@@ -109,7 +111,7 @@ func (s *Session) whileOpening(ctx context.Context, op func(context.Context) err
 	reported := started
 	err := s.untilAnswered(ctx, func(try context.Context) error {
 		err := op(try)
-		if now := s.now(); isUnavailable(err) && ctx.Err() == nil && now-reported >= s.ttl {
+		if now := s.now(); storeerr.IsTransient(err) && ctx.Err() == nil && now-reported >= s.ttl {
 			reported = now
 			s.options.notifyNoSession(now-started, err)
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -125,7 +126,7 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 			}
 			item = next.item
 			resp, err := next.commit(ctx, q.session.client)
-			if err != nil && !isRefusal(err) {
+			if err != nil && storeerr.MayHaveApplied(err) {
 				ambiguous = next
 			}
 			if err != nil || resp.Succeeded {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
 // hedgedReads is a KV whose Get is hedged, for one call without a session. A list can need thousands of reads, and a third
@@ -22,7 +24,7 @@ func newHedgedReads(kv clientv3.KV) *hedgedReads {
 		return h
 	}
 	h := &hedgedReads{KV: kv, endpoints: endpointsOf(kv)}
-	h.delay.Store(int64(defaultHedgeDelay))
+	h.delay.Store(int64(hedging.DefaultDelay))
 	return h
 }
 
@@ -37,11 +39,11 @@ func (h *hedgedReads) read(ctx context.Context, reads ...clientv3.Op) (*clientv3
 }
 
 func hedgeRead[T any](ctx context.Context, h *hedgedReads, read func(context.Context) (T, error)) (T, error) {
-	return hedgeOver(ctx, h.endpoints, time.Duration(h.delay.Load()), func(ctx context.Context) (T, error) {
+	return hedging.Send(ctx, h.endpoints, time.Duration(h.delay.Load()), func(ctx context.Context) (T, error) {
 		sent := time.Now()
 		answer, err := read(ctx)
 		if err == nil {
-			h.delay.Store(int64(min(max(4*time.Since(sent), minHedgeDelay), maxHedgeDelay)))
+			h.delay.Store(int64(min(max(4*time.Since(sent), hedging.MinDelay), hedging.MaxDelay)))
 		}
 		return answer, err
 	})

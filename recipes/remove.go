@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // removeFunc is entry.remove, or what replaces it.
@@ -75,7 +76,7 @@ func (e *entry) sendRemoval(ctx context.Context, t transaction) (resp *clientv3.
 		e.lastHeader.Store(resp.Header)
 	}
 	earlier = earlier || copied.Load()
-	if !earlier && (isRefusal(err) || err == nil && !resp.Succeeded) {
+	if !earlier && (!storeerr.MayHaveApplied(err) || err == nil && !resp.Succeeded) {
 		e.removing.Store(false)
 	}
 	return resp, earlier, err

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -52,7 +53,7 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 			s.end(ErrLeaseGone)
 			return context.Cause(s.ctx)
 		}
-		if err == nil || isPermanent(err) || isDefinite(err) {
+		if err == nil || storeerr.IsPermanent(err) || isDefinite(err) {
 			return err
 		}
 		if err := s.backoffAfter(ctx, backoff, err); err != nil {
@@ -98,12 +99,12 @@ func (s *Session) backoff(ctx context.Context, d time.Duration) error {
 	return s.explain(context.Cause(ctx))
 }
 
-// untilAnswered repeats a request only if no healthy member answered, for example because the member hangs or has no
+// untilAnswered repeats a request only after a transient error, for example because the member hangs or has no
 // leader. op must be safe to repeat.
 func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) error) error {
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := s.try(ctx, op)
-		if !isUnavailable(err) {
+		if !storeerr.IsTransient(err) {
 			return err
 		}
 		if err := s.backoffAfter(ctx, backoff, err); err != nil {

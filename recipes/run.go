@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -27,7 +28,7 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 	for first := true; ; first = false {
 		s, err := NewSession(ctx, client, o)
 		if err != nil {
-			mayPass := !isPermanent(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
+			mayPass := !storeerr.IsPermanent(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
 			if ctx.Err() == nil && mayPass && retry.Sleep(ctx, restartDelay) {
 				continue
 			}

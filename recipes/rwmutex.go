@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -157,7 +158,7 @@ func (u *upgrade) try(ctx context.Context) error {
 			modifiedAt(r.key, compared), createdAt(r.path+queueDir, r.revision).WithPrefix())
 		switch {
 		case err != nil:
-			u.ambiguous = u.ambiguous || !isRefusal(err)
+			u.ambiguous = u.ambiguous || storeerr.MayHaveApplied(err)
 			return err
 		case resp.Succeeded:
 			w.revision = resp.Header.Revision

@@ -8,6 +8,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
 // transaction is an If, Then and Else of etcd.
@@ -38,7 +41,7 @@ type sender func(context.Context, transaction) (resp *clientv3.TxnResponse, repe
 func sendHedged(kv clientv3.KV) sender {
 	return func(ctx context.Context, t transaction) (*clientv3.TxnResponse, bool, error) {
 		var copies atomic.Int32
-		resp, err := hedgeOver(ctx, endpointsOf(kv), defaultHedgeDelay, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		resp, err := hedging.Send(ctx, endpointsOf(kv), hedging.DefaultDelay, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 			copies.Add(1)
 			return t.commit(ctx, kv)
 		})
@@ -54,7 +57,7 @@ func (s *Session) sendUntilAnswered(ctx context.Context, t transaction) (resp *c
 	err = s.untilAnswered(ctx, func(ctx context.Context) (err error) {
 		var copied bool
 		resp, copied, err = send(ctx, t)
-		repeated = repeated || copied || isUnavailable(err)
+		repeated = repeated || copied || storeerr.IsTransient(err) && storeerr.MayHaveApplied(err)
 		return err
 	})
 	return resp, repeated, err

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -85,41 +86,40 @@ func (s *session) hasTLSFlags() bool {
 	return s.secure != clientv3.SecureConfig{InsecureTransport: true}
 }
 
-// readAccess adds TLS to cfg: by the folder, the secret or the TLS flags. The first two also name the user, unless cfg has
-// one.
-func (s *session) readAccess(cfg *clientv3.Config) (err error) {
-	hasUser := cfg.Username != "" || cfg.Token != ""
-	switch {
-	case !s.isProtected():
-		cfg.TLS, err = s.readTLS()
-		return err
-	case s.folder != "" && s.secretFile != "":
-		return badArguments("give either --credentials or --secret-file")
-	case s.secure.Cacert+s.secure.Cert+s.secure.Key != "" || s.secure.InsecureSkipVerify:
-		return badArguments("--credentials and --secret-file exclude --cacert, --cert, --key and --insecure-skip-tls-verify")
-	case setting.HasPlain(s.endpoints):
-		return badArguments("--credentials and --secret-file need TLS: write https:// in --endpoints")
-	case s.folder != "":
-		folder, err := credentials.Read(s.folder)
-		if err != nil {
-			return badArguments("--%w", err)
-		}
-		own := folder.Config()
-		cfg.TLS, cfg.DialOptions = own.TLS, own.DialOptions
-		if !hasUser {
-			cfg.Username, cfg.Password = own.Username, own.Password
-		}
-		return nil
-	case hasUser:
-		cfg.TLS, err = secret.ClientConfig(s.secretFile)
-	default:
-		cfg.TLS, err = secret.RootConfig(s.secretFile)
+// identity returns who the flags say that the caller is.
+func (s *session) identity() connection.Identity {
+	return connection.Identity{
+		Folder: s.folder, Secret: secret.Access(s.secretFile), User: s.user, Password: s.password, Token: s.token,
+		TLS: connection.TLS{
+			Enabled: !s.secure.InsecureTransport, CAFile: s.secure.Cacert, CertFile: s.secure.Cert, KeyFile: s.secure.Key,
+			ServerName: s.secure.ServerName, InsecureSkipVerify: s.secure.InsecureSkipVerify,
+		},
 	}
-	if err != nil {
+}
+
+// blameFlags names the flags that have caused an error of connection.Configure.
+func (s *session) blameFlags(err error) error {
+	switch {
+	case errors.Is(err, connection.ErrNeedsKeyPair):
+		return badArguments("give both --cert and --key, or neither")
+	case errors.Is(err, connection.ErrNeedsTLS):
+		return badArguments("--credentials and --secret-file need TLS: write https:// in --endpoints")
+	case errors.Is(err, connection.ErrNeedsUser):
+		return badArguments("--password needs --user")
+	case errors.Is(err, connection.ErrConflict) && s.folder != "" && s.secretFile != "":
+		return badArguments("give either --credentials or --secret-file")
+	case errors.Is(err, connection.ErrConflict):
+		return badArguments("--credentials and --secret-file exclude --cacert, --cert, --key and --insecure-skip-tls-verify")
+	case s.folder != "":
+		return badArguments("--%w", err) // it begins with "credentials"
+	case s.secretFile != "":
 		return badArguments("--secret-file: %w", err)
 	}
-	cfg.DialOptions = credentials.RequireTLS(cfg.TLS)
-	return nil
+	flags := map[string]string{s.secure.Cert: "--cert", s.secure.Key: "--key", s.secure.Cacert: "--cacert"}
+	if unread, ok := errors.AsType[*fs.PathError](err); ok && flags[unread.Path] != "" {
+		return badArguments("%s: %w", flags[unread.Path], unread)
+	}
+	return badArguments("--cert, --key, --cacert: %w", err)
 }
 
 // explainRefusal names the grant for a refused command, and replaces advice that does not fit a cluster with a secret.

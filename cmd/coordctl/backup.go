@@ -121,11 +121,8 @@ With users enabled, the command needs role root, and fails when the user loses i
 
 // dialForBackup connects to one endpoint until ctx ends. It reads the certificates again: a backup outlives them.
 func (s *session) dialForBackup(ctx context.Context, endpoint string) (grpc.ClientConnInterface, error) {
-	cfg, err := s.shared()
+	cfg, err := s.configure()
 	if err != nil {
-		return nil, err
-	}
-	if err := s.readAccess(&cfg); err != nil {
 		return nil, err
 	}
 	c, err := s.clientWith(cfg, endpoint)

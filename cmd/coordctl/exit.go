@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -149,9 +149,12 @@ func advise(err error) string {
 		{recipes.ErrLatchCount, "to change the count, delete the latch first: coordctl latch delete NAME"},
 		{rpctypes.ErrTimeout, "the members did not agree in time: most of them must run; `coordctl member list --consistency s` lists them"},
 	} {
-		if errors.Is(err, a.err) {
+		if storeerr.Is(err, a.err) {
 			return a.advice
 		}
+	}
+	if storeerr.KindOf(err) == storeerr.Interrupted {
+		return interruptedAdvice
 	}
 	return ""
 }
@@ -164,19 +167,8 @@ func ifUnimplemented(err, instead error) error {
 	return err
 }
 
-// isRefusal reports whether err says that the caller has no user, or a user without the permission.
-func isRefusal(err error) bool {
-	return errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrAuthFailed) || errors.Is(err, rpctypes.ErrUserEmpty)
-}
-
 // unreachable reports whether err means that no response came.
 func unreachable(err error) bool {
-	if _, answered := errors.AsType[rpctypes.EtcdError](err); answered {
-		return false
-	}
-	if _, refused := errors.AsType[*diagnose.RefusedError](err); refused || errors.Is(err, context.DeadlineExceeded) {
-		return true
-	}
-	code := status.Code(err)
-	return code == codes.Unavailable || code == codes.DeadlineExceeded
+	_, refused := errors.AsType[*diagnose.RefusedError](err)
+	return refused || storeerr.KindOf(err) == storeerr.Unanswered
 }

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -20,8 +21,8 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 			return err
 		}
 		err = f(r)
-		closeErr := r.owner.Close()                         // also after a failure
-		if errors.Is(err, errLost) && isRefusal(closeErr) { // so were the renewals
+		closeErr := r.owner.Close()                                 // also after a failure
+		if errors.Is(err, errLost) && storeerr.IsAccess(closeErr) { // so were the renewals
 			return fmt.Errorf("%w; the cluster refuses this user: %w", err, closeErr)
 		}
 		if err != nil {

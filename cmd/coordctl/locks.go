@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -14,10 +13,9 @@ import (
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -179,7 +177,7 @@ func (q *contenderQuery) watch(r request) error {
 	var changed chan struct{}
 	for refreshes, failing := time.Tick(refreshInterval), false; ; {
 		found, err := q.listToShow(r)
-		if shown != nil && isTransient(err) && r.ctx.Err() == nil {
+		if shown != nil && storeerr.IsTransient(err) && r.ctx.Err() == nil {
 			if !failing {
 				r.notef("Warning: the list is out of date; trying again: %v", err)
 			}
@@ -209,15 +207,6 @@ func (q *contenderQuery) watch(r request) error {
 			return nil
 		}
 	}
-}
-
-// isTransient reports whether an error comes from members that are busy or degraded.
-func isTransient(err error) bool {
-	code := status.Code(err)
-	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		code = answer.Code()
-	}
-	return code == codes.Unavailable || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, rpctypes.ErrTooManyRequests)
 }
 
 // watchKinds returns a channel that has a value after each change of these kinds, and once the watches have begun.

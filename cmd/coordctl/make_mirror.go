@@ -35,7 +35,7 @@ func makeMirrorCommand(f *pflag.FlagSet) command {
 	f.UintVar(&c.maxTxnOps, "max-txn-ops", 128, "maximum number of operations in a transaction of the destination")
 	f.StringVar(&c.destPrefix, "dest-prefix", "", "prefix in the destination that replaces --prefix")
 	noDestPrefix := f.Bool("no-dest-prefix", false, "remove --prefix from the keys in the destination")
-	f.StringVar(&destination.folder, "dest-credentials", "", "`folder` with credentials for the destination")
+	f.StringVar(&destination.folder, "dest-credentials", "", "`folder` with credentials for the destination; its endpoints apply if no destination is given")
 	f.StringVar(&destination.secure.Cert, "dest-cert", "", "TLS client certificate file for the destination")
 	f.StringVar(&destination.secure.Key, "dest-key", "", "key file of that certificate")
 	f.StringVar(&destination.secure.Cacert, "dest-cacert", "", "CA certificate file that verifies the destination")
@@ -43,7 +43,7 @@ func makeMirrorCommand(f *pflag.FlagSet) command {
 	f.StringVar(&destination.user, "dest-user", "", "user of the destination, as NAME:PASSWORD or NAME; without a password, the command asks for it")
 	f.StringVar(&destination.password, "dest-password", "", "password of --dest-user")
 	return command{
-		use:   "make-mirror <destination>",
+		use:   "make-mirror [destination]",
 		short: "Copy keys to another cluster, and keep the copy up to date",
 		long: fmt.Sprintf(`Copy keys to another cluster, then copy every change until interrupted. A transaction stays one transaction in the
 destination, unless it has more operations than --max-txn-ops. Leases are not copied.
@@ -53,9 +53,11 @@ Every %v the command prints how many keys it has written or deleted so far.`, mi
   coordctl make-mirror --prefix /a/ --dest-prefix /b/ --rev 1200 --dest-credentials mirror 10.9.0.1:2379`,
 		longRunning: true,
 		formats:     allFormats,
-		args:        exactly(1, "one destination"),
+		args:        between(0, 1, "one destination"),
 		run: func(r request) error {
 			switch {
+			case len(r.args) == 0 && destination.folder == "":
+				return badArguments("make-mirror needs one destination, or --dest-credentials")
 			case *noDestPrefix && c.destPrefix != "":
 				return badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
 			case c.maxTxnOps == 0:
@@ -72,7 +74,11 @@ Every %v the command prints how many keys it has written or deleted so far.`, mi
 
 // run copies until the user interrupts it.
 func (c *mirrorer) run(r request, destination *session) (err error) {
-	if c.to, err = destination.client(r.args[0]); err != nil {
+	cfg, err := destination.shared()
+	if err != nil {
+		return err
+	}
+	if c.to, err = destination.clientWith(cfg, cfg.Endpoints...); err != nil {
 		return err
 	}
 	defer c.to.Close()

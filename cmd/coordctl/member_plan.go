@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -46,8 +44,7 @@ func askPlanWithoutLogin(r request) (*coordv1.PlanResponse, error) {
 		return nil, err
 	}
 	request := &coordv1.PlanRequest{User: cfg.Username, Password: cfg.Password}
-	cfg.Endpoints, cfg.Username, cfg.Password = r.endpoints, "", ""
-	c, err := clientv3.New(cfg)
+	c, err := r.clientWithoutLogin(cfg)
 	if err != nil {
 		return nil, err
 	}

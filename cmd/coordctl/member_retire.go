@@ -2,17 +2,15 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 var memberRetireCommand = command{
@@ -52,7 +50,7 @@ func retire(r request) error {
 				fmt.Errorf("%s must keep running: %s", progress.machine, cmp.Or(reported, "the cluster has not answered")),
 				fmt.Sprintf("the cluster continues; run this command again, or undo it with `coordctl member keep --allow %s`", progress.machine),
 			}
-		case err != nil && !unreachable(err) && !changesLeader(err):
+		case err != nil && !storeerr.IsTransient(err):
 			return err
 		case err != nil: // the asked machine may be the one that changes its role
 			progress.waits = "the cluster does not answer"
@@ -69,12 +67,6 @@ func retire(r request) error {
 		case <-r.ctx.Done():
 		}
 	}
-}
-
-// changesLeader reports whether a member has refused a request because it is between two leaders.
-func changesLeader(err error) bool {
-	refusal, ok := errors.AsType[rpctypes.EtcdError](err)
-	return ok && refusal.Code() == codes.Unavailable
 }
 
 // retirement is the progress of a machine that must not vote.

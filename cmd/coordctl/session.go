@@ -1,12 +1,8 @@
 package main
 
 import (
-	"cmp"
-	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -24,9 +20,8 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/coordd/secret"
-	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -95,20 +90,27 @@ func (s *session) prepare(cmd *cobra.Command) error {
 // readOnce lets all connections share the credentials and TLS files that the first one reads: the user types a missing
 // password once, after prompt, and a pipe can be read only once.
 func (s *session) readOnce(cmd *cobra.Command, prompt string) {
-	s.shared = sync.OnceValues(func() (cfg clientv3.Config, err error) {
-		cfg = s.spec
-		cfg.Logger = zap.NewNop() // the client logs retries, but the returned error already reports them
-		if s.debug {
-			encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
-			cfg.Logger = zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
-		}
+	s.shared = sync.OnceValues(func() (clientv3.Config, error) {
 		if err := s.readCredentials(cmd, prompt); err != nil {
-			return cfg, err
+			return clientv3.Config{}, err
 		}
-		cfg.Username, cfg.Password, cfg.Token = s.user, s.password, s.token
-		err = s.readAccess(&cfg)
-		return cfg, err
+		return s.configure()
 	})
+}
+
+// configure reads the files that the flags name, and returns the configuration of a client.
+func (s *session) configure() (clientv3.Config, error) {
+	cfg, err := connection.Configure(s.endpoints, s.identity())
+	if err != nil {
+		return cfg, s.blameFlags(err)
+	}
+	cfg.DialTimeout, cfg.DialKeepAliveTime, cfg.DialKeepAliveTimeout = s.spec.DialTimeout, s.spec.DialKeepAliveTime, s.spec.DialKeepAliveTimeout
+	cfg.MaxCallSendMsgSize, cfg.MaxCallRecvMsgSize = s.spec.MaxCallSendMsgSize, s.spec.MaxCallRecvMsgSize
+	if s.debug {
+		encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
+		cfg.Logger = zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
+	}
+	return cfg, nil
 }
 
 // readEnvironment sets global flags from the environment, unless the command line sets them. It warns about a
@@ -149,39 +151,21 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 
 func (s *session) clientWith(cfg clientv3.Config, endpoints ...string) (*clientv3.Client, error) {
 	cfg.Endpoints = endpoints
-	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), recipes.HedgeLogins(endpoints), recipes.ReconnectSoon(),
-		skipWaitingMachines(len(endpoints), s.longRunning))
-	c, err := clientv3.New(cfg)
+	if !s.longRunning {
+		cfg.DialOptions = append(slices.Clip(cfg.DialOptions), failIfAllWait())
+	}
+	c, err := connection.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})
 	}
 	return c, nil
 }
 
-// readTLS does the same as etcd's client, but reads each file once. An error names the flag whose file caused it.
-func (s *session) readTLS() (_ *tls.Config, err error) {
-	spec := s.secure
-	if spec == (clientv3.SecureConfig{InsecureTransport: true}) {
-		return nil, nil
-	}
-	if (spec.Cert == "") != (spec.Key == "") {
-		return nil, badArguments("give both --cert and --key, or neither")
-	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: spec.ServerName, InsecureSkipVerify: spec.InsecureSkipVerify} //nolint:gosec // --insecure-skip-tls-verify
-	if spec.Cert != "" {
-		config.GetClientCertificate, err = fetch.ClientCertificate(spec.Cert, spec.Key)
-	}
-	if err == nil {
-		config.RootCAs, err = fetch.ReadCAs(spec.Cacert)
-	}
-	if err == nil {
-		return config, nil
-	}
-	flag := "--cert, --key, --cacert"
-	if unread, ok := errors.AsType[*fs.PathError](err); ok {
-		flag = cmp.Or(map[string]string{spec.Cert: "--cert", spec.Key: "--key", spec.Cacert: "--cacert"}[unread.Path], flag)
-	}
-	return nil, badArguments("%s: %w", flag, err)
+// clientWithoutLogin returns a client for a cluster that may have lost its majority, which a login needs.
+func (s *session) clientWithoutLogin(cfg clientv3.Config) (*clientv3.Client, error) {
+	cfg.Endpoints, cfg.Username, cfg.Password = s.endpoints, "", ""
+	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), failIfAllWait())
+	return connection.New(cfg)
 }
 
 // readCredentials leaves the name in user and the password in password. It shows prompt to ask for a password that no
@@ -195,8 +179,6 @@ func (s *session) readCredentials(cmd *cobra.Command, prompt string) (err error)
 	switch {
 	case s.token != "" && s.user+s.password != "":
 		return badArguments("--auth-jwt-token excludes --user and --password")
-	case s.user == "" && s.password != "":
-		return badArguments("--password needs --user")
 	case s.lacksPassword():
 		if s.password, err = askPassword(cmd, prompt); err != nil {
 			return badArguments("no password for user %q (%w): pass --user %[1]s:PASSWORD, --password or COORDCTL_PASSWORD", s.user, err)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // undo is one run of the command. The server decides what is written: see coordv1.HistoryClient.Restore.
@@ -83,7 +83,7 @@ func (u *undo) run(r request) error {
 		return u.fromBackup(r)
 	}
 	err := r.connect(r.endpoints, u.fromHistory)
-	if errors.Is(err, rpctypes.ErrCompacted) || status.Code(err) == codes.OutOfRange {
+	if storeerr.KindOf(err) == storeerr.OutOfRange {
 		return &advisedError{errors.New(status.Convert(err).Message()), "choose a later moment, or read this one from a backup with --from"}
 	}
 	return err

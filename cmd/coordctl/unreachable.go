@@ -5,18 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 const noLeaderAdvice = "the server reaches no leader: it is cut off, or most members are down or cannot reach each other; `coordctl member list --consistency s` lists them, and `coordctl member plan` says who is missing, or has another secret"
+
+const interruptedAdvice = "a member is down or slow, or it starts or stops; a change may still take effect; `coordctl endpoint health --cluster` checks the members"
 
 const adviceTimeout = 500 * time.Millisecond // to ask a server for its leader
 
@@ -46,7 +47,7 @@ func (r request) explain(err error) error {
 	}
 	likely := fmt.Sprintf("the server did not finish within %v, but may still do so; allow more time with --command-timeout", r.commandTimeout)
 	if status.Code(err) == codes.Unavailable { // also a timeout of the server, which --command-timeout does not change
-		likely = "a member is down or slow, or it starts or stops; a change may still take effect; `coordctl endpoint health --cluster` checks the members"
+		likely = interruptedAdvice
 	} else if _, ok := errors.AsType[loginError](err); ok {
 		likely = fmt.Sprintf("the login took longer than %v; allow more time with --dial-timeout", r.spec.DialTimeout)
 	}
@@ -68,7 +69,7 @@ func (r request) sayWhyWaiting(why string) {
 
 // canceled reports whether err says that the client or the server canceled a request.
 func canceled(err error) bool {
-	return errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled
+	return storeerr.KindOf(err) == storeerr.Canceled
 }
 
 // diagnoseCluster returns why no response can arrive: no connection, no leader, or a machine that waits. It returns "" if it finds
@@ -85,9 +86,7 @@ func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 	if len(answering) == 0 {
 		return problems + "; check --endpoints"
 	}
-	cfg.Endpoints, cfg.Username, cfg.Password = s.endpoints, "", "" // a login needs a quorum
-	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), skipWaitingMachines(1, false))
-	c, err := clientv3.New(cfg)
+	c, err := s.clientWithoutLogin(cfg)
 	if err != nil {
 		return ""
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 func watchCommand(f *pflag.FlagSet) command {
@@ -160,7 +162,7 @@ func (w *watch) follow(r request) error {
 // whyCanceled finds out whether the user has lost the permission. etcd's client drops that reason.
 func (w *watch) whyCanceled(r request) error {
 	defer r.within(r.commandTimeout)()
-	if _, err := r.Get(r.ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly()); isRefusal(err) {
+	if _, err := r.Get(r.ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly()); storeerr.IsAccess(err) {
 		return err
 	}
 	return errors.New("no reason given")

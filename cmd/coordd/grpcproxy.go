@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -16,14 +17,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 // proxySettings are the settings of 'etcd grpc-proxy start'. The proxy is an observer without a disk.
@@ -195,13 +196,14 @@ const findTimeout = 10 * time.Second
 // peerURLs asks the members at their client addresses for their peer URLs. If these use TLS, it checks that one accepts
 // the proxy's certificate.
 func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls []string, err error) {
-	secure, err := s.clientTLS()
+	config, err := s.configureClient(endpoints)
 	if err != nil {
 		return nil, err
 	}
+	secure := config.TLS
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	client, err := clientv3.New(clientv3.Config{Context: ctx, Endpoints: endpoints, TLS: secure, Logger: zap.NewNop()})
+	client, err := connection.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("--endpoints: %w", err)
 	}
@@ -210,7 +212,7 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 	for _, m := range (*pb.MemberListResponse)(list).GetMembers() {
 		urls = append(urls, m.PeerURLs...)
 	}
-	if errors.Is(err, rpctypes.ErrUserEmpty) || errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.IsAccess(err) {
 		urls, err = openPeerURLs(ctx, endpoints, secure)
 	}
 	if err != nil {
@@ -259,22 +261,22 @@ func openPeerURLs(ctx context.Context, endpoints []string, secure *tls.Config) (
 	return nil, fmt.Errorf("%w; if the members are etcd, run 'etcd grpc-proxy start'", err)
 }
 
-// clientTLS returns the TLS configuration for the members, or nil if no flag asks for TLS.
-func (s *proxySettings) clientTLS() (*tls.Config, error) {
-	if s.SecretFile != "" {
-		config, err := secret.RootConfig(s.SecretFile)
-		if err != nil {
-			return nil, fmt.Errorf("--secret-file: %w", err)
-		}
-		return config, nil
-	}
+// configureClient returns the configuration of a client of the members.
+func (s *proxySettings) configureClient(endpoints []string) (clientv3.Config, error) {
 	t := s.PeerTLS
-	if t.ClientCertFile == "" && t.ClientKeyFile == "" && t.TrustedCAFile == "" && !t.TrustAnyServer {
-		return nil, nil
+	flags, id := "--cert, --key or --cacert", connection.Identity{
+		TLS: connection.TLS{CAFile: t.TrustedCAFile, CertFile: t.ClientCertFile, KeyFile: t.ClientKeyFile, InsecureSkipVerify: t.TrustAnyServer},
 	}
-	config, err := t.ClientConfig()
+	// Members that move to the secret still answer at http://. What they say there is only a hint: the peer port checks it.
+	if s.SecretFile != "" && !connection.HasPlain(endpoints) {
+		flags, id.Secret = "--secret-file", secret.Access(s.SecretFile)
+	}
+	config, err := connection.Configure(endpoints, id)
+	if unread, ok := errors.AsType[*fs.PathError](err); ok {
+		err = unread // the flags say what the file is for
+	}
 	if err != nil {
-		return nil, fmt.Errorf("--cert, --key or --cacert: %w", err)
+		return config, fmt.Errorf("%s: %w", flags, err)
 	}
 	return config, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // groupUse is how a command treats the group of the machine's agent.
@@ -56,6 +57,9 @@ func (s *session) follow(environ []string) (err error) {
 	if !flags.Changed("timeout") {
 		s.client.Timeout = s.machine.Timeout
 	}
+	if !s.namesAccess() && !isStartSlot(s.cmd) {
+		s.client.Credentials = folderOf(environ)
+	}
 	hasOwnAccess := s.client.Credentials != "" || s.client.SecretFile != ""
 	if !hasOwnAccess && !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, s.machine.Endpoints) {
 		if err := environment.SetBy(flags, "endpoint", strings.Join(s.machine.Endpoints, ","), "the settings of locksmithd"); err != nil {
@@ -64,6 +68,27 @@ func (s *session) follow(environ []string) (err error) {
 	}
 	s.withheld, err = s.machine.CompleteLogin(&s.client, flags.Changed("endpoint"))
 	return s.explain("logging in", err)
+}
+
+// namesAccess reports whether a flag, or its variable, says which store to call or as whom.
+func (s *session) namesAccess() bool {
+	flags := []string{"endpoint", "credentials", "secret-file", "etcd-cafile", "etcd-certfile", "etcd-username"}
+	return slices.ContainsFunc(flags, s.cmd.Flags().Changed)
+}
+
+// isStartSlot reports whether a command runs in the unit of another service, whose environment has that service's credentials.
+func isStartSlot(cmd *cobra.Command) bool {
+	return cmd.HasParent() && cmd.Parent().Name() == "start-slot"
+}
+
+// folderOf returns the folder of credentials that an environment names, or "".
+func folderOf(environ []string) string {
+	for _, variable := range environ {
+		if folder, ok := strings.CutPrefix(variable, credentials.Variable+"="); ok {
+			return folder
+		}
+	}
+	return ""
 }
 
 // checkSettings reports settings of the agent that could not be read. A command that changes the machine's group, or

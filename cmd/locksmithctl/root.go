@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/credentials"
 )
 
 // variablePrefix begins the environment variable of each flag.
@@ -144,7 +145,7 @@ func (s *session) bind(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.client.Endpoints, "endpoint", []string{"http://127.0.0.1:2379"}, "URLs of the store's members, separated by commas")
 	f.StringVar(&s.groupFlag, "group", "", "group of machines (default the agent's; for lock, unlock, set-max, status and serve \""+slots.DefaultGroup+"\")")
 	f.StringVar(&s.prefixFlag, "prefix", "", "start of all keys (default the agent's, or \""+slots.DefaultPrefix+"\")")
-	f.StringVar(&s.client.Credentials, "credentials", "", "`folder` from 'coordctl credentials new', with a user and the endpoints (default the agent's)")
+	f.StringVar(&s.client.Credentials, "credentials", "", "`folder` from 'coordctl credentials new', with a user and the endpoints (default $"+credentials.Variable+", or the agent's)")
 	f.StringVar(&s.client.SecretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default the agent's)")
 	f.StringVar(&s.client.CAFile, "etcd-cafile", "", "PEM file of the CAs that signed the store's certificates")
 	f.StringVar(&s.client.CertFile, "etcd-certfile", "", "PEM file of this client's certificate")

@@ -24,6 +24,7 @@ import (
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // session is one run of a command.
@@ -208,7 +209,7 @@ func (s *session) explain(doing string, err error) error {
 		hint = "Run this as root, or give your own -credentials."
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		hint = "Check -etcd-username and -etcd-password."
-	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrUserEmpty):
+	case storeerr.IsAccess(err):
 		hint = "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + s.prefix() + "/,\n" +
 			"or -credentials with the role reboots or operator."
 	case isDown:
@@ -235,8 +236,7 @@ func (s *session) explain(doing string, err error) error {
 
 // isLoginProblem reports whether credentials may be missing. A store that wants a certificate does not answer without one.
 func isLoginProblem(err error) bool {
-	return errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrUserEmpty) || errors.Is(err, rpctypes.ErrAuthFailed) ||
-		errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "certificate")
+	return storeerr.IsAccess(err) || storeerr.KindOf(err) == storeerr.Unanswered || strings.Contains(err.Error(), "certificate")
 }
 
 // machineID returns the first argument or, without one, the id of this machine, as its agent has it.

@@ -79,6 +79,19 @@ func RootConfig(file string) (*tls.Config, error) {
 	return config, nil
 }
 
+// Access returns the field Secret of an Identity in package recipes/connection. It is nil if file is "".
+func Access(file string) func(asRoot bool) (*tls.Config, error) {
+	if file == "" {
+		return nil
+	}
+	return func(asRoot bool) (*tls.Config, error) {
+		if asRoot {
+			return RootConfig(file)
+		}
+		return ClientConfig(file)
+	}
+}
+
 // rootCertificate signs with the first secret that the server trusts.
 func (k *Keyring) rootCertificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	trusted := slices.IndexFunc(k.secrets, func(a *authorities) bool {

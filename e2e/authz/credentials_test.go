@@ -194,7 +194,14 @@ func (s site) testApplication(t *testing.T) {
 		s.expect(t, "! coordctl --credentials app "+line, "permission denied")
 	}
 	s.expect(t, "! locksmithctl --credentials app status", "the role reboots or operator")
-	s.expect(t, "! coordctl $root --user app:wrong get /app/x", "authentication failed") // and does not act as root
+	byVariable := s.Command(t, harness.Locksmithctl, "status")
+	byVariable.Env = append(byVariable.Env, "COORDD_CREDENTIALS=alice")
+	if out, err := byVariable.CombinedOutput(); err != nil {
+		t.Errorf("locksmithctl with only the variable: %v\n%s", err, out)
+	}
+	s.expect(t, "coordctl --credentials app put /app/x 1")
+	s.expect(t, "! coordctl --credentials app make-mirror --prefix /app/ --dest-credentials alice", "permission denied") // so it has found the destination
+	s.expect(t, "! coordctl $root --user app:wrong get /app/x", "authentication failed")                                 // and does not act as root
 }
 
 func (s site) testBackup(t *testing.T) {

@@ -80,7 +80,7 @@ var locks = []mutant{
 		edit{"recipes/retry.go", `return op(clientv3.WithRequireLeader(ctx))`, `return op(ctx)`}),
 	mutate("locks/refusal-leaves-mark", "locks that a limit refuses fill that limit",
 		test{unitTest, "./recipes", "TestRefusedLocksLeaveNothing"},
-		edit{"recipes/entry.go", `isRefusal(err) || coordv1.LacksSpace(err) {`, `isRefusal(err) {`}),
+		edit{"recipes/entry.go", `!storeerr.MayHaveApplied(err) || coordv1.LacksSpace(err) {`, `!storeerr.MayHaveApplied(err) {`}),
 	mutate("locks/unfinished-run-counts", "a run counts from its beginning",
 		test{unitTest, "./recipes", "TestInterruptedJobIsRunAgain"},
 		edit{"recipes/runonce.go", `keyOf(resp, 2) == nil && `, ``}),

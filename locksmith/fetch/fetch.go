@@ -7,14 +7,12 @@
 package fetch
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
@@ -23,6 +21,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 // Request says what to get.
@@ -87,21 +86,12 @@ func (r *Request) send(ctx context.Context) (*http.Response, error) {
 	return transport.RoundTrip(req)
 }
 
-// ReadCAs reads CAs from a PEM file. Without a file it returns nil,
-// and Go uses those of the system.
-func ReadCAs(file string) (*x509.CertPool, error) {
-	if file == "" {
-		return nil, nil
-	}
-	pem, err := os.ReadFile(file)
-	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // some editors begin a file with a byte-order mark
-		return nil, &fs.PathError{Op: "read CA certificates:", Path: file, Err: errors.New("it contains no certificate")}
-	}
-	return pool, nil
+// ReadCAs calls [connection.ReadCAs].
+func ReadCAs(file string) (*x509.CertPool, error) { return connection.ReadCAs(file) }
+
+// ClientCertificate calls [connection.ClientCertificate].
+func ClientCertificate(certFile, keyFile string) (func(*tls.CertificateRequestInfo) (*tls.Certificate, error), error) {
+	return connection.ClientCertificate(certFile, keyFile)
 }
 
 // Authorities is the former name of [ReadCAs].

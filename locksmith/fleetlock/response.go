@@ -1,22 +1,18 @@
 package fleetlock
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // response is the status and the body of a reply. One that refuses a request is also its error.
@@ -48,25 +44,20 @@ const accessAdvice = "; the client's certificate, --fleet-lock-user of coordd or
 
 // responseFor converts an error to a response. There are few kinds, because clients use them as labels of metrics.
 func responseFor(err error) response {
-	is := func(known ...error) bool {
-		return slices.ContainsFunc(known, func(target error) bool { return errors.Is(err, target) })
-	}
 	text := line.Of(err.Error(), maxValueBytes)
-	ofStore, _ := errors.AsType[rpctypes.EtcdError](err)
+	kind := storeerr.KindOf(err)
 	switch refused, ok := errors.AsType[*response](err); {
 	case ok:
 		return response{refused.status, refused.Kind, text}
-	case is(slots.ErrName):
+	case errors.Is(err, slots.ErrName):
 		return response{http.StatusBadRequest, "invalid_request", text}
-	case is(slots.ErrFull):
+	case errors.Is(err, slots.ErrFull):
 		return response{http.StatusConflict, "failed_lock_semaphore_full", text}
-	case is(slots.ErrRefused):
+	case errors.Is(err, slots.ErrRefused):
 		return response{http.StatusConflict, "failed_lock_refused", text}
-	case is(rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound),
-		is(rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed):
+	case storeerr.IsAccess(err), storeerr.Is(err, rpctypes.ErrUserNotFound):
 		return response{http.StatusForbidden, "permission_denied", text + accessAdvice}
-	case is(rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt), coordv1.LacksSpace(err),
-		is(context.DeadlineExceeded, context.Canceled), ofStore.Code() == codes.Unavailable, status.Code(err) == codes.Unavailable:
+	case storeerr.IsTransient(err), kind == storeerr.Canceled, kind == storeerr.Full, kind == storeerr.Learner, kind == storeerr.Corrupt:
 		return response{http.StatusServiceUnavailable, "store_unavailable", text}
 	}
 	// An internal error, which may name files, only goes to its log.

@@ -2,9 +2,9 @@ package setting
 
 import (
 	"os"
-	"slices"
-	"strings"
 	"syscall"
+
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 // IsReadable reports whether this process can open a file.
@@ -14,6 +14,4 @@ func IsReadable(path string) bool {
 }
 
 // HasPlain reports whether one of the endpoints rules out TLS.
-func HasPlain(endpoints []string) bool {
-	return slices.ContainsFunc(endpoints, func(endpoint string) bool { return strings.HasPrefix(endpoint, "http://") })
-}
+func HasPlain(endpoints []string) bool { return connection.HasPlain(endpoints) }

@@ -11,15 +11,12 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/secret"
-	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/credentials"
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 // ClientConfig is the address of the store and the credentials for it.
@@ -41,86 +38,39 @@ type ClientConfig struct {
 // NewClient returns a client that notices dead members and switches to others.
 // It connects on first use; with a username it authenticates at once.
 func NewClient(c ClientConfig) (*clientv3.Client, error) {
-	config, err := c.access()
+	config, err := c.configure()
 	if err != nil {
 		return nil, err
 	}
-	if len(c.Endpoints) > 0 {
-		config.Endpoints = c.Endpoints
-	}
-	if c.Username != "" {
-		config.Username, config.Password = c.Username, c.Password
-	}
-	switch {
-	case len(config.Endpoints) == 0:
+	if len(config.Endpoints) == 0 {
 		return nil, errors.New("slots: no endpoint")
-	case c.Username == "" && c.Password != "":
-		return nil, errors.New("slots: a password needs a username")
 	}
-	config.DialTimeout, config.DialKeepAliveTime, config.DialKeepAliveTimeout = c.Timeout, 5*time.Second, 3*time.Second
-	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError), recipes.ReconnectSoon(), recipes.HedgeLogins(config.Endpoints))
-	config.Logger = zap.NewNop() // errors are returned; the default logger would print them as well
-	client, err := clientv3.New(config)
+	config.DialTimeout = c.Timeout
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError))
+	client, err := connection.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("slots: open client of %s: %w", strings.Join(config.Endpoints, ","), err)
 	}
 	return client, nil
 }
 
-// access returns the part of a client's configuration that comes from files.
-func (c *ClientConfig) access() (config clientv3.Config, err error) {
-	switch {
-	case (c.CertFile == "") != (c.KeyFile == ""):
-		return config, errors.New("slots: a client certificate needs its key, and a key its certificate")
-	case c.Credentials == "" && c.SecretFile == "":
-		config.TLS, err = c.readCertificates()
-		return config, err
-	case c.Credentials != "" && c.SecretFile != "", c.CAFile != "", c.CertFile != "":
-		return config, errors.New("slots: credentials, a secret and certificates exclude each other")
-	case slices.ContainsFunc(c.Endpoints, func(endpoint string) bool { return strings.HasPrefix(endpoint, "http://") }):
-		return config, errors.New("slots: credentials and secrets need TLS: write https:// in the endpoints")
-	case c.Credentials != "":
-		folder, err := credentials.Read(c.Credentials)
-		if err != nil {
-			return config, err
-		}
-		return folder.Config(), nil
-	case c.Username != "":
-		config.TLS, err = secret.ClientConfig(c.SecretFile)
-	default:
-		config.TLS, err = secret.RootConfig(c.SecretFile)
-	}
+func (c *ClientConfig) configure() (clientv3.Config, error) {
+	isHTTPS := func(endpoint string) bool { return strings.HasPrefix(endpoint, "https://") }
+	config, err := connection.Configure(c.Endpoints, connection.Identity{
+		Folder: c.Credentials, Secret: secret.Access(c.SecretFile), User: c.Username, Password: c.Password,
+		TLS: connection.TLS{Enabled: slices.ContainsFunc(c.Endpoints, isHTTPS), CAFile: c.CAFile, CertFile: c.CertFile, KeyFile: c.KeyFile},
+	})
 	if err != nil {
-		return config, fmt.Errorf("slots: secret: %w", err)
+		return config, fmt.Errorf("slots: %w", err)
 	}
-	config.DialOptions = credentials.RequireTLS(config.TLS)
 	return config, nil
 }
 
 // TLS returns nil if no setting asks for TLS. CAFile alone verifies the server;
 // CertFile alone identifies the client.
 func (c *ClientConfig) TLS() (*tls.Config, error) {
-	config, err := c.access()
+	config, err := c.configure()
 	return config.TLS, err
-}
-
-func (c *ClientConfig) readCertificates() (*tls.Config, error) {
-	isHTTPS := func(endpoint string) bool { return strings.HasPrefix(endpoint, "https://") }
-	if c.CAFile == "" && c.CertFile == "" && !slices.ContainsFunc(c.Endpoints, isHTTPS) {
-		return nil, nil
-	}
-	roots, err := fetch.ReadCAs(c.CAFile)
-	if err != nil {
-		return nil, fmt.Errorf("slots: %w", err)
-	}
-	t := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
-	if c.CertFile == "" {
-		return t, nil
-	}
-	if t.GetClientCertificate, err = fetch.ClientCertificate(c.CertFile, c.KeyFile); err != nil {
-		return nil, fmt.Errorf("slots: load client certificate: %w", err)
-	}
-	return t, nil
 }
 
 // addDialError is a gRPC interceptor. If a request timed out while it waited for a connection, etcd's client would report

@@ -14,10 +14,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -168,7 +167,7 @@ func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...
 // backOff waits after a transient error of the store. It returns every other error, and this one too when the
 // context ends.
 func (t *operation) backOff(err error) error {
-	if t.ctx.Err() == nil && !transient(err) {
+	if t.ctx.Err() == nil && !storeerr.IsTransient(err) {
 		return t.wrap(err)
 	}
 	select {
@@ -191,15 +190,6 @@ func (t *operation) wrap(err error) error {
 		return fmt.Errorf("slots: cluster: %s: %w", t.what, err)
 	}
 	return fmt.Errorf("slots: group %s: %s: %w", t.group, t.what, err)
-}
-
-// transient reports whether the same request may succeed later or on another member.
-func transient(err error) bool {
-	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		return e.Code() == codes.Unavailable || e.Code() == codes.ResourceExhausted && !errors.Is(err, rpctypes.ErrNoSpace)
-	}
-	code := status.Code(err)
-	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
 }
 
 func putJSON(key string, value any, opts ...clientv3.OpOption) clientv3.Op {

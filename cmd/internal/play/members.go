@@ -13,9 +13,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -93,7 +93,7 @@ func (p *Playground) newNode() (*node, error) {
 }
 
 func newClient(endpoints ...string) (*clientv3.Client, error) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+	c, err := connection.Open(context.Background(), endpoints, connection.Identity{})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %v: %w", endpoints, err)
 	}

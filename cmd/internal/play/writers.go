@@ -2,16 +2,14 @@ package play
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"strconv"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -118,17 +116,11 @@ func (w *writer) count(o outcome, answer *clientv3.PutResponse, now time.Time) {
 	w.lastWrite = now
 }
 
-// refusals are errors that a member returns before it writes anything.
-var refusals = []error{
-	rpctypes.ErrTooManyRequests, rpctypes.ErrNoSpace, rpctypes.ErrNoLeader, rpctypes.ErrNotCapable,
-	rpctypes.ErrUserEmpty, rpctypes.ErrPermissionDenied,
-}
-
 func outcomeOf(err error) outcome {
 	switch {
 	case err == nil:
 		return acknowledged
-	case slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }):
+	case !storeerr.MayHaveApplied(err), storeerr.KindOf(err) == storeerr.Full: // unlike etcd, a full coordd writes nothing
 		return refused
 	}
 	return unknown

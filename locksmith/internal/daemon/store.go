@@ -1,19 +1,16 @@
 package daemon
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // login is all that a [store] is made from. It is zero if nothing asks the store.
@@ -53,21 +50,13 @@ func openStore(l login) (s *store, err error) {
 	if len(l.client.Endpoints) > 0 {
 		s.client, err = slots.NewClient(l.client)
 	}
-	if isSilence(err) {
+	if storeerr.IsTransient(err) {
 		return s, fmt.Errorf("%w: %w", errNoLogin, err)
 	}
 	if err == nil && l.group != "" {
 		s.group, err = slots.NewGroup(s.client, l.prefix, l.group)
 	}
 	return s, err
-}
-
-func isSilence(err error) bool {
-	code := status.Code(err)
-	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		code = answer.Code()
-	}
-	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 
 func (s *store) close() {

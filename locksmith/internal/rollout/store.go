@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -153,7 +154,7 @@ func (s *Store) HasUsers(ctx context.Context) (bool, error) {
 		resp = &clientv3.AuthStatusResponse{}
 	}
 	switch {
-	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrUserEmpty): // etcd 3.5 tells only root
+	case storeerr.IsAccess(err): // etcd 3.5 tells only root
 		return true, nil
 	case err != nil:
 		return false, fmt.Errorf("ask whether the store has users: %w", err)

@@ -10,12 +10,12 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 type apiError struct {
@@ -94,12 +94,9 @@ func apiErrorOf(err error) apiError {
 		{rpctypes.ErrPermissionDenied, codes.PermissionDenied, "the role " + reserved.RoleOperator + " permits reading and writing all keys that start with " + keys + " and " + rolloutKeys},
 		{context.DeadlineExceeded, codes.Unavailable, "check that a majority of the members is running, and try again"},
 	} {
-		if errors.Is(err, known.is) {
+		if storeerr.Is(err, known.is) {
 			return fail(known.code, "%v: %s", err, known.next)
 		}
 	}
-	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		return fail(e.Code(), "%v", err)
-	}
-	return fail(status.Code(err), "%v", err)
+	return fail(storeerr.Status(err).Code(), "%v", err)
 }

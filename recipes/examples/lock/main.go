@@ -7,30 +7,33 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"os"
 	"os/signal"
 	"strings"
 	"syscall"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/fence/fencefile"
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "", "the members of a store without users, separated by commas")
+	folder := flag.String("credentials", os.Getenv(credentials.Variable), "a folder from 'coordctl credentials new'")
+	endpoints := flag.String("endpoints", "", "the members, separated by commas (default: those of the folder, or 127.0.0.1:2379)")
 	path := flag.String("report", "report.txt", "the file that the lock protects")
 	flag.Parse()
-	if err := run(*endpoints, *path); err != nil {
+	if err := run(*folder, *endpoints, *path); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(endpoints, path string) error {
+func run(folder, endpoints, path string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	client, err := connect(ctx, endpoints)
+	members := strings.FieldsFunc(endpoints, func(r rune) bool { return r == ',' })
+	client, err := connection.Open(ctx, members, connection.Identity{Folder: folder})
 	if err != nil {
 		return err
 	}
@@ -48,11 +51,4 @@ func run(endpoints, path string) error {
 		return nil // stopped by a signal
 	}
 	return err
-}
-
-func connect(ctx context.Context, endpoints string) (*clientv3.Client, error) {
-	if endpoints == "" {
-		return recipes.Connect(ctx, "") // with COORDD_CREDENTIALS, or to 127.0.0.1:2379
-	}
-	return clientv3.New(clientv3.Config{Endpoints: strings.Split(endpoints, ",")})
 }

@@ -5,28 +5,31 @@ import (
 	"context"
 	"flag"
 	"log"
+	"os"
 	"os/signal"
 	"strings"
 	"syscall"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "", "the members of a store without users, separated by commas")
+	folder := flag.String("credentials", os.Getenv(credentials.Variable), "a folder from 'coordctl credentials new'")
+	endpoints := flag.String("endpoints", "", "the members, separated by commas (default: those of the folder, or 127.0.0.1:2379)")
 	flag.Parse()
-	if err := run(*endpoints); err != nil {
+	if err := run(*folder, *endpoints); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(endpoints string) error {
+func run(folder, endpoints string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	client, err := connect(ctx, endpoints)
+	members := strings.FieldsFunc(endpoints, func(r rune) bool { return r == ',' })
+	client, err := connection.Open(ctx, members, connection.Identity{Folder: folder})
 	if err != nil {
 		return err
 	}
@@ -41,11 +44,4 @@ func run(endpoints string) error {
 		return nil // stopped by a signal
 	}
 	return err
-}
-
-func connect(ctx context.Context, endpoints string) (*clientv3.Client, error) {
-	if endpoints == "" {
-		return recipes.Connect(ctx, "") // with COORDD_CREDENTIALS, or to 127.0.0.1:2379
-	}
-	return clientv3.New(clientv3.Config{Endpoints: strings.Split(endpoints, ",")})
 }

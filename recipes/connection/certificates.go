@@ -1,7 +1,10 @@
-package fetch
+package connection
 
 import (
+	"bytes"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -45,4 +48,21 @@ func readPair(certFile, keyFile string) (*tls.Certificate, error) {
 		return nil, &fs.PathError{Op: "use", Path: certFile, Err: fmt.Errorf("with the key %s: %w", keyFile, err)}
 	}
 	return &pair, nil
+}
+
+// ReadCAs reads CAs from a PEM file. Without a file it returns nil,
+// and Go uses those of the system.
+func ReadCAs(file string) (*x509.CertPool, error) {
+	if file == "" {
+		return nil, nil
+	}
+	pem, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("read CA certificates: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // some editors begin a file with a byte-order mark
+		return nil, &fs.PathError{Op: "read CA certificates:", Path: file, Err: errors.New("it contains no certificate")}
+	}
+	return pool, nil
 }

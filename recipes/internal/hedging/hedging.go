@@ -1,0 +1,122 @@
+// Package hedging keeps a degraded member from stopping a request.
+//
+// etcd's client sends requests to its endpoints in turn, also to a member that is frozen or waits for its disk. No
+// probe finds such a member: it can become degraded at any time, and in a quiet cluster it answers reads although its
+// disk hangs. So requests are hedged: sent again while the first try is still unanswered.
+package hedging
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// Delays between the tries of a hedged request. Each is twice the one before, up to the maximum.
+const (
+	MinDelay     = 20 * time.Millisecond
+	DefaultDelay = 250 * time.Millisecond
+	MaxDelay     = 500 * time.Millisecond
+)
+
+// triesPerEndpoint bounds the tries of Send. One each is not enough, because the client's other requests take turns at the
+// endpoints too.
+const triesPerEndpoint = 3
+
+// Send calls send. With several endpoints, it calls it again while earlier calls are unanswered, and after transient errors.
+// delay is the time until the second call.
+func Send[T any](ctx context.Context, endpoints int, delay time.Duration, send func(context.Context) (T, error)) (T, error) {
+	if endpoints < 2 {
+		return send(ctx)
+	}
+	left := triesPerEndpoint*endpoints - 1
+	another := func() bool {
+		left--
+		return left >= 0
+	}
+	for {
+		value, err := Race(ctx, delay, MaxDelay, another, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
+		if !storeerr.IsTransient(err) || !another() || !retry.Sleep(ctx, MinDelay) {
+			return value, err
+		}
+	}
+}
+
+// Race calls send. While no call has answered, it calls it again after each delay if another allows that. The delay
+// doubles up to maxDelay. Race returns the first success or permanent error, or the last error if all calls have
+// failed. It cancels the other calls and waits for them.
+func Race[T any](
+	ctx context.Context, delay, maxDelay time.Duration, another func() bool, send func(ctx context.Context, first bool) (T, error),
+) (T, error) {
+	type answer struct {
+		value T
+		err   error
+	}
+	answers, decided := make(chan answer), make(chan struct{})
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer close(decided)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	start := func(first bool) {
+		calls.Go(func() {
+			value, err := send(ctx, first)
+			select {
+			case answers <- answer{value, err}:
+			case <-decided:
+			}
+		})
+	}
+	again := time.NewTimer(delay)
+	defer again.Stop()
+	start(true)
+	for unanswered := 1; ; {
+		select {
+		case <-again.C:
+			if another() {
+				unanswered++
+				start(false)
+			}
+			delay = min(2*delay, maxDelay)
+			again.Reset(delay)
+		case a := <-answers:
+			unanswered--
+			if a.err == nil || storeerr.IsPermanent(a.err) || unanswered == 0 {
+				return a.value, a.err
+			}
+		}
+	}
+}
+
+// Logins returns a dial option that hedges the logins of a client with a number of endpoints.
+func Logins(endpoints int) grpc.DialOption {
+	return grpc.WithChainUnaryInterceptor(func(
+		ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+	) error {
+		token, isLogin := reply.(*pb.AuthenticateResponse)
+		if !isLogin {
+			return invoke(ctx, method, request, reply, conn, opts...)
+		}
+		opts = slices.DeleteFunc(slices.Clone(opts), isPeerOption) // all calls would write their member to one variable
+		answer, err := Send(ctx, endpoints, DefaultDelay, func(ctx context.Context) (*pb.AuthenticateResponse, error) {
+			own := new(pb.AuthenticateResponse)
+			return own, invoke(ctx, method, request, own, conn, opts...)
+		})
+		if err == nil {
+			proto.Merge(token, answer)
+		}
+		return err
+	})
+}
+
+func isPeerOption(o grpc.CallOption) bool {
+	_, is := o.(grpc.PeerCallOption)
+	return is
+}
