@@ -201,7 +201,10 @@ func (s site) testApplication(t *testing.T) {
 	}
 	s.expect(t, "coordctl --credentials app put /app/x 1")
 	s.expect(t, "! coordctl --credentials app make-mirror --prefix /app/ --dest-credentials alice", "permission denied") // so it has found the destination
-	s.expect(t, "! coordctl $root --user app:wrong get /app/x", "authentication failed")                                 // and does not act as root
+	settings := filepath.Join(s.Dir, "app.yaml")
+	harness.WriteFile(t, settings, []byte("store: {timeout: 1m, credentials: "+filepath.Join(s.Dir, "app")+"}"))
+	s.expect(t, "locksmithd check --machine-id app --config "+settings+" --endpoint "+s.Members[0].ClientURL, "the store refuses the agent", "store.credentials")
+	s.expect(t, "! coordctl $root --user app:wrong get /app/x", "authentication failed") // and does not act as root
 }
 
 func (s site) testBackup(t *testing.T) {

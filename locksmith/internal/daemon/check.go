@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // checkTimeout limits all checks together.
@@ -152,6 +153,11 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 		say("member", "%s", here.Warning())
 	}
 	state, err := p.Group.State(ctx)
+	if storeerr.IsAccess(err) {
+		say("slot", "the store refuses the agent: %v", err)
+		say("slot", "%s", accessAdvice)
+		return
+	}
 	if err != nil {
 		say("slot", "the store at %s does not answer: %v", strings.Join(c.Store.Endpoints, ", "), err)
 		return

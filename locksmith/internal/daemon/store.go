@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
@@ -45,6 +46,8 @@ type store struct {
 // errNoLogin says nothing against the credentials.
 var errNoLogin = errors.New("the store does not answer the login")
 
+const accessAdvice = "store.credentials, or store.username with its password, must name a user with the role " + reserved.RoleReboots
+
 func openStore(l login) (s *store, err error) {
 	s = &store{login: l}
 	if len(l.client.Endpoints) > 0 {
@@ -52,6 +55,9 @@ func openStore(l login) (s *store, err error) {
 	}
 	if storeerr.IsTransient(err) {
 		return s, fmt.Errorf("%w: %w", errNoLogin, err)
+	}
+	if storeerr.IsAccess(err) {
+		return s, fmt.Errorf("%w; %s", err, accessAdvice)
 	}
 	if err == nil && l.group != "" {
 		s.group, err = slots.NewGroup(s.client, l.prefix, l.group)
