@@ -14,6 +14,8 @@ BINARIES := coordd coordctl locksmithd locksmithctl
 VERSION  :=
 # Where make build puts the programs, and where make install takes them from.
 BIN      := bin
+# PGO=off builds coordd without the profile of make pgo. That compiles sooner, and the program is slower.
+PGO      ?= auto
 # The other modules: tests and examples with dependencies that coordd does not have. e2e/peers has no code of ours.
 MODULES   = $(filter-out e2e/peers,$(patsubst %/go.mod,%,$(shell find $(SOURCE) -name node_modules -prune -o -name go.mod -print)))
 SOURCE   := cmd coordd e2e kvcore locksmith proto recipes
@@ -22,7 +24,7 @@ help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## four static binaries in bin/
-	CGO_ENABLED=0 $(GO) build -pgo=auto -trimpath -buildvcs=$(if $(VERSION),false,auto) \
+	CGO_ENABLED=0 $(GO) build -pgo=$(PGO) -trimpath -buildvcs=$(if $(VERSION),false,auto) \
 		-ldflags '-s -w $(VERSION:%=-X github.com/coordd/coordd/cmd/internal/build.release=%)' -o $(BIN)/ $(BINARIES:%=./cmd/%)
 
 peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare with, in e2e/peers/bin/

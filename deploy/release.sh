@@ -19,7 +19,7 @@ git diff --quiet HEAD || echo 'Warning: the release does not contain your uncomm
 commit=$(git rev-parse HEAD)
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C
-export GOTOOLCHAIN=go1.26.8 GOFLAGS=-mod=readonly GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
+export GOTOOLCHAIN=go1.26.8 GOFLAGS=-mod=readonly PGO=auto GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
 unset GOEXPERIMENT MAKEFLAGS TAR_OPTIONS GZIP ZIP ZIPOPT
 umask 022
 

@@ -10,7 +10,7 @@ shift
 cd "$(dirname "$0")/../.."
 bin=${BIN:-bin}
 native=${NATIVE:-$bin}
-nfpm=$(CGO_ENABLED=0 GOFLAGS=-trimpath go -C .ci/nfpm tool -n nfpm)
+nfpm=$(CGO_ENABLED=0 GOFLAGS="-trimpath ${GOFLAGS:-}" go -C .ci/nfpm tool -n nfpm)
 
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y "$bin/coordd")}
 VERSION=${VERSION:-$("$native/coordd" --version | sed -n 's/^coordd Version: //p')}
