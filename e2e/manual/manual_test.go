@@ -69,7 +69,7 @@ func TestScripts(t *testing.T) {
 func run(t *testing.T, code string) {
 	t.Helper()
 	testenv.NeedRoot(t)
-	for _, program := range []string{"bash", "ip", "mount", "curl", "jq", "script", "openssl", "promtool"} {
+	for _, program := range []string{"bash", "ip", "mount", "curl", "jq", "script", "openssl"} {
 		testenv.NeedProgram(t, program)
 	}
 	path := []string{testenv.Bin(t), filepath.Dir(harness.Program(t, harness.Etcd)), os.Getenv("PATH")}
