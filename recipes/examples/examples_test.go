@@ -1,4 +1,5 @@
-// Package examples tests the programs in its subdirectories against a real member.
+// Package examples tests the programs in its subdirectories against a member with a secret. Each has only the
+// credentials that docs/RECIPES.md names.
 package examples
 
 import (
@@ -11,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/fence/fencefile"
@@ -24,17 +25,50 @@ func TestPrograms(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", bin, "./...").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	for name, test := range map[string]func(*testing.T, string){
-		"lock": testLock, "election": testElection, "semaphore": testSemaphore, "runonce": testRunOnce,
+	store := startStore(t)
+	for _, c := range []struct {
+		name, lockPrefix string
+		test             func(t *testing.T, program, folder string)
+	}{
+		{"lock", "report", testLock},
+		{"election", "scheduler", testElection},
+		{"semaphore", "downloads", testSemaphore},
+		{"runonce", "cleanup", testRunOnce},
 	} {
-		t.Run(name, func(t *testing.T) { test(t, filepath.Join(bin, name)) })
+		t.Run(c.name, func(t *testing.T) {
+			if flag := "`--lock-prefix " + c.lockPrefix + "`"; !strings.Contains(read(t, "../../docs/RECIPES.md"), flag) {
+				t.Errorf("docs/RECIPES.md does not name %s", flag)
+			}
+			c.test(t, filepath.Join(bin, c.name), store.newCredentials(t, c.lockPrefix))
+		})
 	}
 }
 
-func testLock(t *testing.T, program string) {
+// store is a running member with a secret.
+type store struct{ endpoint, secretFile string }
+
+func startStore(t *testing.T) store {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "secret")
+	testenv.Must(t, os.WriteFile(file, []byte(secret.New()), 0o600))
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: testenv.Program(t, "coordd"), Size: 1, Dir: t.TempDir(), SecretFile: file})
+	testenv.Must(t, err)
+	t.Cleanup(c.Kill)
+	return store{c.Members[0].ClientURL, file}
+}
+
+// newCredentials returns the folder of a new user, who may take only the locks with a prefix.
+func (s store) newCredentials(t *testing.T, lockPrefix string) string {
+	t.Helper()
+	folder := filepath.Join(t.TempDir(), "credentials")
+	start(t, testenv.Program(t, "coordctl"), "--endpoints", s.endpoint, "--secret-file", s.secretFile, "--command-timeout=1m", "--dial-timeout=1m",
+		"credentials", "new", lockPrefix, "--lock-prefix", lockPrefix, "--dir", folder).wait(t)
+	return folder
+}
+
+func testLock(t *testing.T, program, folder string) {
 	report := filepath.Join(t.TempDir(), "report.txt")
-	endpoint := coorddtest.Start(t)
-	for _, p := range startMany(t, 3, program, "-endpoints", endpoint, "-report", report) {
+	for _, p := range startMany(t, 3, program, "-credentials", folder, "-report", report) {
 		p.wait(t)
 	}
 	written := read(t, report)
@@ -53,7 +87,7 @@ func testLock(t *testing.T, program string) {
 	if err := (fencefile.File{Path: report, Resource: fields.Resource}).Advance(t.Context(), later); err != nil {
 		t.Fatal(err)
 	}
-	stale := start(t, program, "-endpoints", endpoint, "-report", report)
+	stale := start(t, program, "-credentials", folder, "-report", report)
 	if err := stale.cmd.Wait(); err == nil || !stale.logged(t, fence.ErrStale.Error()) {
 		t.Errorf("with a stale token, the program ended with %v and logged %q", err, read(t, stale.log))
 	}
@@ -62,18 +96,17 @@ func testLock(t *testing.T, program string) {
 	}
 }
 
-func testElection(t *testing.T, program string) {
-	endpoint := coorddtest.Start(t)
-	election := recipes.NewElection(newSession(t, endpoint), "scheduler", nil)
+func testElection(t *testing.T, program, folder string) {
+	election := recipes.NewElection(newSession(t, folder), "scheduler", nil)
 	checkLeader := func(want string) {
 		t.Helper()
 		if leader, err := election.Leader(t.Context()); err != nil || string(leader.KV.Value) != want {
 			t.Errorf("the leader is %v, %v; want %s", leader, err, want)
 		}
 	}
-	first := start(t, program, "-endpoints", endpoint, "-address", "first")
+	first := start(t, program, "-credentials", folder, "-address", "first")
 	await(t, "the first leads", func() bool { return first.logged(t, "leading at first") })
-	second := start(t, program, "-endpoints", endpoint, "-address", "second")
+	second := start(t, program, "-credentials", folder, "-address", "second")
 	await(t, "both campaign", func() bool { return contenders(t, election.Places) == 2 })
 	checkLeader("first")
 
@@ -86,14 +119,13 @@ func testElection(t *testing.T, program string) {
 	}
 }
 
-func testSemaphore(t *testing.T, program string) {
-	endpoint := coorddtest.Start(t)
-	downloads := recipes.NewSemaphore(newSession(t, endpoint), "downloads", nil)
-	holders := startMany(t, 3, program, "-endpoints", endpoint)
+func testSemaphore(t *testing.T, program, folder string) {
+	downloads := recipes.NewSemaphore(newSession(t, folder), "downloads", nil)
+	holders := startMany(t, 3, program, "-credentials", folder)
 	for _, p := range holders {
 		await(t, "three download", func() bool { return p.logged(t, "downloading") })
 	}
-	fourth := start(t, program, "-endpoints", endpoint)
+	fourth := start(t, program, "-credentials", folder)
 	await(t, "the fourth waits", func() bool { return contenders(t, downloads.Places) == 4 })
 	if fourth.logged(t, "downloading") {
 		t.Error("four programs download")
@@ -109,9 +141,10 @@ func testSemaphore(t *testing.T, program string) {
 	}
 }
 
-func testRunOnce(t *testing.T, program string) {
+func testRunOnce(t *testing.T, program, folder string) {
+	t.Setenv("COORDD_CREDENTIALS", folder)
 	day, runs := time.Now().UTC().Day(), 0
-	for _, p := range startMany(t, 3, program, "-endpoints", coorddtest.Start(t)) {
+	for _, p := range startMany(t, 3, program) {
 		p.wait(t)
 		if p.logged(t, "cleaning up") {
 			runs++
@@ -175,9 +208,9 @@ func (p process) stop(t *testing.T) {
 	p.wait(t)
 }
 
-func newSession(t *testing.T, endpoint string) *recipes.Session {
+func newSession(t *testing.T, folder string) *recipes.Session {
 	t.Helper()
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+	client, err := recipes.Connect(t.Context(), folder)
 	if err != nil {
 		t.Fatal(err)
 	}
