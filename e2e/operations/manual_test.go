@@ -39,11 +39,11 @@ func commandsIn(page string) (commands [][]string) {
 }
 
 // unknownIn returns a program's error about an unknown command or flag. --help prevents the program from doing
-// anything.
+// anything. It is given twice, because a flag that has lost its placeholder takes the first as its value.
 func unknownIn(t *testing.T, words []string) string {
 	t.Helper()
 	args := slices.DeleteFunc(slices.Clone(words[1:]), placeholder.MatchString)
-	out, _ := harness.Command(t, words[0], append(args, "--help")...).CombinedOutput()
+	out, _ := harness.Command(t, words[0], append(args, "--help", "--help")...).CombinedOutput()
 	return notKnown.FindString(string(out))
 }
 
