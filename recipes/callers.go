@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -92,7 +93,11 @@ func (g *callerGroup) acquire(ctx context.Context, t target, acquire acquirer) (
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()
-		return g.acquireInSession(ctx, acquire)
+		hold, err := g.acquireInSession(ctx, acquire)
+		if storeerr.KindOf(err) == storeerr.Denied {
+			err = fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, t.name+"/")
+		}
+		return hold, err
 	case <-ctx.Done():
 		return nil, fmt.Errorf("recipes: wait for the %s %q: %w", t.kind, t.name, context.Cause(ctx))
 	}

@@ -7,10 +7,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/coordtest"
 )
 
 func TestConnectEndsWithItsContext(t *testing.T) {
@@ -37,4 +43,29 @@ func TestConnectEndsWithItsContext(t *testing.T) {
 	if _, err := recipes.Connect(ctx, dir); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Connect: %v, want the error of its context", err)
 	}
+}
+
+func TestSessionSaysThatItsUserIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refuse := func(context.Context, *grpc.StreamDesc, *grpc.ClientConn, string, grpc.Streamer, ...grpc.CallOption) (grpc.ClientStream, error) {
+			return nil, rpctypes.ErrGRPCAuthFailed
+		}
+		config := coordtest.Start(t).NewLine().Config()
+		config.DialOptions = append(config.DialOptions, grpc.WithChainStreamInterceptor(refuse)) // renewals use a stream
+		client, err := clientv3.New(config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		var warning error
+		s, err := recipes.NewSession(t.Context(), client, &recipes.SessionOptions{Warn: func(err error) { warning = err }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-s.Context().Done()
+		s.Detach()
+		if !errors.Is(warning, rpctypes.ErrAuthFailed) {
+			t.Errorf("the warning is %v, want the refusal", warning)
+		}
+	})
 }

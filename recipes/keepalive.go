@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -19,19 +21,26 @@ import (
 // keepAlive renews the lease after a third of its validity, and sooner after a failure, until the session ends. It begins
 // at once, so that the stream shows from the start when the session loses its connection to the store.
 func (s *Session) keepAlive() {
+	var refusal error // of the credentials, since the last renewal
 	for wait := time.Duration(0); retry.Sleep(s.ctx, min(wait, s.remaining())) && s.Valid() == nil; {
 		sent := s.now()
 		ttlSeconds, err := s.renew() // sent is before the first of its requests
 		switch {
 		case errors.Is(err, ErrLeaseGone):
 			s.end(err)
+		case storeerr.IsAccess(err):
+			refusal, wait = err, s.hedgeDelay()
 		case err != nil:
 			wait = s.hedgeDelay()
 		default:
+			refusal = nil
 			s.extend(sent, ttlSeconds)
 			s.budget.refund()
 			wait = sent + s.validity()/3 - s.now()
 		}
+	}
+	if refusal != nil && s.options.Warn != nil && errors.Is(s.Valid(), ErrSessionExpired) {
+		s.options.Warn(fmt.Errorf("%w, because the store has refused its renewal: %w", ErrSessionExpired, refusal))
 	}
 }
 

@@ -60,8 +60,8 @@ type SessionOptions struct {
 	Notify func(Event)
 	// Warn hears when an acquisition disagrees with what is stored: ErrKindDiffers or ErrLimitDiffers. It hears each
 	// warning once, as soon as the acquisition waits, holds or finds the name taken. That costs it one read,
-	// or two for a semaphore. Several
-	// goroutines may call it at a time.
+	// or two for a semaphore. It also hears why a session has expired, if the store has refused its user. Several goroutines
+	// may call it at a time. It must not close the session.
 	Warn func(error)
 	// Leases sends the lease requests, by default over the client's connection. It is for programs whose client has no
 	// connection, such as coordd itself.

@@ -17,7 +17,7 @@ import (
 // holding runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
 func (r request) holding(ttlSeconds int64, f func(request) error) error {
 	return r.connect(r.endpoints, func(r request) (err error) {
-		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds, Warn: r.warnOfDisagreement}); err != nil {
+		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds, Warn: r.printWarning}); err != nil {
 			return err
 		}
 		err = f(r)
@@ -32,13 +32,16 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 	})
 }
 
-// warnOfDisagreement tells that the store has a name as another kind, or with another limit, than the command.
-func (r request) warnOfDisagreement(warning error) {
-	advice := "use each name for one kind"
-	if errors.Is(warning, recipes.ErrLimitDiffers) {
-		advice = "`coordctl semaphore limit` changes it"
+// printWarning prints a warning of the owner, with advice.
+func (r request) printWarning(warning error) {
+	switch {
+	case errors.Is(warning, recipes.ErrLimitDiffers):
+		r.notef("Warning: %v; `coordctl semaphore limit` changes it", warning)
+	case errors.Is(warning, recipes.ErrKindDiffers):
+		r.notef("Warning: %v; use each name for one kind", warning)
+	default:
+		r.notef("Warning: %v", warning)
 	}
-	r.notef("Warning: %v; %s", warning, advice)
 }
 
 // holdingNothing returns a request for a command that reads or ends what others hold. It works without a lease.
