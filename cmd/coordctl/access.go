@@ -41,9 +41,9 @@ func (r request) discover() error {
 	return nil
 }
 
-// namesAccess reports whether a flag, or its variable, says which cluster to call or as whom.
+// namesAccess reports whether a flag, or its variable, says as whom to call, or rules out TLS.
 func (r request) namesAccess() bool {
-	return r.isProtected() || r.hasTLSFlags() || r.changed("endpoints") || r.srvDomain != "" || r.user != "" || r.token != ""
+	return r.isProtected() || r.hasTLSFlags() || setting.HasPlain(r.endpoints) || r.user != "" || r.token != ""
 }
 
 // followMove gives up the secret that discover has found, if some members of a moving cluster do not have it yet. It

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/credentials"
 )
@@ -57,6 +58,9 @@ func (s *session) follow(environ []string) (err error) {
 	if !flags.Changed("timeout") {
 		s.client.Timeout = s.machine.Timeout
 	}
+	if flags.Changed("credentials") && s.client.Credentials == "" {
+		s.warn("-credentials is empty, so the default applies; on a member, that is the secret")
+	}
 	if !s.namesAccess() && !isStartSlot(s.cmd) {
 		s.client.Credentials = folderOf(environ)
 	}
@@ -70,10 +74,11 @@ func (s *session) follow(environ []string) (err error) {
 	return s.explain("logging in", err)
 }
 
-// namesAccess reports whether a flag, or its variable, says which store to call or as whom.
+// namesAccess reports whether a flag, or its variable, says as whom to call, or rules out TLS.
 func (s *session) namesAccess() bool {
-	flags := []string{"endpoint", "credentials", "secret-file", "etcd-cafile", "etcd-certfile", "etcd-username"}
-	return slices.ContainsFunc(flags, s.cmd.Flags().Changed)
+	c := &s.client
+	isPlain := s.cmd.Flags().Changed("endpoint") && setting.HasPlain(c.Endpoints)
+	return isPlain || cmp.Or(c.Credentials, c.SecretFile, c.CAFile, c.CertFile, c.Username) != ""
 }
 
 // isStartSlot reports whether a command runs in the unit of another service, whose environment has that service's credentials.

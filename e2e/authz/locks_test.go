@@ -187,15 +187,19 @@ func (s site) testExistingUsers(t *testing.T) {
 	}
 }
 
-// TestCredentialsOfTheEnvironment: the variable serves a caller that names no cluster and no user, and no other caller.
+// TestCredentialsOfTheEnvironment: the variable serves a caller that gives no other credentials, and no other caller.
 func TestCredentialsOfTheEnvironment(t *testing.T) {
 	s := site{harness.StartProtected(t, 1)}
 	folder := s.NewCredentials(t, "shop", "--lock-prefix", "shop/")
 	t.Setenv(credentials.Variable, folder)
-	if user := connectWith(t, "").Username; user != "shop" {
-		t.Errorf("recipes.Connect has logged in as %q", user)
+	client := connectWith(t, "")
+	if client.Username != "shop" {
+		t.Errorf("recipes.Connect has logged in as %q", client.Username)
 	}
-	for _, args := range [][]string{{"lock", "shop/a", "true"}, append(s.AsRoot(), "user", "list")} {
+	if err := recipes.WithLock(harness.Context(t), client, "bank", nil); err == nil || !strings.Contains(err.Error(), `--lock-prefix "bank/"`) {
+		t.Errorf("a lock of others: %v, want a refusal that names the grant", err)
+	}
+	for _, args := range [][]string{{"lock", "shop/a", "true"}, {"--endpoints", s.Members[0].ClientURL, "lock", "shop/a", "true"}, append(s.AsRoot(), "user", "list")} {
 		cmd := s.Command(t, harness.Coordctl, args...)
 		cmd.Env = append(cmd.Env, credentials.Variable+"="+folder)
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -4,9 +4,7 @@ example BACKUP 'coordctl --endpoints 10.0.0.1:2379 snapshot save backup' | has R
 
 on_client BACKUP --role root
 coordctl snapshot save any-member.db
-export COORDCTL_CREDENTIALS=$COORDD_CREDENTIALS
 example BACKUP 'coordctl --endpoints 10.0.0.1:2379,' DIR=/var/lib/coordd-backup 2>backup.log &
-unset COORDCTL_CREDENTIALS
 await 'coordctl backup verify /var/lib/coordd-backup'
 example BACKUP 'coordctl backup list' DIR=/var/lib/coordd-backup
 
