@@ -51,10 +51,7 @@ func (o *role) findMissing(r request) ([]permit, error) {
 		return nil, &advisedError{badArguments("there is no role %q", o.name),
 			"give reboots, operator, lock-viewer, root (also for the backup), or one that `coordctl role list` shows"}
 	case isNew:
-		if _, err := r.RoleAdd(r.ctx, o.name); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
-			return nil, err
-		}
-		return o.permissions, nil
+		return o.permissions, o.add(r)
 	case err != nil || len(o.permissions) == 0:
 		return nil, err
 	}
@@ -71,6 +68,14 @@ func (o *role) findMissing(r request) ([]permit, error) {
 			o.resetAdvice()}
 	}
 	return missing, nil
+}
+
+// add creates the role without permissions, unless a concurrent command has done so.
+func (o *role) add(r request) error {
+	if _, err := r.RoleAdd(r.ctx, o.name); !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
+		return err
+	}
+	return nil
 }
 
 func (o *role) resetAdvice() string {

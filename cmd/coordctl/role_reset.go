@@ -5,14 +5,16 @@ import (
 	"slices"
 	"strings"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 var roleResetCommand = command{
 	use:   "reset <role name>",
 	short: "Give a built-in role exactly its built-in permissions",
 	long: `Give a role exactly the permissions that 'coordctl credentials new' gives a role of this name, and print each change.
-The built-in roles are reboots, operator, lock-viewer, locks, prefix:PREFIX and lock-prefix:PREFIX.
+The built-in roles are reboots, operator, lock-viewer, locks, prefix:PREFIX and lock-prefix:PREFIX. A missing one is created.
 
 Users keep the role, and what it permits both before and afterwards is never refused in between. After a failure, run the
 command again.`,
@@ -30,11 +32,10 @@ command again.`,
 
 // reset first adds permissions, then replaces some, and revokes last.
 func (o *role) reset(r request) (result, error) {
-	found, err := timedCall(r, func(r request) (*clientv3.AuthRoleGetResponse, error) { return r.RoleGet(r.ctx, o.name) })
+	has, err := timedCall(r, o.readOrAdd)
 	if err != nil {
 		return result{}, err
 	}
-	has := permitsOf(found)
 	missing, extra := without(o.permissions, has), without(has, o.permissions)
 	if len(missing) > 0 {
 		added := forOtherKeys(missing, extra)
@@ -48,6 +49,27 @@ func (o *role) reset(r request) (result, error) {
 		}
 	}
 	return resetResult(o.name, missing, extra), nil
+}
+
+// readOrAdd returns the permissions that the role has in the cluster. It adds a role that does not exist.
+func (o *role) readOrAdd(r request) ([]permit, error) {
+	found, err := r.RoleGet(r.ctx, o.name)
+	if storeerr.Is(err, rpctypes.ErrRoleNotFound) {
+		r.notef("Creating the role %s. No user has it yet; `coordctl user grant-role USER %[1]s` gives it to one.", shellWord(o.name))
+		return nil, o.add(r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return permitsOf(found), nil
+}
+
+// explainMissingRole says how to create a built-in role that the cluster does not have.
+func explainMissingRole(name string, err error) error {
+	if _, ok := builtInRole(name); !ok || !storeerr.Is(err, rpctypes.ErrRoleNotFound) {
+		return err
+	}
+	return &advisedError{err, fmt.Sprintf("this built-in role does not exist yet; create it with `coordctl role reset %s`, and run the command again", shellWord(name))}
 }
 
 // forOtherKeys returns the permissions that are not for the same keys as one of others.

@@ -44,7 +44,7 @@ var userCommand = command{
 		args:    exactly(2, "a user name and a role name"),
 		ask: func(r request) (result, error) {
 			resp, err := r.UserGrantRole(r.ctx, r.args[0], r.args[1])
-			return done((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", r.args[1], r.args[0]), err
+			return done((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", r.args[1], r.args[0]), explainMissingRole(r.args[1], err)
 		},
 	}, {
 		use:     "revoke-role <user name> <role name>",
