@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/credentials"
 )
@@ -127,7 +128,7 @@ func (r request) explainRefusal(err error) error {
 	if _, explained := errors.AsType[*advisedError](err); explained {
 		return err
 	}
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		if advice := r.adviseOnDeniedLock(); advice != "" {
 			return &advisedError{err, advice}
 		}
@@ -139,10 +140,10 @@ func (r request) explainRefusal(err error) error {
 	}
 	switch {
 	case !r.isProtected():
-	case errors.Is(err, rpctypes.ErrUserEmpty):
+	case storeerr.Is(err, rpctypes.ErrUserEmpty):
 		return &advisedError{err, "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"}
 	case r.folder == "" || r.user != "":
-	case errors.Is(err, rpctypes.ErrAuthFailed):
+	case storeerr.Is(err, rpctypes.ErrAuthFailed):
 		return &advisedError{err, fmt.Sprintf("the user was deleted, or its password has changed; if %s has the new one, run the command again, "+
 			"and otherwise `coordctl credentials new` or `renew` on a member", r.folder)}
 	}

@@ -89,7 +89,7 @@ func (r request) askEach(targets []string, what string, ask func(r request, endp
 // reportFailure writes what has failed, the error and its advice. It returns errReported.
 func (r request) reportFailure(err error, format string, args ...any) error {
 	r.notef("%s (%v)", fmt.Sprintf(format, args...), err)
-	if advice := advise(err); advice != "" {
+	if advice := advise(r.explainRefusal(err)); advice != "" {
 		r.notef("Hint: %s", advice)
 	}
 	return errReported
@@ -214,7 +214,7 @@ func checkHealth(r request, endpoint string) endpointHealth {
 		return checkMemberErrors(r)
 	})
 	if err != nil {
-		health.Error, health.advice = err.Error(), advise(err)
+		health.Error, health.advice = err.Error(), advise(r.explainRefusal(err))
 	}
 	health.Health = err == nil
 	return health

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +14,11 @@ import (
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 func watchCommand(f *pflag.FlagSet) command {
@@ -125,7 +128,8 @@ func watchedByEnvironment() ([]string, error) {
 	return nil, nil
 }
 
-// follow prints events and runs the command for each one, until the context ends or the server cancels the watch.
+// follow prints events and runs the command for each one, until the context ends or the server cancels the watch. It
+// goes on after a renewal of its credentials.
 func (w *watch) follow(r request) error {
 	if w.since.Changed {
 		revision, err := revisionSince(r, w.from)
@@ -134,38 +138,68 @@ func (w *watch) follow(r request) error {
 		}
 		w.rev = revision
 	}
-	changes := r.Watch(clientv3.WithRequireLeader(r.ctx), w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithRev(w.rev),
-		optionIf(w.prevKV, clientv3.WithPrevKV()), optionIf(w.progress, clientv3.WithProgressNotify()))
-	var canceled error
-	for resp := range changes {
-		if r.ctx.Err() != nil {
-			return nil
+	for {
+		reason, err := w.printChanges(r)
+		if err != nil || r.ctx.Err() != nil {
+			return err
 		}
-		if resp.Canceled {
-			canceled = resp.Err()
+		if storeerr.KindOf(reason) == storeerr.Other { // etcd's client drops a refusal, or keeps only its text
+			mayBeRenewal := r.folder != "" && errors.Is(reason, errNoReason)
+			switch err := w.tryRead(r, mayBeRenewal); {
+			case storeerr.IsAccess(err):
+				reason = err
+			case err == nil && mayBeRenewal: // the read has logged in with a new password
+				continue
+			}
+		}
+		return withCode(exitInterrupted, fmt.Errorf("watch is canceled by the server (%w)", reason))
+	}
+}
+
+var errNoReason = errors.New("no reason given")
+
+// printChanges watches once, and returns the reason why the server has canceled the watch. It advances w.rev past what it
+// has printed.
+func (w *watch) printChanges(r request) (reason, err error) {
+	changes := r.Watch(clientv3.WithRequireLeader(r.ctx), w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithRev(w.rev),
+		clientv3.WithCreatedNotify(), optionIf(w.prevKV, clientv3.WithPrevKV()), optionIf(w.progress, clientv3.WithProgressNotify()))
+	reason = errNoReason
+	for resp := range changes {
+		switch {
+		case r.ctx.Err() != nil:
+			return reason, nil
+		case resp.Canceled:
+			reason = resp.Err()
+		case resp.Created:
+			w.rev = cmp.Or(w.rev, resp.Header.GetRevision()+1)
+			continue
+		case resp.IsProgressNotify():
+			w.rev = max(w.rev, resp.Header.GetRevision()+1)
 		}
 		if err := r.print(watchResult(&resp)); err != nil {
-			return err
+			return nil, err
 		}
 		for _, event := range resp.Events {
 			if err := w.run(r, resp.Header.GetRevision(), event); err != nil {
-				return err
+				return nil, err
 			}
+			w.rev = event.GetKv().GetModRevision() + 1
 		}
 	}
-	if canceled == nil {
-		canceled = w.whyCanceled(r)
-	}
-	return withCode(exitInterrupted, fmt.Errorf("watch is canceled by the server (%w)", canceled))
+	return reason, nil
 }
 
-// whyCanceled finds out whether the user has lost the permission. etcd's client drops that reason.
-func (w *watch) whyCanceled(r request) error {
-	defer r.within(r.commandTimeout)()
-	if _, err := r.Get(r.ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly()); storeerr.IsAccess(err) {
-		return err
+// tryRead fails if the user may not read the watched keys. With awaitPassword it repeats a failed login for
+// --command-timeout, because a folder gets its new password later than the cluster.
+func (w *watch) tryRead(r request, awaitPassword bool) error {
+	for end := time.Now().Add(r.commandTimeout); ; {
+		err := r.timed(func(r request) error {
+			return errorOf(r.Get(r.ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly()))
+		})
+		if !awaitPassword || !storeerr.Is(err, rpctypes.ErrAuthFailed) || time.Now().After(end) || !retry.Sleep(r.ctx, time.Second) {
+			return err
+		}
 	}
-	return errors.New("no reason given")
 }
 
 func (w *watch) run(r request, rev int64, event *clientv3.Event) error {
