@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
@@ -80,9 +79,6 @@ func (s *session) withRollouts(cmd *cobra.Command, doing string, args []string, 
 			return &failure{text: text}
 		case errors.Is(err, app.ErrNotFound):
 			return &failure{text: text, hint: "To list the rollouts, run: locksmithctl rollout list"}
-		case errors.Is(err, rpctypes.ErrPermissionDenied) && s.client.Credentials == "":
-			return &failure{text: text, hint: fmt.Sprintf("Rollouts need a user who may read, and for changes write, the keys that start with %s/ and %s.",
-				s.prefix(), slots.RolloutPrefix(s.prefix()))}
 		case isDamaged && strings.HasPrefix(damaged.Key, slots.RolloutPrefix(s.prefix())):
 			return &failure{text: text, hint: "Cancel the rollout, and start another."}
 		}

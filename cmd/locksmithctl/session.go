@@ -16,7 +16,6 @@ import (
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
@@ -24,6 +23,7 @@ import (
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
@@ -201,17 +201,13 @@ func (s *session) explain(doing string, err error) error {
 			fmt.Sprintf("  locksmithctl -group '%s' unlock --force --reason WHY '%s'", damaged.Group, damaged.ID)
 	case isDamaged:
 		hint = fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", damaged.Key)
-	case s.client.Credentials != "" && errors.Is(err, rpctypes.ErrAuthFailed):
-		hint = "The user was deleted, or has another password than that in " + s.client.Credentials + ". Run 'coordctl credentials new' or 'renew' on a member."
-	case s.client.Credentials != "" && errors.Is(err, rpctypes.ErrPermissionDenied):
-		hint = "The credentials in " + s.client.Credentials + " do not permit this. Run it on a member, or have the role granted: coordctl credentials grant USER --role ROLE"
 	case errors.Is(err, fs.ErrPermission) && s.client.Credentials+s.client.SecretFile != "":
 		hint = "Run this as root, or give your own -credentials."
-	case errors.Is(err, rpctypes.ErrAuthFailed):
-		hint = "Check -etcd-username and -etcd-password."
 	case storeerr.IsAccess(err):
-		hint = "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + s.prefix() + "/,\n" +
-			"or -credentials with the role reboots or operator."
+		hint = s.adviseOnAccess(err)
+		if s.neededRole() == reserved.RoleOperator { // The error names the roles for one request, which may be a mere read.
+			text = storeerr.Status(err).Message()
+		}
 	case isDown:
 		hint = "Start the store, or correct -endpoint."
 	case errors.Is(err, context.DeadlineExceeded):

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -103,8 +104,8 @@ func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duratio
 			return &failure{text: text, code: exitNotAcquired}
 		case errors.Is(err, recipes.ErrNoLimit):
 			return &failure{text: text, hint: "Use --limit, or run: coordctl semaphore limit NAME N"}
-		case errors.Is(err, rpctypes.ErrPermissionDenied):
-			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant USER --lock-prefix NAME/"}
+		case storeerr.Is(err, rpctypes.ErrPermissionDenied):
+			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant " + s.userName() + " --lock-prefix NAME/"}
 		}
 		return err
 	})
@@ -133,7 +134,7 @@ func acquireStart(ctx context.Context, client *clientv3.Client, name string, ttl
 	}
 	lease := &pb.LeaseGrantRequest{ID: int64(id), TTL: int64(ttl / time.Second)}
 	_, err = clientv3.RetryLeaseClient(client).LeaseGrant(ctx, lease)
-	if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) { // of an earlier attempt for the same start
+	if err != nil && !storeerr.Is(err, rpctypes.ErrLeaseExist) { // of an earlier attempt for the same start
 		if ctx.Err() != nil {
 			err = ctx.Err() // the exit code depends on it, and gRPC's error does not wrap it
 		}
@@ -164,7 +165,7 @@ func releaseStart(ctx context.Context, client *clientv3.Client, invocation strin
 		_, err := client.Revoke(attempt, id)
 		cancel()
 		switch {
-		case err == nil, errors.Is(err, rpctypes.ErrLeaseNotFound):
+		case err == nil, storeerr.Is(err, rpctypes.ErrLeaseNotFound):
 			return nil
 		case !errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil:
 			return fmt.Errorf("release: %w", err)

@@ -32,6 +32,7 @@ import (
 
 // Run runs the agent until the reboot is in progress or ctx ends. c is what in said at the start.
 func Run(ctx context.Context, in config.Input, c *config.Config, version string, log *slog.Logger) error {
+	log = slog.New(advisingHandler{log.Handler()})
 	if c.Strategy == config.StrategyOff {
 		log.Info("the strategy is off: locksmithd will not reboot this machine")
 		notifySystemd(daemon.SdNotifyReady, "STATUS=off") // otherwise systemd would start it again

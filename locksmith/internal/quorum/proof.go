@@ -12,6 +12,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -83,7 +84,7 @@ func (s observer) moveLeader(ctx context.Context, o observation, leader uint64) 
 	}
 	err := s.call(ctx, o.member(leader), func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewMaintenanceClient(conn).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: staying[0].ID})
-		if errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) {
+		if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 			return nil
 		}
 		return err
