@@ -41,6 +41,7 @@ var scenarios = map[string]func(*testing.T, stage){
 	"run once":        testRunOnce,
 	"new credentials": testNewCredentials,
 	"bad credentials": testBadCredentials,
+	"users are off":   testUsersAreOff,
 	"server names":    testServerNames,
 	"bad endpoints":   testBadEndpoints,
 }
@@ -230,6 +231,15 @@ func testBadCredentials(t *testing.T, s stage) {
 		if got := s.start(t, task).expect(t, c.kind); !strings.Contains(got, c.text) {
 			t.Errorf("with a bad %s the error is %q, want %q in it", c.file, got, c.text)
 		}
+	}
+}
+
+func testUsersAreOff(t *testing.T, s stage) {
+	protected := harness.StartProtected(t, 1)
+	folder := protected.NewCredentials(t, "app", "--locks")
+	protected.Coordctl(t, "auth", "disable")
+	if got := s.start(t, task{Credentials: folder}).expect(t, "RefusedError"); !strings.Contains(got, "coordctl auth enable") {
+		t.Errorf("the error is %q, want the command that turns users on", got)
 	}
 }
 

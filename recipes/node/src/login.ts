@@ -5,6 +5,8 @@ import type { Settings } from "./settings.js";
 import { abortable } from "./signals.js";
 import { onIOTimeout } from "./time.js";
 
+const usersAreOff = "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member";
+
 /** Logs in once for all calls, because a login costs the member a password hash. */
 export class Login {
   #token: string | undefined; // undefined before the login; "" if none is needed
@@ -33,7 +35,8 @@ export class Login {
     } catch (error) {
       if (!wantsLogin(error)) throw error;
       if (token) throw new Error(error.message); // the member has not heard of the login yet
-      throw new RefusedError(`${error.message}: give credentials, or user and password`, error.code);
+      const advice = this.settings.user() ? usersAreOff : "give credentials, or user and password";
+      throw new RefusedError(`${error.message}: ${advice}`, error.code);
     }
   }
 

@@ -36,6 +36,7 @@ _MAX_CONNECT_SECONDS = 4
 _STALL_SECONDS = 1
 _OVERLOAD_FACTOR = 3  # of the time for a member; a renewal can still try a second one
 _OVERLOAD_SPAN = 16  # in times for a member
+_USERS_ARE_OFF = "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"
 _MAX_HANDSHAKES = 2  # for each method
 _MAX_IDLE_CONNECTIONS = 64
 _MAX_ANSWER_BYTES = 8 << 20
@@ -275,7 +276,8 @@ class Transport:
                 raise
             if token:  # the member has not heard of the login yet
                 raise ConnectionError(str(refusal)) from refusal
-            raise RefusedError(f"{refusal}: give credentials, or user and password", refusal.code) from None
+            advice = _USERS_ARE_OFF if self._access.user() else "give credentials, or user and password"
+            raise RefusedError(f"{refusal}: {advice}", refusal.code) from None
 
     def _replace_token(self, refused: str | None, connection: _Connection, deadline: float) -> str:
         """Log in once for all threads, because a login costs the member a password hash. None of them waits long."""
