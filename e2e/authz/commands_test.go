@@ -86,6 +86,8 @@ var commands = []command{
 	{"app", "locksmithctl unlock m1 --reason test", outcome{}},
 	{"app", "locksmithctl pause --reason test", outcome{}},
 	{"app", "locksmithctl resume", outcome{}},
+	{"app", "locksmithctl pause --cluster --reason test", outcome{}},
+	{"app", "locksmithctl resume --cluster", outcome{}},
 	{"app", "locksmithctl forget m2", outcome{fails: "no machine"}},
 	{"app", "locksmithctl rollout start", outcome{fails: "has no machines"}},
 	{"app", "locksmithctl rollout list", outcome{}},
@@ -191,6 +193,42 @@ func TestCommandsWithUsers(t *testing.T) {
 	}
 }
 
+// TestEveryRefusalHasAHint runs every command without a user, as a user without roles, and those of locksmithctl also with the
+// role reboots.
+func TestEveryRefusalHasAHint(t *testing.T) {
+	t.Parallel()
+	s := newShell(t, false)
+	for _, line := range []string{
+		"user add root:root", "user grant-role root root", "user add nobody:nobody", "user add machine:machine",
+		"credentials grant machine --role reboots", "lease grant 600", "auth enable",
+	} {
+		s.run(t, command{"", "coordctl " + line, outcome{}})
+	}
+	namesFlag := regexp.MustCompile(`--user |-etcd-username|store\.credentials`)
+	namesRole := regexp.MustCompile(`credentials grant nobody --|with the role \w+`)
+	for _, c := range commands {
+		if c.as == "" {
+			continue
+		}
+		refusal := func(as string) string {
+			if text, _ := s.output(t, command{as, c.line, c.outcome}); refused.MatchString(text) {
+				return text
+			}
+			return ""
+		}
+		if text := refusal(""); text != "" && !namesFlag.MatchString(text) {
+			t.Errorf("%s without a user names no flag:\n%s", c.line, text)
+		}
+		text := refusal("nobody")
+		if text != "" && !namesRole.MatchString(text) {
+			t.Errorf("%s without a role names none:\n%s", c.line, text)
+		}
+		if strings.HasPrefix(c.line, "locksmithctl") && strings.Contains(text, "role reboots") && refusal("machine") != "" {
+			t.Errorf("%s names the role reboots, which is refused too:\n%s", c.line, text)
+		}
+	}
+}
+
 // shell runs commands against a member, which has an observer.
 type shell struct {
 	dir, bin string
@@ -260,6 +298,15 @@ var (
 // run checks the outcome of a command.
 func (s *shell) run(t *testing.T, c command) {
 	t.Helper()
+	text, err := s.output(t, c)
+	if refused.MatchString(text) || !strings.Contains(text, c.runs+c.fails) || c.runs == "" && (err != nil) != (c.fails != "") {
+		t.Errorf("%s as %q: %v, want %+v\n%s", c.line, c.as, err, c.outcome, text)
+	}
+}
+
+// output runs a command, and returns what it prints and how it ends.
+func (s *shell) output(t *testing.T, c command) (string, error) {
+	t.Helper()
 	tls, address := "", strings.SplitN(s.member.ClientURL, "://", 2)[1]
 	if s.ca != nil {
 		tls = "--cacert " + s.ca.File + " --cert " + s.pairs[""].CertFile + " --key " + s.pairs[""].KeyFile
@@ -298,12 +345,10 @@ func (s *shell) run(t *testing.T, c command) {
 		s.id = id[1]
 	}
 	var exit *exec.ExitError
-	switch {
-	case ctx.Err() != nil || err != nil && !errors.As(err, &exit):
+	if ctx.Err() != nil || err != nil && !errors.As(err, &exit) {
 		t.Errorf("%s as %q does not end: %v\n%s", c.line, c.as, err, text)
-	case refused.MatchString(text), c.runs != "" && !seen, c.fails != "" && (err == nil || !strings.Contains(text, c.fails)), c.runs+c.fails == "" && err != nil:
-		t.Errorf("%s as %q: %v, want %+v\n%s", c.line, c.as, err, c.outcome, text)
 	}
+	return text, err
 }
 
 // TestEveryCommandHasARow fails for a new command until it has a row above.

@@ -39,6 +39,7 @@ func TestCredentials(t *testing.T) {
 		"a machine": s.testMachine, "an agent": s.testAgent, "an application": s.testApplication, "the backup": s.testBackup,
 		"a new password": s.testRenew, "a deleted user": s.testDeletedUser, "mistakes": s.testMistakes,
 		"a failure half-way": s.testRepeat, "the console": s.testConsole, "commands of a deleted user": s.testCommandsOfADeletedUser,
+		"a watch with a new password": s.testWatchSurvivesRenewal, "a missing built-in role": s.testMissingRole, "an agent without a user": s.testAgentWithoutUser,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -101,7 +102,7 @@ func (s site) testMachine(t *testing.T) {
 		s.expect(t, as+line)
 	}
 	for _, line := range []string{"policy --max 9", "set-max 9", "policy --count-missing", "policy --cluster --max 9", "pause --cluster --reason test", "policy --pause-between 1m"} {
-		s.expect(t, "! "+as+line, "permission denied", "role operator")
+		s.expect(t, "! "+as+line, "permission denied", "credentials grant m1 --role operator")
 	}
 	s.expect(t, "! "+as+"start-slot acquire java --limit 3", "--lock-prefix NAME/")
 	writes := []clientv3.Op{
@@ -173,7 +174,7 @@ func (s site) testAgent(t *testing.T) {
 	s.Coordctl(t, "credentials", "renew", "a2")
 	m.AwaitLog("reloaded the settings")
 	wantRefused := func(verb string) {
-		if out, _ := s.onMachine(t, m, "rollout", verb); !strings.Contains(out, "permission denied") {
+		if out, _ := s.onMachine(t, m, "rollout", verb); !harness.ContainsAll(out, []string{"permission denied", "-secret-file", "grant a2 --role operator"}) {
 			t.Errorf("rollout %s by the machine: %s", verb, out)
 		}
 	}
@@ -244,6 +245,40 @@ func (s site) testRenew(t *testing.T) {
 	}
 	s.Coordctl(t, "credentials", "renew", "renewed", "--client-urls", s.Members[0].ClientURL)
 	s.expect(t, "coordctl --credentials renewed get /renewed/x")
+}
+
+func (s site) testWatchSurvivesRenewal(t *testing.T) {
+	s.NewCredentials(t, "follower", "--prefix", "/followed/")
+	cmd := s.Command(t, harness.Coordctl, "--credentials", "follower", "watch", "/followed/x", "--rev", "1", "--command-timeout", "1m")
+	out, err := cmd.StdoutPipe()
+	testenv.Must(t, err)
+	harness.Background(t, cmd)
+	wantEvent := func(value string) {
+		s.Coordctl(t, "put", "/followed/x", value)
+		want := "PUT\n/followed/x\n" + value + "\n"
+		got := make([]byte, len(want))
+		if _, err := io.ReadFull(out, got); string(got) != want {
+			t.Fatalf("the watch prints %q, %v; want %q", got, err, want)
+		}
+	}
+	wantEvent("before")
+	s.Coordctl(t, "credentials", "renew", "follower")
+	wantEvent("after")
+}
+
+func (s site) testMissingRole(t *testing.T) {
+	s.NewCredentials(t, "early", "--locks")
+	s.expect(t, "! coordctl $root user grant-role early prefix:/early/", "coordctl role reset prefix:/early/")
+	s.expect(t, "coordctl $root role reset prefix:/early/", "No user has it yet")
+	s.expect(t, "coordctl $root user grant-role early prefix:/early/")
+	s.expect(t, "coordctl --credentials early put /early/x 1")
+}
+
+func (s site) testAgentWithoutUser(t *testing.T) {
+	m := agenttest.New(t, "a3")
+	m.Configure("{store: {ca_file: " + filepath.Join(s.Dir, "shop", "ca.pem") + ", endpoints: ['" + s.Members[0].ClientURL + "']}}")
+	m.Boot()
+	m.AwaitLog("must name a user with the role reboots")
 }
 
 func (s site) testDeletedUser(t *testing.T) {
