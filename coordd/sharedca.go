@@ -4,6 +4,8 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"os"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // peersAcceptClients reports whether a certificate for the client port also passes as that of a member. It reads the
@@ -34,6 +36,7 @@ func sameKey(a, b *x509.Certificate) bool {
 // readCAs returns the usable certificates of a PEM file. Package tlsconfig reports the faults of that file.
 func readCAs(file string) (all []*x509.Certificate) {
 	text, _ := os.ReadFile(file)
+	text, _ = input.PEM(text)
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, ca)

@@ -1,13 +1,14 @@
 package connection
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // ClientCertificate returns GetClientCertificate of a [tls.Config]. It reads regular files again for each connection,
@@ -31,15 +32,26 @@ func isRegular(file string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
+func readPEM(file string) ([]byte, error) {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	if content, err = input.PEM(content); err != nil {
+		return nil, &fs.PathError{Op: "read", Path: file, Err: err}
+	}
+	return content, nil
+}
+
 // readPair reads each file once, also if both are the same.
 func readPair(certFile, keyFile string) (*tls.Certificate, error) {
-	cert, err := os.ReadFile(certFile)
+	cert, err := readPEM(certFile)
 	if err != nil {
 		return nil, err
 	}
 	key := cert
 	if keyFile != certFile {
-		if key, err = os.ReadFile(keyFile); err != nil {
+		if key, err = readPEM(keyFile); err != nil {
 			return nil, err
 		}
 	}
@@ -56,12 +68,12 @@ func ReadCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := readPEM(file)
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // some editors begin a file with a byte-order mark
+	if !pool.AppendCertsFromPEM(pem) {
 		return nil, &fs.PathError{Op: "read CA certificates:", Path: file, Err: errors.New("it contains no certificate")}
 	}
 	return pool, nil

@@ -22,6 +22,18 @@ func ParseFile[T any](content []byte, parse func(text string) (T, error)) (T, er
 	return value, err
 }
 
+// PEM returns the content of a certificate or key file in the form that package pem reads. It fails only for PEM in UTF-16.
+// Other faults are left to the caller's parser, which may also accept a binary format.
+func PEM(content []byte) ([]byte, error) {
+	const begin = "-----BEGIN "
+	return ParseFile(content, func(text string) ([]byte, error) {
+		if !strings.Contains(text, begin) && strings.Contains(strings.ReplaceAll(text, "\x00", ""), begin) {
+			return nil, errors.New("it has null bytes")
+		}
+		return []byte(text), nil
+	})
+}
+
 func checkEncoding(text string) error {
 	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
 		return errors.New("it is in UTF-16")

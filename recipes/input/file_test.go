@@ -31,3 +31,16 @@ func TestParseFile(t *testing.T) {
 		}
 	}
 }
+
+func TestPEM(t *testing.T) {
+	const text, binary = "-----BEGIN CERTIFICATE-----\r\n", "\x30\x82\x00\xff"
+	for content, want := range map[string]string{text: text, "\ufeff" + text: text, binary: binary} {
+		if got, err := PEM([]byte(content)); err != nil || string(got) != want {
+			t.Errorf("PEM(%q) = %q, %v; want %q", content, got, err, want)
+		}
+	}
+	wide := "\xfe\xff" + strings.ReplaceAll(text, "", "\x00")
+	if _, err := PEM([]byte(wide)); err == nil || !strings.Contains(err.Error(), "UTF-16") {
+		t.Errorf("PEM in UTF-16: %v", err)
+	}
+}
