@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -24,4 +25,14 @@ func (s security) reportCertificates(state *coordv1.SecretState, cfg *Config, us
 	slices.Sort(names)
 	names = slices.Compact(names)
 	state.OldCertificateUsers = names[:min(len(names), maxReportedUsers)]
+}
+
+// isRevoked reports whether a client needs another user certificate, as far as this machine knows. While users are off,
+// another would change nothing.
+func (s *Server) isRevoked(user secret.User) bool {
+	if s.replica == nil {
+		return false
+	}
+	users := s.storage.Store.Auth()
+	return users.Enabled() && rpc.IsRevoked(user, users)
 }

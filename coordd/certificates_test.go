@@ -1,6 +1,7 @@
 package coordd
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"slices"
@@ -11,11 +12,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -80,15 +83,25 @@ func (s *certifiedStore) dialAs(to *Server, user secret.User) *grpc.ClientConn {
 	return dialTLS(s.t, to.ClientURLs()[0], config)
 }
 
+// repeating repeats a call once if its connection ends, as that of a revoked certificate may at any time.
+type repeating struct{ *grpc.ClientConn }
+
+func (r repeating) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	if err := r.ClientConn.Invoke(ctx, method, request, response, options...); status.Code(err) != codes.Unavailable {
+		return err
+	}
+	return r.ClientConn.Invoke(ctx, method, request, response, options...)
+}
+
 // wantAnswers makes a call of each kind. The first is linearizable, so the machine knows the newest users.
 func wantAnswers(t *testing.T, conn *grpc.ClientConn, want error) {
 	t.Helper()
-	got, kv := map[string]error{}, pb.NewKVClient(conn)
+	got, kv := map[string]error{}, pb.NewKVClient(repeating{conn})
 	_, got["read"] = kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 	_, got["serializable read"] = kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
 	_, got["write"] = kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
-	_, got["lease"] = pb.NewLeaseClient(conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 600})
-	_, got["members"] = pb.NewClusterClient(conn).MemberList(t.Context(), &pb.MemberListRequest{})
+	_, got["lease"] = pb.NewLeaseClient(repeating{conn}).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 600})
+	_, got["members"] = pb.NewClusterClient(repeating{conn}).MemberList(t.Context(), &pb.MemberListRequest{})
 	for call, err := range got {
 		if !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", call, err, want)
@@ -133,11 +146,27 @@ func TestUserCertificateEndsWithThePassword(t *testing.T) {
 			}
 
 			// The password still works on that connection.
-			login, err := pb.NewAuthClient(conn).Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "app", Password: "p"})
+			login, err := pb.NewAuthClient(repeating{conn}).Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "app", Password: "p"})
 			check(t, err)
 			ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, login.GetToken())
-			s.must(pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("k")}))
+			s.must(pb.NewKVClient(repeating{conn}).Range(ctx, &pb.RangeRequest{Key: []byte("k")}))
 		}
+	}
+}
+
+func TestEndedCertificateLosesItsConnections(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	s := startCertifiedStore(t)
+	before, after := s.dialAsApp(s.Server), s.dialAsApp(s.Server) // each connects at its first call
+	wantAnswers(t, before, nil)
+	s.must(s.root.UserChangePassword(t.Context(), "app", "p"))
+	renewed := watchK(t, s.dialAsApp(s.Server))
+	wantAnswers(t, after, rpctypes.ErrGRPCPermissionDenied)
+	soon(t, "both connections end", func() bool { return before.GetState() != connectivity.Ready && after.GetState() != connectivity.Ready })
+	s.must(s.root.Put(t.Context(), "k", ""))
+	if got, err := renewed.Recv(); len(got.GetEvents()) != 1 {
+		t.Errorf("the watch of the new certificate got %v, %v", got, err)
 	}
 }
 
@@ -150,6 +179,9 @@ func TestUserCertificateNeedsUsersAndAPassword(t *testing.T) {
 
 	s.must(s.root.AuthDisable(t.Context()))
 	wantAnswers(t, s.dialAsApp(s.Server), rpctypes.ErrGRPCUserEmpty)
+	if s.isRevoked(secret.User{Name: "app", Login: "ended"}) {
+		t.Error("connections are closed while users are off")
+	}
 	for user, password := range map[string]string{"bare": "", "app": "wrong"} {
 		if _, err := s.getLogin(user, password); !errors.Is(err, rpctypes.ErrGRPCAuthFailed) {
 			t.Errorf("the login of %s for the password %q: %v", user, password, err)

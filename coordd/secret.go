@@ -34,7 +34,7 @@ const (
 	plainMemory = 30
 )
 
-// recheck follows the files of TLS until Stop.
+// recheck follows the files of TLS, and the users of certificates, until Stop.
 func (s *Server) recheck(cfg *Config) {
 	for p := s.ports; retry.Sleep(s.ctx, min(recheckInterval, cfg.ElectionTimeout)); {
 		required := p.security.peer.RequiresTLS()
@@ -42,6 +42,7 @@ func (s *Server) recheck(cfg *Config) {
 		p.switched.Store(required) // Recheck has closed the last connections without TLS
 		if p.security.client != nil {
 			p.security.client.Recheck(clientconn.IsClosed)
+			p.security.client.CloseRevoked(time.Now(), s.isRevoked)
 		}
 		p.plainClients.Update(time.Now(), plainMemory*cfg.ElectionTimeout)
 	}

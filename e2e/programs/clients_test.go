@@ -28,7 +28,8 @@ func startKubernetes(s *site) *kubernetes {
 	return &kubernetes{Server: kubetest.StartOn(s.t, "127.0.0.1", strings.Fields(example(s.t, "--etcd-servers"))...), site: s}
 }
 
-func (k *kubernetes) check(after string) {
+// awaitService waits until the API server writes, reads and watches.
+func (k *kubernetes) awaitService(after string) {
 	t := k.site.t
 	call := func(method, path, body string) {
 		await(t, fmt.Sprintf("Kubernetes serves %s %s after %s", method, path, after), func() error {
@@ -48,6 +49,11 @@ func (k *kubernetes) check(after string) {
 	call("GET", fmt.Sprintf("%sconfigmaps/check-%d?resourceVersion=0", objects, k.checks), "")
 	call("GET", objects+"configmaps", "") // asks for the progress of the watch
 	call("GET", "/readyz/etcd", "")
+}
+
+func (k *kubernetes) check(after string) {
+	t := k.site.t
+	k.awaitService(after)
 	for line := range strings.Lines(k.Log(t)) {
 		if strings.Contains(line, "permission denied") {
 			t.Fatalf("after %s, the cluster has refused the API server: %s", after, line)

@@ -47,6 +47,12 @@ func TestPrograms(t *testing.T) {
 	s.await("grep 'Server coordd/m3' haproxy.log | tail -n 1", "is DOWN")
 	runChecks(t, "the freezing of a member", append(clients, kube.check)...)
 
+	// The new certificate arrives only after the API server has begun to connect again with the old one.
+	s.onMember("coordctl credentials renew kube")
+	s.await("cat m1.log m2.log", "closing connections with a user certificate")
+	s.deliverAgain()
+	kube.awaitService("the renewal of its certificate")
+
 	// A member that restarts forgets all tokens. The API server has none, and its many connections are costly.
 	kube.Stop()
 	for i := range members {

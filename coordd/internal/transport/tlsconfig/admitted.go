@@ -4,18 +4,33 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"time"
+
+	"github.com/coordd/coordd/coordd/secret"
 )
 
 // TLS checks a certificate only in the handshake, and connections last for months. So a Source remembers why it admitted each
 // one, in both directions, and Recheck closes those whose reason is gone.
+
+const (
+	// revokedGrace is how long a connection with a revoked certificate stays open, while its requests are refused. In that
+	// time a command gets its refusal, and a member that lags learns of a new certificate. It also paces reconnections.
+	revokedGrace = 5 * time.Second
+	// revokedJitter spreads the reconnections of a client with many connections.
+	revokedJitter = 3 * time.Second
+	// revokedLogInterval is the minimum time between log lines about such connections.
+	revokedLogInterval = time.Minute
+)
 
 // admission says why a connection is open.
 type admission struct {
 	by    *credentials // that have last passed check; owned by Recheck
 	check func(*credentials) error
 	user  *userCertificate // nil if the other end has shown none
+
+	closeAt time.Time // zero unless the user certificate is revoked; owned by CloseRevoked
 }
 
 func (s *Source) admit(conn net.Conn, by *credentials, check func(*credentials) error) {
@@ -67,6 +82,25 @@ func (s *Source) Recheck(isClosed func(net.Conn) bool) {
 	}
 	if closed > 0 {
 		s.options.Logger.Info("closed connections that are not admitted anymore", "connections", closed, "example", why)
+	}
+}
+
+// CloseRevoked closes the connections whose user certificate has been revoked for some seconds, because clients read a new
+// certificate only when they connect. The goroutine that calls Recheck must call it regularly.
+func (s *Source) CloseRevoked(now time.Time, isRevoked func(secret.User) bool) {
+	for key, value := range s.admitted.Range {
+		switch conn, a := key.(net.Conn), value.(*admission); {
+		case a.user == nil || !isRevoked(a.user.user):
+			a.closeAt = time.Time{}
+		case a.closeAt.IsZero():
+			a.closeAt = now.Add(revokedGrace + rand.N(revokedJitter))
+		case !now.Before(a.closeAt):
+			conn.Close()
+			if now.Sub(s.revokedLogged) >= revokedLogInterval {
+				s.revokedLogged = now
+				s.options.Logger.Warn("closing connections with a user certificate that has ended", "user", a.user.user.Name, "remote", conn.RemoteAddr().String())
+			}
+		}
 	}
 }
 

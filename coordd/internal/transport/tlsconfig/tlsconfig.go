@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Config has the settings for one kind of connection. Each field has the meaning of etcd's flag with this
@@ -62,6 +63,8 @@ type Source struct {
 	users      seenUsers
 	stranger   atomic.Pointer[Stranger]
 	mismatched atomic.Pointer[time.Time] // when that was last logged
+
+	revokedLogged time.Time // owned by CloseRevoked
 }
 
 // Open reads the files for the first time. It fails with an [fs.PathError] for the first file that cannot be used.
@@ -142,7 +145,9 @@ func (s *Source) read() (contents, error) {
 		if err != nil {
 			return nil, err
 		}
-		c[name] = data
+		if c[name], err = input.PEM(data); err != nil {
+			return nil, &fs.PathError{Op: "read", Path: name, Err: err}
+		}
 	}
 	return c, nil
 }

@@ -305,3 +305,19 @@ func TestSelfSignedCertificateLasts(t *testing.T) {
 	}
 	open(t, tlsconfig.Config{CertFile: certFile, KeyFile: keyFile}) // the key matches
 }
+
+func TestFilesMayBeginWithAByteOrderMark(t *testing.T) {
+	dir := t.TempDir()
+	ca := certtest.NewCA(t, dir, "ca")
+	pair := ca.Issue(t, dir, "a", "a", func(*x509.Certificate) {})
+	for _, file := range []string{ca.File, pair.CertFile, pair.KeyFile} {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, append([]byte("\ufeff"), content...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	open(t, tlsconfig.Config{CertFile: pair.CertFile, KeyFile: pair.KeyFile, TrustedCAFile: ca.File})
+}
