@@ -130,13 +130,13 @@ func (r request) explainRefusal(err error) error {
 	}
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		if advice := r.adviseOnDeniedLock(); advice != "" {
-			return &advisedError{err, advice}
+			return &advisedError{err, advice + r.endedCertificateAdvice()}
 		}
 		whom := "this user"
 		if r.folder != "" && r.user == "" {
 			whom = "the user in " + r.folder
 		}
-		return &advisedError{err, fmt.Sprintf("no role of %s permits it; %s", whom, r.adviseOnDenied())}
+		return &advisedError{err, fmt.Sprintf("no role of %s permits it; %s", whom, r.adviseOnDenied()) + r.endedCertificateAdvice()}
 	}
 	switch {
 	case !r.isProtected():

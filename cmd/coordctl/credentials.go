@@ -123,9 +123,17 @@ func (i *issuer) bind(f *pflag.FlagSet) {
 
 var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$`)
 
+// setUser names the user and, unless --dir does, the folder. A shell completes the name of an existing folder with a slash.
+func (i *issuer) setUser(name string) {
+	if i.updates && name != "/" {
+		name = strings.TrimSuffix(name, "/")
+	}
+	i.folder.user, i.folder.dir = name, cmp.Or(i.folder.dir, name)
+}
+
 // run checks the arguments, looks at the cluster, calls issue and prints the result.
 func (i *issuer) run(r request, issue func(request) error) error {
-	i.folder.user, i.folder.dir = r.args[0], cmp.Or(i.folder.dir, r.args[0])
+	i.setUser(r.args[0])
 	if err := i.check(r); err != nil {
 		return err
 	}
@@ -356,6 +364,7 @@ func setRandomPassword(r request, user, password string) error {
 // renew finds out whether it can write the folder before it ends the old password.
 func (i *issuer) renew(r request) error {
 	name, password := i.folder.user, rand.Text()
+	isNew := !i.folder.isComplete()
 	if err := i.folder.checkOwner(); err != nil {
 		return err
 	}
@@ -371,6 +380,9 @@ func (i *issuer) renew(r request) error {
 	if err := i.folder.finish(password); err != nil {
 		return fmt.Errorf("the old password has ended, and the new one is in %s: %w", filepath.Join(i.folder.dir, pendingFile), err)
 	}
+	if isNew {
+		i.warnOfNewFolder(r)
+	}
 	if err := r.timed(func(r request) error { return tryNewPassword(r, name, password) }); err != nil {
 		return fmt.Errorf("try the new password: %w", err)
 	}
@@ -378,6 +390,15 @@ func (i *issuer) renew(r request) error {
 		return fmt.Errorf("the folder has the new password, but no valid certificate, so run the command again: %w", err)
 	}
 	return nil
+}
+
+// warnOfNewFolder is for a renewal that may have run in the wrong directory.
+func (i *issuer) warnOfNewFolder(r request) {
+	r.notef("Warning: found no folder of credentials at %s, so this one is new. The old folder of %s and any certificate have ended. "+
+		"To update the old folder, run the command again with its path in --dir.", i.folder.dir, i.folder.user)
+	if !i.certifier.wanted {
+		r.notef("The new folder has no certificate. To add one, run %s.", i.folder.certifyLine())
+	}
 }
 
 func (i *issuer) result() result {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // A folder has these files for programs that know no passwords. Our own clients ignore them.
@@ -37,49 +39,77 @@ func (c *certifier) bind(f *pflag.FlagSet) {
 
 // prepare fails if the folder needs a certificate and cannot get one. It runs before a new password ends the old certificate.
 func (c *certifier) prepare(r request, f *newFolder) error {
-	if err := c.inspectFolder(f); err != nil || !c.wanted {
+	if err := c.inspectFolder(r, f); err != nil || !c.wanted {
 		return err
 	}
 	return c.loadSecret(r)
 }
 
 // inspectFolder sets wanted if the folder has a user certificate. It protects certificates and keys from elsewhere.
-func (c *certifier) inspectFolder(f *newFolder) error {
-	var isForeign bool
-	switch content, err := os.ReadFile(filepath.Join(f.dir, certFile)); {
+func (c *certifier) inspectFolder(r request, f *newFolder) error {
+	var foreign error // why the file is not ours to replace
+	file := filepath.Join(f.dir, certFile)
+	switch content, err := os.ReadFile(file); {
 	case errors.Is(err, fs.ErrNotExist):
-		_, err := os.Lstat(filepath.Join(f.dir, keyFile))
-		isForeign = err == nil
+		file = filepath.Join(f.dir, keyFile)
+		if _, err := os.Lstat(file); err == nil {
+			foreign = errForeign
+		}
 	case err != nil:
 		return err
-	case len(content) == 0, isUserCertificate(content): // an interrupted command may leave it empty
+	case len(content) == 0: // an interrupted command may leave it empty
 		c.wanted = true
 	default:
-		isForeign = true
+		foreign = checkUserCertificate(content)
+		c.wanted = c.wanted || foreign == nil
 	}
 	switch {
-	case !c.wanted:
-		return nil
-	case isForeign:
-		return &advisedError{fmt.Errorf("the folder %s has a %s or %s that coordctl has not made", f.dir, certFile, keyFile), "move them away first"}
+	case foreign != nil && c.wanted:
+		return &advisedError{fmt.Errorf("cannot replace %s: %w", file, foreign), "move cert.pem and key.pem away first"}
+	case foreign != nil:
+		r.notef("Warning: %s stays unchanged, because %v. For a new certificate, move cert.pem and key.pem away and run %s.", file, foreign, f.certifyLine())
 	}
-	if _, err := os.Stat(f.dir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(f.dir); !c.wanted || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(f.checkWritable(certFile), f.checkWritable(keyFile))
+	return cmp.Or(f.checkWritable(certFile), f.checkWritable(keyFile))
 }
 
-func isUserCertificate(content []byte) bool {
+// certifyLine returns the command that adds a certificate to the folder.
+func (f *newFolder) certifyLine() string {
+	return fmt.Sprintf("`coordctl credentials refresh %s --dir %s --certificate`", f.user, shellWord(f.dir))
+}
+
+var errForeign = errors.New("coordctl has not made it")
+
+// checkUserCertificate fails unless the content of a file begins with a user certificate, which may have ended.
+func checkUserCertificate(content []byte) error {
+	content, err := input.PEM(content)
+	if err != nil {
+		return err
+	}
 	block, _ := pem.Decode(content)
 	if block == nil {
-		return false
+		return errors.New("it contains no certificate")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return false
+		return fmt.Errorf("it is no certificate: %w", err)
 	}
-	_, ok := secret.UserOf(cert)
-	return ok
+	if _, ok := secret.UserOf(cert); !ok {
+		return errForeign
+	}
+	return nil
+}
+
+// endedCertificateAdvice continues the advice on "permission denied" if the caller has only a user certificate. Members
+// give the same error for one that has ended.
+func (s *session) endedCertificateAdvice() string {
+	if s.user != "" || s.token != "" || checkUserCertificate(peekFile(s.secure.Cert)) != nil {
+		return ""
+	}
+	return "; or the certificate has ended, because its user was deleted or has a new password: use the user's current folder, " +
+		"or write one with `coordctl credentials renew USER --certificate` on a member"
 }
 
 // loadSecret reads the secret, and checks that the machines will accept what it makes. A member that is down does not

@@ -56,13 +56,19 @@ func (f *newFolder) hasEndpoints() bool {
 	return err == nil && info.Size() > 0
 }
 
+// isComplete reports whether the folder has a password, which is written last.
+func (f *newFolder) isComplete() bool {
+	_, err := os.Lstat(filepath.Join(f.dir, credentials.PasswordFile))
+	return err == nil
+}
+
 // checkUnused is checkOwner, and also fails if the folder is complete. It returns the password of an attempt that has
 // failed, or "".
 func (f *newFolder) checkUnused() (pending string, err error) {
 	if err := f.checkOwner(); err != nil {
 		return "", err
 	}
-	if _, err := os.Lstat(filepath.Join(f.dir, credentials.PasswordFile)); err == nil {
+	if f.isComplete() {
 		return "", &advisedError{fmt.Errorf("the folder %s has credentials already", f.dir),
 			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the folder too", f.user)}
 	}
@@ -109,6 +115,9 @@ func (f *newFolder) checkWritable(name string) error {
 		return err
 	}
 	defer root.Close()
+	if leadsOut(root, name) {
+		return f.linkError(name)
+	}
 	file, err := root.OpenFile(name, os.O_WRONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -119,13 +128,19 @@ func (f *newFolder) checkWritable(name string) error {
 }
 
 // write keeps the owner and the mode of a file that exists, since a running program may depend on them. It adds no line
-// break, which not every reader would remove. It follows no link out of the folder, which may belong to that program.
+// break, which not every reader would remove. It writes through no link out of the folder, which may belong to that program.
 func (f *newFolder) write(name, content string) error {
 	root, err := os.OpenRoot(f.dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+	if leadsOut(root, name) {
+		if hasText(filepath.Join(f.dir, name), content) {
+			return nil
+		}
+		return f.linkError(name)
+	}
 	file, err := root.OpenFile(name, os.O_WRONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		file, err = createInFolder(root, name)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -15,7 +14,7 @@ import (
 )
 
 func refreshCredentialsCommand(f *pflag.FlagSet) command {
-	var i issuer
+	i := issuer{updates: true}
 	f.StringVar(&i.folder.dir, "dir", "", "`folder` to update (default ./NAME)")
 	i.certifier.bind(f)
 	return command{
@@ -30,7 +29,7 @@ An earlier certificate stays valid until its secret is deleted. To end it at onc
 		formats: plainFormats,
 		args:    oneNonEmpty("the name of a user"),
 		run: func(r request) error {
-			i.folder.user, i.folder.dir = r.args[0], cmp.Or(i.folder.dir, r.args[0])
+			i.setUser(r.args[0])
 			if err := i.checkRefresh(r); err != nil {
 				return err
 			}
@@ -53,7 +52,7 @@ func (i *issuer) checkRefresh(r request) error {
 	if err := i.folder.checkOwner(); err != nil {
 		return err
 	}
-	return i.certifier.inspectFolder(&i.folder)
+	return i.certifier.inspectFolder(r, &i.folder)
 }
 
 // refresh writes ca.pem before it reads the folder, so that it also repairs that file. The CAs are public.

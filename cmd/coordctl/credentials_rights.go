@@ -46,12 +46,14 @@ func (w *rights) check(r request) error {
 		return badArguments("--locksmith-prefix %q must be a name without * that neither begins nor ends with a slash", w.locksmithPrefix)
 	}
 	for _, prefix := range w.prefixes {
+		warnOfComma(r, "--prefix", prefix)
 		w.warnOfReservedKeys(r, prefix)
 		if !strings.HasSuffix(prefix, "/") {
 			r.notef("Warning: --prefix %q does not end with a slash, so it also permits keys such as %q.", prefix, prefix+"2/x")
 		}
 	}
 	for _, prefix := range w.lockPrefixes {
+		warnOfComma(r, "--lock-prefix", prefix)
 		switch {
 		case len(strings.TrimSuffix(prefix, "/")) > recipes.MaxNameBytes:
 			return badArguments("--lock-prefix has %d bytes, but a name has at most %d", len(prefix), recipes.MaxNameBytes)
@@ -62,6 +64,12 @@ func (w *rights) check(r request) error {
 		}
 	}
 	return nil
+}
+
+func warnOfComma(r request, flag, prefix string) {
+	if strings.Contains(prefix, ",") {
+		r.notef("Warning: %s %q is one prefix that contains a comma. For several prefixes, repeat the flag.", flag, prefix)
+	}
 }
 
 // warnOfReservedKeys warns if a value of --prefix includes keys that the built-in roles protect.

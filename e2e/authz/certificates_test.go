@@ -22,6 +22,9 @@ func TestUserCertificates(t *testing.T) {
 	s := site{harness.StartProtected(t, 1, "--fleet-lock", "--enable-v2", "--client-names", "store.example")}
 	t.Run("renew", s.testRenewCertificate)
 	t.Run("refresh", s.testRefresh)
+	t.Run("edited files", s.testEditedCertificate)
+	t.Run("links", s.testLinksOutOfAFolder)
+	t.Run("slips", s.testSlips)
 	t.Run("HTTP", s.testCertificateOverHTTP)
 	t.Run("names", s.testClientNames)
 	t.Run("a change of the secret", s.testCertificateThroughAChange)
@@ -49,7 +52,8 @@ func (s site) testRenewCertificate(t *testing.T) {
 	s.expect(t, "coordctl $root credentials renew kube")
 	s.expect(t, s.certified("kube")+"get /registry/a", "one")
 	s.expect(t, "! coordctl $root credentials refresh kube --dir kube-old", "does not have the current password")
-	s.expect(t, "! "+s.certified("kube-old")+"get /registry/a", "permission denied")
+	s.expect(t, "! "+s.certified("kube-old")+"get /registry/a", "permission denied", "certificate has ended")
+	s.expect(t, "! "+s.certified("kube-old")+"run --lock /registry/a -- true", "certificate has ended")
 	s.expect(t, "coordctl $root user delete kube")
 	s.expect(t, "! coordctl $root credentials refresh kube", "does not exist")
 }
@@ -62,13 +66,60 @@ func (s site) testRefresh(t *testing.T) {
 
 	testenv.Must(t, os.WriteFile(filepath.Join(folder, "ca.pem"), nil, 0o600))
 	testenv.Must(t, os.WriteFile(filepath.Join(folder, "key.pem"), []byte("the shop's own"), 0o600))
-	s.expect(t, "coordctl $root credentials refresh shop", "Refreshed ca.pem in the folder shop")
+	s.expect(t, "coordctl $root credentials refresh shop", "Refreshed ca.pem in the folder shop", "key.pem stays unchanged")
 	s.expect(t, "! coordctl $root credentials refresh shop --certificate", "coordctl has not made")
 
 	testenv.Must(t, os.Remove(filepath.Join(folder, "key.pem")))
 	s.expect(t, "coordctl $root credentials refresh shop --certificate", "Refreshed ca.pem, cert.pem, key.pem in the folder shop")
 	s.expect(t, s.certified("shop")+"put /shop/a one")
 	s.expect(t, "coordctl --credentials shop-old get /shop/a", "one")
+}
+
+func (s site) testEditedCertificate(t *testing.T) {
+	folder := s.NewCredentials(t, "edited", "--prefix", "/edited/", "--certificate")
+	for _, name := range []string{"ca.pem", "cert.pem", "key.pem"} {
+		file := filepath.Join(folder, name)
+		harness.WriteFile(t, file, []byte("\ufeff"+strings.ReplaceAll(string(harness.ReadFile(t, file)), "\n", "\r\n")))
+	}
+	s.expect(t, s.certified("edited")+"get /edited/a")
+	s.expect(t, "coordctl $root credentials renew edited")
+	s.expect(t, s.certified("edited")+"get /edited/a")
+
+	harness.WriteFile(t, filepath.Join(folder, "cert.pem"), harness.ReadFile(t, filepath.Join(folder, "ca.pem")))
+	s.expect(t, "coordctl $root credentials renew edited", "cert.pem stays unchanged, because coordctl has not made it")
+}
+
+func (s site) testLinksOutOfAFolder(t *testing.T) {
+	folder := s.NewCredentials(t, "linked", "--prefix", "/linked/", "--certificate")
+	link := func(name string) string {
+		testenv.Must(t, os.Rename(filepath.Join(folder, name), folder+"-"+name))
+		testenv.Must(t, os.Symlink("../linked-"+name, filepath.Join(folder, name)))
+		return folder + "-" + name
+	}
+	shared := link("ca.pem")
+	s.expect(t, "coordctl $root credentials renew linked")
+	harness.WriteFile(t, shared, []byte("old"))
+	s.expect(t, "! coordctl $root credentials renew linked", "link out of the folder", "coordctl secret ca")
+	if got := string(harness.ReadFile(t, shared)); got != "old" {
+		t.Errorf("the file outside the folder has %q", got)
+	}
+	harness.WriteFile(t, shared, []byte(s.Coordctl(t, "secret", "ca", s.SecretFile)))
+	s.expect(t, "coordctl $root credentials refresh linked")
+
+	link("key.pem")
+	s.expect(t, "! coordctl $root credentials renew linked", "replace the link")
+	s.expect(t, s.certified("linked")+"get /linked/a")
+}
+
+func (s site) testSlips(t *testing.T) {
+	s.expect(t, "coordctl $root credentials new slip --prefix /a/,/b/ --lock-prefix a/,b/", `--prefix "/a/,/b/" is one`, `--lock-prefix "a/,b/" is one`)
+	s.expect(t, "coordctl $root credentials refresh slip/")
+	if out := s.Coordctl(t, "credentials", "renew", "slip/"); strings.Contains(out, "Warning") {
+		t.Errorf("renew warns although it has found the folder:\n%s", out)
+	}
+	const remedy = "credentials refresh slip --dir astray --certificate"
+	s.expect(t, "coordctl $root credentials renew slip --dir astray", "found no folder", "any certificate have ended", remedy)
+	s.expect(t, "coordctl $root "+remedy, "cert.pem")
 }
 
 func (s site) testCertificateOverHTTP(t *testing.T) {
@@ -108,6 +159,8 @@ func (s site) testCertificateOverHTTP(t *testing.T) {
 	expect("same-origin", true)
 	expect("cross-site", false)
 	s.expect(t, "coordctl $root user delete browser")
+	client.CloseIdleConnections()
+	client.Transport = &http.Transport{TLSClientConfig: config, DisableKeepAlives: true} // the member closes older connections
 	expect("same-origin", false)
 }
 
