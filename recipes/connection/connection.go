@@ -51,6 +51,9 @@ func Configure(endpoints []string, id Identity) (clientv3.Config, error) {
 	if id.namesUser() {
 		config.Username, config.Password, config.Token = id.User, id.Password, id.Token
 	}
+	if id.isProtected() {
+		config.Context = context.WithValue(context.Background(), protectedKey{}, true)
+	}
 	config.DialKeepAliveTime, config.DialKeepAliveTimeout = pingInterval, pingTimeout
 	config.Logger = zap.NewNop() // errors are returned; the default logger would print them as well
 	return config, nil

@@ -45,14 +45,13 @@ type TLS struct {
 }
 
 func (id Identity) validate(endpoints []string) error {
-	isProtected := id.Folder != "" || id.Secret != nil
 	hasOwnTrust := id.TLS.CAFile != "" || id.TLS.CertFile != "" || id.TLS.InsecureSkipVerify
 	switch {
 	case (id.TLS.CertFile == "") != (id.TLS.KeyFile == ""):
 		return ErrNeedsKeyPair
-	case id.Folder != "" && id.Secret != nil, isProtected && hasOwnTrust:
+	case id.Folder != "" && id.Secret != nil, id.isProtected() && hasOwnTrust:
 		return ErrConflict
-	case isProtected && HasPlain(endpoints):
+	case id.isProtected() && HasPlain(endpoints):
 		return ErrNeedsTLS
 	case id.User == "" && id.Password != "":
 		return ErrNeedsUser
@@ -64,6 +63,8 @@ func (id Identity) validate(endpoints []string) error {
 func HasPlain(endpoints []string) bool {
 	return slices.ContainsFunc(endpoints, func(endpoint string) bool { return strings.HasPrefix(endpoint, "http://") })
 }
+
+func (id Identity) isProtected() bool { return id.Folder != "" || id.Secret != nil }
 
 func (id Identity) namesUser() bool { return id.User != "" || id.Token != "" }
 

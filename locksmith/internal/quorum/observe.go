@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -206,7 +207,10 @@ func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, timeout
 	err := errors.New("it has no client URL")
 	for _, url := range m.ClientURLs {
 		var s *clientv3.StatusResponse
-		s, err = store.Status(ctx, url)
+		err = withClientFor(ctx, store, url, func(client *clientv3.Client) (err error) {
+			s, err = client.Status(ctx, url)
+			return err
+		})
 		switch {
 		case err != nil && ctx.Err() != nil:
 			cause := strings.TrimPrefix(err.Error(), context.DeadlineExceeded.Error()) // of a connection that failed
@@ -218,4 +222,17 @@ func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, timeout
 		}
 	}
 	return nil, err
+}
+
+// withClientFor runs f with a client that can call a URL from the store's member list.
+func withClientFor(ctx context.Context, store *clientv3.Client, url string, f func(*clientv3.Client) error) error {
+	if !connection.LacksSecret(store, url) {
+		return f(store)
+	}
+	anonymous, err := connection.Open(ctx, []string{url}, connection.Identity{})
+	if err != nil {
+		return err
+	}
+	defer anonymous.Close()
+	return f(anonymous)
 }

@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	grpcstatus "google.golang.org/grpc/status"
 
@@ -124,12 +125,14 @@ func (s observer) call(ctx context.Context, m *pb.Member, request func(context.C
 	defer cancel()
 	err := errors.New("it has no client URL")
 	for _, url := range m.ClientURLs {
-		var conn *grpc.ClientConn
-		if conn, err = s.store.Dial(url); err != nil {
-			continue
-		}
-		err = request(ctx, conn)
-		_ = conn.Close() // the request has ended
+		err = withClientFor(ctx, s.store, url, func(client *clientv3.Client) error {
+			conn, err := client.Dial(url)
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			return request(ctx, conn)
+		})
 		if err == nil {
 			break
 		}

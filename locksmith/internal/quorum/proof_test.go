@@ -2,6 +2,8 @@ package quorum
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -165,4 +168,23 @@ func TestRemoteMachine(t *testing.T) {
 	if why := remote.Check(t.Context()); !strings.Contains(why.String(), "no quorum") {
 		t.Errorf("for the machine of the only voter, the reasons are %q", why)
 	}
+}
+
+// TestProofDuringAMove: only the member of this machine has the secret, and the agent uses it.
+func TestProofDuringAMove(t *testing.T) {
+	testenv.Slow(t)
+	c, err := cluster.Start(t.Context(), cluster.Spec{Program: testenv.Program(t, "coordd"), Size: 3, Dir: t.TempDir(), Plain: true})
+	testenv.Must(t, err)
+	t.Cleanup(c.Kill)
+	s, own, file := &trio{T: t, Cluster: c}, c.Members[0], filepath.Join(t.TempDir(), "secret")
+	testenv.Must(t, os.WriteFile(file, []byte(secret.New()), 0o600))
+	own.Stop()
+	testenv.Must(t, own.Start("--secret-file", file, "--allow-plain"))
+	testenv.Must(t, own.AwaitReady(t.Context()))
+	s.store, err = slots.NewClient(slots.ClientConfig{Endpoints: []string{strings.Replace(own.ClientURL, "http", "https", 1)}, SecretFile: file})
+	testenv.Must(t, err)
+	defer s.store.Close()
+	s.await(0, "")
+	s.take(0)
+	s.await(0, "")
 }
