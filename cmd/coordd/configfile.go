@@ -98,7 +98,7 @@ func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) e
 			continue
 		}
 		if err == nil && text == "" { // programs that generate such files write all settings
-			_ = flags.SetAnnotation(f.Name, emptyIn, []string{path}) // the flag exists
+			environment.NoteEmpty(flags, f.Name, path)
 			continue
 		}
 		if f.Value.Type() == "duration" && isFewNanoseconds(value) {

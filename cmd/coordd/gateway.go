@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/environment"
 )
 
 // gateway forwards each TCP connection to one of the endpoints. Its settings are those of 'etcd gateway start'.
@@ -54,6 +55,7 @@ others, and tries it again after --retry-delay.`,
 				return err
 			}
 			g.log = logs.Logger
+			environment.WarnOfEmpty(g.log, cmd.Flags(), "trusted-ca-file", "listen-addr")
 			return g.run(cmd.Context(), srv.GetClient)
 		},
 	}

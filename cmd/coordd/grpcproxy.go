@@ -21,6 +21,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/proto/storeerr"
@@ -84,6 +85,8 @@ func (s *proxySettings) run(ctx context.Context, flags *pflag.FlagSet, stderr io
 		return err
 	}
 	warnWithoutEffect(logs, flags)
+	environment.WarnOfEmpty(logs.Logger, flags,
+		"cacert", "cert-file", "auto-tls", "trusted-ca-file", "client-crl-file", "tls-min-version", "listen-cipher-suites", "namespace")
 	cfg, err := s.observer(ctx, logs.Logger)
 	if err != nil {
 		return err

@@ -119,6 +119,7 @@ func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Wr
 		return err
 	}
 	warnUnused(logs, flags, unknown)
+	environment.WarnOfEmpty(logs.Logger, flags, cfg.protections()...)
 	if hasTinyQuota(&cfg.Config) {
 		logs.Warn("--quota-backend-bytes is less than one request may have; for gigabytes, write 8GiB", "quota_bytes", cfg.QuotaBackendBytes)
 	}

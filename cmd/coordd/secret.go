@@ -5,10 +5,9 @@ import (
 	"os"
 
 	"github.com/spf13/pflag"
-)
 
-// emptyIn is the annotation of a flag whose key has no value in the configuration file. It has the name of that file.
-const emptyIn = "empty-in"
+	"github.com/coordd/coordd/cmd/internal/environment"
+)
 
 // checkSecretFlag refuses an empty --secret-file. Call it before the environment and the file set flags.
 func (cfg *settings) checkSecretFlag(flags *pflag.FlagSet) error {
@@ -30,7 +29,7 @@ func (cfg *settings) noteEmptySecret(flags *pflag.FlagSet) {
 			return
 		}
 	}
-	if f := flags.Lookup("secret-file"); f.Changed || f.Annotations[emptyIn] != nil {
+	if f := flags.Lookup("secret-file"); f.Changed || environment.EmptyIn(f) != "" {
 		cfg.EmptySecretSetting = "secret-file in " + cfg.configFile
 	}
 }

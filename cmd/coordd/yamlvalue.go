@@ -25,7 +25,7 @@ func (v *yamlValue) Set(text string) error {
 	case text == "0" && slices.Contains(zeroIsDefault, v.flag.Name):
 		text = ""
 	}
-	hasMeaning := v.Type() == "list" || v.flag.Name == "initial-cluster-token" // --cors= lets no web page call
+	hasMeaning := v.Type() == "list" || v.flag.Name == "initial-cluster-token"
 	if text == "" && !hasMeaning {
 		text = v.flag.DefValue
 	}

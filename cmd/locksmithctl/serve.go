@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"golang.org/x/net/netutil"
 
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/fleetlock"
 )
@@ -70,6 +71,7 @@ Certificate, key and tokens can be replaced without a restart.`,
 				level = slog.LevelDebug
 			}
 			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
+			environment.WarnOfEmpty(log, cmd.Flags(), d.protections()...)
 			return s.connected(cmd, "serving", func() error { return d.serve(cmd.Context(), log) })
 		},
 	}
@@ -82,6 +84,15 @@ Certificate, key and tokens can be replaced without a restart.`,
 	f.StringVar(&d.keyFile, "tls-key-file", "", "PEM file of its key")
 	f.StringVar(&d.clientCAFile, "client-ca-file", "", "PEM file of CAs; clients must have a certificate signed by one of them")
 	return cmd
+}
+
+// protections returns the flags that would protect the service if they had a value.
+func (d *service) protections() []string {
+	names := []string{"token-file", "tls-cert-file", "client-ca-file", "etcd-cafile", "credentials", "secret-file"}
+	if d.listen == "" { // that means all addresses, not only loopback
+		names = append(names, "listen")
+	}
+	return names
 }
 
 // serve answers requests until ctx ends, and then finishes the current ones.

@@ -226,3 +226,16 @@ func TestConnectionsOfOneAddress(t *testing.T) {
 		t.Error("after one connection has closed, the server serves two more")
 	}
 }
+
+func TestServeStartsWithEmptyProtectionsAndNamesThem(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // serve ends as soon as it listens
+	var log strings.Builder
+	args := []string{"serve", "-endpoint", coorddtest.Start(t), "-listen", "127.0.0.1:0", "-client-ca-file", ""}
+	run(ctx, args, []string{"LOCKSMITHCTL_TOKEN_FILE="}, io.Discard, &log)
+	for text, want := range map[string]int{"--token-file is empty": 1, "--client-ca-file is empty": 1, "is empty": 2, "serving FleetLock": 1} {
+		if got := strings.Count(log.String(), text); got != want {
+			t.Errorf("the log has %q %d times, want %d:\n%s", text, got, want, &log)
+		}
+	}
+}

@@ -26,8 +26,12 @@ func Set(flags *pflag.FlagSet, prefix string, environ []string) (unknown []strin
 			unknown = append(unknown, name)
 			continue
 		}
-		if f.Name == "help" || f.Name == "version" || f.Changed || value == "" {
+		if f.Name == "help" || f.Name == "version" || f.Changed {
 			continue // container images set COORDD_VERSION
+		}
+		if value == "" {
+			NoteEmpty(flags, f.Name, name)
+			continue
 		}
 		if err := SetBy(flags, f.Name, value, name); err != nil {
 			return nil, fmt.Errorf("environment variable %s: %w", name, err)

@@ -21,6 +21,8 @@ type typedValue struct {
 	pflag.Value
 	name string
 	cmd  *cobra.Command
+
+	isBlank bool // the last text was, although the value may now be a default
 }
 
 // readAsTyped makes flags take what people type. It leaves out keys, text for operators and secrets. pflag's errors would
@@ -30,12 +32,13 @@ func readAsTyped(cmd *cobra.Command, flags *pflag.FlagSet) {
 		isFree := slices.Contains([]string{"prefix", "dest-prefix", "namespace", "reason", "check", "user", "dest-user", "auth-jwt-token"}, f.Name)
 		_, isDone := f.Value.(*typedValue)
 		if !isFree && !isDone && !strings.Contains(f.Name, "password") && !slices.Contains([]string{"func", "etcd"}, f.Value.Type()) {
-			f.Value = &typedValue{f.Value, f.Name, cmd}
+			f.Value = &typedValue{Value: f.Value, name: f.Name, cmd: cmd}
 		}
 	})
 }
 
 func (v *typedValue) Set(text string) error {
+	v.isBlank = strings.TrimSpace(text) == ""
 	if v.isList() && text != "" && text != "[]" {
 		if text = v.list(text); text == "" { // an empty list often means all
 			return errors.New("the list has no items")

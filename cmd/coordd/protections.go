@@ -1,0 +1,30 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/coordd/coordd/coordd"
+)
+
+// protections returns the flags that would protect this member if they had a value. It leaves out those of features that
+// are off, because generated files list all settings. The secret has a stricter rule: see noteEmptySecret.
+func (cfg *settings) protections() []string {
+	ofClients := certificateFlags(&cfg.ClientTLS, "", "client-crl-file", "client-cert-allowed-hostname")
+	ofPeers := certificateFlags(&cfg.PeerTLS, "peer-", "peer-crl-file", "peer-cert-allowed-hostname", "peer-cert-allowed-cn")
+	names := slices.Concat(ofClients, ofPeers)
+	if len(names) > 0 || cfg.SecretFile != "" {
+		names = append(names, "tls-min-version", "cipher-suites")
+	}
+	if cfg.FleetLock.Enabled {
+		names = append(names, "fleet-lock-token-file")
+	}
+	return append(names, "cors", "host-whitelist", "config-file")
+}
+
+// certificateFlags returns the protections of a port, if it has a certificate.
+func certificateFlags(t *coordd.TLS, prefix string, more ...string) []string {
+	if t.CertFile == "" && !t.Auto {
+		return nil
+	}
+	return append([]string{prefix + "cert-file", prefix + "trusted-ca-file", prefix + "client-cert-auth"}, more...)
+}
