@@ -123,6 +123,9 @@ func userPasswdCommand(f *pflag.FlagSet) command {
 			resp, err := r.UserChangePassword(r.ctx, r.args[0], password)
 			if err == nil && errors.Is(tryNewPassword(r, r.args[0], password), errTakesNoPassword) { // after other errors it is changed
 				err = errTakesNoPassword
+				if r.args[0] == "root" {
+					err = errRootHasNoPassword
+				}
 			}
 			return done((*pb.AuthUserChangePasswordResponse)(resp), "Password updated"), err
 		},
@@ -131,6 +134,10 @@ func userPasswdCommand(f *pflag.FlagSet) command {
 
 var errTakesNoPassword error = &advisedError{errors.New("the user was created without a password, and cannot get one"),
 	"delete it and add it again, or use another user: `coordctl credentials new NAME --role root` makes an administrator"}
+
+var errRootHasNoPassword error = &advisedError{errors.New("root has no password, so there is none to replace, and it cannot get one"),
+	"for an administrator with a password, run `coordctl credentials new NAME --role root`; " +
+		"in a cluster without a secret, `coordctl user add NAME` and `coordctl user grant-role NAME root`"}
 
 // tryNewPassword checks a password that was just set, because the store accepts and ignores one for a user without
 // a password. While users are off, etcd and earlier releases cannot tell, and it succeeds.

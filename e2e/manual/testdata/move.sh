@@ -13,3 +13,4 @@ example SECRET 'coordctl secret switch' | has 'with TLS'
 coordctl credentials new app --role operator
 example SECRET 'coordctl auth enable'
 coordctl get greeting | has hello
+{ ! coordctl user passwd root --interactive=false <<<new; } 2>&1 | has 'root has no password, so there is none to replace'
