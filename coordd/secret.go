@@ -110,7 +110,10 @@ func (p *ports) secretState(cfg *Config, users *auth.Table) *coordv1.SecretState
 	if !cfg.hasSecret() {
 		return nil
 	}
-	state := &coordv1.SecretState{AllowPlain: cfg.AllowPlain, Switched: cfg.startsSwitched() || p.switched.Load(), PlainClients: p.plainClients.List()}
+	state := &coordv1.SecretState{
+		AllowPlain: cfg.AllowPlain, Switched: cfg.startsSwitched() || p.switched.Load(),
+		PlainClients: p.plainClients.List(), ConnectedPlainClients: p.plainClients.Connected(),
+	}
 	for _, source := range []*tlsconfig.Source{p.security.client, p.security.peer} { // each reads the file itself
 		var err error
 		if state.Fingerprints, err = source.Fingerprints(); err != nil {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -49,7 +51,7 @@ A cluster with a secret does not open: it then serves only the holders of the se
 }
 
 func authEnableCommand(f *pflag.FlagSet) command {
-	force := f.Bool("force", false, "in a cluster with a secret, enable it although holders would lose their locks")
+	force := f.Bool("force", false, "in a cluster with a secret, enable it although holders would lose their locks, or clients are connected without TLS")
 	return command{
 		use:   "enable",
 		short: "Enable authentication",
@@ -57,30 +59,61 @@ func authEnableCommand(f *pflag.FlagSet) command {
 
 Create the user root first, with a password. If root does not have the role root, which permits everything, this command
 creates and grants it. Without a password, root needs a TLS client certificate with the common name root.
-The holder of a cluster's secret is root, and need not create it.`,
+The holder of a cluster's secret is root, and need not create it.
+
+In a cluster with a secret, the command changes nothing if holders would lose their locks, or while clients are connected
+without TLS. --force overrides both checks.`,
 		example: `  coordctl user add root
   coordctl auth enable`,
 		formats: allFormats,
 		run: func(r request) error {
 			return r.connect(r.endpoints, func(r request) error {
-				if r.isProtected() && !*force {
-					if err := checkLocksSurvive(r); err != nil {
+				report := &secretReport{Machines: secretsOf(timedView(r))}
+				if plain := report.plainClients(); plain != "" {
+					r.notef("Warning: clients have lately called without TLS: %s. With users on, they are refused, or send their passwords in clear.", plain)
+				}
+				if !*force {
+					if err := checkClientsSurvive(r, report); err != nil {
 						return err
 					}
 				}
-				warnOfPlainClients(r)
 				return r.timed(enableAuth)
 			})
 		},
 	}
 }
 
-// warnOfPlainClients names the clients that have not followed the move to a secret.
-func warnOfPlainClients(r request) {
-	report := secretReport{Machines: secretsOf(timedView(r))}
-	if plain := report.plainClients(); plain != "" {
-		r.notef("Warning: clients have lately called without TLS: %s. With users on, they are refused, or send their passwords in clear.", plain)
+// checkClientsSurvive fails if a cluster with a secret has users off, and turning them on would end locks or cut off clients.
+func checkClientsSurvive(r request, report *secretReport) error {
+	isMoving := slices.ContainsFunc(report.Machines, func(m machineSecrets) bool { return m.AllowPlain })
+	if !r.isProtected() && !isMoving {
+		return nil
 	}
+	status, err := timedCall(r, func(r request) (*clientv3.AuthStatusResponse, error) { return r.AuthStatus(r.ctx) })
+	if err != nil || status.Enabled {
+		return err
+	}
+	if err := checkLocksSurvive(r); err != nil || !isMoving {
+		return err
+	}
+	return checkNoPlainClients(r)
+}
+
+// checkNoPlainClients fails while clients are connected without TLS. It waits for reports that still have one which has just left.
+func checkNoPlainClients(r request) error {
+	if !r.isProtected() && !r.hasTLSFlags() {
+		return &advisedError{errors.New("the cluster moves to a secret, and this command itself is connected without TLS"),
+			"give --secret-file and https endpoints, so that it can find other such clients; to cut off all of them, add --force"}
+	}
+	report, err := r.awaitSecrets(settleTime, nil, func(s *secretReport) bool { return s.connectedPlainClients() == "" })
+	if err != nil {
+		return err
+	}
+	if hosts := report.connectedPlainClients(); hosts != "" {
+		return &advisedError{fmt.Errorf("users stay off, because clients are connected without TLS: %s", hosts),
+			"give them credentials and https endpoints, and restart them; to cut them off, add --force"}
+	}
+	return nil
 }
 
 // timedView returns the state of the machines, or nil if the store does not tell it in time.

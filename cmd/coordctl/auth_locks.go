@@ -20,12 +20,8 @@ import (
 
 const maxPrefixesShown = 10
 
-// checkLocksSurvive fails if users are off, and turning them on would end locks.
+// checkLocksSurvive fails if turning users on would end locks.
 func checkLocksSurvive(r request) error {
-	status, err := timedCall(r, func(r request) (*clientv3.AuthStatusResponse, error) { return r.AuthStatus(r.ctx) })
-	if err != nil || status.Enabled {
-		return err
-	}
 	leases, err := keysOfLockLeases(r)
 	if err != nil || len(leases) == 0 {
 		return err

@@ -91,6 +91,7 @@ type machineSecrets struct {
 
 	isSilent                bool // it has not answered
 	acceptsUserCertificates bool
+	connectedPlainClients   []string
 	certifiedHosts          []string
 	clientURLs              []string // that it advertises
 }
@@ -192,6 +193,7 @@ func secretsOf(view *coordv1.ObserveMembersResponse) (all []machineSecrets) {
 			AllowPlain: s.GetAllowPlain(), Switched: s.GetSwitched(), PlainClients: s.GetPlainClients(), Stranger: s.GetStranger(),
 			ClientNames: s.GetClientNames(), OldCertificateUsers: s.GetOldCertificateUsers(), isSilent: silence != "",
 			acceptsUserCertificates: s.GetAcceptsUserCertificates(), certifiedHosts: s.GetCertifiedHosts(), clientURLs: urls,
+			connectedPlainClients: s.GetConnectedPlainClients(),
 		})
 	}
 	for _, m := range view.GetMembers() {
@@ -245,7 +247,11 @@ func (s *secretReport) hosts(seenBy func(machineSecrets) []string) string {
 }
 
 func (s *secretReport) plainClients() string {
-	return s.hosts(func(m machineSecrets) []string { return m.PlainClients })
+	return s.hosts(func(m machineSecrets) []string { return slices.Concat(m.PlainClients, m.connectedPlainClients) })
+}
+
+func (s *secretReport) connectedPlainClients() string {
+	return s.hosts(func(m machineSecrets) []string { return m.connectedPlainClients })
 }
 
 func (s *secretReport) agrees() bool { return s.disagreement() == nil }

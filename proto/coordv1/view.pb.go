@@ -713,8 +713,11 @@ type SecretState struct {
 	// old_certificate_users has users that have lately been connected with a valid certificate from another secret than the
 	// first; of many, some. Only callers with role root see them.
 	OldCertificateUsers []string `protobuf:"bytes,10,rep,name=old_certificate_users,json=oldCertificateUsers,proto3" json:"old_certificate_users,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// connected_plain_clients has hosts that are now connected to a client port without TLS; of many, some. Earlier releases
+	// leave it empty.
+	ConnectedPlainClients []string `protobuf:"bytes,11,rep,name=connected_plain_clients,json=connectedPlainClients,proto3" json:"connected_plain_clients,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *SecretState) Reset() {
@@ -813,6 +816,13 @@ func (x *SecretState) GetAcceptsUserCertificates() bool {
 func (x *SecretState) GetOldCertificateUsers() []string {
 	if x != nil {
 		return x.OldCertificateUsers
+	}
+	return nil
+}
+
+func (x *SecretState) GetConnectedPlainClients() []string {
+	if x != nil {
+		return x.ConnectedPlainClients
 	}
 	return nil
 }
@@ -2733,7 +2743,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\ahost_id\x18\x15 \x01(\tR\x06hostId\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x81\x03\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb9\x03\n" +
 	"\vSecretState\x12\"\n" +
 	"\ffingerprints\x18\x01 \x03(\tR\ffingerprints\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1f\n" +
@@ -2746,7 +2756,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x0fcertified_hosts\x18\b \x03(\tR\x0ecertifiedHosts\x12:\n" +
 	"\x19accepts_user_certificates\x18\t \x01(\bR\x17acceptsUserCertificates\x122\n" +
 	"\x15old_certificate_users\x18\n" +
-	" \x03(\tR\x13oldCertificateUsers\"J\n" +
+	" \x03(\tR\x13oldCertificateUsers\x126\n" +
+	"\x17connected_plain_clients\x18\v \x03(\tR\x15connectedPlainClients\"J\n" +
 	"\vBackupState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtime_millis\x18\x02 \x01(\x03R\n" +

@@ -57,3 +57,16 @@ func (p *PlainHosts) List() []string {
 	defer p.mu.Unlock()
 	return slices.Sorted(maps.Keys(p.seen))
 }
+
+// Connected is List for the hosts that have a connection now.
+func (p *PlainHosts) Connected() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	hosts := map[string]bool{}
+	for conn, host := range p.open {
+		if len(hosts) < maxPlainHosts && !hosts[host] && !IsClosed(conn) {
+			hosts[host] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(hosts))
+}
