@@ -43,6 +43,7 @@ var startsGoroutines = []string{
 	"cmd/coordd/gateway.go",
 	"cmd/internal/play/play.go",
 	"cmd/internal/diagnose/probe.go",
+	"cmd/internal/diagnose/secret.go",
 	"cmd/internal/supervisor/protocol.go",
 	"cmd/internal/supervisor/run.go",
 	"coordd/address.go",

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -45,22 +44,6 @@ func (r request) discover() error {
 // namesAccess reports whether a flag, or its variable, says as whom to call, or rules out TLS.
 func (r request) namesAccess() bool {
 	return r.isProtected() || r.hasTLSFlags() || setting.HasPlain(r.endpoints) || r.user != "" || r.token != ""
-}
-
-// followMove gives up the secret that discover has found, if some members of a moving cluster do not have it yet. It
-// returns the URLs at which to call the members.
-func (r request) followMove(members []string) []string {
-	var addresses, plain []string
-	for _, endpoint := range members {
-		plain = append(plain, strings.NewReplacer("https://", "http://", "unixs://", "unix://").Replace(endpoint))
-		addresses = append(addresses, diagnose.Address(endpoint))
-	}
-	if r.secretFile != "" && !r.changed("secret-file") && awaitsSecret(r.ctx, addresses, r.secretFile, packagedMemberDir) {
-		r.secretFile = ""
-		r.readOnce(r.cmd, "Password: ")
-		return plain
-	}
-	return members
 }
 
 const packagedMemberDir = "/var/lib/coordd/member"

@@ -64,6 +64,9 @@ func serveConsole(r request, address string, browse bool) error {
 	}
 	conn, err := f.dial(r.ctx, "", "")
 	if err != nil {
+		if missing := r.diagnoseSecret(r.ctx, r.endpoints...); missing != nil {
+			err = missing
+		}
 		return withCode(exitBadConnection, err)
 	}
 	conn.Close()

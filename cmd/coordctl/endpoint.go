@@ -63,6 +63,7 @@ func forTargets(cluster *bool, run func(r request, targets []string) error) func
 			for _, m := range resp.Members {
 				targets = append(targets, m.GetClientURLs()...)
 			}
+			r.noteListed(targets)
 			return nil
 		})
 		if err != nil {
@@ -71,7 +72,7 @@ func forTargets(cluster *bool, run func(r request, targets []string) error) func
 		if len(targets) == 0 {
 			return errors.New("no member has announced a client address; name them with --endpoints")
 		}
-		return run(r, r.followMove(targets))
+		return run(r, targets)
 	}
 }
 
@@ -97,6 +98,9 @@ func (r request) reportFailure(err error, format string, args ...any) error {
 
 // askOne calls ask with a client for one endpoint, within the command timeout.
 func (r request) askOne(endpoint string, ask func(request) error) error {
+	if r.lacksSecret(endpoint) {
+		r.session = r.anonymous(endpoint)
+	}
 	return r.connect([]string{endpoint}, func(r request) error {
 		if !r.changed("command-timeout") {
 			defer r.untilRefused(diagnose.RestartGrace, endpoint)()
@@ -105,7 +109,13 @@ func (r request) askOne(endpoint string, ask func(request) error) error {
 		if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(r.ctx)); ok && err != nil {
 			return refused
 		}
+		if r.lacksSecret(endpoint) && errors.Is(err, rpctypes.ErrUserEmpty) {
+			return &advisedError{err, anonymousAdvice}
+		}
 		if cfg, _ := r.shared(); err != nil && unreachable(err) { // the client uses the same configuration
+			if missing := r.diagnoseSecret(r.ctx, endpoint); missing != nil {
+				return missing
+			}
 			if why := diagnose.Probe(r.ctx, endpoint, cfg.TLS); why != nil {
 				return &advisedError{err, fmt.Sprintf("%s: %v", endpoint, why)}
 			}
@@ -197,6 +207,10 @@ func checkHealth(r request, endpoint string) endpointHealth {
 		// Any key works. Even a denied read needs a quorum.
 		_, err := r.Get(r.ctx, "health")
 		health.Took = time.Since(start).String()
+		if r.lacksSecret(endpoint) && errors.Is(err, rpctypes.ErrUserEmpty) {
+			_, err := diagnose.Get(r.ctx, endpoint, "/health", nil) // it checks the quorum and the alarms, and needs no user
+			return err
+		}
 		if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 			return err
 		}

@@ -30,8 +30,11 @@ func showStatus(r request, targets []string, cluster bool) error {
 			return err
 		}
 		statuses = append(statuses, endpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)})
-		if r.format == "table" && len(view.GetObservers()) == 0 {
+		if r.format == "table" && len(view.GetObservers()) == 0 && !r.lacksSecret(endpoint) {
 			view = cmp.Or(viewOf(r), view)
+			for _, o := range view.GetObservers() {
+				r.noteListed(o.GetClientUrls())
+			}
 		}
 		return nil
 	}

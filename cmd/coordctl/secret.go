@@ -30,7 +30,7 @@ to no others: whoever has it may do everything.`,
 		example: `  coordctl secret new /etc/coordd/secret
 
   # the first step of a change; then copy the file to the other machines
-  coordctl secret new - >> /etc/coordd/secret`,
+  (echo; coordctl secret new -) >> /etc/coordd/secret`,
 		offline: true,
 		formats: simpleFormat,
 		args:    oneNonEmpty("a file"),

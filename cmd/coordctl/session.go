@@ -45,6 +45,7 @@ type session struct {
 	longRunning    bool // of the command that runs
 
 	shared         func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
+	withoutSecret  []string                        // URLs that noteListed has found
 	lastWaitReason atomic.Pointer[string]          // that sayWhyWaiting has printed
 }
 

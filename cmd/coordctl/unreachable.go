@@ -45,6 +45,12 @@ func (r request) explain(err error) error {
 	if r.ctx.Err() != nil || !unreachable(err) {
 		return err
 	}
+	if missing := r.diagnoseSecret(r.ctx, r.endpoints...); missing != nil {
+		if hasCode {
+			return withCode(coded.code, missing)
+		}
+		return missing
+	}
 	likely := fmt.Sprintf("the server did not finish within %v, but may still do so; allow more time with --command-timeout", r.commandTimeout)
 	if status.Code(err) == codes.Unavailable { // also a timeout of the server, which --command-timeout does not change
 		likely = interruptedAdvice
@@ -78,6 +84,9 @@ func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 	cfg, err := s.shared()
 	if err != nil {
 		return "" // the same settings worked before
+	}
+	if missing := s.diagnoseSecret(ctx, s.endpoints...); missing != nil {
+		return missing.Error() + "; " + advise(missing)
 	}
 	answering, problems := diagnose.ProbeAll(ctx, s.endpoints, cfg.TLS)
 	if len(answering) == 0 && s.secretFile == secret.DefaultFile {

@@ -211,6 +211,10 @@ func (s *session) explain(doing string, err error) error {
 	case isDown:
 		hint = "Start the store, or correct -endpoint."
 	case errors.Is(err, context.DeadlineExceeded):
+		if cause := s.missingSecret(); cause != "" {
+			text, hint = cause, "To move an open cluster, "+diagnose.FirstStepOfMove+".\nUntil then, name endpoints that begin with http://, and neither a secret nor credentials."
+			break
+		}
 		text = fmt.Sprintf("no answer from %s within %v: %v", strings.Join(s.client.Endpoints, ", "), s.client.Timeout, err)
 		hint = "Check that a majority of the store's members is running, or allow more time with -timeout."
 		if s.client.Credentials != "" { // etcd's client logs in again and again
@@ -228,6 +232,16 @@ func (s *session) explain(doing string, err error) error {
 		hint = strings.TrimSpace(hint + "\n" + s.withheld)
 	}
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
+}
+
+// missingSecret returns "" unless the session cannot call the endpoints because they have no secret.
+func (s *session) missingSecret() string {
+	path := cmp.Or(s.client.SecretFile, s.client.Credentials)
+	secure, err := s.client.TLS()
+	if err != nil || path == "" {
+		return ""
+	}
+	return diagnose.MissingSecret(context.Background(), s.client.Endpoints, secure, path)
 }
 
 // isLoginProblem reports whether credentials may be missing. A store that wants a certificate does not answer without one.

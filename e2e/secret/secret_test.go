@@ -33,6 +33,7 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 				if i == 1 { // only the first serves TLS
 					f.await(f.holder(), "member list", 0, withTLS([]string{f.machines[0].ClientURL})[0])
 					f.await(f.holder(), "member list", 0, m.ClientURL)
+					f.await(f.holder(), "endpoint status --cluster -w table", 0, f.machines[3].ClientURL)
 				}
 				if i == 3 {
 					f.await(f.open(), "secret switch", 1, "nothing was changed: no secret on "+m.Name)
@@ -45,6 +46,8 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			f.await(f.holder(), fmt.Sprintf("member update %x --peer-urls %s", before[0].ID, withTLS(before[0].PeerURLs)[0]), 0, "updated")
 			f.await(f.holder(), "secret status", 0, "The switch is half done")
 			f.await(f.open(), "endpoint health --cluster", 0, f.machines[0].ClientURL)
+			forgotten := harness.NewClient(t, f.machines[1].ClientURL)
+			harness.Get(t, forgotten, "k")
 			f.await(f.holder(), "secret switch", 0, "All machines call each other with TLS")
 			client, _ := f.credentials("app")
 			for _, discovering := range []*clientv3.Client{plainClient, client} {
@@ -58,10 +61,15 @@ func TestOpenClusterMovesUnderLoad(t *testing.T) {
 			harness.StartReady(t, f.machines[0], "--secret-file", f.fileOf(f.machines[0]), "--allow-plain")
 			plain.end("the switch")
 
-			forgotten := harness.NewClient(t, f.machines[1].ClientURL)
+			f.await(f.open(), "auth enable", 1, "this command itself is connected without TLS")
+			f.await(f.holder(), "auth enable", 1, "clients are connected without TLS: 127.0.0.1 on "+f.machines[1].Name)
 			harness.Get(t, forgotten, "k")
-			f.await(f.holder(), "auth enable", 0, "clients have lately called without TLS")
+			if join {
+				f.await(f.holder(), "auth enable --force", 0, "clients have lately called without TLS")
+				f.await(f.holder(), "auth enable", 0, "Enabled") // users are on, so it cuts nobody off
+			}
 			forgotten.Close()
+			f.await(f.holder(), "auth enable", 0, "clients have lately called without TLS")
 			moved.check("auth enable")
 			for _, m := range f.machines {
 				f.useSecret(m)

@@ -32,7 +32,7 @@ help 'coordctl *console*' until 'curl -fsSL "$(grep -om1 "http://127.0.0.1[^ ]*"
 
 help 'coordctl secret switch'
 help 'coordctl secret status*'
-help 'coordctl secret new - *'
+help '*coordctl secret new -*'
 help 'coordctl secret ca *'
 grep -c BEGIN ca.pem | has 2
 help 'coordctl --user root auth disable' <<<"$passwords"

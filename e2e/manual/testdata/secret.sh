@@ -28,7 +28,8 @@ await 'coordctl --endpoints 10.0.0.7:2379 put through observer'
 await 'coordctl endpoint status --cluster -w table | has 10.0.0.7' # a member's list of observers is up to a second old
 example CLUSTER 'coordctl member keep' m4=o1 | has 'o1 has no vote'
 coordctl credentials new kube --prefix /registry/ --certificate
-example SECRET 'coordctl secret new -'
+truncate -s -1 /etc/coordd/secret # some editors and templates leave out the last line break
+example SECRET '(echo; coordctl secret new -'
 await 'coordctl secret status | has "move the new line"'
 grep -c BEGIN ca.pem | has 2
 example SECRET '$ coordctl credentials refresh'
