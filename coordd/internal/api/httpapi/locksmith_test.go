@@ -28,7 +28,8 @@ func TestWithCaller(t *testing.T) {
 		r.TLS, r.Header = &tls.ConnectionState{}, c.header
 		r.Header.Set("Authorization", "a token")
 		withCaller(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if _, ok := peer.FromContext(r.Context()); ok != c.certificate {
+			caller, _ := peer.FromContext(r.Context())
+			if ok := caller.AuthInfo != nil; ok != c.certificate {
 				t.Errorf("%s: the handler got a certificate: %t", c.name, ok)
 			}
 			if token := metadata.ValueFromIncomingContext(r.Context(), "authorization"); len(token) != 1 || token[0] != "a token" {
