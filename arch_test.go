@@ -88,6 +88,7 @@ var startsGoroutines = []string{
 	"locksmith/internal/quorum/observe.go",
 	"locksmith/internal/host/probe.go",
 	"locksmith/slots/watch.go",
+	"recipes/callers.go",
 	"recipes/electionmirror.go",
 	"recipes/internal/hedging/hedging.go",
 	"recipes/list.go",

@@ -63,10 +63,15 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	}
 }
 
-// close closes the sessions, after the last caller has left.
+// close closes the sessions, after the last caller has left. Each caller has reported a release that is not confirmed.
+//
+// After an outage each lease has its whole TTL again, and the next caller would wait behind its own process. So a revocation
+// without an answer goes on until the store is back or the client is closed.
 func (g *callerGroup) close() {
 	for _, s := range g.sessions {
-		_ = s.Close() // each caller has reported a release that is not confirmed
+		if storeerr.IsTransient(s.Close()) {
+			go func() { _ = s.current.revoke(g.client.Ctx(), s.current.lease) }() // if the store refuses, the lease expires
+		}
 	}
 }
 

@@ -79,6 +79,31 @@ func TestShortCallsThroughAnOutage(t *testing.T) {
 	})
 }
 
+// A store that restarts gives each lease its whole TTL again. Here, another client keeps the lease alive instead.
+func TestShortCallsReleaseAfterAnOutage(t *testing.T) {
+	forEachShortCall(t, func(t *testing.T, server *coordtest.Server, start shortCall) {
+		client, other := server.NewClient(t), server.NewClient(t)
+		holder := start(client, func(ctx context.Context, _ fence.Token) error {
+			<-ctx.Done()
+			return nil
+		})
+		leases, err := other.Leases(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := other.KeepAlive(t.Context(), leases.Leases[0].ID); err != nil {
+			t.Fatal(err)
+		}
+		client.Partition()
+		<-holder
+		client.Break()
+		client.Heal()
+		if err := <-start(client, func(context.Context, fence.Token) error { return nil }); err != nil {
+			t.Errorf("the next call: %v", err)
+		}
+	})
+}
+
 func TestShortCallsDoNotRepeatFailedWork(t *testing.T) {
 	forEachShortCall(t, func(t *testing.T, server *coordtest.Server, start shortCall) {
 		client, runs := server.NewClient(t), 0
