@@ -96,7 +96,7 @@ func renewCredentialsCommand(f *pflag.FlagSet) command {
 and modes of the files. The folder keeps its endpoints, unless you give --client-urls.
 
 The old password stops working at once. A running program logs in with the new one when its folder has it. Until then it
-cannot renew its locks, and loses them within their TTL. A running 'coordctl watch' may end.
+cannot renew its locks, and loses them within their TTL. Running commands of coordctl, such as a backup, may end meanwhile.
 
 The user's certificates end too. The folder gets a new one if it had one, or with --certificate. That needs the secret.`,
 		example: `  coordctl credentials renew web-7`,

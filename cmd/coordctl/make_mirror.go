@@ -15,6 +15,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/mirror"
+
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const mirrorReportInterval = 30 * time.Second
@@ -120,7 +123,7 @@ func (c *mirrorer) copy(ctx context.Context, source *clientv3.Client) error {
 			return fmt.Errorf("watch the keys to copy: %w", err)
 		}
 		if err := c.apply(ctx, changes.Events); err != nil {
-			return err
+			return fmt.Errorf("%w; to continue, run the command again with --rev %d", err, changes.Events[0].Kv.GetModRevision())
 		}
 	}
 	return errors.New("the watch of the keys to copy has ended")
@@ -170,12 +173,22 @@ func (c *mirrorer) apply(ctx context.Context, events []*clientv3.Event) error {
 // commit writes ops, in several transactions if there are more than --max-txn-ops.
 func (c *mirrorer) commit(ctx context.Context, ops []clientv3.Op) error {
 	for part := range slices.Chunk(ops, int(min(c.maxTxnOps, math.MaxInt32))) {
-		if _, err := c.to.Txn(ctx).Then(part...).Commit(); err != nil {
+		if err := c.send(ctx, part); err != nil {
 			return fmt.Errorf("write to the destination: %w", err)
 		}
 		c.written.Add(int64(len(part)))
 	}
 	return nil
+}
+
+// send commits one transaction. It does not repeat one in doubt, whose first copy could arrive late and undo a newer change.
+func (c *mirrorer) send(ctx context.Context, ops []clientv3.Op) error {
+	for {
+		_, err := c.to.Txn(clientv3.WithRequireLeader(ctx)).Then(ops...).Commit()
+		if !storeerr.IsTransient(err) || storeerr.MayHaveApplied(err) || !retry.Sleep(ctx, outagePause) {
+			return err
+		}
+	}
 }
 
 func (c *mirrorer) key(kv *mvccpb.KeyValue) string {

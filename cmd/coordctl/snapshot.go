@@ -10,10 +10,13 @@ import (
 	"github.com/cheggaaa/pb/v3"
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes"
 )
 
 var snapshotCommand = command{
@@ -62,7 +65,7 @@ func snapshotSaveCommand(f *pflag.FlagSet) command {
 		short: "Save a member's state to a file",
 		long: `Save the state of the member in --endpoints to a file. The file gets its name only when it is complete, on the disk, and
 its checksum is correct. With a pipe or /dev/stdout, check that the exit code is 0. This command has no time limit unless
-you set --command-timeout. With --credentials and no --endpoints, it saves any member that it reaches.
+you set --command-timeout. With --credentials and no --endpoints, it saves the first member that is up to date.
 
 coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name that release with --for-etcd.`,
 		example: `  coordctl snapshot save backup.db
@@ -111,7 +114,14 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
 // saveSnapshot saves to path, for an etcd release unless it is "". It returns the version of the store's layout, or "" if
 // the server does not report it.
 func saveSnapshot(r request, path string, release kvcore.Release) (version string, err error) {
-	if fromFolder := r.folder != "" && !r.changed("endpoints"); len(r.endpoints) != 1 && !fromFolder {
+	if len(r.endpoints) > 1 && r.folder != "" && !r.changed("endpoints") {
+		endpoint, err := findCurrentMember(r)
+		if err != nil {
+			return "", err
+		}
+		r.endpoints = []string{endpoint}
+	}
+	if len(r.endpoints) != 1 {
 		return "", fmt.Errorf("a snapshot is the state of one member: --endpoints must name one, not %v", r.endpoints)
 	}
 	err = r.connect(r.endpoints, func(r request) error {
@@ -125,6 +135,19 @@ func saveSnapshot(r request, path string, release kvcore.Release) (version strin
 		})
 	})
 	return version, err
+}
+
+// findCurrentMember returns the first endpoint that answers a linearizable read. A member that is cut off has an old state.
+func findCurrentMember(r request) (endpoint string, err error) {
+	read := func(r request) error { return errorOf(r.Get(r.ctx, recipes.EpochKey, clientv3.WithCountOnly())) }
+	for _, endpoint = range r.endpoints {
+		err = r.connect([]string{endpoint}, func(r request) error { return r.timed(read) })
+		if err == nil || storeerr.IsAccess(err) || r.ctx.Err() != nil {
+			break
+		}
+		r.notef("Warning: skipping %s: %v", endpoint, err)
+	}
+	return endpoint, err
 }
 
 // saveFile saves a backup to a stream or a file. A file gets its final name only when it is complete and on the disk.

@@ -18,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -129,7 +130,7 @@ func watchedByEnvironment() ([]string, error) {
 }
 
 // follow prints events and runs the command for each one, until the context ends or the server cancels the watch. It
-// goes on after a renewal of its credentials.
+// goes on after a renewal of its credentials, and if only its own member has lost the leader.
 func (w *watch) follow(r request) error {
 	if w.since.Changed {
 		revision, err := revisionSince(r, w.from)
@@ -142,6 +143,10 @@ func (w *watch) follow(r request) error {
 		reason, err := w.printChanges(r)
 		if err != nil || r.ctx.Err() != nil {
 			return err
+		}
+		if storeerr.IsTransient(reason) && w.tryRead(r, false) == nil {
+			retry.Sleep(r.ctx, outagePause)
+			continue
 		}
 		if storeerr.KindOf(reason) == storeerr.Other { // etcd's client drops a refusal, or keeps only its text
 			mayBeRenewal := r.folder != "" && errors.Is(reason, errNoReason)
@@ -189,12 +194,14 @@ func (w *watch) printChanges(r request) (reason, err error) {
 	return reason, nil
 }
 
-// tryRead fails if the user may not read the watched keys. With awaitPassword it repeats a failed login for
-// --command-timeout, because a folder gets its new password later than the cluster.
+// tryRead fails if no member has a leader, or the user may not read the watched keys. With awaitPassword it repeats
+// a failed login for --command-timeout, because a folder gets its new password later than the cluster.
 func (w *watch) tryRead(r request, awaitPassword bool) error {
 	for end := time.Now().Add(r.commandTimeout); ; {
 		err := r.timed(func(r request) error {
-			return errorOf(r.Get(r.ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly()))
+			return errorOf(recipes.Hedge(r.ctx, r.Client, func(ctx context.Context) (*clientv3.GetResponse, error) {
+				return r.Get(ctx, w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithCountOnly())
+			}))
 		})
 		if !awaitPassword || !storeerr.Is(err, rpctypes.ErrAuthFailed) || time.Now().After(end) || !retry.Sleep(r.ctx, time.Second) {
 			return err

@@ -212,6 +212,8 @@ func (s site) testBackup(t *testing.T) {
 	s.NewCredentials(t, "backup", "--role", "root")
 	s.expect(t, "coordctl --credentials backup credentials new second --locks", "Wrote")
 	s.expect(t, "coordctl --credentials second locks")
+	s.NewCredentials(t, "saver", "--role", "root", "--client-urls", "https://127.0.0.1:1,"+s.Members[0].ClientURL)
+	s.expect(t, "coordctl --credentials saver --dial-timeout 10s snapshot save saved.db", "skipping https://127.0.0.1:1", "Snapshot saved")
 	for dir, access := range map[string][]string{"by-folder": {"--credentials", "backup"}, "by-secret": s.AsRoot()} {
 		cmd := s.Command(t, harness.Coordctl, append(access, "backup", "run", dir)...)
 		log, err := cmd.StderrPipe()
