@@ -30,7 +30,7 @@ import (
 
 var (
 	ttlSeconds = flag.Int64("ttl", 10, "TTL of the leases in seconds")
-	clusters   = flag.Int("clusters", 4, "clusters that run at a time")
+	clusters   = flag.Int("clusters", 2, "clusters that run at a time")
 )
 
 func ttl() time.Duration { return time.Duration(*ttlSeconds) * time.Second }
@@ -90,7 +90,7 @@ func block(sender, receiver *member) {
 
 func TestOneMemberIsDegraded(t *testing.T) {
 	need(t)
-	var rows errgroup.Group // they mostly wait, so more of them run than there are CPUs
+	var rows errgroup.Group // if too many run at a time, healthy members wait so long for the CPU that they lose their leader
 	rows.SetLimit(*clusters)
 	for _, role := range []string{"leader", "follower"} {
 		for _, f := range faults {
