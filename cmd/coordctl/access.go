@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 func (r request) discover() error {
 	if !r.namesAccess() {
 		r.folder = os.Getenv(credentials.Variable)
+		r.folderFromEnv = r.folder != ""
 	}
 	if r.folder != "" && !r.changed("endpoints") {
 		folder, err := credentials.Read(r.folder)
@@ -39,6 +41,14 @@ func (r request) discover() error {
 		r.secretFile = secret.DefaultFile
 	}
 	return nil
+}
+
+// folderOrigin continues the advice on a failed connection if the command line does not show the folder.
+func (s *session) folderOrigin() string {
+	if !s.folderFromEnv {
+		return ""
+	}
+	return fmt.Sprintf("; coordctl uses the folder %s, because %s names it", s.folder, credentials.Variable)
 }
 
 // namesAccess reports whether a flag, or its variable, says as whom to call, or rules out TLS.
@@ -127,8 +137,9 @@ func (r request) explainRefusal(err error) error {
 		return &advisedError{err, "users are off, so only the holder of the secret is served; run `coordctl auth enable` on a member"}
 	case r.folder == "" || r.user != "":
 	case storeerr.Is(err, rpctypes.ErrAuthFailed):
-		return &advisedError{err, fmt.Sprintf("the user was deleted, or its password has changed; if %s has the new one, run the command again, "+
-			"and otherwise `coordctl credentials new` or `renew` on a member", r.folder)}
+		advice := fmt.Sprintf("the user was deleted, or its password has changed; if %s has the new one, run the command again, "+
+			"and otherwise `coordctl credentials new` or `renew` on a member", r.folder)
+		return &advisedError{err, cmp.Or(pendingAdvice(r.folder), advice) + r.folderOrigin()}
 	}
 	return err
 }

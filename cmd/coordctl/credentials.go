@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -93,7 +91,8 @@ func renewCredentialsCommand(f *pflag.FlagSet) command {
 		use:   "renew NAME",
 		short: "Give a user a new password, and write its folder again",
 		long: `Give the user NAME a new password, and write it and the present CA to its folder. The roles stay, and so do the owners
-and modes of the files. The folder keeps its endpoints, unless you give --client-urls.
+and modes of the files. The folder keeps its endpoints, unless you give --client-urls. Without that flag, the command refuses
+a folder of another cluster.
 
 The old password stops working at once. A running program logs in with the new one when its folder has it. Until then it
 cannot renew its locks, and loses them within their TTL. Running commands of coordctl, such as a backup, may end meanwhile.
@@ -113,6 +112,8 @@ type issuer struct {
 	updates   bool // the folder may be in use, so it keeps its endpoints
 	isMoving  bool // a member still serves clients without credentials
 	usersOn   bool
+
+	fingerprints []string // of the secrets that members use
 }
 
 func (i *issuer) bind(f *pflag.FlagSet) {
@@ -148,8 +149,13 @@ func (i *issuer) run(r request, issue func(request) error) error {
 		if err := i.certifier.prepare(r, &i.folder); err != nil {
 			return err
 		}
+		missing := i.folder.keepCAs(i.fingerprints)
 		if err := issue(r); err != nil {
 			return err
+		}
+		for _, id := range missing {
+			r.notef("Warning: the folder lacks the CA of the members' secret %s, because %s lacks it. Before the change of the secret goes on, "+
+				"run `coordctl credentials refresh %s --dir %s` on a member.", id, cmp.Or(r.folder, r.secretFile), i.folder.user, shellWord(i.folder.dir))
 		}
 		if err := i.readKeptEndpoints(r); err != nil {
 			return err
@@ -194,18 +200,6 @@ func (i *issuer) check(r request) error {
 	return nil
 }
 
-// readCAs returns the content of ca.pem.
-func (s *session) readCAs() ([]byte, error) {
-	if s.folder != "" {
-		return os.ReadFile(filepath.Join(s.folder, credentials.CAFile))
-	}
-	keyring, err := secret.Load(s.secretFile)
-	if err != nil {
-		return nil, err
-	}
-	return keyring.ClientCAsPEM(), nil
-}
-
 func (i *issuer) inspect(r request) error {
 	_, err := r.UserGet(r.ctx, auth.Root) // only administrators may
 	if err != nil && !errors.Is(err, rpctypes.ErrUserNotFound) {
@@ -222,6 +216,7 @@ func (i *issuer) inspect(r request) error {
 	report := secretReport{Machines: secretsOf(view)}
 	report.warnOfDiscovery(r)
 	warnOfUncertifiedHosts(r, report.Machines, i.folder.endpoints)
+	i.fingerprints = memberFingerprints(report.Machines)
 	i.isMoving = !view.RefusesStrangers()
 	if len(i.folder.endpoints) == 0 {
 		machines, wanted := voterURLs(view)
@@ -359,46 +354,6 @@ func setRandomPassword(r request, user, password string) error {
 	change := &pb.AuthUserChangePasswordRequest{Name: user, HashedPassword: base64.StdEncoding.EncodeToString(hash)}
 	_, err = clientv3.RetryAuthClient(r.Client).UserChangePassword(r.ctx, change)
 	return clientv3.ContextError(r.ctx, err)
-}
-
-// renew finds out whether it can write the folder before it ends the old password.
-func (i *issuer) renew(r request) error {
-	name, password := i.folder.user, rand.Text()
-	isNew := !i.folder.isComplete()
-	if err := i.folder.checkOwner(); err != nil {
-		return err
-	}
-	if err := r.timed(func(r request) error { return errorOf(r.UserGet(r.ctx, name)) }); err != nil {
-		return err
-	}
-	if err := i.folder.begin(password); err != nil {
-		return err
-	}
-	if err := r.timed(func(r request) error { return setRandomPassword(r, name, password) }); err != nil {
-		return fmt.Errorf("the old password may have ended, so run the command again: %w", err)
-	}
-	if err := i.folder.finish(password); err != nil {
-		return fmt.Errorf("the old password has ended, and the new one is in %s: %w", filepath.Join(i.folder.dir, pendingFile), err)
-	}
-	if isNew {
-		i.warnOfNewFolder(r)
-	}
-	if err := r.timed(func(r request) error { return tryNewPassword(r, name, password) }); err != nil {
-		return fmt.Errorf("try the new password: %w", err)
-	}
-	if err := i.certifier.issue(r, &i.folder, password); err != nil {
-		return fmt.Errorf("the folder has the new password, but no valid certificate, so run the command again: %w", err)
-	}
-	return nil
-}
-
-// warnOfNewFolder is for a renewal that may have run in the wrong directory.
-func (i *issuer) warnOfNewFolder(r request) {
-	r.notef("Warning: found no folder of credentials at %s, so this one is new. The old folder of %s and any certificate have ended. "+
-		"To update the old folder, run the command again with its path in --dir.", i.folder.dir, i.folder.user)
-	if !i.certifier.wanted {
-		r.notef("The new folder has no certificate. To add one, run %s.", i.folder.certifyLine())
-	}
 }
 
 func (i *issuer) result() result {

@@ -41,12 +41,15 @@ func shellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
+// callerName returns the name of the calling user, or "" if it is unknown.
+func (s *session) callerName() string {
+	config, _ := s.shared() // an error has ended the command earlier
+	return cmp.Or(config.Username, s.certifiedCaller())
+}
+
 // adviseOnDenied names the grant that any other command than those of adviseOnDeniedLock lacks.
 func (r request) adviseOnDenied() string {
-	var user string
-	if config, err := r.shared(); err == nil {
-		user = config.Username
-	}
+	user := r.callerName()
 	_, path, _ := strings.Cut(r.cmd.CommandPath(), " ")
 	group, _, _ := strings.Cut(path, " ")
 	switch group {
@@ -96,10 +99,7 @@ func roleGrantAdvice(user, name string) string {
 
 // adviseOnDeniedLock names the grant that a command for locks or other recipes lacks. It returns "" for other commands.
 func (r request) adviseOnDeniedLock() string {
-	config, err := r.shared()
-	if err != nil {
-		return ""
-	}
+	user := r.callerName()
 	_, path, _ := strings.Cut(r.cmd.CommandPath(), " ")
 	group, _, _ := strings.Cut(path, " ")
 	name := r.arg(0)
@@ -114,15 +114,15 @@ func (r request) adviseOnDeniedLock() string {
 	case r.changed("prefix"): // no role of ours has those keys
 		return ""
 	case path == "locks" && r.cmd.Flag("kind").Value.String() == "queue": // a viewer may not read their items
-		return lockGrantAdvice(config.Username, cmp.Or(name, "NAME"))
+		return lockGrantAdvice(user, cmp.Or(name, "NAME"))
 	case path == "locks", path == "semaphore status":
-		return viewerGrantAdvice(config.Username)
+		return viewerGrantAdvice(user)
 	case group == "locks" && strings.HasPrefix(name, reserved.Recipes): // a key, not a name
-		return lockGrantAdvice(config.Username, "NAME")
+		return lockGrantAdvice(user, "NAME")
 	case name == reserved.StartSlotsName && (group == "semaphore" || r.changed("slots")):
 		return "this semaphore has locksmith's start slots, and needs --role reboots or --locks; choose another name for your own"
 	case r.changed("etcd-layout") && r.cmd.Flag("etcd-layout").Value.String() == "true":
-		return etcdLayoutGrantAdvice(config.Username, name)
+		return etcdLayoutGrantAdvice(user, name)
 	}
-	return lockGrantAdvice(config.Username, name)
+	return lockGrantAdvice(user, name)
 }

@@ -48,26 +48,26 @@ func (c *certifier) prepare(r request, f *newFolder) error {
 // inspectFolder sets wanted if the folder has a user certificate. It protects certificates and keys from elsewhere.
 func (c *certifier) inspectFolder(r request, f *newFolder) error {
 	var foreign error // why the file is not ours to replace
-	file := filepath.Join(f.dir, certFile)
+	file, inTheWay := filepath.Join(f.dir, certFile), "cert.pem and key.pem"
 	switch content, err := os.ReadFile(file); {
 	case errors.Is(err, fs.ErrNotExist):
-		file = filepath.Join(f.dir, keyFile)
+		file, inTheWay = filepath.Join(f.dir, keyFile), keyFile
 		if _, err := os.Lstat(file); err == nil {
-			foreign = errForeign
+			foreign = errors.New("without cert.pem, coordctl cannot tell whose key it is")
 		}
 	case err != nil:
 		return err
 	case len(content) == 0: // an interrupted command may leave it empty
 		c.wanted = true
 	default:
-		foreign = checkUserCertificate(content)
+		_, foreign = certifiedUser(content)
 		c.wanted = c.wanted || foreign == nil
 	}
 	switch {
 	case foreign != nil && c.wanted:
-		return &advisedError{fmt.Errorf("cannot replace %s: %w", file, foreign), "move cert.pem and key.pem away first"}
+		return &advisedError{fmt.Errorf("cannot replace %s: %w", file, foreign), "move " + inTheWay + " away first"}
 	case foreign != nil:
-		r.notef("Warning: %s stays unchanged, because %v. For a new certificate, move cert.pem and key.pem away and run %s.", file, foreign, f.certifyLine())
+		r.notef("Warning: %s stays unchanged, because %v. For a new certificate, move %s away and run %s.", file, foreign, inTheWay, f.certifyLine())
 	}
 	if _, err := os.Stat(f.dir); !c.wanted || errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -80,36 +80,45 @@ func (f *newFolder) certifyLine() string {
 	return fmt.Sprintf("`coordctl credentials refresh %s --dir %s --certificate`", f.user, shellWord(f.dir))
 }
 
-var errForeign = errors.New("coordctl has not made it")
-
-// checkUserCertificate fails unless the content of a file begins with a user certificate, which may have ended.
-func checkUserCertificate(content []byte) error {
+// certifiedUser returns the name in the user certificate that begins the content of a file. The certificate may have ended.
+func certifiedUser(content []byte) (string, error) {
 	content, err := input.PEM(content)
 	if err != nil {
-		return err
+		return "", err
 	}
 	block, _ := pem.Decode(content)
 	if block == nil {
-		return errors.New("it contains no certificate")
+		return "", errors.New("it contains no certificate")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return fmt.Errorf("it is no certificate: %w", err)
+		return "", fmt.Errorf("it is no certificate: %w", err)
 	}
-	if _, ok := secret.UserOf(cert); !ok {
-		return errForeign
+	user, ok := secret.UserOf(cert)
+	if !ok {
+		return "", errors.New("coordctl has not made it")
 	}
-	return nil
+	return user.Name, nil
+}
+
+// certifiedCaller returns the caller's name if a user certificate alone identifies it, and otherwise "".
+func (s *session) certifiedCaller() string {
+	if s.user != "" || s.token != "" || s.secure.Cert == "" {
+		return ""
+	}
+	name, _ := certifiedUser(peekFile(s.secure.Cert))
+	return name
 }
 
 // endedCertificateAdvice continues the advice on "permission denied" if the caller has only a user certificate. Members
 // give the same error for one that has ended.
 func (s *session) endedCertificateAdvice() string {
-	if s.user != "" || s.token != "" || checkUserCertificate(peekFile(s.secure.Cert)) != nil {
+	name := s.certifiedCaller()
+	if name == "" {
 		return ""
 	}
 	return "; or the certificate has ended, because its user was deleted or has a new password: use the user's current folder, " +
-		"or write one with `coordctl credentials renew USER --certificate` on a member"
+		"or write one with `coordctl credentials renew " + shellWord(name) + " --certificate` on a member"
 }
 
 // loadSecret reads the secret, and checks that the machines will accept what it makes. A member that is down does not
@@ -137,6 +146,11 @@ func needsSecret(what string) error {
 
 // checkMachines does not compare the secrets of observers: a stolen one keeps the old secret during a change.
 func (c *certifier) checkMachines(s *secretReport) error {
+	without := s.names(func(m machineSecrets) bool { return m.Role == "member" && !m.isSilent && len(m.Fingerprints) == 0 })
+	if without != "" {
+		return &advisedError{fmt.Errorf("nothing was changed: no secret is in use yet on %s", without),
+			"restart coordd there with the secret; `coordctl secret status` shows the next step of the move"}
+	}
 	ours := c.keyring.Fingerprints()
 	differ := s.names(func(m machineSecrets) bool {
 		return m.Role == "member" && !m.isSilent && !slices.Equal(m.Fingerprints, ours)

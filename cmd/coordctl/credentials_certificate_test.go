@@ -21,6 +21,7 @@ func TestWhichMachinesPreventACertificate(t *testing.T) {
 		{machineSecrets{Name: "current", Role: "member", Fingerprints: ours, acceptsUserCertificates: true}, ""},
 		{machineSecrets{Name: "down", Role: "member", isSilent: true}, ""},
 		{machineSecrets{Name: "stolen", Role: "observer", Fingerprints: ours[1:], acceptsUserCertificates: true}, ""},
+		{machineSecrets{Name: "open", Role: "member"}, "no secret is in use yet on open"},
 		{machineSecrets{Name: "behind", Role: "member", Fingerprints: ours[1:], acceptsUserCertificates: true}, "in use on behind"},
 		{machineSecrets{Name: "earlier", Role: "member", Fingerprints: ours}, "earlier would refuse"},
 		{machineSecrets{Name: "earlier", Role: "observer", Fingerprints: ours}, "earlier would refuse"},

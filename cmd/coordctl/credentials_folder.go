@@ -62,6 +62,37 @@ func (f *newFolder) isComplete() bool {
 	return err == nil
 }
 
+// readPassword also works in a folder whose other files are damaged.
+func (f *newFolder) readPassword() (string, error) {
+	folder, err := credentials.Read(f.dir)
+	if err == nil {
+		return folder.Password, nil
+	}
+	content := peekFile(filepath.Join(f.dir, credentials.PasswordFile))
+	if password, _ := input.ParseFile(content, func(text string) (string, error) { return strings.TrimSpace(text), nil }); password != "" {
+		return password, nil
+	}
+	return "", err
+}
+
+// createAdvice is for a user that does not exist.
+func (f *newFolder) createAdvice() string {
+	if f.isComplete() {
+		return fmt.Sprintf("to create it again, first delete or move the folder %s, and then run `coordctl credentials new %s`", f.dir, f.user)
+	}
+	return fmt.Sprintf("`coordctl credentials new %s` creates it", f.user)
+}
+
+// pendingAdvice is for a folder whose password is refused. It returns "" unless a renewal was interrupted.
+func pendingAdvice(dir string) string {
+	file := filepath.Join(dir, pendingFile)
+	if _, err := os.Lstat(file); err != nil {
+		return ""
+	}
+	return fmt.Sprintf("`coordctl credentials renew` has not finished, so the valid password may be in %s; "+
+		"run that command again, or copy that file over the file password, which renews no certificate", file)
+}
+
 // checkUnused is checkOwner, and also fails if the folder is complete. It returns the password of an attempt that has
 // failed, or "".
 func (f *newFolder) checkUnused() (pending string, err error) {
@@ -70,7 +101,7 @@ func (f *newFolder) checkUnused() (pending string, err error) {
 	}
 	if f.isComplete() {
 		return "", &advisedError{fmt.Errorf("the folder %s has credentials already", f.dir),
-			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the folder too", f.user)}
+			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the folder %s and run this command again", f.user, f.dir)}
 	}
 	password, _ := os.ReadFile(filepath.Join(f.dir, pendingFile)) // without it, no attempt has created the user
 	return string(password), nil

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -55,16 +56,16 @@ func (i *issuer) checkRefresh(r request) error {
 	return i.certifier.inspectFolder(r, &i.folder)
 }
 
-// refresh writes ca.pem before it reads the folder, so that it also repairs that file. The CAs are public.
+// refresh writes nothing before the password has shown that the folder belongs to this cluster.
 func (i *issuer) refresh(r request) error {
 	if err := i.certifier.loadSecret(r); err != nil {
 		return err
 	}
-	if err := i.folder.write(credentials.CAFile, string(i.certifier.keyring.ClientCAsPEM())); err != nil {
-		return err
-	}
 	login, err := i.provePassword(r)
 	if err != nil {
+		return err
+	}
+	if err := i.folder.write(credentials.CAFile, string(i.certifier.keyring.ClientCAsPEM())); err != nil {
 		return err
 	}
 	if !i.certifier.wanted {
@@ -80,20 +81,25 @@ func (i *issuer) refresh(r request) error {
 // whoever has stolen the old secret can make one.
 func (i *issuer) provePassword(r request) (string, error) {
 	name, dir := i.folder.user, i.folder.dir
-	folder, err := credentials.Read(dir)
+	password, err := i.folder.readPassword()
 	if err != nil {
 		return "", err
 	}
-	login, err := askLogin(r, name, folder.Config().Password)
+	login, err := askLogin(r, name, password)
+	if errors.Is(err, errNoLogins) && !i.certifier.wanted {
+		err = r.timed(func(r request) error { return errorOf(tryPassword(r, name, password)) })
+	}
+	var doubt string
+	if i.folder.hasOnlyOtherCAs(i.certifier.keyring.Fingerprints()) {
+		doubt = "the folder has no CA of this cluster, so check whether it belongs to another; if not, "
+	}
 	switch {
 	case errors.Is(err, rpctypes.ErrUserNotFound):
-		return "", &advisedError{fmt.Errorf("the user %s does not exist", name),
-			fmt.Sprintf("if it should, delete the folder %s and run `coordctl credentials new %s`", dir, name)}
+		return "", &advisedError{fmt.Errorf("the user %s does not exist", name), doubt + i.folder.createAdvice()}
 	case errors.Is(err, rpctypes.ErrAuthFailed):
+		advice := fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", name)
 		return "", &advisedError{fmt.Errorf("the folder %s does not have the current password of %s", dir, name),
-			fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", name)}
-	case errors.Is(err, errNoLogins) && !i.certifier.wanted:
-		return "", nil
+			doubt + cmp.Or(pendingAdvice(dir), advice)}
 	}
 	return login, err
 }

@@ -34,7 +34,7 @@ var roleCommand = command{
 		args:    oneRole,
 		ask: func(r request) (result, error) {
 			resp, err := r.RoleDelete(r.ctx, r.args[0])
-			return done((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", r.args[0]), err
+			return done((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", r.args[0]), explainKeptRoot(err)
 		},
 	}, {
 		use:     "list",

@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -24,7 +26,13 @@ func (o *role) ensure(r request) error {
 // complete sets the limits of the role, and grants it the missing permissions in their order.
 func (o *role) complete(r request, missing []permit) error {
 	for _, prefix := range o.limited {
-		if err := r.timed(func(r request) error { return limitUnlessLimited(r, prefix) }); err != nil {
+		err := r.timed(func(r request) error { return limitUnlessLimited(r, prefix) })
+		if status.Code(err) == codes.Unimplemented {
+			r.notef("Warning: etcd has neither limits for prefixes nor permissions for patterns. So a machine with the role %s "+
+				"can fill the store, and can also change the limits of groups.", o.name)
+			break
+		}
+		if err != nil {
 			r.notef("Warning: %s has no limit, so a machine can fill the store. When all members answer, run this, "+
 				"with fewer bytes if the quota is below 2 GiB: coordctl limit %[1]s --bytes %d", prefix, maxBytesOfMachines)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -32,6 +33,7 @@ type session struct {
 	spec           clientv3.Config // only timeouts and size limits
 	secure         clientv3.SecureConfig
 	folder         string // --credentials
+	folderFromEnv  bool   // credentials.Variable has named it
 	secretFile     string
 	user           string
 	password       string
@@ -159,6 +161,7 @@ func (s *session) clientWith(cfg clientv3.Config, endpoints ...string) (*clientv
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})
 	}
+	c.Username = cmp.Or(c.Username, s.certifiedCaller()) // recipes need it; without a password, it causes no login
 	return c, nil
 }
 

@@ -40,7 +40,7 @@ func (r request) explain(err error) error {
 		if hasCode {
 			err = withCode(coded.code, refused)
 		}
-		return &advisedError{err, "start the server, or correct --endpoints"}
+		return &advisedError{err, "start the server, or correct --endpoints" + r.folderOrigin()}
 	}
 	if r.ctx.Err() != nil || !unreachable(err) {
 		return err
@@ -93,7 +93,7 @@ func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 		return problems + "; coordctl uses " + s.secretFile + ", unless --endpoints begin with http://"
 	}
 	if len(answering) == 0 {
-		return problems + "; check --endpoints"
+		return problems + "; check --endpoints" + s.folderOrigin()
 	}
 	c, err := s.clientWithoutLogin(cfg)
 	if err != nil {

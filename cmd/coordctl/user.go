@@ -26,7 +26,7 @@ var userCommand = command{
 		args:    oneUser,
 		ask: func(r request) (result, error) {
 			resp, err := r.UserDelete(r.ctx, r.args[0])
-			return done((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", r.args[0]), err
+			return done((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", r.args[0]), explainKeptRoot(err)
 		},
 	}, {
 		use:     "list",
@@ -53,7 +53,7 @@ var userCommand = command{
 		args:    exactly(2, "a user name and a role name"),
 		ask: func(r request) (result, error) {
 			resp, err := r.UserRevokeRole(r.ctx, r.args[0], r.args[1])
-			return done((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", r.args[1], r.args[0]), err
+			return done((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", r.args[1], r.args[0]), explainKeptRoot(err)
 		},
 	}},
 }
@@ -142,20 +142,43 @@ var errRootHasNoPassword error = &advisedError{errors.New("root has no password,
 // tryNewPassword checks a password that was just set, because the store accepts and ignores one for a user without
 // a password. While users are off, etcd and earlier releases cannot tell, and it succeeds.
 func tryNewPassword(r request, user, password string) error {
+	usersOn, err := tryPassword(r, user, password)
+	if !usersOn && errors.Is(err, rpctypes.ErrAuthFailed) {
+		return errTakesNoPassword
+	}
+	return err
+}
+
+// isCurrentPassword reports whether the cluster accepts a password, or cannot check it.
+func isCurrentPassword(r request, user, password string) (bool, error) {
+	_, err := tryPassword(r, user, password)
+	if errors.Is(err, rpctypes.ErrAuthFailed) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// tryPassword tells a user without a password from a wrong password only while users are on.
+func tryPassword(r request, user, password string) (usersOn bool, err error) {
 	switch _, err := r.Authenticate(r.ctx, user, password); {
 	case isNoPasswordUser(err):
-		return errTakesNoPassword
+		return true, errTakesNoPassword
 	case !errors.Is(err, rpctypes.ErrAuthNotEnabled):
-		return err
+		return true, err
 	}
-	switch _, err := askLogin(r, user, password); {
-	case errors.Is(err, rpctypes.ErrAuthFailed):
-		return errTakesNoPassword
-	case errors.Is(err, errNoLogins):
-		return nil
-	default:
-		return err
+	if _, err := askLogin(r, user, password); !errors.Is(err, errNoLogins) {
+		return false, err
 	}
+	return false, nil
+}
+
+// explainKeptRoot explains why the user or the role root cannot be taken away.
+func explainKeptRoot(err error) error {
+	if errors.Is(err, rpctypes.ErrInvalidAuthMgmt) {
+		return &advisedError{err, "while users are on, the cluster needs the user root with the role root; " +
+			"`coordctl user revoke-role NAME root` takes the role from another user"}
+	}
+	return err
 }
 
 // isNoPasswordUser reports whether a login has failed because the user has no password. etcd has no code for that.

@@ -20,11 +20,15 @@ import (
 func TestUserCertificates(t *testing.T) {
 	t.Parallel()
 	s := site{harness.StartProtected(t, 1, "--fleet-lock", "--enable-v2", "--client-names", "store.example")}
+	t.Run("no password, users off", s.testRenewWithoutPassword)
 	t.Run("renew", s.testRenewCertificate)
 	t.Run("refresh", s.testRefresh)
 	t.Run("edited files", s.testEditedCertificate)
 	t.Run("links", s.testLinksOutOfAFolder)
 	t.Run("slips", s.testSlips)
+	t.Run("no password", s.testRenewWithoutPassword)
+	t.Run("another cluster", s.testFolderOfAnotherCluster)
+	t.Run("hints", s.testHints)
 	t.Run("HTTP", s.testCertificateOverHTTP)
 	t.Run("names", s.testClientNames)
 	t.Run("a change of the secret", s.testCertificateThroughAChange)
@@ -46,7 +50,8 @@ func (s site) testRenewCertificate(t *testing.T) {
 		s.expect(t, "! coordctl --credentials admin credentials "+command, "needs the cluster's secret")
 	}
 	s.expect(t, s.certified("kube")+"put /registry/a one")
-	s.expect(t, "! "+s.certified("kube")+"put /other one", "permission denied")
+	s.expect(t, "! "+s.certified("kube")+"put /other one", "permission denied", "grant kube --prefix")
+	s.expect(t, s.certified("kube")+"locks")
 	s.expect(t, "coordctl --credentials kube get /registry/a", "one")
 
 	s.expect(t, "coordctl $root credentials renew kube")
@@ -56,6 +61,7 @@ func (s site) testRenewCertificate(t *testing.T) {
 	s.expect(t, "! "+s.certified("kube-old")+"run --lock /registry/a -- true", "certificate has ended")
 	s.expect(t, "coordctl $root user delete kube")
 	s.expect(t, "! coordctl $root credentials refresh kube", "does not exist")
+	s.expect(t, "! coordctl $root credentials renew kube", "first delete or move the folder kube")
 }
 
 func (s site) testRefresh(t *testing.T) {
@@ -67,7 +73,7 @@ func (s site) testRefresh(t *testing.T) {
 	testenv.Must(t, os.WriteFile(filepath.Join(folder, "ca.pem"), nil, 0o600))
 	testenv.Must(t, os.WriteFile(filepath.Join(folder, "key.pem"), []byte("the shop's own"), 0o600))
 	s.expect(t, "coordctl $root credentials refresh shop", "Refreshed ca.pem in the folder shop", "key.pem stays unchanged")
-	s.expect(t, "! coordctl $root credentials refresh shop --certificate", "coordctl has not made")
+	s.expect(t, "! coordctl $root credentials refresh shop --certificate", "without cert.pem", "move key.pem away")
 
 	testenv.Must(t, os.Remove(filepath.Join(folder, "key.pem")))
 	s.expect(t, "coordctl $root credentials refresh shop --certificate", "Refreshed ca.pem, cert.pem, key.pem in the folder shop")
@@ -122,6 +128,66 @@ func (s site) testSlips(t *testing.T) {
 	s.expect(t, "coordctl $root "+remedy, "cert.pem")
 }
 
+func (s site) testRenewWithoutPassword(t *testing.T) {
+	folder := filepath.Join(t.TempDir(), "fleetlock")
+	s.Coordctl(t, "user", "add", "fleetlock", "--no-password")
+	s.expect(t, "! coordctl $root credentials renew fleetlock --dir "+folder, "cannot get one")
+	if _, err := os.Stat(folder); err == nil {
+		t.Error("the refused command has left a folder")
+	}
+	s.Coordctl(t, "user", "delete", "fleetlock")
+}
+
+func (s site) testFolderOfAnotherCluster(t *testing.T) {
+	folder := s.NewCredentials(t, "late", "--prefix", "/late/")
+	testenv.Must(t, os.CopyFS(folder+"-here", os.DirFS(folder)))
+	keyring, err := secret.Parse([]byte(secret.New()))
+	testenv.Must(t, err)
+	other := map[string]string{"ca.pem": string(keyring.ClientCAsPEM()), "password": "other", "endpoints": "https://other.invalid:1"}
+	replace := func(names ...string) {
+		for _, name := range names {
+			harness.WriteFile(t, filepath.Join(folder, name), []byte(other[name]))
+		}
+	}
+	replace("ca.pem", "password", "endpoints")
+	s.expect(t, "! coordctl $root credentials refresh late", "belongs to another")
+	s.expect(t, "! coordctl $root credentials renew late", "another cluster", "--client-urls")
+	for name, want := range other {
+		if got := string(harness.ReadFile(t, filepath.Join(folder, name))); got != want {
+			t.Errorf("a refused command has changed %s", name)
+		}
+	}
+	s.expect(t, "coordctl --credentials late-here get /late/a")
+	s.expect(t, "coordctl $root credentials renew late --client-urls "+s.Endpoints()[0])
+
+	// Any one of the three files shows that the folder is ours.
+	for _, names := range [][]string{{"ca.pem", "password"}, {"ca.pem", "endpoints"}, {"password", "endpoints"}} {
+		replace(names...)
+		s.expect(t, "coordctl $root credentials renew late")
+	}
+	harness.WriteFile(t, filepath.Join(folder, "endpoints"), []byte("http://other.invalid:1"))
+	s.expect(t, "! coordctl $root credentials renew late", "nothing was changed", "correct that file")
+}
+
+func (s site) testHints(t *testing.T) {
+	folder := s.NewCredentials(t, "killed", "--locks")
+	testenv.Must(t, os.Rename(filepath.Join(folder, "password"), filepath.Join(folder, "password.pending")))
+	harness.WriteFile(t, filepath.Join(folder, "password"), []byte("old"))
+	s.expect(t, "! coordctl --credentials killed locks", "authentication failed", "password.pending")
+	s.expect(t, "! coordctl $root credentials refresh killed", "password.pending")
+	s.expect(t, "! coordctl $root user delete root", "needs the user root")
+	s.expect(t, "! coordctl $root role delete root", "needs the user root")
+}
+
+// testStaleAdministrator runs when the members and the folder fresh have a new CA, and the folder stale does not.
+func (s site) testStaleAdministrator(t *testing.T, fresh string) {
+	s.expect(t, "coordctl --credentials stale credentials new lacking --locks", "lacks the CA", "refresh lacking")
+	s.expect(t, "coordctl --credentials stale credentials renew fresh")
+	if got := strings.Count(string(harness.ReadFile(t, filepath.Join(fresh, "ca.pem"))), "BEGIN"); got != 2 {
+		t.Errorf("the renewed folder has %d CAs, want 2", got)
+	}
+}
+
 func (s site) testCertificateOverHTTP(t *testing.T) {
 	folder := s.NewCredentials(t, "browser", "--role", "root", "--certificate")
 	pair, err := tls.LoadX509KeyPair(filepath.Join(folder, "cert.pem"), filepath.Join(folder, "key.pem"))
@@ -173,6 +239,7 @@ func (s site) testClientNames(t *testing.T) {
 
 func (s site) testCertificateThroughAChange(t *testing.T) {
 	s.NewCredentials(t, "api", "--prefix", "/api/", "--certificate")
+	s.NewCredentials(t, "stale", "--role", "root")
 	old, next := string(harness.ReadFile(t, s.SecretFile)), secret.New()+"\n"
 	for _, step := range []struct{ content, status string }{
 		{old + next, "move the new line to the top"}, {next + old, "with a certificate of an old line: api"}, {next, "nothing is left to do"},
@@ -187,6 +254,9 @@ func (s site) testCertificateThroughAChange(t *testing.T) {
 		})
 		if !shown {
 			t.Fatalf("secret status does not say %q:\n%s", step.status, status)
+		}
+		if step.content == old+next {
+			s.testStaleAdministrator(t, s.NewCredentials(t, "fresh", "--locks"))
 		}
 		s.expect(t, "coordctl $root credentials refresh api")
 		s.expect(t, s.certified("api")+"get /api/a")

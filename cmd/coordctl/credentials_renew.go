@@ -1,0 +1,104 @@
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/recipes/credentials"
+)
+
+// renew checks the user and the folder before it ends the old password.
+func (i *issuer) renew(r request) error {
+	if err := r.timed(i.checkRenewal); err != nil {
+		return err
+	}
+	password, isNew := rand.Text(), !i.folder.isComplete()
+	if err := i.replacePassword(r, password); err != nil {
+		return err
+	}
+	if isNew {
+		i.warnOfNewFolder(r)
+	}
+	if err := r.timed(func(r request) error { return tryNewPassword(r, i.folder.user, password) }); err != nil {
+		return &advisedError{fmt.Errorf("try the new password: %w", err), "run the command again, while no other command renews this user"}
+	}
+	if err := i.certifier.issue(r, &i.folder, password); err != nil {
+		return fmt.Errorf("the folder has the new password, but no valid certificate, so run the command again: %w", err)
+	}
+	return nil
+}
+
+// checkRenewal changes nothing.
+func (i *issuer) checkRenewal(r request) error {
+	f := &i.folder
+	if err := f.checkOwner(); err != nil {
+		return err
+	}
+	if _, err := r.UserGet(r.ctx, f.user); errors.Is(err, rpctypes.ErrUserNotFound) {
+		return &advisedError{err, "`coordctl user list` shows the users; " + f.createAdvice()}
+	} else if err != nil {
+		return err
+	}
+	password, err := f.readPassword()
+	if err != nil {
+		password = rand.Text() // a wrong one also shows whether the user can have any
+	}
+	isCurrent, err := isCurrentPassword(r, f.user, password)
+	if err != nil || !f.keepsEndpoints {
+		return err
+	}
+	present, err := credentials.Read(f.dir)
+	if unread, ok := errors.AsType[*fs.PathError](err); ok && unread.Path == filepath.Join(f.dir, credentials.EndpointsFile) {
+		return &advisedError{fmt.Errorf("nothing was changed: %w", unread), "correct that file, or give --client-urls"}
+	}
+	isOfMember := func(url string) bool { return slices.Contains(f.endpoints, url) }
+	if present == nil || isCurrent || !f.hasOnlyOtherCAs(i.fingerprints) || slices.ContainsFunc(present.Endpoints, isOfMember) {
+		return nil
+	}
+	return &advisedError{
+		fmt.Errorf("nothing was changed: the folder %s seems to belong to another cluster: its CA, password and endpoints (%s) are unknown here",
+			f.dir, strings.Join(present.Endpoints, ",")),
+		"run the command against that cluster, or name another folder with --dir; to overwrite this one anyway, give --client-urls"}
+}
+
+// replacePassword sets the password in the cluster and in the folder.
+func (i *issuer) replacePassword(r request, password string) error {
+	f := &i.folder
+	pending := filepath.Join(f.dir, pendingFile)
+	created := pending
+	if _, err := os.Lstat(filepath.Clean(f.dir)); errors.Is(err, fs.ErrNotExist) {
+		created = f.dir
+	}
+	if err := f.begin(password); err != nil {
+		return err
+	}
+	if err := r.timed(func(r request) error { return setRandomPassword(r, f.user, password) }); err != nil {
+		return fmt.Errorf("the old password may have ended, so run the command again: %w", err)
+	}
+	if !i.usersOn { // then only the attempt reveals a user without a password
+		if err := r.timed(func(r request) error { return tryNewPassword(r, f.user, password) }); errors.Is(err, errTakesNoPassword) {
+			return errors.Join(err, os.RemoveAll(created))
+		}
+	}
+	if err := f.finish(password); err != nil {
+		return fmt.Errorf("the old password has ended, and the new one is in %s: %w", pending, err)
+	}
+	return nil
+}
+
+// warnOfNewFolder is for a renewal that may have run in the wrong directory.
+func (i *issuer) warnOfNewFolder(r request) {
+	r.notef("Warning: found no folder of credentials at %s, so this one is new. The old folder of %s and any certificate have ended. "+
+		"To update the old folder, run the command again with its path in --dir.", i.folder.dir, i.folder.user)
+	if !i.certifier.wanted {
+		r.notef("The new folder has no certificate. To add one, run %s.", i.folder.certifyLine())
+	}
+}
