@@ -132,6 +132,7 @@ linters:
             - github.com/coordd/coordd/coordd/secret
             - github.com/coordd/coordd/coordd/internal/storage/disk
             - github.com/coordd/coordd/coordd/internal/transport/clientconn
+            - github.com/coordd/coordd/recipes/input
         shipped: # Programs contain no tools of tests.
           list-mode: lax
           files: ["!$test", "${config-path}/**", "!${config-path}/e2e/**", "!${config-path}/**test/**", "!${config-path}/coordd/internal/sim/**"]
