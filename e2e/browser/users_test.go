@@ -141,11 +141,14 @@ func TestManageUsers(t *testing.T) {
 	p.press("Turn users off…")
 	p.confirm("Turn them off")
 	p.sees("Users are off")
-	store := connect(t, c)
-	put(t, store, "without", "a user")
+	put(t, connect(t, c), "without", "a user")
+}
 
-	_, err := store.UserAddWithOptions(harness.Context(t), "host", "", &clientv3.UserAddOptions{NoPassword: true})
+func TestUserWithoutPasswordGetsNone(t *testing.T) {
+	c := start(t, 1)
+	_, err := connect(t, c).UserAddWithOptions(harness.Context(t), "host", "", &clientv3.UserAddOptions{NoPassword: true})
 	testenv.Must(t, err)
+	p := open(t, c.Members[0].ClientURL, "#/users")
 	p.pressIn("host", "New password…")
 	p.fill("password", "new")
 	p.fill("again", "new")
