@@ -60,9 +60,9 @@ func TestGuardsWithASecret(t *testing.T) {
 	r.names["v2Index"] = "1" // the v2 API accepts no certificate
 	r.prepareByGRPC(t)
 	r.addLearner(t)
-	withoutCertificate, err := secret.ClientConfig(file)
+	keyring, err := secret.Load(file) // secret.ClientConfig would derive the CAs again for each of the many connections
 	testenv.Must(t, err)
-	r.dial(t, leader, withoutCertificate)
+	r.dial(t, leader, &tls.Config{MinVersion: tls.VersionTLS12, ServerName: secret.ServerName, RootCAs: keyring.ClientCAs()})
 	r.tokens[impostor] = "no-token.5"
 	t.Run("users are off", r.testOnlyRootIsServed)
 
