@@ -132,6 +132,21 @@ func (f *newFolder) begin(password string) error {
 	return nil
 }
 
+// abandon removes the pending password. If the folder was missing before begin, it also removes the other files of begin,
+// and then the folder. It fails instead of deleting any further file.
+func (f *newFolder) abandon(wasMissing bool) error {
+	names := []string{pendingFile}
+	if wasMissing {
+		names = append(names, credentials.CAFile, credentials.EndpointsFile, credentials.UserFile, ".")
+	}
+	for _, name := range names {
+		if err := os.Remove(filepath.Join(f.dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (f *newFolder) finish(password string) error {
 	if err := f.write(credentials.PasswordFile, password); err != nil {
 		return err

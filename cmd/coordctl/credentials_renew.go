@@ -73,10 +73,8 @@ func (i *issuer) checkRenewal(r request) error {
 func (i *issuer) replacePassword(r request, password string) error {
 	f := &i.folder
 	pending := filepath.Join(f.dir, pendingFile)
-	created := pending
-	if _, err := os.Lstat(filepath.Clean(f.dir)); errors.Is(err, fs.ErrNotExist) {
-		created = f.dir
-	}
+	_, err := os.Lstat(filepath.Clean(f.dir))
+	wasMissing := errors.Is(err, fs.ErrNotExist)
 	if err := f.begin(password); err != nil {
 		return err
 	}
@@ -85,7 +83,7 @@ func (i *issuer) replacePassword(r request, password string) error {
 	}
 	if !i.usersOn { // then only the attempt reveals a user without a password
 		if err := r.timed(func(r request) error { return tryNewPassword(r, f.user, password) }); errors.Is(err, errTakesNoPassword) {
-			return errors.Join(err, os.RemoveAll(created))
+			return errors.Join(err, f.abandon(wasMissing))
 		}
 	}
 	if err := f.finish(password); err != nil {
