@@ -30,15 +30,21 @@ type fakeServer struct {
 // start serves until the test ends and returns the address.
 func (s *fakeServer) start(t *testing.T) (endpoint string) {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, s)
 	pb.RegisterAuthServer(server, s)
 	pb.RegisterLeaseServer(server, s)
 	pb.RegisterMaintenanceServer(server, s)
+	return serveOnLoopback(t, server)
+}
+
+// serveOnLoopback runs a server until the test ends, and returns its address.
+func serveOnLoopback(t *testing.T, server *grpc.Server) (endpoint string) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
 	return listener.Addr().String()

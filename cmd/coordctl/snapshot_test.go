@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -80,15 +79,9 @@ func (s *snapshotServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStrea
 // start returns the server's address.
 func (s *snapshotServer) start(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	server := grpc.NewServer()
 	pb.RegisterMaintenanceServer(server, s)
-	go server.Serve(l)
-	t.Cleanup(server.Stop)
-	return l.Addr().String()
+	return serveOnLoopback(t, server)
 }
 
 func TestSnapshotSave(t *testing.T) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,16 +21,10 @@ type electingServer struct {
 
 func (s *electingServer) start(t *testing.T) (endpoint string) {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, s)
 	pb.RegisterWatchServer(server, s)
-	go server.Serve(listener)
-	t.Cleanup(server.Stop)
-	return listener.Addr().String()
+	return serveOnLoopback(t, server)
 }
 
 func (s *electingServer) answer() error {
