@@ -78,7 +78,7 @@ func (i *issuer) refresh(r request) error {
 }
 
 // provePassword returns the user's login if the folder has its current password. The folder's certificate proves nothing:
-// whoever has stolen the old secret can make one.
+// an attacker with the old secret can forge one.
 func (i *issuer) provePassword(r request) (string, error) {
 	name, dir := i.folder.user, i.folder.dir
 	password, err := i.folder.readPassword()
