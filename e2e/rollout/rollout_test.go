@@ -76,6 +76,7 @@ func (s *site) receive(_ http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.messages[m.ID] = m
+	s.Logf("the webhook has received %s: %s", m.Event, m.Message)
 }
 
 // received returns the texts of the messages about events whose names begin with a prefix.

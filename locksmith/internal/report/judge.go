@@ -233,6 +233,8 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 		p.Because(reason.NoAgent, "it has left group "+j.Group+": it was forgotten, or has another name or group")
 	case general != nil && seen.Holder != nil:
 		return general
+	case seen.Holder != nil && string(seen.Holder.Phase) == stepOf(m): // the slot times this step, and knows what helps
+		return nil
 	case m.IsActive():
 		return j.diagnoseStep(m)
 	case general != nil && general.Kind == KindMissing:

@@ -151,6 +151,14 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.policy(slots.Policy{Max: new(2)})
 			f.want(f.after(late), report.Running)
 		},
+		"does not return, and its slot has changed after its progress": func(f *fleet) {
+			f.start(rollout.Request{})
+			f.goDown("a")
+			f.now = f.now.Add(time.Second)
+			f.slot("web", "a", slots.Rebooting, "")
+			f.want(f.after(rollout.DefaultStuckAfter), report.Running)
+			f.want(f.after(late), report.Stuck, "a stuck|not come back within 15m|--group web unlock a")
+		},
 		"does not return, and is unlocked": func(f *fleet) {
 			f.start(rollout.Request{Names: []string{"a"}})
 			f.goDown("a")
