@@ -28,9 +28,9 @@ const listedPages = 4096
 // bolt is a store in a bbolt file.
 type bolt struct {
 	readers
-	path     string
-	headroom int64  // see headroom
-	reserve  uint64 // see reserveBytes
+	path      string
+	headroom  int64                            // see headroom
+	freeBytes func(dir string) (uint64, error) // tests replace it
 
 	// readers.commit guards what follows. Each step of a defragmentation holds it too.
 	digest  digest           // of all records
@@ -76,7 +76,7 @@ func openVerified(path string, headroom int64, check func(verifyResult) error) (
 	if err != nil {
 		return nil, err
 	}
-	b = &bolt{path: path, headroom: headroom, reserve: reserveBytes, digest: found.digest}
+	b = &bolt{path: path, headroom: headroom, freeBytes: freeBytes, digest: found.digest}
 	options := bbolt.Options{ReadOnly: true, PreLoadFreelist: true} // Size needs the number of free pages
 	if headroom > 0 {
 		options = writable(b.mapFor(found.fileBytes))

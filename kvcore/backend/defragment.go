@@ -25,9 +25,9 @@ const (
 
 	// copyBytes is the size of a step: small, so that a sync of the WAL does not wait long.
 	copyBytes = 256 << 10
-	// reserveBytes of the disk stay free during a copy: a member fails if a commit or the
-	// WAL finds the disk full. The WAL allocates up to 64 MiB ahead.
-	reserveBytes = 128 << 20
+	// A copy leaves half of the disk's free space, or maxReserveBytes if that is less: a member
+	// fails if a commit or the WAL finds the disk full. The WAL allocates up to 64 MiB ahead.
+	maxReserveBytes = 128 << 20
 )
 
 // errCopyIsLarger ends a defragmentation that has nothing to give back. Each step writes the last leaf anew, so a copy of
@@ -37,11 +37,12 @@ var errCopyIsLarger = errors.New("the copy is larger than the store")
 // defragmentation is the state of a running Defragment. bolt.commit guards it.
 type defragmentation struct {
 	*bolt
-	copy   *boltFile // it has no readers, so bbolt may extend its map
-	bucket Bucket    // the copy has all buckets before this one
-	next   []byte    // and the keys of this one that are below next
-	done   int64     // bytes
-	err    error     // why the copy lacks a commit
+	copy    *boltFile // it has no readers, so bbolt may extend its map
+	bucket  Bucket    // the copy has all buckets before this one
+	next    []byte    // and the keys of this one that are below next
+	reserve uint64    // bytes of the disk that must stay free
+	done    int64     // bytes
+	err     error     // why the copy lacks a commit
 }
 
 func (b *bolt) Defragment(ctx context.Context, progress func(done, total int64)) (err error) {
@@ -81,12 +82,16 @@ func (b *bolt) beginCopy() (*defragmentation, error) {
 	if b.copying != nil {
 		return nil, ErrBusy
 	}
+	free, err := b.freeBytes(filepath.Dir(b.path))
+	if err != nil {
+		return nil, fmt.Errorf("free space: %w", err)
+	}
 	_, inUse := b.Size()
 	f, err := openEmpty(b.path+defragSuffix, b.mapFor(inUse))
 	if err != nil {
 		return nil, errors.Join(err, removeStale(b.path+defragSuffix))
 	}
-	b.copying = &defragmentation{bolt: b, copy: f}
+	b.copying = &defragmentation{bolt: b, copy: f, reserve: min(free/2, maxReserveBytes)}
 	return b.copying, nil
 }
 
@@ -139,7 +144,7 @@ func (d *defragmentation) write(changes []Change, bytes int) error {
 	if d.err != nil {
 		return d.err
 	}
-	free, err := freeBytes(filepath.Dir(d.path))
+	free, err := d.freeBytes(filepath.Dir(d.path))
 	if err != nil {
 		return fmt.Errorf("free space: %w", err)
 	}

@@ -243,11 +243,21 @@ func TestDefragmentLeavesRoom(t *testing.T) {
 	if err := b.Commit(batch); err != nil {
 		t.Fatal(err)
 	}
-	b.reserve = 1 << 62
-	if err := b.Defragment(t.Context(), func(int64, int64) {}); !errors.Is(err, ErrNoRoom) {
-		t.Errorf("Defragment = %v, want %v", err, ErrNoRoom)
-	}
-	if left, _ := filepath.Glob(b.path + "*"); len(left) != 1 {
-		t.Errorf("files after a failed Defragment: %v", left)
+	for _, c := range []struct {
+		before, during uint64 // free MiB
+		want           error
+	}{{1000, 129, nil}, {1000, 127, ErrNoRoom}, {20, 11, nil}, {20, 9, ErrNoRoom}} {
+		b.freeBytes = func(string) (uint64, error) {
+			if b.copying == nil {
+				return c.before << 20, nil
+			}
+			return c.during << 20, nil
+		}
+		if err := b.Defragment(t.Context(), func(int64, int64) {}); !errors.Is(err, c.want) {
+			t.Errorf("Defragment that leaves %d of %d MiB = %v, want %v", c.during, c.before, err, c.want)
+		}
+		if left, _ := filepath.Glob(b.path + "*"); len(left) != 1 {
+			t.Errorf("files after Defragment: %v", left)
+		}
 	}
 }

@@ -19,7 +19,6 @@ func TestDigestMatchesRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.reserve = 0
 	rng := rand.New(rand.NewPCG(1, 1))
 	for i := range uint64(300) {
 		batch := b.Begin(i+1, 1)
@@ -45,7 +44,6 @@ func TestDigestMatchesRecords(t *testing.T) {
 			if b, err = openOrCreate(path, 1<<24); err != nil {
 				t.Fatal(err)
 			}
-			b.reserve = 0
 		}
 	}
 	want := b.digest
