@@ -231,7 +231,9 @@ type Observer struct {
 	// version is as in MemberState.
 	Version string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
 	// quota_bytes is the quota that it would have as a member; negative: none. Earlier releases leave it 0.
-	QuotaBytes    int64 `protobuf:"varint,13,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	QuotaBytes int64 `protobuf:"varint,13,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	// disk is as in MemberState.
+	Disk          *DiskState `protobuf:"bytes,14,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +357,13 @@ func (x *Observer) GetQuotaBytes() int64 {
 		return x.QuotaBytes
 	}
 	return 0
+}
+
+func (x *Observer) GetDisk() *DiskState {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -506,7 +515,9 @@ type MemberState struct {
 	Stuck bool `protobuf:"varint,20,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// host_id is a hash of the boot ID and the network namespace in which the member runs; empty if they are unknown. With it, a
 	// reboot agent finds the member on its machine, whatever addresses that advertises.
-	HostId        string `protobuf:"bytes,21,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
+	HostId string `protobuf:"bytes,21,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
+	// disk is absent if the member cannot measure its disk, or runs an earlier release. It then counts as having room.
+	Disk          *DiskState `protobuf:"bytes,22,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,6 +699,103 @@ func (x *MemberState) GetHostId() string {
 	return ""
 }
 
+func (x *MemberState) GetDisk() *DiskState {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// DiskState is what a machine reports about the file system of its store, or about that of its log if that has less room.
+type DiskState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// free_bytes and total_bytes are those of the file system. free_bytes and room_bytes are rounded down by up to 2 %.
+	FreeBytes  int64 `protobuf:"varint,1,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	TotalBytes int64 `protobuf:"varint,2,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// room_bytes is what new data may take until the disk counts as full. Free pages of the store add to it.
+	RoomBytes int64 `protobuf:"varint,3,opt,name=room_bytes,json=roomBytes,proto3" json:"room_bytes,omitempty"`
+	// headroom_bytes is what the machine keeps free for its log, the reserve, deletions and compactions.
+	HeadroomBytes int64 `protobuf:"varint,4,opt,name=headroom_bytes,json=headroomBytes,proto3" json:"headroom_bytes,omitempty"`
+	// full says that there is no room. Without a majority of voters that have room, the cluster raises the alarm NOSPACE.
+	Full bool `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`
+	// low says that the disk is full or nearly so. That alarm ends when the disks of a majority of the voters are not low.
+	Low           bool `protobuf:"varint,6,opt,name=low,proto3" json:"low,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskState) Reset() {
+	*x = DiskState{}
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskState) ProtoMessage() {}
+
+func (x *DiskState) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskState.ProtoReflect.Descriptor instead.
+func (*DiskState) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DiskState) GetFreeBytes() int64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *DiskState) GetTotalBytes() int64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *DiskState) GetRoomBytes() int64 {
+	if x != nil {
+		return x.RoomBytes
+	}
+	return 0
+}
+
+func (x *DiskState) GetHeadroomBytes() int64 {
+	if x != nil {
+		return x.HeadroomBytes
+	}
+	return 0
+}
+
+func (x *DiskState) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *DiskState) GetLow() bool {
+	if x != nil {
+		return x.Low
+	}
+	return false
+}
+
 // SecretState is what a machine with --secret-file reports about it.
 type SecretState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -722,7 +830,7 @@ type SecretState struct {
 
 func (x *SecretState) Reset() {
 	*x = SecretState{}
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +842,7 @@ func (x *SecretState) String() string {
 func (*SecretState) ProtoMessage() {}
 
 func (x *SecretState) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +855,7 @@ func (x *SecretState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretState.ProtoReflect.Descriptor instead.
 func (*SecretState) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SecretState) GetFingerprints() []string {
@@ -840,7 +948,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +960,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +973,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BackupState) GetRevision() int64 {
@@ -895,7 +1003,7 @@ type Contacts struct {
 
 func (x *Contacts) Reset() {
 	*x = Contacts{}
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1015,7 @@ func (x *Contacts) String() string {
 func (*Contacts) ProtoMessage() {}
 
 func (x *Contacts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1028,7 @@ func (x *Contacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contacts.ProtoReflect.Descriptor instead.
 func (*Contacts) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Contacts) GetTerm() uint64 {
@@ -959,7 +1067,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1079,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1092,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Contact) GetId() uint64 {
@@ -1025,7 +1133,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1145,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1158,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MoveLeaderRequest) GetTargetId() uint64 {
@@ -1068,7 +1176,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1188,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1201,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
 }
 
 type DefragmentRequest struct {
@@ -1106,7 +1214,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1226,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1239,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DefragmentRequest) GetMemberId() uint64 {
@@ -1149,7 +1257,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1269,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1282,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
 }
 
 // VoterPolicy says which machines the cluster makes voters. Without one, members change only on request.
@@ -1194,7 +1302,7 @@ type VoterPolicy struct {
 
 func (x *VoterPolicy) Reset() {
 	*x = VoterPolicy{}
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1314,7 @@ func (x *VoterPolicy) String() string {
 func (*VoterPolicy) ProtoMessage() {}
 
 func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1327,7 @@ func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPolicy.ProtoReflect.Descriptor instead.
 func (*VoterPolicy) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *VoterPolicy) GetVoters() uint32 {
@@ -1267,7 +1375,7 @@ type KeepRequest struct {
 
 func (x *KeepRequest) Reset() {
 	*x = KeepRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1387,7 @@ func (x *KeepRequest) String() string {
 func (*KeepRequest) ProtoMessage() {}
 
 func (x *KeepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1400,7 @@ func (x *KeepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepRequest.ProtoReflect.Descriptor instead.
 func (*KeepRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeepRequest) GetVoters() uint32 {
@@ -1339,7 +1447,7 @@ type KeepResponse struct {
 
 func (x *KeepResponse) Reset() {
 	*x = KeepResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1459,7 @@ func (x *KeepResponse) String() string {
 func (*KeepResponse) ProtoMessage() {}
 
 func (x *KeepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1472,7 @@ func (x *KeepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepResponse.ProtoReflect.Descriptor instead.
 func (*KeepResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KeepResponse) GetPolicy() *VoterPolicy {
@@ -1385,7 +1493,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1505,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1518,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlanRequest) GetUser() string {
@@ -1450,7 +1558,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1570,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1583,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PlanResponse) GetPolicy() *VoterPolicy {
@@ -1548,7 +1656,7 @@ type VoterPlan struct {
 
 func (x *VoterPlan) Reset() {
 	*x = VoterPlan{}
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1668,7 @@ func (x *VoterPlan) String() string {
 func (*VoterPlan) ProtoMessage() {}
 
 func (x *VoterPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1681,7 @@ func (x *VoterPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPlan.ProtoReflect.Descriptor instead.
 func (*VoterPlan) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VoterPlan) GetStep() string {
@@ -1640,7 +1748,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1760,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1773,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PlannedMember) GetId() uint64 {
@@ -1739,7 +1847,7 @@ type ObservePlacesRequest struct {
 
 func (x *ObservePlacesRequest) Reset() {
 	*x = ObservePlacesRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1859,7 @@ func (x *ObservePlacesRequest) String() string {
 func (*ObservePlacesRequest) ProtoMessage() {}
 
 func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1872,7 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
 }
 
 type ObservePlacesResponse struct {
@@ -1786,7 +1894,7 @@ type ObservePlacesResponse struct {
 
 func (x *ObservePlacesResponse) Reset() {
 	*x = ObservePlacesResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1906,7 @@ func (x *ObservePlacesResponse) String() string {
 func (*ObservePlacesResponse) ProtoMessage() {}
 
 func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1919,7 @@ func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesResponse.ProtoReflect.Descriptor instead.
 func (*ObservePlacesResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ObservePlacesResponse) GetRevision() int64 {
@@ -1872,7 +1980,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1992,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +2005,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Listing) GetKind() Kind {
@@ -1957,7 +2065,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2077,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2090,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -2021,7 +2129,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2141,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2154,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
 }
 
 type GetUsageRequest struct {
@@ -2064,7 +2172,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2184,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2197,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -2126,7 +2234,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2246,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2259,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -2187,7 +2295,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2307,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2320,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -2272,7 +2380,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2392,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2405,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -2329,7 +2437,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2449,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2462,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
 }
 
 type GetRetentionRequest struct {
@@ -2365,7 +2473,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2485,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2498,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
 }
 
 type SetRetentionRequest struct {
@@ -2403,7 +2511,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2523,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2536,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetRetentionRequest) GetSeconds() uint32 {
@@ -2458,7 +2566,7 @@ type RetentionResponse struct {
 
 func (x *RetentionResponse) Reset() {
 	*x = RetentionResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2578,7 @@ func (x *RetentionResponse) String() string {
 func (*RetentionResponse) ProtoMessage() {}
 
 func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2591,7 @@ func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionResponse.ProtoReflect.Descriptor instead.
 func (*RetentionResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RetentionResponse) GetSeconds() uint32 {
@@ -2539,7 +2647,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2659,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2672,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AutoCompaction) GetMode() string {
@@ -2591,7 +2699,7 @@ type GetLoginRequest struct {
 
 func (x *GetLoginRequest) Reset() {
 	*x = GetLoginRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +2711,7 @@ func (x *GetLoginRequest) String() string {
 func (*GetLoginRequest) ProtoMessage() {}
 
 func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +2724,7 @@ func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
 func (*GetLoginRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetLoginRequest) GetUser() string {
@@ -2643,7 +2751,7 @@ type GetLoginResponse struct {
 
 func (x *GetLoginResponse) Reset() {
 	*x = GetLoginResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2763,7 @@ func (x *GetLoginResponse) String() string {
 func (*GetLoginResponse) ProtoMessage() {}
 
 func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2776,7 @@ func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
 func (*GetLoginResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetLoginResponse) GetLogin() string {
@@ -2689,7 +2797,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
 	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
-	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xf2\x02\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\x9b\x03\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2706,7 +2814,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06secret\x18\v \x01(\v2\x15.coord.v1.SecretStateR\x06secret\x12\x18\n" +
 	"\aversion\x18\f \x01(\tR\aversion\x12\x1f\n" +
 	"\vquota_bytes\x18\r \x01(\x03R\n" +
-	"quotaBytes\"\xcf\x01\n" +
+	"quotaBytes\x12'\n" +
+	"\x04disk\x18\x0e \x01(\v2\x13.coord.v1.DiskStateR\x04disk\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2717,7 +2826,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\x8c\a\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xb5\a\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2740,10 +2849,21 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x0fauto_compaction\x18\x13 \x01(\v2\x18.coord.v1.AutoCompactionR\x0eautoCompaction\x12\x18\n" +
 	"\aversion\x18\x11 \x01(\tR\aversion\x12\x14\n" +
 	"\x05stuck\x18\x14 \x01(\bR\x05stuck\x12\x17\n" +
-	"\ahost_id\x18\x15 \x01(\tR\x06hostId\x1a?\n" +
+	"\ahost_id\x18\x15 \x01(\tR\x06hostId\x12'\n" +
+	"\x04disk\x18\x16 \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb9\x03\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb7\x01\n" +
+	"\tDiskState\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x01 \x01(\x03R\tfreeBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x02 \x01(\x03R\n" +
+	"totalBytes\x12\x1d\n" +
+	"\n" +
+	"room_bytes\x18\x03 \x01(\x03R\troomBytes\x12%\n" +
+	"\x0eheadroom_bytes\x18\x04 \x01(\x03R\rheadroomBytes\x12\x12\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\x12\x10\n" +
+	"\x03low\x18\x06 \x01(\bR\x03low\"\xb9\x03\n" +
 	"\vSecretState\x12\"\n" +
 	"\ffingerprints\x18\x01 \x03(\tR\ffingerprints\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1f\n" +
@@ -2935,7 +3055,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -2943,100 +3063,103 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Observer)(nil),                    // 3: coord.v1.Observer
 	(*MemberView)(nil),                  // 4: coord.v1.MemberView
 	(*MemberState)(nil),                 // 5: coord.v1.MemberState
-	(*SecretState)(nil),                 // 6: coord.v1.SecretState
-	(*BackupState)(nil),                 // 7: coord.v1.BackupState
-	(*Contacts)(nil),                    // 8: coord.v1.Contacts
-	(*Contact)(nil),                     // 9: coord.v1.Contact
-	(*MoveLeaderRequest)(nil),           // 10: coord.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),          // 11: coord.v1.MoveLeaderResponse
-	(*DefragmentRequest)(nil),           // 12: coord.v1.DefragmentRequest
-	(*DefragmentResponse)(nil),          // 13: coord.v1.DefragmentResponse
-	(*VoterPolicy)(nil),                 // 14: coord.v1.VoterPolicy
-	(*KeepRequest)(nil),                 // 15: coord.v1.KeepRequest
-	(*KeepResponse)(nil),                // 16: coord.v1.KeepResponse
-	(*PlanRequest)(nil),                 // 17: coord.v1.PlanRequest
-	(*PlanResponse)(nil),                // 18: coord.v1.PlanResponse
-	(*VoterPlan)(nil),                   // 19: coord.v1.VoterPlan
-	(*PlannedMember)(nil),               // 20: coord.v1.PlannedMember
-	(*ObservePlacesRequest)(nil),        // 21: coord.v1.ObservePlacesRequest
-	(*ObservePlacesResponse)(nil),       // 22: coord.v1.ObservePlacesResponse
-	(*Listing)(nil),                     // 23: coord.v1.Listing
-	(*BreakRequest)(nil),                // 24: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 25: coord.v1.BreakResponse
-	(*GetUsageRequest)(nil),             // 26: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 27: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 28: coord.v1.Folder
-	(*LimitRequest)(nil),                // 29: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 30: coord.v1.LimitResponse
-	(*GetRetentionRequest)(nil),         // 31: coord.v1.GetRetentionRequest
-	(*SetRetentionRequest)(nil),         // 32: coord.v1.SetRetentionRequest
-	(*RetentionResponse)(nil),           // 33: coord.v1.RetentionResponse
-	(*AutoCompaction)(nil),              // 34: coord.v1.AutoCompaction
-	(*GetLoginRequest)(nil),             // 35: coord.v1.GetLoginRequest
-	(*GetLoginResponse)(nil),            // 36: coord.v1.GetLoginResponse
-	nil,                                 // 37: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 38: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 39: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 40: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 41: coord.v1.Place
+	(*DiskState)(nil),                   // 6: coord.v1.DiskState
+	(*SecretState)(nil),                 // 7: coord.v1.SecretState
+	(*BackupState)(nil),                 // 8: coord.v1.BackupState
+	(*Contacts)(nil),                    // 9: coord.v1.Contacts
+	(*Contact)(nil),                     // 10: coord.v1.Contact
+	(*MoveLeaderRequest)(nil),           // 11: coord.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),          // 12: coord.v1.MoveLeaderResponse
+	(*DefragmentRequest)(nil),           // 13: coord.v1.DefragmentRequest
+	(*DefragmentResponse)(nil),          // 14: coord.v1.DefragmentResponse
+	(*VoterPolicy)(nil),                 // 15: coord.v1.VoterPolicy
+	(*KeepRequest)(nil),                 // 16: coord.v1.KeepRequest
+	(*KeepResponse)(nil),                // 17: coord.v1.KeepResponse
+	(*PlanRequest)(nil),                 // 18: coord.v1.PlanRequest
+	(*PlanResponse)(nil),                // 19: coord.v1.PlanResponse
+	(*VoterPlan)(nil),                   // 20: coord.v1.VoterPlan
+	(*PlannedMember)(nil),               // 21: coord.v1.PlannedMember
+	(*ObservePlacesRequest)(nil),        // 22: coord.v1.ObservePlacesRequest
+	(*ObservePlacesResponse)(nil),       // 23: coord.v1.ObservePlacesResponse
+	(*Listing)(nil),                     // 24: coord.v1.Listing
+	(*BreakRequest)(nil),                // 25: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 26: coord.v1.BreakResponse
+	(*GetUsageRequest)(nil),             // 27: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 28: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 29: coord.v1.Folder
+	(*LimitRequest)(nil),                // 30: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 31: coord.v1.LimitResponse
+	(*GetRetentionRequest)(nil),         // 32: coord.v1.GetRetentionRequest
+	(*SetRetentionRequest)(nil),         // 33: coord.v1.SetRetentionRequest
+	(*RetentionResponse)(nil),           // 34: coord.v1.RetentionResponse
+	(*AutoCompaction)(nil),              // 35: coord.v1.AutoCompaction
+	(*GetLoginRequest)(nil),             // 36: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 37: coord.v1.GetLoginResponse
+	nil,                                 // 38: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 39: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 40: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 41: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 42: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
-	14, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
-	6,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
-	5,  // 4: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	39, // 5: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	40, // 6: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
-	3,  // 7: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
-	19, // 8: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
-	8,  // 9: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	37, // 10: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
-	7,  // 11: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
-	6,  // 12: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	34, // 13: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
-	9,  // 14: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	14, // 15: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	14, // 16: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	19, // 17: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 18: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	3,  // 19: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
-	20, // 20: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	23, // 21: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 22: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	41, // 23: coord.v1.Listing.places:type_name -> coord.v1.Place
-	28, // 24: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	38, // 25: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	34, // 26: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
-	1,  // 27: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	10, // 28: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	12, // 29: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	15, // 30: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	17, // 31: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	31, // 32: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	32, // 33: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	35, // 34: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	21, // 35: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	24, // 36: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	26, // 37: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	29, // 38: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 39: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	11, // 40: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	13, // 41: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	16, // 42: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	18, // 43: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	33, // 44: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	33, // 45: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	36, // 46: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	22, // 47: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	25, // 48: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	27, // 49: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	30, // 50: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	39, // [39:51] is the sub-list for method output_type
-	27, // [27:39] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	15, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
+	7,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
+	6,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
+	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
+	40, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	41, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
+	20, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
+	9,  // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
+	38, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	8,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
+	7,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
+	35, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	6,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
+	10, // 16: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	15, // 17: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	15, // 18: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	20, // 19: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 20: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	3,  // 21: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
+	21, // 22: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	24, // 23: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 24: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	42, // 25: coord.v1.Listing.places:type_name -> coord.v1.Place
+	29, // 26: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	39, // 27: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	35, // 28: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 29: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	11, // 30: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	13, // 31: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	16, // 32: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	18, // 33: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	32, // 34: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	33, // 35: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	36, // 36: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	22, // 37: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	25, // 38: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	27, // 39: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	30, // 40: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 41: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	12, // 42: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	14, // 43: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	17, // 44: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	19, // 45: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	34, // 46: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	34, // 47: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	37, // 48: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	23, // 49: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	26, // 50: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	28, // 51: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	31, // 52: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	41, // [41:53] is the sub-list for method output_type
+	29, // [29:41] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -3045,17 +3168,17 @@ func file_coordv1_view_proto_init() {
 		return
 	}
 	file_coordv1_coord_proto_init()
-	file_coordv1_view_proto_msgTypes[14].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[22].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[28].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[31].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[15].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[23].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[29].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   6,
 		},
