@@ -128,7 +128,9 @@ type view struct {
 	changed  chan struct{} // see Changed
 }
 
-// format returns the format that a release must know to open the store: see Format.
+// ActiveFormat returns the format that a release must know to open the store: see [Format].
+func (s *Store) ActiveFormat() uint32 { return uint32(s.view.Load().format()) }
+
 func (v *view) format() byte {
 	switch {
 	case len(v.loans) > 0:

@@ -127,6 +127,7 @@ var table = []row{
 	{"coord.v1.Recovery/Restore", `{"values": [{"key": </b/restored-$n>}]}`, keysOfB},
 	{"coord.v1.History/Follow", `{}`, roleRoot},
 	{"coord.v1.Recovery/ReportBackup", `{}`, roleRoot.failing("not about a backup of this cluster")},
+	{"coord.v1.Freshness/Confirm", `{}`, anyUser},
 	{"coord.v1.Members/Observe", `{}`, anyUser},
 	{"coord.v1.Members/Defragment", `{"member_id": 5}`, roleRoot.failing("member not found")},
 	{"coord.v1.Members/MoveLeader", `{"target_id": 5}`, roleRoot.failing("bad leader transferee")},

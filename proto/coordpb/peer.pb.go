@@ -570,7 +570,9 @@ type Machine struct {
 	Epoch     uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	HasLeader bool   `protobuf:"varint,9,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
 	// waits says that the machine has the data of a member, but may not vote yet.
-	Waits         bool `protobuf:"varint,10,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits bool `protobuf:"varint,10,opt,name=waits,proto3" json:"waits,omitempty"`
+	// revision is that of its store. Earlier releases leave it 0.
+	Revision      int64 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +675,13 @@ func (x *Machine) GetWaits() bool {
 		return x.Waits
 	}
 	return false
+}
+
+func (x *Machine) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // Waiting describes a machine that has no data and waits for its cluster.
@@ -2144,7 +2153,7 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\awaiting\x18\x03 \x01(\v2\x10.coordpb.WaitingR\awaiting\x12*\n" +
 	"\amachine\x18\x04 \x01(\v2\x10.coordpb.MachineR\amachine\x12\x18\n" +
 	"\aremoved\x18\x05 \x01(\bR\aremoved\x12\x18\n" +
-	"\acallers\x18\x06 \x03(\tR\acallers\"\xff\x01\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\"\x9b\x02\n" +
 	"\aMachine\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x1d\n" +
 	"\n" +
@@ -2158,7 +2167,8 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"has_leader\x18\t \x01(\bR\thasLeader\x12\x14\n" +
 	"\x05waits\x18\n" +
-	" \x01(\bR\x05waits\"9\n" +
+	" \x01(\bR\x05waits\x12\x1a\n" +
+	"\brevision\x18\v \x01(\x03R\brevision\"9\n" +
 	"\aWaiting\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x14\n" +
 	"\x05meets\x18\x02 \x03(\x06R\x05meets\"&\n" +

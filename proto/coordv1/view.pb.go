@@ -233,7 +233,11 @@ type Observer struct {
 	// quota_bytes is the quota that it would have as a member; negative: none. Earlier releases leave it 0.
 	QuotaBytes int64 `protobuf:"varint,13,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	// disk is as in MemberState.
-	Disk          *DiskState `protobuf:"bytes,14,opt,name=disk,proto3" json:"disk,omitempty"`
+	Disk *DiskState `protobuf:"bytes,14,opt,name=disk,proto3" json:"disk,omitempty"`
+	// active_format is as in MemberState.
+	ActiveFormat uint32 `protobuf:"varint,15,opt,name=active_format,json=activeFormat,proto3" json:"active_format,omitempty"`
+	// revision is that of its store. Earlier releases leave it 0.
+	Revision      int64 `protobuf:"varint,16,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,6 +368,20 @@ func (x *Observer) GetDisk() *DiskState {
 		return x.Disk
 	}
 	return nil
+}
+
+func (x *Observer) GetActiveFormat() uint32 {
+	if x != nil {
+		return x.ActiveFormat
+	}
+	return 0
+}
+
+func (x *Observer) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -517,7 +535,9 @@ type MemberState struct {
 	// reboot agent finds the member on its machine, whatever addresses that advertises.
 	HostId string `protobuf:"bytes,21,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
 	// disk is absent if the member cannot measure its disk, or runs an earlier release. It then counts as having room.
-	Disk          *DiskState `protobuf:"bytes,22,opt,name=disk,proto3" json:"disk,omitempty"`
+	Disk *DiskState `protobuf:"bytes,22,opt,name=disk,proto3" json:"disk,omitempty"`
+	// active_format is the format that a release must know to open the member's store. Earlier releases leave it 0.
+	ActiveFormat  uint32 `protobuf:"varint,23,opt,name=active_format,json=activeFormat,proto3" json:"active_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,6 +724,13 @@ func (x *MemberState) GetDisk() *DiskState {
 		return x.Disk
 	}
 	return nil
+}
+
+func (x *MemberState) GetActiveFormat() uint32 {
+	if x != nil {
+		return x.ActiveFormat
+	}
+	return 0
 }
 
 // DiskState is what a machine reports about the file system of its store, or about that of its log if that has less room.
@@ -1123,6 +1150,174 @@ func (x *Contact) GetUnreachable() bool {
 	return false
 }
 
+type ConfirmRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// timeout_millis limits the wait for a majority; 0 means as long as for any read. A machine without a leader does not wait.
+	TimeoutMillis uint32 `protobuf:"varint,1,opt,name=timeout_millis,json=timeoutMillis,proto3" json:"timeout_millis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmRequest) Reset() {
+	*x = ConfirmRequest{}
+	mi := &file_coordv1_view_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmRequest) ProtoMessage() {}
+
+func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ConfirmRequest) GetTimeoutMillis() uint32 {
+	if x != nil {
+		return x.TimeoutMillis
+	}
+	return 0
+}
+
+type ConfirmResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// member_id is the member or observer that has answered. name is empty for an observer.
+	MemberId uint64 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	Name     string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// current says that it has applied every write that the cluster had acknowledged before the call.
+	Current bool `protobuf:"varint,3,opt,name=current,proto3" json:"current,omitempty"`
+	// revision is that of its store.
+	Revision int64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	// has_leader says that it reaches a leader. Otherwise leaderless_millis is for how long it has not, or 0 if it has
+	// reached none since its start.
+	HasLeader        bool  `protobuf:"varint,5,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
+	LeaderlessMillis int64 `protobuf:"varint,6,opt,name=leaderless_millis,json=leaderlessMillis,proto3" json:"leaderless_millis,omitempty"`
+	// last_entry_millis is the time of the last log entry in its store, since 1970; 0 if unknown. It outlives a restart.
+	LastEntryMillis int64 `protobuf:"varint,7,opt,name=last_entry_millis,json=lastEntryMillis,proto3" json:"last_entry_millis,omitempty"`
+	// version, format and active_format are as in MemberState.
+	Version       string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
+	Format        uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
+	ActiveFormat  uint32 `protobuf:"varint,10,opt,name=active_format,json=activeFormat,proto3" json:"active_format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmResponse) Reset() {
+	*x = ConfirmResponse{}
+	mi := &file_coordv1_view_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmResponse) ProtoMessage() {}
+
+func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ConfirmResponse) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConfirmResponse) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
+func (x *ConfirmResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetHasLeader() bool {
+	if x != nil {
+		return x.HasLeader
+	}
+	return false
+}
+
+func (x *ConfirmResponse) GetLeaderlessMillis() int64 {
+	if x != nil {
+		return x.LeaderlessMillis
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetLastEntryMillis() int64 {
+	if x != nil {
+		return x.LastEntryMillis
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *ConfirmResponse) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetActiveFormat() uint32 {
+	if x != nil {
+		return x.ActiveFormat
+	}
+	return 0
+}
+
 type MoveLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// target_id is the next leader. It must be a voter.
@@ -1133,7 +1328,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1340,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1353,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MoveLeaderRequest) GetTargetId() uint64 {
@@ -1176,7 +1371,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1383,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1396,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
 }
 
 type DefragmentRequest struct {
@@ -1214,7 +1409,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1421,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1434,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DefragmentRequest) GetMemberId() uint64 {
@@ -1257,7 +1452,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1464,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1477,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
 }
 
 // VoterPolicy says which machines the cluster makes voters. Without one, members change only on request.
@@ -1302,7 +1497,7 @@ type VoterPolicy struct {
 
 func (x *VoterPolicy) Reset() {
 	*x = VoterPolicy{}
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1509,7 @@ func (x *VoterPolicy) String() string {
 func (*VoterPolicy) ProtoMessage() {}
 
 func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1522,7 @@ func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPolicy.ProtoReflect.Descriptor instead.
 func (*VoterPolicy) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *VoterPolicy) GetVoters() uint32 {
@@ -1375,7 +1570,7 @@ type KeepRequest struct {
 
 func (x *KeepRequest) Reset() {
 	*x = KeepRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1582,7 @@ func (x *KeepRequest) String() string {
 func (*KeepRequest) ProtoMessage() {}
 
 func (x *KeepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1595,7 @@ func (x *KeepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepRequest.ProtoReflect.Descriptor instead.
 func (*KeepRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *KeepRequest) GetVoters() uint32 {
@@ -1447,7 +1642,7 @@ type KeepResponse struct {
 
 func (x *KeepResponse) Reset() {
 	*x = KeepResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1654,7 @@ func (x *KeepResponse) String() string {
 func (*KeepResponse) ProtoMessage() {}
 
 func (x *KeepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1667,7 @@ func (x *KeepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepResponse.ProtoReflect.Descriptor instead.
 func (*KeepResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *KeepResponse) GetPolicy() *VoterPolicy {
@@ -1493,7 +1688,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1700,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1713,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PlanRequest) GetUser() string {
@@ -1552,13 +1747,15 @@ type PlanResponse struct {
 	Recovery []string `protobuf:"bytes,6,rep,name=recovery,proto3" json:"recovery,omitempty"`
 	// barred_observers has the observers that would be candidates, if the policy did not bar them.
 	BarredObservers []*Observer `protobuf:"bytes,7,rep,name=barred_observers,json=barredObservers,proto3" json:"barred_observers,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// member_id is the member or observer that has answered. Earlier releases leave it 0.
+	MemberId      uint64 `protobuf:"varint,8,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1767,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1780,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PlanResponse) GetPolicy() *VoterPolicy {
@@ -1635,6 +1832,13 @@ func (x *PlanResponse) GetBarredObservers() []*Observer {
 	return nil
 }
 
+func (x *PlanResponse) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
 // VoterPlan is what the leader does next to have the voters that the VoterPolicy wants.
 type VoterPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1656,7 +1860,7 @@ type VoterPlan struct {
 
 func (x *VoterPlan) Reset() {
 	*x = VoterPlan{}
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1872,7 @@ func (x *VoterPlan) String() string {
 func (*VoterPlan) ProtoMessage() {}
 
 func (x *VoterPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1885,7 @@ func (x *VoterPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPlan.ProtoReflect.Descriptor instead.
 func (*VoterPlan) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VoterPlan) GetStep() string {
@@ -1748,7 +1952,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +1964,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +1977,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PlannedMember) GetId() uint64 {
@@ -1847,7 +2051,7 @@ type ObservePlacesRequest struct {
 
 func (x *ObservePlacesRequest) Reset() {
 	*x = ObservePlacesRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2063,7 @@ func (x *ObservePlacesRequest) String() string {
 func (*ObservePlacesRequest) ProtoMessage() {}
 
 func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2076,7 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
 }
 
 type ObservePlacesResponse struct {
@@ -1894,7 +2098,7 @@ type ObservePlacesResponse struct {
 
 func (x *ObservePlacesResponse) Reset() {
 	*x = ObservePlacesResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1906,7 +2110,7 @@ func (x *ObservePlacesResponse) String() string {
 func (*ObservePlacesResponse) ProtoMessage() {}
 
 func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1919,7 +2123,7 @@ func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesResponse.ProtoReflect.Descriptor instead.
 func (*ObservePlacesResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ObservePlacesResponse) GetRevision() int64 {
@@ -1980,7 +2184,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2196,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2209,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Listing) GetKind() Kind {
@@ -2065,7 +2269,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2281,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2294,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -2129,7 +2333,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2345,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2358,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
 type GetUsageRequest struct {
@@ -2172,7 +2376,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2388,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2401,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -2234,7 +2438,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2450,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2463,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -2295,7 +2499,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2511,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2524,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -2380,7 +2584,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2596,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2609,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -2437,7 +2641,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2449,7 +2653,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2462,7 +2666,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
 }
 
 type GetRetentionRequest struct {
@@ -2473,7 +2677,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +2689,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +2702,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
 }
 
 type SetRetentionRequest struct {
@@ -2511,7 +2715,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2727,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2740,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetRetentionRequest) GetSeconds() uint32 {
@@ -2566,7 +2770,7 @@ type RetentionResponse struct {
 
 func (x *RetentionResponse) Reset() {
 	*x = RetentionResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2782,7 @@ func (x *RetentionResponse) String() string {
 func (*RetentionResponse) ProtoMessage() {}
 
 func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2795,7 @@ func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionResponse.ProtoReflect.Descriptor instead.
 func (*RetentionResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RetentionResponse) GetSeconds() uint32 {
@@ -2647,7 +2851,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2863,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +2876,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AutoCompaction) GetMode() string {
@@ -2699,7 +2903,7 @@ type GetLoginRequest struct {
 
 func (x *GetLoginRequest) Reset() {
 	*x = GetLoginRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2915,7 @@ func (x *GetLoginRequest) String() string {
 func (*GetLoginRequest) ProtoMessage() {}
 
 func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2928,7 @@ func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
 func (*GetLoginRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GetLoginRequest) GetUser() string {
@@ -2751,7 +2955,7 @@ type GetLoginResponse struct {
 
 func (x *GetLoginResponse) Reset() {
 	*x = GetLoginResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2763,7 +2967,7 @@ func (x *GetLoginResponse) String() string {
 func (*GetLoginResponse) ProtoMessage() {}
 
 func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2776,7 +2980,7 @@ func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
 func (*GetLoginResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetLoginResponse) GetLogin() string {
@@ -2797,7 +3001,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
 	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
-	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\x9b\x03\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xdc\x03\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2815,7 +3019,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\aversion\x18\f \x01(\tR\aversion\x12\x1f\n" +
 	"\vquota_bytes\x18\r \x01(\x03R\n" +
 	"quotaBytes\x12'\n" +
-	"\x04disk\x18\x0e \x01(\v2\x13.coord.v1.DiskStateR\x04disk\"\xcf\x01\n" +
+	"\x04disk\x18\x0e \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x12#\n" +
+	"\ractive_format\x18\x0f \x01(\rR\factiveFormat\x12\x1a\n" +
+	"\brevision\x18\x10 \x01(\x03R\brevision\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2826,7 +3032,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xb5\a\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xda\a\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2850,7 +3056,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\aversion\x18\x11 \x01(\tR\aversion\x12\x14\n" +
 	"\x05stuck\x18\x14 \x01(\bR\x05stuck\x12\x17\n" +
 	"\ahost_id\x18\x15 \x01(\tR\x06hostId\x12'\n" +
-	"\x04disk\x18\x16 \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x1a?\n" +
+	"\x04disk\x18\x16 \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x12#\n" +
+	"\ractive_format\x18\x17 \x01(\rR\factiveFormat\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb7\x01\n" +
@@ -2890,7 +3097,22 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12#\n" +
 	"\rsilent_millis\x18\x02 \x01(\x03R\fsilentMillis\x12#\n" +
 	"\rsteady_millis\x18\x03 \x01(\x03R\fsteadyMillis\x12 \n" +
-	"\vunreachable\x18\x04 \x01(\bR\vunreachable\"0\n" +
+	"\vunreachable\x18\x04 \x01(\bR\vunreachable\"7\n" +
+	"\x0eConfirmRequest\x12%\n" +
+	"\x0etimeout_millis\x18\x01 \x01(\rR\rtimeoutMillis\"\xc7\x02\n" +
+	"\x0fConfirmResponse\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x03R\brevision\x12\x1d\n" +
+	"\n" +
+	"has_leader\x18\x05 \x01(\bR\thasLeader\x12+\n" +
+	"\x11leaderless_millis\x18\x06 \x01(\x03R\x10leaderlessMillis\x12*\n" +
+	"\x11last_entry_millis\x18\a \x01(\x03R\x0flastEntryMillis\x12\x18\n" +
+	"\aversion\x18\b \x01(\tR\aversion\x12\x16\n" +
+	"\x06format\x18\t \x01(\rR\x06format\x12#\n" +
+	"\ractive_format\x18\n" +
+	" \x01(\rR\factiveFormat\"0\n" +
 	"\x11MoveLeaderRequest\x12\x1b\n" +
 	"\ttarget_id\x18\x01 \x01(\x04R\btargetId\"\x14\n" +
 	"\x12MoveLeaderResponse\"0\n" +
@@ -2915,7 +3137,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"=\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xb5\x02\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xd2\x02\n" +
 	"\fPlanResponse\x12-\n" +
 	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12'\n" +
 	"\x04plan\x18\x02 \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\x122\n" +
@@ -2925,7 +3147,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\aat_risk\x18\x04 \x01(\tR\x06atRisk\x12%\n" +
 	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\x12\x1a\n" +
 	"\brecovery\x18\x06 \x03(\tR\brecovery\x12=\n" +
-	"\x10barred_observers\x18\a \x03(\v2\x12.coord.v1.ObserverR\x0fbarredObservers\"\xd9\x01\n" +
+	"\x10barred_observers\x18\a \x03(\v2\x12.coord.v1.ObserverR\x0fbarredObservers\x12\x1b\n" +
+	"\tmember_id\x18\b \x01(\x04R\bmemberId\"\xd9\x01\n" +
 	"\tVoterPlan\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x121\n" +
@@ -3026,7 +3249,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\n" +
 	"MoveLeader\x12\x1b.coord.v1.MoveLeaderRequest\x1a\x1c.coord.v1.MoveLeaderResponse\x12G\n" +
 	"\n" +
-	"Defragment\x12\x1b.coord.v1.DefragmentRequest\x1a\x1c.coord.v1.DefragmentResponse2v\n" +
+	"Defragment\x12\x1b.coord.v1.DefragmentRequest\x1a\x1c.coord.v1.DefragmentResponse2K\n" +
+	"\tFreshness\x12>\n" +
+	"\aConfirm\x12\x18.coord.v1.ConfirmRequest\x1a\x19.coord.v1.ConfirmResponse2v\n" +
 	"\x06Voters\x125\n" +
 	"\x04Keep\x12\x15.coord.v1.KeepRequest\x1a\x16.coord.v1.KeepResponse\x125\n" +
 	"\x04Plan\x12\x15.coord.v1.PlanRequest\x1a\x16.coord.v1.PlanResponse2\x91\x01\n" +
@@ -3055,7 +3280,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -3068,95 +3293,99 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*BackupState)(nil),                 // 8: coord.v1.BackupState
 	(*Contacts)(nil),                    // 9: coord.v1.Contacts
 	(*Contact)(nil),                     // 10: coord.v1.Contact
-	(*MoveLeaderRequest)(nil),           // 11: coord.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),          // 12: coord.v1.MoveLeaderResponse
-	(*DefragmentRequest)(nil),           // 13: coord.v1.DefragmentRequest
-	(*DefragmentResponse)(nil),          // 14: coord.v1.DefragmentResponse
-	(*VoterPolicy)(nil),                 // 15: coord.v1.VoterPolicy
-	(*KeepRequest)(nil),                 // 16: coord.v1.KeepRequest
-	(*KeepResponse)(nil),                // 17: coord.v1.KeepResponse
-	(*PlanRequest)(nil),                 // 18: coord.v1.PlanRequest
-	(*PlanResponse)(nil),                // 19: coord.v1.PlanResponse
-	(*VoterPlan)(nil),                   // 20: coord.v1.VoterPlan
-	(*PlannedMember)(nil),               // 21: coord.v1.PlannedMember
-	(*ObservePlacesRequest)(nil),        // 22: coord.v1.ObservePlacesRequest
-	(*ObservePlacesResponse)(nil),       // 23: coord.v1.ObservePlacesResponse
-	(*Listing)(nil),                     // 24: coord.v1.Listing
-	(*BreakRequest)(nil),                // 25: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 26: coord.v1.BreakResponse
-	(*GetUsageRequest)(nil),             // 27: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 28: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 29: coord.v1.Folder
-	(*LimitRequest)(nil),                // 30: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 31: coord.v1.LimitResponse
-	(*GetRetentionRequest)(nil),         // 32: coord.v1.GetRetentionRequest
-	(*SetRetentionRequest)(nil),         // 33: coord.v1.SetRetentionRequest
-	(*RetentionResponse)(nil),           // 34: coord.v1.RetentionResponse
-	(*AutoCompaction)(nil),              // 35: coord.v1.AutoCompaction
-	(*GetLoginRequest)(nil),             // 36: coord.v1.GetLoginRequest
-	(*GetLoginResponse)(nil),            // 37: coord.v1.GetLoginResponse
-	nil,                                 // 38: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 39: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 40: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 41: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 42: coord.v1.Place
+	(*ConfirmRequest)(nil),              // 11: coord.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),             // 12: coord.v1.ConfirmResponse
+	(*MoveLeaderRequest)(nil),           // 13: coord.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),          // 14: coord.v1.MoveLeaderResponse
+	(*DefragmentRequest)(nil),           // 15: coord.v1.DefragmentRequest
+	(*DefragmentResponse)(nil),          // 16: coord.v1.DefragmentResponse
+	(*VoterPolicy)(nil),                 // 17: coord.v1.VoterPolicy
+	(*KeepRequest)(nil),                 // 18: coord.v1.KeepRequest
+	(*KeepResponse)(nil),                // 19: coord.v1.KeepResponse
+	(*PlanRequest)(nil),                 // 20: coord.v1.PlanRequest
+	(*PlanResponse)(nil),                // 21: coord.v1.PlanResponse
+	(*VoterPlan)(nil),                   // 22: coord.v1.VoterPlan
+	(*PlannedMember)(nil),               // 23: coord.v1.PlannedMember
+	(*ObservePlacesRequest)(nil),        // 24: coord.v1.ObservePlacesRequest
+	(*ObservePlacesResponse)(nil),       // 25: coord.v1.ObservePlacesResponse
+	(*Listing)(nil),                     // 26: coord.v1.Listing
+	(*BreakRequest)(nil),                // 27: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 28: coord.v1.BreakResponse
+	(*GetUsageRequest)(nil),             // 29: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 30: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 31: coord.v1.Folder
+	(*LimitRequest)(nil),                // 32: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 33: coord.v1.LimitResponse
+	(*GetRetentionRequest)(nil),         // 34: coord.v1.GetRetentionRequest
+	(*SetRetentionRequest)(nil),         // 35: coord.v1.SetRetentionRequest
+	(*RetentionResponse)(nil),           // 36: coord.v1.RetentionResponse
+	(*AutoCompaction)(nil),              // 37: coord.v1.AutoCompaction
+	(*GetLoginRequest)(nil),             // 38: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 39: coord.v1.GetLoginResponse
+	nil,                                 // 40: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 41: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 42: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 43: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 44: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
-	15, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
+	17, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
 	7,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	6,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
 	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	40, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	41, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	42, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	43, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
-	20, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
+	22, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	9,  // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	38, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	40, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
 	8,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
 	7,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	35, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	37, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
 	6,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
 	10, // 16: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	15, // 17: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	15, // 18: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	20, // 19: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	17, // 17: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	17, // 18: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	22, // 19: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
 	3,  // 20: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
 	3,  // 21: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
-	21, // 22: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	24, // 23: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	23, // 22: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	26, // 23: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
 	0,  // 24: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	42, // 25: coord.v1.Listing.places:type_name -> coord.v1.Place
-	29, // 26: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	39, // 27: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	35, // 28: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	44, // 25: coord.v1.Listing.places:type_name -> coord.v1.Place
+	31, // 26: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	41, // 27: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	37, // 28: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
 	1,  // 29: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	11, // 30: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	13, // 31: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	16, // 32: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	18, // 33: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	32, // 34: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	33, // 35: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	36, // 36: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	22, // 37: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	25, // 38: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	27, // 39: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	30, // 40: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 41: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	12, // 42: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	14, // 43: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	17, // 44: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	19, // 45: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	34, // 46: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	34, // 47: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	37, // 48: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	23, // 49: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	26, // 50: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	28, // 51: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	31, // 52: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	41, // [41:53] is the sub-list for method output_type
-	29, // [29:41] is the sub-list for method input_type
+	13, // 30: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	15, // 31: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	11, // 32: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
+	18, // 33: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	20, // 34: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	34, // 35: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	35, // 36: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	38, // 37: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	24, // 38: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	27, // 39: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	29, // 40: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	32, // 41: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 42: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	14, // 43: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	16, // 44: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	12, // 45: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
+	19, // 46: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	21, // 47: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	36, // 48: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	36, // 49: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	39, // 50: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	25, // 51: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	28, // 52: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	30, // 53: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	33, // 54: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	42, // [42:55] is the sub-list for method output_type
+	29, // [29:42] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name
@@ -3168,19 +3397,19 @@ func file_coordv1_view_proto_init() {
 		return
 	}
 	file_coordv1_coord_proto_init()
-	file_coordv1_view_proto_msgTypes[15].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[23].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[29].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[32].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[17].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[25].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[31].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
-			NumServices:   6,
+			NumServices:   7,
 		},
 		GoTypes:           file_coordv1_view_proto_goTypes,
 		DependencyIndexes: file_coordv1_view_proto_depIdxs,

@@ -224,6 +224,116 @@ var Members_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Freshness_Confirm_FullMethodName = "/coord.v1.Freshness/Confirm"
+)
+
+// FreshnessClient is the client API for Freshness service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Freshness tells whether the answers that a machine gives from its own state are current.
+type FreshnessClient interface {
+	// Confirm lets the asked member, learner or observer catch up, as for a linearizable read. If it cannot, the response
+	// says how old its state may be. It requires the permission for Maintenance.Status of etcd.
+	Confirm(ctx context.Context, in *ConfirmRequest, opts ...grpc.CallOption) (*ConfirmResponse, error)
+}
+
+type freshnessClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewFreshnessClient(cc grpc.ClientConnInterface) FreshnessClient {
+	return &freshnessClient{cc}
+}
+
+func (c *freshnessClient) Confirm(ctx context.Context, in *ConfirmRequest, opts ...grpc.CallOption) (*ConfirmResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmResponse)
+	err := c.cc.Invoke(ctx, Freshness_Confirm_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// FreshnessServer is the server API for Freshness service.
+// All implementations must embed UnimplementedFreshnessServer
+// for forward compatibility.
+//
+// Freshness tells whether the answers that a machine gives from its own state are current.
+type FreshnessServer interface {
+	// Confirm lets the asked member, learner or observer catch up, as for a linearizable read. If it cannot, the response
+	// says how old its state may be. It requires the permission for Maintenance.Status of etcd.
+	Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error)
+	mustEmbedUnimplementedFreshnessServer()
+}
+
+// UnimplementedFreshnessServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedFreshnessServer struct{}
+
+func (UnimplementedFreshnessServer) Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Confirm not implemented")
+}
+func (UnimplementedFreshnessServer) mustEmbedUnimplementedFreshnessServer() {}
+func (UnimplementedFreshnessServer) testEmbeddedByValue()                   {}
+
+// UnsafeFreshnessServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to FreshnessServer will
+// result in compilation errors.
+type UnsafeFreshnessServer interface {
+	mustEmbedUnimplementedFreshnessServer()
+}
+
+func RegisterFreshnessServer(s grpc.ServiceRegistrar, srv FreshnessServer) {
+	// If the following call panics, it indicates UnimplementedFreshnessServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Freshness_ServiceDesc, srv)
+}
+
+func _Freshness_Confirm_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FreshnessServer).Confirm(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Freshness_Confirm_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FreshnessServer).Confirm(ctx, req.(*ConfirmRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Freshness_ServiceDesc is the grpc.ServiceDesc for Freshness service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Freshness_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "coord.v1.Freshness",
+	HandlerType: (*FreshnessServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Confirm",
+			Handler:    _Freshness_Confirm_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "coordv1/view.proto",
+}
+
+const (
 	Voters_Keep_FullMethodName = "/coord.v1.Voters/Keep"
 	Voters_Plan_FullMethodName = "/coord.v1.Voters/Plan"
 )

@@ -18,7 +18,7 @@ func (s *Storage) Describe(hasLeader bool) *coordpb.Machine {
 	applied, _ := s.Store.Applied()
 	m := &coordpb.Machine{
 		Process: s.process, ClusterId: s.ClusterID, Id: s.MemberID, Name: s.Name, PeerUrls: s.PeerURLs,
-		Applied: applied, Epoch: s.epoch(), HasLeader: hasLeader, Waits: s.Waits,
+		Applied: applied, Revision: s.Store.Revision(), Epoch: s.epoch(), HasLeader: hasLeader, Waits: s.Waits,
 	}
 	if s.Recovered != nil {
 		m.LogId = s.Recovered.ID

@@ -21,6 +21,7 @@ type service struct {
 // names.
 type server struct {
 	coordv1.UnimplementedMembersServer
+	coordv1.UnimplementedFreshnessServer
 	coordv1.UnimplementedVotersServer
 	coordv1.UnimplementedSpaceServer
 	coordv1.UnimplementedHistoryServer
@@ -48,6 +49,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterSpaceServer(core.GRPC, most)
 	coordv1.RegisterHistoryServer(core.GRPC, most)
 	coordv1.RegisterRecoveryServer(core.GRPC, most)
+	coordv1.RegisterFreshnessServer(core.GRPC, most)
 	coordv1.RegisterUsersServer(core.GRPC, most)
 	coordv1.RegisterRetentionServer(core.GRPC, &retentionServer{service: base})
 	core.CheckEncoded = checkRestoreParts

@@ -86,6 +86,7 @@ func (s *server) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.P
 	now = s.redact(now, id, users)
 	response := &coordv1.PlanResponse{
 		Policy: s.Store.VoterPolicy(), Plan: roster.Plan(now), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters(),
+		MemberId: s.MemberID,
 	}
 	for _, o := range roster.Candidates(now) {
 		if roster.Barred(response.Policy, o.GetId(), o.GetName()) {

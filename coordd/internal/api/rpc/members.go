@@ -91,7 +91,7 @@ func (s *Server) askMember(ctx context.Context, view *coordv1.MemberView) {
 func (s *Server) MemberState() *coordv1.MemberState {
 	state := &coordv1.MemberState{
 		Status: s.MemberStatus(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
-		HasRoom: s.Quota.HasRoom(), Stuck: s.stall.isStuck() || s.Node.DiskHangs(),
+		HasRoom: s.Quota.HasRoom(), Stuck: s.stall.isStuck() || s.Node.DiskHangs(), ActiveFormat: s.Store.ActiveFormat(),
 	}
 	if heard := s.knownFormats.Load(); heard != nil {
 		state.HeardFormats = *heard

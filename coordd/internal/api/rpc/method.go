@@ -50,13 +50,13 @@ func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 	isOneOf := func(names ...string) bool { return slices.Contains(names, m.service) || slices.Contains(names, m.name) }
 	m.health = isOneOf("grpc.health.v1.Health")
 	m.admin = isOneOf("etcdserverpb.Cluster", "etcdserverpb.Maintenance")
-	m.maintenance = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters", "coord.v1.Retention")
+	m.maintenance = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Freshness", "coord.v1.Voters", "coord.v1.Retention")
 	m.data = !m.health && !m.admin && !m.maintenance && !isOneOf("etcdserverpb.Auth", "coord.v1.Users")
 	if m.data {
 		m.prefix = prefix
 	}
 	m.byLearner = isOneOf(pb.Maintenance_Status_FullMethodName, pb.Maintenance_Snapshot_FullMethodName,
-		coordv1.Members_Observe_FullMethodName, coordv1.Voters_Plan_FullMethodName)
+		coordv1.Members_Observe_FullMethodName, coordv1.Voters_Plan_FullMethodName, coordv1.Freshness_Confirm_FullMethodName)
 	m.waits = isOneOf(v3lockpb.Lock_Lock_FullMethodName, v3electionpb.Election_Campaign_FullMethodName,
 		coordv1.Barriers_Wait_FullMethodName, coordv1.Turns_Enter_FullMethodName, coordv1.Sessions_Acquire_FullMethodName)
 	m.acquires = strings.HasPrefix(m.service, "coord.v1.") && m.kind != "unary" ||

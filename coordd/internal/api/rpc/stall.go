@@ -26,6 +26,8 @@ type stall struct {
 	stuck      atomic.Bool  // it applies nothing although entries are committed, for example because its disk hangs
 	stuckFor   atomic.Int64 // for how long, as a time.Duration
 
+	leaderSeen atomic.Pointer[time.Time] // the last check at which the member reached a leader; nil before the first
+
 	// Owned by Server.notifyChanges.
 	leaderlessSince, stuckSince conditionTimer
 	applied                     uint64 // at the last check
@@ -40,8 +42,11 @@ type follower interface {
 
 // check looks at the node. A condition counts once it has lasted for timeout. A failed election does not restart that time.
 func (s *stall) check(now time.Time, timeout time.Duration) {
-	applied := s.node.Status().Applied
-	s.leaderless.Store(s.leaderlessSince.lasted(!s.node.ReachesLeader(), now) >= timeout)
+	applied, reaches := s.node.Status().Applied, s.node.ReachesLeader()
+	if reaches {
+		s.leaderSeen.Store(&now)
+	}
+	s.leaderless.Store(s.leaderlessSince.lasted(!reaches, now) >= timeout)
 	stuckFor := s.stuckSince.lasted(s.node.Lag().Behind && applied == s.applied, now)
 	s.stuckFor.Store(int64(stuckFor))
 	s.stuck.Store(stuckFor >= timeout)
@@ -82,6 +87,14 @@ func (o *conditionTimer) lasted(holds bool, now time.Time) time.Duration {
 
 // StuckFor returns for how long this member has applied none of the entries that are committed.
 func (s *Server) StuckFor() time.Duration { return time.Duration(s.stall.stuckFor.Load()) }
+
+// SinceLeader returns how long ago this member last reached a leader. It returns 0 if it has reached none since its start.
+func (s *Server) SinceLeader() time.Duration {
+	if seen := s.stall.leaderSeen.Load(); seen != nil {
+		return time.Since(*seen)
+	}
+	return 0
+}
 
 // UntilStalled returns a context that ends with ctx, or when this member has stalled. Its cause is then stall.reason.
 func (s *Server) UntilStalled(ctx context.Context) (context.Context, context.CancelFunc) {

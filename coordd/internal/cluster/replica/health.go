@@ -114,5 +114,5 @@ func (r *Replica) Machines(ctx context.Context) (found []*coordpb.Machine) {
 			found = append(found, m)
 		}
 	}
-	return append(found, &coordpb.Machine{Id: r.MemberID, Name: r.Name, PeerUrls: r.PeerURLs, Applied: r.Node.Status().Applied})
+	return append(found, &coordpb.Machine{Id: r.MemberID, Name: r.Name, PeerUrls: r.PeerURLs, Applied: r.Node.Status().Applied, Revision: r.Store.Revision()})
 }
