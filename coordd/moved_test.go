@@ -336,13 +336,19 @@ func TestOnlyVoterThatHasMoved(t *testing.T) {
 	original.start()
 	original.awaitKeys("fruit")
 	moved.start()
-	moved.awaitReason("has a copy of the same data")
+	moved.awaitReason("has the data of the same member")
 	original.stop()
+	moved.stop()
+	moved.start()
+	moved.awaitReason("start this machine once with --force-new-cluster")
+	moved.stop()
+	moved.ForceNewCluster = true
+	moved.start()
 	moved.awaitVote()
 
 	original.Join = slices.Concat(moved.ListenPeerURLs, original.ListenPeerURLs)
 	original.start()
-	original.awaitReason("has a copy of the same data")
+	original.awaitReason("has the data of the same member")
 }
 
 func TestOtherClusterIsReported(t *testing.T) {

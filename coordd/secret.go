@@ -138,11 +138,11 @@ func (s security) dialWithoutData(conn net.Conn, serverName string, secure bool)
 	return config
 }
 
-// otherSecret returns why no cluster may be founded, if a machine with data and another secret has called within a time.
-func (s security) otherSecret(within time.Duration) string {
+// otherSecret returns the last call of a machine that has data and another secret, or nil.
+func (s security) otherSecret() *identity.Sighting {
 	call := s.peer.LastStranger()
-	if call == nil || time.Since(call.At) > within {
-		return ""
+	if call == nil {
+		return nil
 	}
-	return fmt.Sprintf("a machine with the data of a cluster calls from %s, and %v. To start a new cluster instead, stop that machine", call.Host, call.MismatchError)
+	return &identity.Sighting{Kind: identity.TLSFailure, At: call.At, Where: call.Host, Detail: call.Error()}
 }

@@ -103,7 +103,7 @@ func (s *Server) start(cfg *Config) (err error) {
 	s.followAddress(cfg)
 	if s.storage.Store == nil {
 		search := &bootstrap.Search{
-			URLs: cfg.Join, Advertised: cfg.InitialAdvertisePeerURLs, Listen: cfg.ListenPeerURLs,
+			URLs: cfg.Join, Advertised: cfg.InitialAdvertisePeerURLs, Listen: cfg.ListenPeerURLs, Memory: s.storage,
 			TLS: s.ports.security.dialWithoutData, OtherSecret: s.ports.security.otherSecret, Logger: s.log, Process: member.RandomID(),
 			Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
 		}

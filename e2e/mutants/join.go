@@ -23,6 +23,13 @@ var joins = []mutant{
 `, ``}),
 	mutate("join/goes-on-alone", "a machine that ran alone goes on alone under a list that names others", joinSimulation,
 		edit{"coordd/internal/storage/move.go", `s.soleVoterCause() != identity.Joined || !s.isWhereItVoted(stored)`, `!s.isWhereItVoted(stored)`}),
+	mutate("join/silence-is-permission", "a restored machine that has seen its cluster goes on when that falls silent", joinSimulation,
+		edit{"coordd/internal/cluster/identity/solevoter.go", `	saw, reported := m.rivals(s)`, `	m.Seen = nil
+	saw, reported := m.rivals(s)`}),
+	mutate("join/sighting-not-stored", "a machine that waits forgets at a restart what it has seen", joinSimulation,
+		edit{"coordd/internal/storage/sightings.go", `s.Dir.SaveSightings(s.FS, s.sightings)`, `s.Dir.SaveSightings(s.FS, datadir.Sightings{})`}),
+	mutate("join/twin-forgotten", "a copy that has seen its original votes when that is off", joinSimulation,
+		edit{"coordd/internal/cluster/identity/decide.go", `s.replies); obstacle != nil {`, `s.replies); len(saw) > 0 {`}),
 	mutate("join/restore-not-followed", "observers stay with a cluster that is gone", joinSimulation,
 		edit{"coordd/internal/cluster/replica/presence.go", `cluster != 0 && mayFollow &&`, `false && mayFollow &&`}),
 }

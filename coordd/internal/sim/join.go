@@ -14,7 +14,7 @@ import (
 //	join_host.go       a machine with its disk
 //	join_daemon.go     its process; join_member.go and join_observer.go for the two roles
 //	join_network.go    addresses, DNS and calls
-//	join_incidents.go  what happens to the machines
+//	join_incidents.go  what happens to the machines; join_restores.go for restores
 //	join_checker.go    the checks
 //
 // Production code decides what a machine is: packages storage and bootstrap, replica.Presence, the checks of peer.Server, and

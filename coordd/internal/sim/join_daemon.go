@@ -93,7 +93,7 @@ func (h *host) start() {
 	var err error
 	d.data, err = storage.Open(storage.Config{
 		Dir: joinLayout, FS: h.dir, OpenStore: h.dir.openStore, LogOptions: joinLog,
-		Name: h.name(), PeerURLs: urls, ListenPeerURLs: urls, Join: join,
+		Name: h.name(), PeerURLs: urls, ListenPeerURLs: urls, Join: join, Force: h.force,
 		Network: d, Addresses: resolver{host: h}, Logger: h.logger(),
 	})
 	if err != nil {
@@ -131,7 +131,7 @@ func (h *host) logger() *slog.Logger {
 func (d *daemon) findCluster() {
 	d.search = &bootstrap.Search{
 		Process: member.RandomID(), URLs: d.data.Join, Logger: d.data.Logger, Interval: announceTime, Quiet: 10 * electionTimeout,
-		Advertised: d.data.PeerURLs, Listen: d.data.ListenPeerURLs, Network: d.data.Addresses, Meet: d.meet, Sleep: d.sleep,
+		Advertised: d.data.PeerURLs, Listen: d.data.ListenPeerURLs, Network: d.data.Addresses, Memory: d.data, Meet: d.meet, Sleep: d.sleep,
 	}
 	d.task(func() {
 		cluster, err := d.search.Run(d.ctx)
@@ -302,7 +302,9 @@ func (d *daemon) repeat(pause time.Duration, body func()) {
 
 // sleep is retry.Sleep for the running task.
 func (d *daemon) sleep(_ context.Context, pause time.Duration) bool {
-	d.world.current.sleep(pause)
+	if d.data != nil { // a forced start calls the others within storage.Open, which is one event
+		d.world.current.sleep(pause)
+	}
 	return true
 }
 

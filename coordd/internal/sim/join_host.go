@@ -25,6 +25,7 @@ type host struct {
 	published netip.Addr // its address in DNS
 	dir       *directory
 	join      []string // its --join, if that is not the list of the others
+	force     bool     // it has --force-new-cluster
 	on        bool     // it has power, and a service manager starts coordd
 	boots     int      // how often it was switched on or off
 	side      int      // of a partition

@@ -3,12 +3,8 @@ package sim
 import (
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
-
-	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/internal/storage/datadir"
-	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/kvcore"
 )
 
 // incident is something that happens to a whole fleet. When it ends, all machines are on, and the rules say that they recover
@@ -31,7 +27,10 @@ var incidents = []incident{
 	{"a machine is erased", (*joinWorld).eraseOne},
 	{"the listed machines return empty", (*joinWorld).eraseListed},
 	{"a machine runs alone first", (*joinWorld).runAlone},
+	{"a copy sees its original, which then fails", (*joinWorld).outlastOriginal},
 	{"restore", (*joinWorld).restore},
+	{"a machine is restored by mistake", (*joinWorld).restoreByMistake},
+	{"a machine is restored before the old members stop", (*joinWorld).restoreTooEarly},
 }
 
 // happen plays an incident. Half of them come with short power losses and partitions, which go on for a while after it.
@@ -44,6 +43,11 @@ func (w *joinWorld) happen(i incident) {
 	}
 	i.play(w)
 	w.pass(between(w.random, 0, 15*time.Second))
+	w.calm()
+}
+
+// calm ends the power losses and partitions of disturb.
+func (w *joinWorld) calm() {
 	w.noise.kill()
 	for _, h := range w.hosts {
 		h.side, h.dir.fuse = h.side&^disturbed, 0
@@ -217,6 +221,37 @@ func (w *joinWorld) moveBesideClone() {
 	}
 }
 
+// outlastOriginal shows a copy its original, which has no leader. Then the original is off, and the other voters have new
+// addresses. So the copy finds each voter exactly once.
+func (w *joinWorld) outlastOriginal() {
+	c, h := w.clones[len(w.clones)-1], w.observing()[0]
+	if h.isListed() {
+		return
+	}
+	w.calm()
+	w.blackOut(w.hosts...)
+	h.ip = w.freshIP()
+	h.install(c.dir.copy())
+	w.boot(c.original, h)
+	w.awaitSighting(h)
+	w.switchOff(c.original)
+	h.reboot()
+	others := where(w.hosts, func(o *host) bool { return o != h && o != c.original })
+	w.readdress(others)
+	w.boot(others...)
+	w.pass(25 * time.Second)
+	w.erase(h)
+	w.boot(c.original, h)
+}
+
+// awaitSighting waits until a machine tells its operator what it has seen. From then on, the checks excuse nothing that it does.
+func (w *joinWorld) awaitSighting(h *host) {
+	w.expect(wholeTime, "a machine does not say what it has seen", func() bool {
+		return h.daemon != nil && strings.Contains(h.daemon.reason, "this machine saw")
+	})
+	w.counts["sightings"]++
+}
+
 func (w *joinWorld) erase(hosts ...*host) {
 	w.switchOff(hosts...)
 	for _, h := range hosts {
@@ -279,27 +314,4 @@ func (w *joinWorld) runAlone() {
 	w.require(h.dir.has(joinLayout.Member(), "<write "), "machine %d has given up the data of its own cluster", h.number)
 	w.erase(h)
 	w.boot(h)
-}
-
-// restore erases the voters, and restores a backup on a listed machine. The observers keep running.
-func (w *joinWorld) restore() {
-	backup := must.Get(oneOf(w.random, w.clones...).dir.read(joinLayout.Store()))
-	h := oneOf(w.random, where(w.hosts, (*host).isListed)...)
-	erased := where(w.hosts, func(o *host) bool { return o == h || o.daemon == nil || !o.daemon.data.Observes() })
-	w.erase(erased...)
-	w.main, w.last, w.clones = clusterIdentity{}, write{}, nil
-	h.restore(backup)
-	w.boot(erased...)
-}
-
-// restore does what package restore does with real files.
-func (h *host) restore(backup []byte) {
-	url := urlOf(h.ip.String())
-	cluster := must.Get(member.Bootstrap(member.Config{Name: h.name(), InitialAdvertisePeerURLs: []string{url}, InitialCluster: h.name() + "=" + url}))
-	must.Succeed(h.dir.MkdirAll(joinLayout.Snap()))
-	must.Succeed(h.dir.write(joinLayout.Store(), backup))
-	at := datadir.Beginning
-	origin := kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(cluster.Members), Members: cluster.Members}
-	must.Succeed(kvcore.Rebase(must.Get(h.dir.openStore(joinLayout.Store())), origin))
-	must.Succeed(datadir.CreateLog(h.dir, joinLayout.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, at, joinLog))
 }

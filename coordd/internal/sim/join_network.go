@@ -153,7 +153,7 @@ func (d *daemon) meet(ctx context.Context, urls []string, r *coordpb.MembersRequ
 
 func (d *daemon) answer(ctx context.Context, r *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
 	switch {
-	case d == nil:
+	case d == nil || d.data == nil:
 		return nil, errNoAnswer
 	case d.search != nil:
 		return d.search.Members(ctx, r)
@@ -164,7 +164,7 @@ func (d *daemon) answer(ctx context.Context, r *coordpb.MembersRequest) (*coordp
 }
 
 // Members is that of [identity.Network].
-func (d *daemon) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, _ error) {
+func (d *daemon) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, _ map[string]string) {
 	for _, a := range d.meet(ctx, urls, r) {
 		answers = append(answers, a.Response)
 	}

@@ -58,6 +58,9 @@ func (s *Storage) openJoinedCopy(o datadir.Observer) (err error) {
 	if s.Store, err = s.installer().OpenCopy(nil, s.Logger); err != nil { // a new copy gets the members from its source
 		return err
 	}
+	if err := s.loadSightings(); err != nil {
+		return err
+	}
 	if s.Force {
 		return s.forceCopy()
 	}

@@ -32,11 +32,14 @@ const (
 // In a new cluster, the member derives its store and the beginning of its log. If the cluster runs already, the log begins
 // empty, and the leader sends a snapshot: only the others know whether the cluster began with a backup.
 func (s *Storage) bootstrap() error {
-	if err := s.checkNoStore(); err != nil {
+	if err := s.openEmpty(); err != nil {
 		return err
 	}
 	if s.Existing {
 		return s.join()
+	}
+	if err := s.checkSightingsWithoutJoin(); err != nil {
+		return err
 	}
 	cluster, err := member.Bootstrap(member.Config{
 		Name:                     s.Name,

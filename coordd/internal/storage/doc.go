@@ -7,6 +7,7 @@
 //	recover.go   every later start; damage
 //	owner.go     whether the data are those of this machine
 //	move.go      a member with --join at another address; machine.go what it tells the others
+//	sightings.go what a machine that waits has seen; advice.go the commands that end its wait
 //	force.go     --force-new-cluster
 //	copy.go      the copy of an observer
 //	role.go      the first data of a machine with --join, and its changes between observer and member

@@ -2,8 +2,10 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -37,6 +39,9 @@ func (s *Storage) force() error {
 	if err := s.Store.Force(self, s.Recovered.LastIndex()); err != nil {
 		return fmt.Errorf("coordd: force a new cluster: %w", err)
 	}
+	if err := s.forgetSightings(); err != nil {
+		return err
+	}
 	if s.Joins() {
 		if err := s.saveAddress(datadir.Address{Proven: s.PeerURLs}); err != nil {
 			return err
@@ -67,13 +72,20 @@ func (s *Storage) forceCopy() error {
 	return s.openMember()
 }
 
-// checkAllGone fails if another member still runs: otherwise there would be two clusters with the
-// same identity.
+// checkAllGone fails if another member still runs: otherwise there would be two clusters with the same data.
 func (s *Storage) checkAllGone(others []*coordpb.Member) error {
-	self := &coordpb.Machine{Process: s.process, ClusterId: s.ClusterID}
-	probed := identity.Search(context.Background(), s.Network, self, others, s.OthersListed(), nil)
-	if s.HasSecret && probed.TLSErr != nil {
-		return fmt.Errorf("coordd: --force-new-cluster removes all other members, but one may be running at %w. Stop it first", probed.TLSErr)
+	if s.sightings.RefusedForce != nil {
+		return s.refusedForceError()
+	}
+	restored := len(others) == 0 && s.soleVoterCause() == identity.Restored
+	self, listed := &coordpb.Machine{Process: s.process, ClusterId: s.ClusterID, Waits: restored}, s.OthersListed()
+	probed := identity.Search(context.Background(), s.Network, self, others, listed, s.Sightings().Unlisted(listed))
+	if saw := s.livingCluster(probed, restored); len(saw) > 0 && (s.Joins() || restored) {
+		return s.refuseForce(saw, restored)
+	}
+	if s.HasSecret && len(probed.TLSFailures) > 0 {
+		failure := probed.TLSFailures[0]
+		return fmt.Errorf("coordd: --force-new-cluster removes all other members, but one may be running at %s: %s. Stop it first", failure.Where, failure.Detail)
 	}
 	for _, a := range probed.Responses {
 		other := a.GetMachine()
@@ -86,6 +98,41 @@ func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 		}
 	}
 	return s.checkNotLeftOver(others)
+}
+
+// livingCluster returns the signs that the cluster from which these data come has not lost its majority.
+func (s *Storage) livingCluster(probed identity.ProbeResults, restored bool) (saw identity.Sightings) {
+	for _, a := range probed.Responses {
+		switch other := a.GetMachine(); {
+		case other.GetLogId() == 0 || other.GetWaits(): // only a running member knows
+		case restored && a.ConflictWithRestore() != "":
+			saw = append(saw, a.Sighting(a.ConflictWithRestore(), time.Now()))
+		case a.GetClusterId() == s.ClusterID && other.GetHasLeader():
+			saw = append(saw, a.Sighting(identity.Serving, time.Now()))
+		}
+	}
+	if s.HasSecret || restored {
+		saw = append(saw, probed.TLSFailures...)
+	}
+	return saw
+}
+
+// refuseForce stores the refusal of a forced start, and returns it. A service manager repeats the start, which would otherwise
+// succeed as soon as the other members restart.
+func (s *Storage) refuseForce(saw identity.Sightings, restored bool) error {
+	s.sightings.RefusedForce = &saw[0]
+	if !restored { // without the flag, this machine is a part of that cluster
+		saw = nil
+	}
+	if err := s.Remember(saw); err != nil {
+		return errors.Join(s.refusedForceError(), err)
+	}
+	return s.refusedForceError()
+}
+
+func (s *Storage) refusedForceError() error {
+	return fmt.Errorf("coordd: --force-new-cluster removes all other members, but %v. %s. If you still need a new cluster then, stop all other members first",
+		s.sightings.RefusedForce, adviseStaleFlag("The flag", "COORDD_FORCE_NEW_CLUSTER"))
 }
 
 // checkNotLeftOver refuses a flag that is left from an earlier forced start. After a power loss, the machine would force itself

@@ -19,9 +19,10 @@ import (
 // the other machines until package identity knows what to do.
 
 // checkAddress is checkOwner for a member with Config.Join.
-func (s *Storage) checkAddress(stored *coordpb.Member) (err error) {
-	if s.address, err = s.Dir.Address(s.FS, s.MemberID); err != nil {
-		return err
+func (s *Storage) checkAddress(stored *coordpb.Member) error {
+	if len(s.Sightings()) > 0 {
+		s.Waits = true
+		return nil
 	}
 	if !identity.IsOnlyVoter(s.Store.Members(), s.MemberID) {
 		s.Waits = s.address.Displaced || !s.isWhereItVoted(stored)
@@ -122,26 +123,41 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 	if err != nil {
 		return "", err
 	}
-	self, members := s.Describe(false), s.Store.Members()
+	self, members, listed := s.Describe(false), s.Store.Members(), s.OthersListed()
 	d := identity.Decide(identity.Member{
 		Self: self, Members: members, LastIndex: s.Recovered.LastIndex(), SoleVoterCause: s.soleVoterCause(),
 		Proven: s.address.Proven, Displaced: s.address.Displaced,
 		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
-		Confirmed: member.ShareAddress(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,
-	}, identity.Search(ctx, s.Network, self, members, s.OthersListed(), s.Callers()))
+		Confirmed: s.hasMovedToFlag() && !s.sightings.StaleMovedTo,
+		Seen:      s.Sightings(), Unopposed: s.unopposed, Unverified: s.unverified,
+	}, identity.Search(ctx, s.Network, self, members, listed, slices.Concat(s.Callers(), s.Sightings().Unlisted(listed))))
+	if err := s.Remember(d.Saw); err != nil {
+		return err.Error(), nil // a process that ended would forget what it has seen
+	}
 	if ctx.Err() != nil { // the probe is incomplete
 		return "", context.Cause(ctx)
 	}
+	return s.act(ctx, d)
+}
+
+// act carries out a decision. Its results are those of Reconsider.
+func (s *Storage) act(ctx context.Context, d identity.Decision) (why string, err error) {
 	switch d.Do {
 	case identity.Wait:
-		s.unopposed = 0
-		return d.Why, nil
+		s.unopposed, s.unverified = 0, 0
+		return s.explainWait(d), nil
 	case identity.AskAgain:
-		s.unopposed++
+		s.unopposed, s.unverified = s.unopposed+1, 0
+		return "", nil
+	case identity.Verify:
+		s.unopposed, s.unverified = 0, s.unverified+1
 		return "", nil
 	case identity.Replace:
 		return s.replaceMoved(ctx, d)
 	case identity.Vote:
+		if err := s.forgetSightings(); err != nil {
+			return "", err
+		}
 		s.Logger.Warn("this member continues at its present address", "urls", s.PeerURLs, "reason", d.Why)
 		err = s.saveAddress(datadir.Address{Proven: s.PeerURLs})
 	case identity.Leave:
@@ -180,6 +196,10 @@ func (s *Storage) replaceMoved(ctx context.Context, d identity.Decision) (why st
 // Displace records that the cluster expects this member at another address, so that the next Open waits. It returns the reason
 // for which the member must end.
 func (s *Storage) Displace() error {
+	s.sightings.StaleMovedTo = s.hasMovedToFlag()
+	if err := s.saveSightings(); err != nil {
+		return err
+	}
 	if err := s.saveAddress(datadir.Address{Displaced: true}); err != nil {
 		return err
 	}

@@ -24,6 +24,9 @@ func (s *Storage) checkOwner() error {
 	if s.Joins() {
 		return s.checkAddress(stored)
 	}
+	if err := s.checkSightingsWithoutJoin(); err != nil {
+		return err
+	}
 	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
 		return nil
 	}

@@ -95,10 +95,13 @@ type Storage struct {
 
 	process      uint64 // random
 	address      datadir.Address
-	unopposed    int // see identity.Member
 	callers      identity.Callers
 	lock         io.Closer
 	defragmenter defragmenter
+
+	// The goroutine that waits owns these. A running member changes them only in Displace.
+	sightings, savedSightings datadir.Sightings
+	unopposed, unverified     int // see identity.Member
 }
 
 // Open opens the data, and creates them if they do not exist.
@@ -147,7 +150,7 @@ func (s *Storage) openMember() error {
 		return err
 	}
 	if !exists && s.Joins() {
-		return s.checkNoStore()
+		return s.openEmpty()
 	}
 	// Do not start in the middle of a rebuild that replaces this member: it is already removed, or must not run again.
 	under, err := s.Dir.Rebuild(s.FS)
@@ -165,10 +168,24 @@ func (s *Storage) openMember() error {
 	if err := s.recover(); err != nil {
 		return s.explain(err)
 	}
+	if s.address, err = s.Dir.Address(s.FS, s.MemberID); err != nil {
+		return err
+	}
+	if err := s.loadSightings(); err != nil {
+		return err
+	}
 	if exists && s.Force {
 		return s.force()
 	}
 	return s.checkOwner()
+}
+
+// openEmpty opens a directory without a log. The order matters: a wrong --wal-dir must not void the sightings of a member.
+func (s *Storage) openEmpty() error {
+	if err := s.checkNoStore(); err != nil {
+		return err
+	}
+	return s.loadSightings()
 }
 
 // enter creates and locks the data directory. It refuses an etcd data directory and leaves it

@@ -4,8 +4,8 @@
 //
 // There must never be two clusters. So the machines found one only if all of them answer, have no data, and see the same
 // machines at their addresses, however each of them spells these. The machines of a cluster call the addresses too: it
-// may run on other machines by now. While one of them calls, nobody bootstraps a cluster. Nor does anybody bootstrap one beside
-// machines that have data and wait.
+// may run on other machines by now. A machine that has seen data, in a call or in an answer, stores that. It then
+// bootstraps no cluster until the machines that had the data answer without them, or an operator empties its own directory.
 package bootstrap
 
 import (
@@ -50,6 +50,7 @@ type Search struct {
 	URLs    []string // peer URLs of the listed machines
 	TLS     peer.ClientTLS
 	Logger  *slog.Logger
+	Memory  Memory
 	// Interval is the time between two rounds of calls. Members of a running cluster call as often.
 	Interval time.Duration
 	// Quiet is how long all machines must agree before one of them bootstraps the cluster. It is several times Interval, so
@@ -59,22 +60,22 @@ type Search struct {
 	Advertised, Listen []string        // the peer URLs of this machine; without them, it finds itself by calling
 	Network            address.Network // nil: that of the operating system
 
-	// OtherSecret returns why no cluster may be founded, if a machine that TLS keeps out has called within a time. It may be nil.
-	OtherSecret func(within time.Duration) string
+	// OtherSecret returns the last call of a machine that has data and another secret, or nil. The function may be nil.
+	OtherSecret func() *identity.Sighting
 
 	// A simulation sets these. nil stands for [peer.Handshake] and for [retry.Sleep].
 	Meet  func(ctx context.Context, urls []string, r *coordpb.MembersRequest) []peer.HandshakeResult
 	Sleep func(ctx context.Context, interval time.Duration) bool
 
-	seen    map[string]time.Time // when DNS last gave a URL; owned by Run
-	callers identity.Callers
+	seen     map[string]time.Time // when DNS last gave a URL; owned by Run
+	lastCall identity.Sighting    // the latest one of a machine with data; owned by Run
+	callers  identity.Callers
 
 	mu     sync.Mutex
-	meets  []uint64  // the processes at URLs, if all answer
-	told   []string  // URLs of the members of a cluster that has called
-	caller string    // the peer URLs of the machine that did
-	called time.Time // when it last did
-	reason string    // what the last round has waited for
+	meets  []uint64           // the processes at URLs, if all answer
+	told   []string           // URLs of the members of a cluster that has called
+	calls  identity.Sightings // the calls that Run has not seen yet
+	reason string             // what the last round has waited for
 }
 
 // Reason returns what this machine waits for. It is "" until a round of calls has found no cluster.
@@ -105,7 +106,7 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(r.GetPeerUrls()) > 0 {
-		s.told, s.caller, s.called = r.GetPeerUrls(), strings.Join(r.GetCaller().GetPeerUrls(), ","), time.Now()
+		s.told, s.calls = r.GetPeerUrls(), s.calls.With(sightingOfCall(r))
 	}
 	callers := s.callers.Exchange(time.Now(), r.GetCaller())
 	if !r.GetWaits() {
@@ -126,13 +127,16 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 	var with []uint64    // and with which processes
 	for {
 		listed := s.resolve(ctx)
-		responses := s.ask(ctx, listed)
-		cluster, waitsFor := running(responses)
+		responses, replies := s.ask(ctx, listed)
+		found := withData(responses)
+		cluster, waitsFor := running(found)
 		if cluster != nil {
 			return cluster, nil
 		}
-		if waitsFor == "" && s.OtherSecret != nil {
-			waitsFor = s.OtherSecret(s.Quiet)
+		obstacle, err := s.obstacle(found, replies)
+		waitsFor = cmp.Or(waitsFor, obstacle)
+		if err != nil {
+			waitsFor = err.Error()
 		}
 		meets, waitsFor := s.evaluate(listed.Self, responses[:len(listed.Others)], waitsFor)
 		quiet := s.Quiet
@@ -175,12 +179,22 @@ func (s *Search) resolve(ctx context.Context) address.Resolved {
 	return listed
 }
 
-// ask calls the other listed machines, and those that members have told. The answers of the listed ones come first.
-func (s *Search) ask(ctx context.Context, listed address.Resolved) []peer.HandshakeResult {
+// ask calls the other listed machines, and those that members have told. The answers of the listed ones come first. replies also
+// covers the machines of earlier sightings, whose cluster this machine must not join if its list was corrected since.
+func (s *Search) ask(ctx context.Context, listed address.Resolved) (_ []peer.HandshakeResult, replies identity.Replies) {
 	s.mu.Lock()
 	told := s.told
 	s.mu.Unlock()
 	urls := slices.Concat(listed.Others, listed.Shared, told, s.callers.Exchange(time.Now(), nil))
+	all := slices.Concat(urls, s.Memory.Sightings().Unlisted(urls))
+	responses := s.meet(ctx, all)
+	for i, a := range responses {
+		replies.Note(all[i], a.Response, s.Process)
+	}
+	return responses[:len(urls)], replies
+}
+
+func (s *Search) meet(ctx context.Context, urls []string) []peer.HandshakeResult {
 	ctx, cancel := context.WithTimeout(ctx, max(s.Interval, time.Second))
 	defer cancel()
 	request := &coordpb.MembersRequest{Waits: true}
@@ -190,24 +204,31 @@ func (s *Search) ask(ctx context.Context, listed address.Resolved) []peer.Handsh
 	return peer.Handshake(ctx, s.TLS, member.At(urls), request)
 }
 
+// withData returns the answers of the machines that have data.
+func withData(results []peer.HandshakeResult) (found []identity.Response) {
+	for _, a := range results {
+		if a.Response.GetClusterId() != 0 {
+			found = append(found, identity.Response{MembersResponse: a.Response, URL: a.From.GetName()})
+		}
+	}
+	return found
+}
+
 // running returns the cluster to join. If machines with data answer, but none can be joined, it returns why.
-func running(responses []peer.HandshakeResult) (cluster *coordpb.MembersResponse, waitsFor string) {
+func running(found []identity.Response) (cluster *coordpb.MembersResponse, waitsFor string) {
 	var runs *coordpb.MembersResponse
 	where := map[uint64]string{}                 // a machine of each cluster
-	led := map[uint64]*coordpb.MembersResponse{} // those that may have a leader: an earlier release does not say
-	for _, a := range responses {
-		id, machine := a.Response.GetClusterId(), a.Response.GetMachine()
-		if id == 0 {
-			continue
-		}
+	led := map[uint64]*coordpb.MembersResponse{} // those that may have a leader, or will soon: an earlier release does not say
+	for _, a := range found {
+		id, machine := a.GetClusterId(), a.GetMachine()
 		if where[id] == "" {
-			where[id] = fmt.Sprintf("%s has cluster %x", a.From.Name, id)
+			where[id] = fmt.Sprintf("%s has cluster %x", a.URL, id)
 		}
 		if !machine.GetWaits() {
-			runs = a.Response
+			runs = a.MembersResponse
 		}
-		if machine == nil || machine.GetHasLeader() {
-			led[id] = a.Response
+		if machine == nil || machine.GetHasLeader() || identity.MajorityRuns(found, id) {
+			led[id] = a.MembersResponse
 		}
 	}
 	clusters := strings.Join(slices.Sorted(maps.Values(where)), ", ")
@@ -222,8 +243,8 @@ func running(responses []peer.HandshakeResult) (cluster *coordpb.MembersResponse
 	return runs, ""
 }
 
-// evaluate returns the listed processes, and what this machine waits for, or "" if it may bootstrap the cluster. obstacle is what
-// running has found. From now on, the others learn which processes this machine has met.
+// evaluate returns the listed processes, and what this machine waits for, or "" if it may bootstrap the cluster. blockedBy is a
+// reason that is known already. From now on, the others learn which processes this machine has met.
 func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy string) (meets []uint64, waitsFor string) {
 	if self {
 		meets = append(meets, s.Process)
@@ -242,8 +263,7 @@ func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy st
 	slices.Sort(meets)
 	meets = slices.Compact(meets)
 	s.mu.Lock()
-	told, caller, called := s.told, s.caller, time.Since(s.called) < s.Quiet
-	if len(unreachable) > 0 || called || blockedBy != "" {
+	if len(unreachable) > 0 || blockedBy != "" {
 		meets = nil
 	}
 	s.meets = meets
@@ -251,9 +271,6 @@ func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy st
 	switch {
 	case blockedBy != "":
 		return nil, blockedBy
-	case called:
-		return nil, "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
-			". If they are lost, run `coordctl member plan` on the machine that calls (peer URL: " + cmp.Or(caller, "unknown") + "): it says which one to start with --force-new-cluster"
 	case len(unreachable) > 0:
 		return nil, "no answer from " + strings.Join(unreachable, ", ") + advice
 	case !slices.Contains(meets, s.Process):
@@ -261,7 +278,7 @@ func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy st
 	}
 	for _, a := range others {
 		if remote := a.Response.GetWaiting().GetMeets(); !slices.Equal(remote, meets) {
-			return nil, a.From.Name + " has not reached the same machines yet. If that does not change, compare --join on both"
+			return nil, a.From.Name + " has not reached the same machines yet. If that does not change, ask it why it waits, and compare --join on both"
 		}
 	}
 	if meets[0] != s.Process {

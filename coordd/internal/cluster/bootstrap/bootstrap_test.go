@@ -52,6 +52,7 @@ func (m *machine) serve(t *testing.T, server coordpb.PeerServer) {
 func (m *machine) begin(t *testing.T, urls ...string) {
 	m.search = &bootstrap.Search{
 		Process: member.RandomID(), URLs: urls, Logger: slog.New(slog.DiscardHandler), Interval: 20 * time.Millisecond, Quiet: 100 * time.Millisecond,
+		Memory: &memory{},
 	}
 	m.serve(t, m.search)
 }
@@ -198,6 +199,7 @@ func TestChoiceOfCluster(t *testing.T) {
 		"two of an earlier release": {listed: []cluster{{id: 7}, {id: 8}}, reason: "different clusters"},
 		"two without a leader":      {listed: []cluster{{id: 7, machine: runs}, {id: 8, machine: waits}}, reason: "different clusters"},
 		"one of two has a leader":   {listed: []cluster{{id: 7, machine: runs}, {id: 8, machine: leads}, {id: 7, machine: runs}}, joins: 8},
+		"the other one elects":      {listed: []cluster{{id: 7, machine: &coordpb.Machine{Id: 1, LogId: 1}}, {id: 8, machine: leads}}, reason: "different clusters"},
 		"all its machines wait":     {listed: []cluster{{id: 7, machine: waits}, {id: 7, machine: waits}}, reason: "waits too"},
 		"one of its machines runs":  {listed: []cluster{{id: 7, machine: waits}, {id: 7, machine: runs}}, joins: 7},
 	} {

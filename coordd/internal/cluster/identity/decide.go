@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -25,10 +26,12 @@ type Member struct {
 	Displaced bool
 	// Replacing says that it has asked for its replacement. It may not have got the answer.
 	Replacing bool
-	// Confirmed says that an operator has given ConfirmFlag with its present address.
+	// Confirmed says that an operator has given ConfirmFlag with its present address, after its last sighting.
 	Confirmed bool
-	// Unopposed counts the last decisions in a row that were AskAgain.
-	Unopposed int
+	// Seen has what earlier decisions saw, also those of earlier processes.
+	Seen Sightings
+	// Unopposed and Unverified count the last decisions in a row that were AskAgain, and those that were Verify.
+	Unopposed, Unverified int
 }
 
 // Action is what a member that waits does next.
@@ -38,6 +41,7 @@ type Action int
 const (
 	Wait     Action = iota
 	AskAgain        // wait, but not for long
+	Verify          // the same, because an observer reports a leader that may be gone
 	Vote            // continue as the same member at the present address
 	Replace         // let the cluster remove the member, and add this machine as a new one
 	Leave           // become an observer: the cluster has removed the member
@@ -48,6 +52,10 @@ const (
 type Decision struct {
 	Do  Action
 	Why string
+	// Saw has the sightings in these answers. The caller must store them before it reports the decision or acts on it.
+	Saw Sightings
+	// For Wait: the sighting, new or old, about which an operator must decide. It is nil if the wait may end by itself.
+	Obstacle *Sighting
 	// For Replace: whom to ask, and the peer URLs of the new member.
 	Ask, PeerURLs []string
 }
@@ -59,8 +67,8 @@ func Decide(m Member, s ProbeResults) Decision {
 	}
 	local := s.of(m.Self.GetClusterId())
 	members := m.newest(local)
-	voters := slices.DeleteFunc(slices.Clone(members), (*coordpb.Member).GetIsLearner)
-	running := where(local, func(a Response) bool { return runsAsVoter(a, voters) })
+	voters := votersOf(members)
+	running := where(local, func(a Response) bool { return isVoter(a, voters) && !a.GetMachine().GetWaits() })
 
 	if slices.ContainsFunc(local, Response.GetRemoved) {
 		if m.Replacing && len(running) > 0 {
@@ -68,22 +76,29 @@ func Decide(m Member, s ProbeResults) Decision {
 		}
 		return Decision{Do: Leave, Why: "the cluster has removed this member"}
 	}
+	saw := m.superseded(members, s.at)
 	if twins := as(local, m.Self.GetId()); len(twins) > 0 {
-		return m.besideTwin(twins[0])
+		return m.besideTwins(twins, saw, s)
 	}
 	if len(running) > len(voters)/2 {
-		return m.replace(members, running)
+		d := m.replace(members, running)
+		d.Saw = saw // the replacement may fail
+		return d
 	}
-	if m.Confirmed {
+	if hasNews := len(m.Seen.With(saw...)) > len(m.Seen); m.Confirmed && !hasNews {
 		return Decision{Do: Vote, Why: "an operator has confirmed the move"}
 	}
-	if at := m.movedElsewhere(members); at != "" {
-		return m.wait("the cluster has " + at + ", so these data may be an old copy")
+	if obstacle := m.Seen.Obstacle(saw, s.replies); obstacle != nil {
+		return Decision{Why: obstacle.String(), Saw: saw, Obstacle: obstacle}
+	}
+	if m.Displaced {
+		return m.wait("the cluster has recorded this member at another address, so these data may be an old copy")
 	}
 	missing := m.missing(voters, local)
-	if len(missing) > 0 && s.TLSErr != nil {
-		return Decision{Why: fmt.Sprintf("this machine has moved to %s, and TLS fails with %v. "+
-			"Give each machine that has moved a peer certificate for its new address", m.Self.GetPeerUrls()[0], s.TLSErr)}
+	if len(missing) > 0 && len(s.TLSFailures) > 0 {
+		failure := s.TLSFailures[0]
+		return Decision{Why: fmt.Sprintf("this machine has moved to %s, and TLS fails with %s: %s. "+
+			"Give each machine that has moved a peer certificate for its new address", m.Self.GetPeerUrls()[0], failure.Where, failure.Detail)}
 	}
 	if len(missing) > 0 {
 		return m.wait("no majority runs without it, and not all voters are found: " + strings.Join(missing, ", "))
@@ -107,13 +122,17 @@ func (m Member) newest(local []Response) []*coordpb.Member {
 	return members
 }
 
-// runsAsVoter is only a reason to ask for a replacement: the cluster must commit that. So it may go by the address of an
+func votersOf(members []*coordpb.Member) []*coordpb.Member {
+	return slices.DeleteFunc(slices.Clone(members), (*coordpb.Member).GetIsLearner)
+}
+
+// isVoter is only a reason to wait, or to ask for a replacement, which the cluster must commit. So it may go by the address of an
 // earlier release, which does not say who it is.
-func runsAsVoter(a Response, voters []*coordpb.Member) bool {
+func isVoter(a Response, voters []*coordpb.Member) bool {
 	if a.GetMachine() == nil {
 		return member.ShareURL(member.PeerURLs(voters), []string{a.URL})
 	}
-	return a.GetMachine().GetLogId() != 0 && !a.GetMachine().GetWaits() && member.ByID(voters, a.GetMachine().GetId()) != nil
+	return a.GetMachine().GetLogId() != 0 && member.ByID(voters, a.GetMachine().GetId()) != nil
 }
 
 func (m Member) replace(members []*coordpb.Member, running []Response) Decision {
@@ -134,28 +153,26 @@ func (m Member) replace(members []*coordpb.Member, running []Response) Decision 
 // records may share a URL, so members that have swapped addresses could not update them otherwise.
 func Parked(id uint64) []string { return []string{fmt.Sprintf("http://moved-%x.invalid:2380", id)} }
 
-func (m Member) besideTwin(twin Response) Decision {
-	there := fmt.Sprintf("%s at %s has the data of the same member", twin.GetMachine().GetName(), twin.URL)
-	if twin.GetMachine().GetHasLeader() && twin.GetMachine().GetLogId() == m.Self.GetLogId() {
-		return Decision{Do: Split, Why: there + ", and votes"}
+// besideTwins decides while other processes have the data of this member. saw has the other sightings of this probe.
+func (m Member) besideTwins(twins []Response, saw Sightings, s ProbeResults) Decision {
+	for _, twin := range twins {
+		if other := twin.GetMachine(); other.GetHasLeader() && other.GetLogId() == m.Self.GetLogId() {
+			return Decision{Do: Split, Why: fmt.Sprintf("%s at %s has the data of the same member, and votes", other.GetName(), twin.URL)}
+		}
+		saw = append(saw, Sighting{Kind: Twin, At: s.at, Where: twin.URL, Cluster: twin.GetClusterId(), Holders: []string{twin.URL}})
 	}
-	return Decision{Why: there + ", so one of the two directories is a copy. Stop the machine with the copy, and move its data directory away"}
+	obstacle := m.Seen.Obstacle(saw, s.replies)
+	return Decision{Why: obstacle.String(), Saw: saw, Obstacle: obstacle}
 }
 
-// movedElsewhere describes a move of this member that this directory has not made. It returns "" if there is none.
-func (m Member) movedElsewhere(newest []*coordpb.Member) string {
+// superseded returns the sighting of a removal of this member, or of a move that this directory has not made, if there is one.
+func (m Member) superseded(newest []*coordpb.Member, now time.Time) Sightings {
 	id := m.Self.GetId()
-	now := member.ByID(newest, id).GetPeerUrls()
-	known := slices.Concat(member.ByID(m.Members, id).GetPeerUrls(), m.Proven, Parked(id))
-	switch {
-	case len(now) == 0:
-		return "removed this member"
-	case !member.ShareAddress(now, known):
-		return "recorded this member at " + strings.Join(now, ",")
-	case m.Displaced:
-		return "recorded this member at another address"
+	recorded := member.ByID(newest, id).GetPeerUrls()
+	if member.ShareAddress(recorded, slices.Concat(member.ByID(m.Members, id).GetPeerUrls(), m.Proven, Parked(id))) {
+		return nil
 	}
-	return ""
+	return Sightings{{Kind: Superseded, At: now, Where: strings.Join(recorded, ","), Cluster: m.Self.GetClusterId()}}
 }
 
 // missing describes the other voters that are not found exactly once.

@@ -2,7 +2,6 @@ package identity_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,7 +27,7 @@ func voters(n uint64) (members []*coordpb.Member) {
 // network has the answers by URL.
 type network map[string]*coordpb.MembersResponse
 
-func (n network) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) (responses []*coordpb.MembersResponse, _ error) {
+func (n network) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) (responses []*coordpb.MembersResponse, _ map[string]string) {
 	for _, url := range urls {
 		responses = append(responses, n[url])
 	}
@@ -120,7 +119,7 @@ func TestDecide(t *testing.T) {
 		"the only voter has moved":         {1, func(*scene) {}, identity.Vote, ""},
 		"it has asked only once":           {1, func(s *scene) { s.Unopposed = 0 }, identity.AskAgain, ""},
 		"another one was restored too":     {1, func(s *scene) { s.SoleVoterCause = identity.Restored; s.runs(1, 2).Machine.Applied = 101 }, identity.Wait, "same backup"},
-		"the only voter is a copy":         {1, func(s *scene) { s.runs(1, 1).Machine.HasLeader = true }, identity.Wait, "a copy of the same data"},
+		"the only voter is a copy":         {1, func(s *scene) { s.runs(1, 1).Machine.HasLeader = true }, identity.Wait, "is a copy"},
 		"the only voter is behind":         {1, func(s *scene) { s.observes(2).Machine.Applied = 101 }, identity.Wait, "old copy"},
 		"it ran alone, and one is silent":  {1, func(s *scene) { s.SoleVoterCause = identity.RanAlone; s.observes(2) }, identity.Wait, at(3) + " of --join"},
 		"it ran alone, as another one did": {1, func(s *scene) { s.SoleVoterCause = identity.RanAlone; s.observes(2); s.stranger(3) }, identity.Wait, "another cluster"},
@@ -142,7 +141,7 @@ func TestDecide(t *testing.T) {
 func TestRefusedCertificateIsNamed(t *testing.T) {
 	s := newScene(3)
 	probed := s.probed(t)
-	probed.TLSErr = errors.New("tls: bad certificate")
+	probed.TLSFailures = identity.Sightings{{Kind: identity.TLSFailure, Where: at(2), Detail: "tls: bad certificate"}}
 	got := identity.Decide(s.Member, probed)
 	if got.Do != identity.Wait || !strings.Contains(got.Why, "tls: bad certificate") || strings.Contains(got.Why, identity.ConfirmFlag) {
 		t.Errorf("action %d, because %s", got.Do, got.Why)
@@ -166,11 +165,12 @@ func TestOtherClustersAndSuccessor(t *testing.T) {
 		reports   int
 		successor uint64
 	}{
-		"its own machines":         {func(s *scene) { s.runs(2, 2).Machine.HasLeader = true; s.observes(3) }, 0, 0},
-		"a stranger":               {func(s *scene) { s.stranger(2) }, 1, 0},
-		"a rest without leader":    {func(s *scene) { s.stranger(2).Machine.HasLeader = false }, 0, 0},
-		"a restored cluster":       {func(s *scene) { s.stranger(2).Machine.Epoch = 1 }, 1, 8},
-		"the same, beside its own": {func(s *scene) { s.stranger(2).Machine.Epoch = 1; s.runs(3, 3).Machine.HasLeader = true }, 1, 0},
+		"its own machines":             {func(s *scene) { s.runs(2, 2).Machine.HasLeader = true; s.observes(3) }, 0, 0},
+		"a stranger":                   {func(s *scene) { s.stranger(2) }, 1, 0},
+		"a rest without leader":        {func(s *scene) { s.stranger(2).Machine.HasLeader = false }, 0, 0},
+		"a restored cluster":           {func(s *scene) { s.stranger(2).Machine.Epoch = 1 }, 1, 8},
+		"the same, beside its own":     {func(s *scene) { s.stranger(2).Machine.Epoch = 1; s.runs(3, 3).Machine.HasLeader = true }, 1, 0},
+		"the same, during an election": {func(s *scene) { s.stranger(2).Machine.Epoch = 1; s.runs(2, 1); s.runs(3, 3) }, 1, 0},
 		"a restore with the same ID": {func(s *scene) {
 			restored := s.runs(50, 2)
 			restored.Members, restored.Machine.HasLeader, s.Self.HasLeader = []*coordpb.Member{{Id: 50, LogId: 50}}, true, true

@@ -52,11 +52,25 @@ func (s ProbeResults) Serves(cluster uint64) bool {
 	return slices.ContainsFunc(s.of(cluster), func(a Response) bool { return a.GetMachine() == nil || a.GetMachine().GetHasLeader() })
 }
 
+// MajorityRuns reports whether most voters of a cluster answer and may vote. If they have no leader, they are about to elect one.
+func MajorityRuns(responses []Response, cluster uint64) bool {
+	running := where(responses, func(a Response) bool { return a.GetClusterId() == cluster && !a.GetMachine().GetWaits() })
+	return slices.ContainsFunc(running, func(a Response) bool {
+		voters, found := votersOf(a.GetMembers()), 0
+		for _, v := range voters {
+			if len(as(running, v.GetId())) > 0 {
+				found++
+			}
+		}
+		return found > len(voters)/2
+	})
+}
+
 // Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one
 // that was restored after the observer's copy began: the epoch is the time of the restore. An observer without a copy has nothing
 // to keep, and follows any.
 func (s ProbeResults) Successor(self *coordpb.Machine) (cluster uint64) {
-	if s.Serves(self.GetClusterId()) {
+	if s.Serves(self.GetClusterId()) || MajorityRuns(s.Responses, self.GetClusterId()) {
 		return 0
 	}
 	for _, a := range s.Responses {

@@ -2,14 +2,16 @@
 // its address is only where it was seen last. But a directory can be copied, and a copy looks like an original that has moved.
 // So a member at another address needs proof before it votes. docs/CRASH-SAFETY.md has the rules and their reasons.
 //
-//	probe.go   asks who runs at which address; callers.go passes addresses on
+//	probe.go    asks who runs at which address; callers.go passes addresses on
 //	decide.go   what a member that waits does with the answers; solevoter.go for the only voter
+//	sighting.go what it must not forget when the others fall silent
 //	list.go     what the answers say about other clusters
 package identity
 
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -18,8 +20,8 @@ import (
 // Network reaches the other machines.
 type Network interface {
 	// Members calls all URLs at once, and returns their answers in the same order. That of a silent machine is nil.
-	// tlsErr is the failure of one call that TLS has prevented.
-	Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (_ []*coordpb.MembersResponse, tlsErr error)
+	// tlsFailures says, by URL, why TLS has prevented a call.
+	Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (_ []*coordpb.MembersResponse, tlsFailures map[string]string)
 	// Replace asks one machine after the other until one has replaced the member.
 	Replace(ctx context.Context, urls []string, r *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error)
 }
@@ -34,16 +36,18 @@ type Response struct {
 // ProbeResults is the result of asking. It has each process once, and not the one that asked.
 type ProbeResults struct {
 	Responses   []Response
-	Unreachable []string // listed URLs without an answer
-	TLSErr      error    // see Network.Members
+	Unreachable []string  // listed URLs without an answer
+	TLSFailures Sightings // the machines with which TLS fails
 
+	at      time.Time // when the calls began
+	replies Replies
 	members []*coordpb.Member // as the machine that asked knows them
 }
 
 // Ask calls the listed URLs and the known ones. It also tells them where the members are, so that no machine without data
 // bootstraps another cluster.
 func Ask(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) ProbeResults {
-	s := ProbeResults{members: members}
+	s := ProbeResults{at: time.Now(), members: members}
 	s.ask(ctx, n, requestOf(self, members), listed, known)
 	return s
 }
@@ -53,13 +57,13 @@ func Ask(ctx context.Context, n Network, self *coordpb.Machine, members []*coord
 func Search(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) ProbeResults {
 	request := requestOf(self, members)
 	known = slices.Concat(known, request.PeerUrls)
-	s := ProbeResults{members: members}
+	s := ProbeResults{at: time.Now(), members: members}
 	s.ask(ctx, n, request, listed, known)
 
 	var hints []string
 	for _, a := range s.Responses {
 		hints = append(hints, a.GetCallers()...)
-		if a.GetClusterId() == self.GetClusterId() {
+		if a.GetClusterId() == self.GetClusterId() || self.GetWaits() { // a restored machine has another ID than its old cluster
 			hints = append(hints, member.PeerURLs(a.GetMembers())...)
 		}
 	}
@@ -78,11 +82,12 @@ func (s *ProbeResults) ask(ctx context.Context, n Network, request *coordpb.Memb
 	if len(urls) == 0 {
 		return
 	}
-	responses, tlsErr := n.Members(ctx, urls, request)
-	if s.TLSErr == nil {
-		s.TLSErr = tlsErr
-	}
+	responses, tlsFailures := n.Members(ctx, urls, request)
 	for i, response := range responses {
+		s.replies.Note(urls[i], response, self.GetProcess())
+		if why := tlsFailures[urls[i]]; why != "" {
+			s.TLSFailures = append(s.TLSFailures, Sighting{Kind: TLSFailure, At: s.at, Where: urls[i], Detail: why, Holders: []string{urls[i]}})
+		}
 		process := response.GetMachine().GetProcess()
 		known := slices.ContainsFunc(s.Responses, func(a Response) bool { return a.GetMachine().GetProcess() == process })
 		switch {

@@ -22,23 +22,33 @@ const (
 // is starting too, misses a single probe.
 const maxUnreachableProbes = 4
 
+// maxUnverifiedProbes is how often in a row only observers must report a leader before a restored machine believes them. An
+// observer takes up to two election timeouts to notice that the members were stopped, and a probe takes at least half of one.
+const maxUnverifiedProbes = 8
+
 // decideAlone is Decide for the only voter. No majority can prove anything to it, and it never gives up its data.
 func decideAlone(m Member, s ProbeResults) Decision {
-	const choose = "To give up these data and join the others, stop this machine and move its data directory away. " +
-		"To go on with these data, do that on all others. Only if no other cluster runs, or ever will, --force-new-cluster ends this wait: " +
-		"machines with other data do not follow it"
-	for _, a := range s.Responses {
-		if why := m.conflict(a); why != "" {
-			return Decision{Why: fmt.Sprintf("this machine is the only voter of its cluster, but %s %s. %s", a.URL, why, choose)}
+	saw, reported := m.rivals(s)
+	if m.Unverified >= maxUnverifiedProbes {
+		saw = append(saw, reported...)
+	}
+	if obstacle := m.Seen.Obstacle(saw, s.replies); obstacle != nil {
+		what := "this machine is the only voter of its cluster"
+		if m.SoleVoterCause == Restored {
+			what = "this machine has the data of a backup"
 		}
+		return Decision{Why: fmt.Sprintf("%s, but %v", what, obstacle), Saw: saw, Obstacle: obstacle}
 	}
-	if m.SoleVoterCause == Restored && s.TLSErr != nil {
-		return Decision{Why: fmt.Sprintf("this machine has the data of a backup, and the old cluster may still serve at %v. Stop the machine there, or give both the same secret or CAs", s.TLSErr)}
+	if len(reported) > 0 {
+		return Decision{Do: Verify}
 	}
+	// A cluster that was seen may have given its votes to other machines before the known ones were erased.
+	needsAll := m.SoleVoterCause == RanAlone || slices.ContainsFunc(m.Seen, func(s Sighting) bool { return s.Kind == Serving || s.Kind == OldVoter })
 	local := slices.Concat(member.ByID(m.Members, m.Self.GetId()).GetPeerUrls(), m.Proven)
-	if silent := without(s.Unreachable, local); m.SoleVoterCause == RanAlone && len(silent) > 0 {
+	if silent := without(s.Unreachable, local); needsAll && len(silent) > 0 {
 		return Decision{Why: fmt.Sprintf("this machine has the data of a cluster of its own, and %s of --join may have another one: no answer from there. "+
-			"Start all listed machines. %s", strings.Join(silent, ", "), choose)}
+			"Start all listed machines. To give up these data and join the others, stop this machine and move its data directory away. "+
+			"Only if no other cluster runs, or ever will, --force-new-cluster ends this wait", strings.Join(silent, ", "))}
 	}
 	if len(s.Unreachable) > 0 && m.Unopposed < maxUnreachableProbes {
 		return Decision{Do: AskAgain}
@@ -46,26 +56,53 @@ func decideAlone(m Member, s ProbeResults) Decision {
 	return Decision{Do: Vote, Why: "this machine is the only voter, and no other one that answers has its data. If a copy of them runs elsewhere, stop that"}
 }
 
+// rivals returns what the only voter must not go on beside. reported has the clusters that serve according to an observer.
+func (m Member) rivals(s ProbeResults) (saw, reported Sightings) {
+	for _, a := range s.Responses {
+		switch kind := m.conflict(a); {
+		case kind == Serving && isObserver(a.GetMachine()):
+			reported = append(reported, a.Sighting(kind, s.at))
+		case kind != "":
+			saw = append(saw, a.Sighting(kind, s.at))
+		}
+	}
+	if m.SoleVoterCause == Restored {
+		saw = append(saw, s.TLSFailures...)
+	}
+	return saw, reported
+}
+
 // conflict returns why the only voter must not go on beside the machine that has answered, or "".
-func (m Member) conflict(a Response) string {
+func (m Member) conflict(a Response) Kind {
 	other, sameID := a.GetMachine(), a.GetClusterId() == m.Self.GetClusterId()
 	switch {
 	case a.GetClusterId() == 0: // it has no data
 		return ""
-	case m.SoleVoterCause == Restored && other.GetHasLeader():
-		return "belongs to a cluster that still serves"
-	case m.SoleVoterCause == Restored && IsOnlyVoter(a.GetMembers(), other.GetId()):
-		return "is the only voter of a cluster too, perhaps from the same backup"
-	case m.SoleVoterCause == Restored: // the rest of the old cluster may have any IDs, and has newer data
-		return ""
+	case m.SoleVoterCause == Restored:
+		return a.ConflictWithRestore()
 	case sameID && other.GetId() == m.Self.GetId() && other.GetLogId() == m.Self.GetLogId():
-		return "has a copy of the same data"
+		return Twin
 	case sameID && other.GetId() == m.Self.GetId(): // clusters with the same flags have the same IDs
-		return "has the data of another cluster"
+		return OtherCluster
 	case sameID && (a.GetRemoved() || other.GetApplied() > m.LastIndex):
-		return "has a longer log of a cluster with the same ID. So these data are an old copy, or their own cluster had the same flags"
+		return LongerLog
 	case !sameID && a.Listed && m.SoleVoterCause == RanAlone:
-		return "has the data of another cluster"
+		return OtherCluster
+	}
+	return ""
+}
+
+// ConflictWithRestore returns why restored data must not serve beside the machine that has answered, or "". The old cluster may
+// have any ID. A single one of its voters counts, because the others may only be restarting.
+func (a Response) ConflictWithRestore() Kind {
+	other, voters := a.GetMachine(), votersOf(a.GetMembers())
+	switch {
+	case other.GetHasLeader():
+		return Serving
+	case IsOnlyVoter(a.GetMembers(), other.GetId()):
+		return SoleVoter
+	case isVoter(a, voters):
+		return OldVoter
 	}
 	return ""
 }

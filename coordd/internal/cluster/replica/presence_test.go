@@ -25,7 +25,7 @@ type oneNeighbor struct {
 	isRemoved bool             // this one, as the other one says
 }
 
-func (n oneNeighbor) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) ([]*coordpb.MembersResponse, error) {
+func (n oneNeighbor) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) ([]*coordpb.MembersResponse, map[string]string) {
 	return slices.Repeat([]*coordpb.MembersResponse{{ClusterId: n.machine.GetClusterId(), Machine: n.machine, Removed: n.isRemoved}}, len(urls)), nil
 }
 

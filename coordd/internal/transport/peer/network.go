@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
@@ -19,18 +18,19 @@ type Network struct {
 	MembersTimeout, ReplaceTimeout time.Duration
 }
 
-// Members returns the answers in the order of the URLs. That of a silent machine is nil. tlsErr is the failure of one call that
-// TLS has prevented.
-func (n Network) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, tlsErr error) {
+// Members returns the answers in the order of the URLs. That of a silent machine is nil. tlsFailures says, by URL, why TLS has
+// prevented a call.
+func (n Network) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, tlsFailures map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, n.MembersTimeout)
 	defer cancel()
-	for _, a := range Handshake(ctx, n.TLS, member.At(urls), r) {
+	tlsFailures = map[string]string{}
+	for i, a := range Handshake(ctx, n.TLS, member.At(urls), r) {
 		answers = append(answers, a.Response)
-		if why := TLSFailure(a.Err); why != "" && tlsErr == nil {
-			tlsErr = fmt.Errorf("%s: %s", a.From.GetName(), why)
+		if why := TLSFailure(a.Err); why != "" {
+			tlsFailures[urls[i]] = why
 		}
 	}
-	return answers, tlsErr
+	return answers, tlsFailures
 }
 
 // TLSFailure describes the error of a call if certificates or the scheme are its cause, and returns "" otherwise. gRPC keeps only

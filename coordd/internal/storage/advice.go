@@ -1,0 +1,84 @@
+package storage
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"unicode"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+)
+
+// The settings and the restart of the packaged unit.
+const (
+	unitSettings = "/etc/coordd/coordd.env"
+	unitRestart  = "systemctl restart coordd"
+)
+
+// explainWait returns the reason of a member that waits, and what an operator can do.
+func (s *Storage) explainWait(d identity.Decision) string {
+	why := d.Why
+	if d.Obstacle != nil {
+		why += ". " + s.Advise(*d.Obstacle)
+	}
+	if s.sightings.StaleMovedTo && !identity.IsOnlyVoter(s.Store.Members(), s.MemberID) {
+		why += ". " + adviseStaleFlag(identity.ConfirmFlag, "COORDD_MOVED_TO")
+	}
+	return why
+}
+
+// Advise returns the commands with which an operator decides about a sighting. The likelier choice comes first.
+func (s *Storage) Advise(seen identity.Sighting) string {
+	advice := "This machine waits for your decision, also when the others fall silent. "
+	if seen.Kind == identity.TLSFailure {
+		advice += "First give all machines the same secret or CAs. "
+	}
+	switch {
+	case s.Store == nil:
+		return advice + "To keep that cluster, start its machines, or restore a backup. " +
+			"To begin an empty cluster instead, make sure that the old one never runs again, and on each machine that says this, " + s.adviseSetAside(seen)
+	case !identity.IsOnlyVoter(s.Store.Members(), s.MemberID):
+		return advice + "If these data are the copy, " + s.adviseSetAside(seen) + ". If they are the original, do that with the copy, and start the other voters. " +
+			"If this machine still waits then, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
+	}
+	return advice + "To give up these data and join the others, " + s.adviseSetAside(seen) + ". " +
+		"To go on with these data and lose those of the others, stop all other members, move their data away, and start them again. " +
+		"If one of them is gone for good, " + adviseOneStart("--force-new-cluster", "COORDD_FORCE_NEW_CLUSTER", "true")
+}
+
+// adviseSetAside says how to empty this machine. The data stay within their directory, which may be a mount point.
+func (s *Storage) adviseSetAside(seen identity.Sighting) string {
+	aside := shellWord(filepath.Join(s.Dir.Data, "aside-"+seen.At.UTC().Format("20060102T150405Z")))
+	move := fmt.Sprintf("mv %s %s", shellWord(s.Dir.Member()), aside)
+	if s.Dir.WAL != "" && s.Store != nil {
+		move += fmt.Sprintf(" && mv %s/*.wal %s", shellWord(s.Dir.WAL), aside)
+	}
+	return fmt.Sprintf("stop coordd, move its data away, and start it: `systemctl stop coordd && %s && %s`", move, unitRestart)
+}
+
+// adviseOneStart says how to give a flag for one start.
+func adviseOneStart(flag, variable, value string) string {
+	return fmt.Sprintf("start this machine once with %s: `echo %s >> %s; %s; %s`",
+		flag, shellWord(variable+"="+value), unitSettings, unitRestart, restartWithout(variable))
+}
+
+// adviseStaleFlag says why a flag has no effect, and how to give it anew.
+func adviseStaleFlag(flag, variable string) string {
+	return fmt.Sprintf("%s was set before this machine saw that, so it counts only after a start without it: `%s`", flag, restartWithout(variable))
+}
+
+// restartWithout returns the commands that remove a setting. They do not wait for the machine, which may never become ready.
+func restartWithout(variable string) string {
+	return fmt.Sprintf("sed -i /%s/d %s; %s --no-block", variable, unitSettings, unitRestart)
+}
+
+// shellWord quotes a text for a shell, if that is needed.
+func shellWord(text string) string {
+	isSpecial := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-:=", r)
+	}
+	if !strings.ContainsFunc(text, isSpecial) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

@@ -1,0 +1,83 @@
+package storage
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+)
+
+// loadSightings reads what earlier processes have seen. The data must be open, if there are any.
+func (s *Storage) loadSightings() (err error) {
+	if s.savedSightings, err = s.Dir.Sightings(s.FS); err != nil {
+		return err
+	}
+	s.sightings = s.savedSightings
+	// The machine has joined a cluster since, or has voted under a release that ignores sightings.
+	if s.sightings.Member != s.MemberID || s.sightings.LastIndex < s.lastIndex() {
+		s.sightings.Seen = nil
+	}
+	if !s.hasMovedToFlag() {
+		s.sightings.StaleMovedTo = false
+	}
+	if !s.Force {
+		s.sightings.RefusedForce = nil
+	}
+	return s.saveSightings()
+}
+
+func (s *Storage) lastIndex() uint64 {
+	if s.Recovered == nil {
+		return 0
+	}
+	return s.Recovered.LastIndex()
+}
+
+func (s *Storage) hasMovedToFlag() bool { return member.ShareAddress(s.MovedTo, s.PeerURLs) }
+
+// Sightings returns what this machine has seen while it waited.
+func (s *Storage) Sightings() identity.Sightings { return s.sightings.Seen }
+
+// Remember makes sightings durable. If it fails, they still hold for this process, and the next call tries again.
+func (s *Storage) Remember(saw identity.Sightings) error {
+	if len(saw) > 0 {
+		s.sightings.Seen = s.sightings.Seen.With(saw...)
+		s.sightings.Member, s.sightings.LastIndex = s.MemberID, s.lastIndex()
+		s.sightings.StaleMovedTo = s.hasMovedToFlag()
+	}
+	return s.saveSightings()
+}
+
+// forgetSightings is for a machine that may go on.
+func (s *Storage) forgetSightings() error {
+	s.sightings = datadir.Sightings{}
+	return s.saveSightings()
+}
+
+// saveSightings writes the sightings if they have changed.
+func (s *Storage) saveSightings() error {
+	if reflect.DeepEqual(s.sightings, s.savedSightings) {
+		return nil
+	}
+	if err := s.Dir.SaveSightings(s.FS, s.sightings); err != nil {
+		return fmt.Errorf("this machine cannot store what it has seen of other machines; repair its disk or free some space before you restart it: %w", err)
+	}
+	s.savedSightings = s.sightings
+	return nil
+}
+
+// checkSightingsWithoutJoin refuses a machine that has waited under --join, and now lacks that flag. One that ran alone and has only
+// met unrelated clusters may run alone again: its list was the mistake.
+func (s *Storage) checkSightingsWithoutJoin() error {
+	seen := s.Sightings()
+	at := slices.IndexFunc(seen, func(one identity.Sighting) bool {
+		return one.Kind != identity.OtherCluster || s.soleVoterCause() != identity.RanAlone
+	})
+	if at < 0 {
+		return s.forgetSightings()
+	}
+	return fmt.Errorf("coordd: %v. Removing --join does not change that: give the flag again. %s", seen[at], s.Advise(seen[at]))
+}
