@@ -43,6 +43,9 @@ func (c *Config) settle() error {
 	if err := c.checkEmptySecret(); err != nil {
 		return err
 	}
+	if err := c.checkRestored(); err != nil {
+		return err
+	}
 	return joinErr
 }
 

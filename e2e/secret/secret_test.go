@@ -206,7 +206,7 @@ func TestRestoreNeedsNoAllowPlain(t *testing.T) {
 	}
 }
 
-// A backup does not say whether its cluster was protected.
+// The backup may be older than the secret.
 func TestEmptySecretSettingStartsNoRestoredCluster(t *testing.T) {
 	t.Parallel()
 	settings, backup := filepath.Join(t.TempDir(), "coordd.yaml"), filepath.Join(t.TempDir(), "backup.db")

@@ -11,6 +11,7 @@
 //	<data-dir>/member/address         where a member with --join may vote
 //	<data-dir>/member/sightings       what forbids this machine to start a cluster or to vote
 //	<data-dir>/member/protected       the cluster uses a secret
+//	<data-dir>/member/needs-tls       the data were restored from a cluster with TLS
 //	<data-dir>/member/backup          the last report of a continuous backup
 //	<data-dir>/member/host            the address that a machine with --join found last
 //	<data-dir>/member/wal/aside-*/    a log that a machine with --join has given up
@@ -25,7 +26,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"os/user"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -106,7 +111,11 @@ func (l Layout) AdviseAccess(err error) error {
 	if l.WAL != "" {
 		dirs += " and --wal-dir " + l.WAL
 	}
-	return fmt.Errorf("%w; all files in %s must belong to the user of coordd", err, dirs)
+	owner := strconv.Itoa(os.Geteuid())
+	if u, err := user.LookupId(owner); err == nil {
+		owner = u.Username
+	}
+	return fmt.Errorf("%w; all files in %s must belong to the user of coordd: run 'chown -R %s %s'", err, dirs, owner, strings.TrimSpace(l.Data+" "+l.WAL))
 }
 
 // Beginning is the position after which the log of every new cluster begins. All members

@@ -15,7 +15,18 @@ func (l Layout) Protected(observes bool) string {
 	return filepath.Join(l.Member(), "protected")
 }
 
-// MarkProtected creates that file, durably.
+// MarkProtected creates that file, durably. It replaces the weaker mark of a restore.
 func (l Layout) MarkProtected(files disk.FS, observes bool) error {
-	return save(files, l.Protected(observes), nil)
+	if err := save(files, l.Protected(observes), nil); err != nil || observes {
+		return err
+	}
+	return l.remove(files, l.RestoredFromTLS())
+}
+
+// RestoredFromTLS returns the path of an empty file that exists if the data come from the backup of a cluster with TLS.
+func (l Layout) RestoredFromTLS() string { return filepath.Join(l.Member(), "needs-tls") }
+
+// MarkRestoredFromTLS creates that file, durably.
+func (l Layout) MarkRestoredFromTLS(files disk.FS) error {
+	return save(files, l.RestoredFromTLS(), nil)
 }

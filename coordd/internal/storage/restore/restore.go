@@ -11,6 +11,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/backup"
@@ -99,6 +101,11 @@ func restoreFrom(cfg Config, makeStore func(path string, cluster *member.Cluster
 		if err != nil {
 			return datadir.Identity{}, fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
 		}
+		if usedTLS(b) && !slices.ContainsFunc(cfg.InitialAdvertisePeerURLs, isOpenOnPurpose) {
+			if err := layout.Restoring().MarkRestoredFromTLS(disk.OS()); err != nil {
+				return datadir.Identity{}, errors.Join(err, b.Close())
+			}
+		}
 		id := datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}
 		return id, errors.Join(rebase(b, cluster.Members, cfg.BumpRevision), b.Close())
 	})
@@ -149,7 +156,7 @@ func publish(building, name string) error {
 // build creates the store and then the log. The log may be outside of the directory under
 // construction. It comes last, and coordd does not start with such a log alone.
 func build(fsys disk.FS, l datadir.Layout, makeStore func(path string) (datadir.Identity, error)) error {
-	for _, left := range []string{l.Snap(), filepath.Join(l.Member(), "wal")} { // by an interrupted restore
+	for _, left := range []string{l.Snap(), filepath.Join(l.Member(), "wal"), l.RestoredFromTLS()} { // by an interrupted restore
 		if err := os.RemoveAll(left); err != nil {
 			return fmt.Errorf("restore: remove what an interrupted restore has left: %w", err)
 		}
@@ -164,10 +171,12 @@ func build(fsys disk.FS, l datadir.Layout, makeStore func(path string) (datadir.
 	return datadir.CreateLog(fsys, l.Log(), id, datadir.Beginning, wal.Defaults())
 }
 
-// lostAndFound is in the root of a new ext4 volume.
-const lostAndFound = "lost+found"
+// isUnused reports whether a member ignores an entry of its directory: that of a new ext4 volume, or data that were put aside.
+func isUnused(name string) bool {
+	return name == "lost+found" || strings.HasPrefix(name, "aside-") || strings.HasPrefix(name, "damaged-")
+}
 
-// checkEmpty refuses directories with any content except that of an interrupted restore.
+// checkEmpty refuses directories with any content except unused entries, and that of an interrupted restore.
 func checkEmpty(layout datadir.Layout) error {
 	for _, dir := range []string{layout.Data, layout.WAL} {
 		if dir == "" {
@@ -178,7 +187,12 @@ func checkEmpty(layout datadir.Layout) error {
 			return fmt.Errorf("restore: %w", err)
 		}
 		for _, e := range entries {
-			if e.Name() != lostAndFound && filepath.Join(dir, e.Name()) != layout.Restoring().Member() {
+			switch path := filepath.Join(dir, e.Name()); {
+			case isUnused(e.Name()), e.IsDir() && path == layout.Restoring().Member():
+			case path == layout.Member():
+				return fmt.Errorf("%w: %s holds %s: give an empty or a new one. To replace its data, stop coordd and run: mv %s %s",
+					ErrNotEmpty, dir, e.Name(), path, filepath.Join(dir, "aside-$(date +%s)"))
+			default:
 				return fmt.Errorf("%w: %s holds %s: give an empty or a new one, or move what is there away", ErrNotEmpty, dir, e.Name())
 			}
 		}

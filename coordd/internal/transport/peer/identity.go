@@ -123,7 +123,8 @@ func (s *Server) Check(cluster, from, to uint64, logs member.Logs) (err error) {
 	switch {
 	case cluster != s.ClusterID:
 		err = fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
-			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert",
+			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert. "+
+			"If they were restored, they may have different states: restore all again with the same --rev, or the same --at with a time zone",
 			s.ClusterID, from, cluster)
 	case to != s.MemberID && to != raft.None: // an observer does not know whom it calls
 		err = fmt.Errorf("this is member %x, but the caller %x expects member %x: check the peer URLs", s.MemberID, from, to)
