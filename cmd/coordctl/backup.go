@@ -222,8 +222,14 @@ The backup may be running, and an interruption does no harm.`,
 			if err != nil {
 				return result{}, err
 			}
+			service := serviceAccount()
+			files := planHandover(r.args[0], service)
+			defer files.close()
 			defer r.showElapsed("Thinning " + r.args[0])()
 			thinned, err := datatool.PruneBackup(r.args[0], d)
+			if thinned.Joined > 0 && files.isFor(service) { // coordd-backup.service must be able to read the new files
+				files.finish(r)
+			}
 			for _, dir := range thinned.Kept {
 				r.notef("Kept the last state of %s: it is older than --keep, but only you can delete a series. `coordctl backup list` shows all", dir)
 			}

@@ -75,8 +75,11 @@ one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.
 }
 
 func convert(r request, cfg datatool.ConvertConfig) error {
-	defer r.showElapsed("Converting " + cfg.Source())()
+	files := planHandover(cfg.To, serviceAccount())
+	defer files.close()
+	stop := r.showElapsed("Converting " + cfg.Source())
 	made, err := datatool.Convert(cfg)
+	stop()
 	if errors.Is(err, datatool.ErrOtherLogs) {
 		return fmt.Errorf("%w. Run 'coordctl convert' without --to on each machine, then with --to and --newest on the machine with the newest log", err)
 	} else if err != nil {
@@ -90,6 +93,7 @@ func convert(r request, cfg datatool.ConvertConfig) error {
 			PeerURLs []string `json:"peerURLs"`
 		}{m.DataDir, m.Name, hexID(m.MemberID), m.PeerURLs}, "Created %s for member %s at %s", m.DataDir, m.Name, strings.Join(m.PeerURLs, ", "))
 	}
+	files.finish(r)
 	r.record(nil, "Move each directory to the machine of its member. Start coordd there with the flags of etcd, but with this --data-dir and without --wal-dir.")
 	return nil
 }

@@ -3,15 +3,13 @@ package main
 import (
 	"cmp"
 	"crypto/rand"
-	"errors"
 	"os"
+	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd/datatool"
-	"github.com/coordd/coordd/recipes/input"
 )
 
 func snapshotRestoreCommand(f *pflag.FlagSet) command {
@@ -34,7 +32,10 @@ func snapshotRestoreCommand(f *pflag.FlagSet) command {
 		long: `Create the data directory of one member of a new cluster from a backup of coordd or of etcd 3.5 to 3.7. Start coordd with
 the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
 --initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other. If you give neither
---initial-cluster nor a token, the token is random.
+--initial-cluster nor a token, the token is random. With --join, restore only one machine.
+
+Run by root, the command gives the files to the owner of the directory, and those in /var/lib/coordd* to the user coordd.
+If the old cluster used TLS, the member needs a secret or certificates to serve other machines.
 
 From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the last state
 with the revision --rev. If the directory has several histories with that moment, it lists them: give the subdirectory of one.
@@ -65,65 +66,65 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 			if !r.changed("initial-cluster") && !r.changed("initial-cluster-token") { // machines of an earlier restore must not take it for theirs
 				cfg.InitialClusterToken = rand.Text()
 			}
-			if info, err := os.Stat(cfg.Snapshot); r.changed("at") || r.changed("rev") || err == nil && info.IsDir() {
-				return restorePointInTime(r, cfg, *at, *revision)
-			}
-			stop := r.showElapsed("Restoring " + cfg.Snapshot)
-			err := datatool.Restore(cfg)
-			stop()
-			if err == nil {
-				r.notef("Restored %s to %s, as member %s", cfg.Snapshot, cfg.DataDir, cfg.Name)
-			}
-			return err
+			return restoreMember(r, cfg, *at, *revision)
 		},
 	}
 }
 
-// restorePointInTime restores a point in time of a continuous backup.
-func restorePointInTime(r request, cfg datatool.RestoreConfig, at string, revision int64) (err error) {
-	m := datatool.PointInTime{Revision: revision}
-	byTime, byRevision := r.changed("at"), r.changed("rev")
-	if byTime {
-		if m.Time, err = r.pastTime("at", at); err != nil && !errors.Is(err, input.ErrFuture) { // the backup says where it ends
-			return err
-		}
-	}
-	_, relative := input.Absolute(at, time.Local, false)
-	switch info, err := os.Stat(cfg.Snapshot); {
-	case err == nil && !info.IsDir():
-		return badArguments("--at and --rev need the directory of `coordctl backup run`, but %s is a file", cfg.Snapshot)
-	case byTime && byRevision:
-		return badArguments("give --at or --rev, not both")
-	case byRevision && revision < 1 || byTime && m.Time.Unix() < 0:
-		return badArguments("--rev must be at least 1, and --at after 1970")
-	case cfg.SkipHashCheck:
-		return badArguments("--skip-hash-check works only with a file, such as a base of this directory")
-	case hasOthers(cfg) && !byRevision && (!byTime || relative != nil):
-		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
-	}
-	stop := r.showElapsed("Restoring " + cfg.Snapshot)
-	done, err := datatool.RestoreAt(cfg, m)
-	stop()
-	if point, ok := errors.AsType[*datatool.PointError](err); ok {
-		if !point.Instead.IsZero() {
-			return &advisedError{err, "give all of them --at " + point.Instead.Format(datatool.TimeFormat) + " instead, the last time with that revision"}
-		}
-		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends up to a minute ago"}
+// restoreMember creates the directories of a member, gives them to its user, and prints the next steps.
+func restoreMember(r request, cfg datatool.RestoreConfig, at string, revision int64) (err error) {
+	service := serviceAccount()
+	data, log := planHandover(cfg.DataDir, service), planHandover(cfg.WALDir, service)
+	defer data.close()
+	defer log.close()
+	if info, errStat := os.Stat(cfg.Snapshot); r.changed("at") || r.changed("rev") || errStat == nil && info.IsDir() {
+		err = restorePointInTime(r, cfg, at, revision)
+	} else {
+		err = restoreFile(r, cfg)
 	}
 	if err != nil {
 		return err
 	}
-	for _, why := range done.Avoided {
-		r.notef("Warning: used other files, because %v", why)
+	data.finish(r)
+	log.finish(r)
+	printNextSteps(r, cfg)
+	return nil
+}
+
+func restoreFile(r request, cfg datatool.RestoreConfig) error {
+	stop := r.showElapsed("Restoring " + cfg.Snapshot)
+	err := datatool.Restore(cfg)
+	stop()
+	if err != nil {
+		return err
 	}
-	r.notef("Restored revision %d of %s to %s, as member %s", done.Revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
-	if end := done.End; byTime && m.Time.Before(end.LastTime) || done.Revision < end.LastRevision {
-		r.notef("Left out: all later changes of keys, users, passwords and limits. Series %s goes on to revision %d, at %s",
-			end.Series, end.LastRevision, end.LastTime.Format(datatool.TimeFormat))
-	} else {
-		r.notef("That is the end of series %s, at %s", end.Series, end.LastTime.Format(datatool.TimeFormat))
+	r.notef("Restored %s to %s, as member %s", cfg.Snapshot, cfg.DataDir, cfg.Name)
+	if !hasOthers(cfg) {
+		return nil
+	}
+	r.notef("Restore the other members from copies of this file")
+	if status, err := datatool.InspectSnapshot(cfg.Snapshot); err == nil { // a pipe cannot be read again
+		r.notef("Each must print the same revision %d and hash %x", status.Revision, status.Hash)
 	}
 	return nil
+}
+
+func printNextSteps(r request, cfg datatool.RestoreConfig) {
+	start := "coordd --data-dir " + cfg.DataDir
+	if cfg.WALDir != "" {
+		start += " --wal-dir " + cfg.WALDir
+	}
+	if filepath.Clean(cfg.DataDir) == serviceDataDir {
+		start = "systemctl start --no-block coordd"
+	}
+	r.notef("These data begin a new cluster. Next steps:")
+	r.notef("  1. Make sure that all members of the old cluster are stopped, and their data moved away.")
+	r.notef("  2. Start this member with its settings, and with the secret or certificates if it had any: %s", start)
+	if hasOthers(cfg) {
+		r.notef("  3. Start the other restored members. The cluster serves when a majority runs.")
+	} else {
+		r.notef("  3. With --join, start the other machines when this one serves: without data, and with the same secret.")
+	}
 }
 
 // hasOthers reports whether the new cluster has more than one member.

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/user"
 	"path/filepath"
-	"strconv"
 
 	"github.com/coordd/coordd/coordd/secret"
 )
@@ -95,15 +93,11 @@ func createSecretFile(file, content string) error {
 
 // shareWithService lets coordd read a file of root, but not change it. It does nothing on a machine without that user.
 func shareWithService(f *os.File) error {
-	service, err := user.Lookup(serviceUser)
-	if err != nil || os.Geteuid() != 0 {
+	service := serviceAccount()
+	if service.isRoot() || os.Geteuid() != 0 {
 		return nil
 	}
-	group, err := strconv.Atoi(service.Gid)
-	if err != nil {
-		return err
-	}
-	if err := f.Chown(0, group); err != nil {
+	if err := f.Chown(0, service.gid); err != nil {
 		return err
 	}
 	return f.Chmod(0o640)
