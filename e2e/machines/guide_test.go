@@ -130,19 +130,22 @@ func debian(t *testing.T) string {
 }
 
 // newGuideFleet boots the machines of the guide. status is the dpkg status in them.
-func newGuideFleet(t *testing.T, status string, packages map[string]string) *rollout {
+func newGuideFleet(t *testing.T, status string, packages map[string]string, adjust ...func(*machines.Spec)) *rollout {
 	t.Helper()
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	for i, name := range []string{"a", "b", "c"} {
-		m := r.Add(machines.Spec{
+		spec := machines.Spec{
 			Name: name, Programs: packages, Disk: "/var/lib/locksmith",
 			Files: map[string]string{
 				"/var/lib/dpkg/status": status, "/var/lib/dpkg/available": "", "/var/lib/dpkg/info/format": "1\n",
 				"/usr/local/bin/hook": hookProgram, "/usr/local/bin/selftest": selftest, "/usr/local/bin/ssh": ssh,
 				"/etc/systemd/system/locksmithd.service.d/50-container.conf": deployed(t, "locksmithd-container.conf"),
 			},
-		})
-		r.members = append(r.members, m)
+		}
+		for _, change := range adjust {
+			change(&spec)
+		}
+		r.members = append(r.members, r.Add(spec))
 		r.endpoints = append(r.endpoints, fmt.Sprintf("https://%s:2379", fmt.Sprintf(machines.IPFormat, machines.FirstIP+i)))
 	}
 	r.boot()
@@ -250,7 +253,6 @@ func TestGuide(t *testing.T) {
 	}
 	r.checkAlertMetrics()
 	r.checkNeedrestart()
-	r.checkBackup()
 	r.checkCredentials()
 	r.checkCrashCounts()
 }
@@ -272,14 +274,6 @@ func (r *rollout) configure(g guide) {
 		m.WriteFile(sshOutput, archive)
 		testenv.Must(r.T, run(r.T, m, g.copy, "locksmithd config"))
 	}
-}
-
-// checkBackup checks that the unit of the backup needs no settings on a machine with the secret.
-func (r *rollout) checkBackup() {
-	r.Helper()
-	m := r.Machines[0]
-	execute(r.T, m, "systemctl", "start", "coordd-backup")
-	await(r.T, m, "coordctl snapshot restore /var/lib/coordd-backup --data-dir /tmp/restored")
 }
 
 // checkCredentials gives an agent the credentials of a machine that only reboots. They come before the secret.

@@ -30,6 +30,7 @@ var forContributors = []string{"ARCHITECTURE", "CRASH-SAFETY", "PERFORMANCE", "R
 // heading or the language.
 var elsewhere = map[string]string{
 	"ACCESS Credentials":            "e2e/authz TestCredentials",
+	"BACKUP Restore a cluster":      "e2e/machines TestWorstNight",
 	"CLIENTS js":                    "e2e/languages TestLibraries",
 	"CLIENTS python":                "e2e/languages TestLibraries",
 	"FENCING lua":                   "e2e/databases TestRedisScriptOfTheManual",

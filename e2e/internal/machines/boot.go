@@ -78,6 +78,9 @@ func (m *Machine) powerOn() (cmd *exec.Cmd, err error) {
 	for inside, outside := range m.spec.Programs {
 		args = append(args, "--bind-ro="+outside+":"+inside)
 	}
+	for inside, outside := range m.spec.Volumes {
+		args = append(args, "--bind="+outside+":"+inside)
+	}
 	cmd = exec.Command("systemd-nspawn", args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd()), Setpgid: true}

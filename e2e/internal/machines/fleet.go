@@ -112,6 +112,8 @@ type Spec struct {
 	Vital []string
 	// Disk is a directory that does not look like a tmpfs. All directories survive reboots, but programs cannot tell.
 	Disk string
+	// Volumes are directories of the host that the machine can write: paths on the host by paths in the machine.
+	Volumes map[string]string
 }
 
 // Add adds a machine, which is off. Add all machines before the first one starts, because they know each
