@@ -151,6 +151,22 @@ func TestBackupOfARestoredCluster(t *testing.T) {
 	checkRestored(t, harness.StartRestored(t, cluster.Spec{}, filepath.Join(dir, ranges[1].Series)), m, last)
 }
 
+func TestMembersOfDifferentMomentsSaySo(t *testing.T) {
+	t.Parallel()
+	old, dir := harness.StartCluster(t, 1), t.TempDir()
+	client := harness.NewClient(t, old.Endpoints()...)
+	harness.StartBackup(t, dir, old.Endpoints())
+	c := harness.Plan(t, cluster.Spec{Size: 2})
+	for i, m := range c.Members {
+		_, ranges := harness.AwaitBackedUp(t, dir, client)
+		harness.Restore(t, harness.Coordctl, dir, c, c.Members[i:i+1], "--at", ranges[0].LastTime.Format(datatool.TimeFormat))
+		testenv.Must(t, m.Start())
+	}
+	for _, m := range c.Members {
+		harness.AwaitLog(t, m, "If they were restored, they may have different states")
+	}
+}
+
 // TestMemberKnowsItsBackup checks that a backup that has stopped is still known after a restart.
 func TestMemberKnowsItsBackup(t *testing.T) {
 	t.Parallel()
