@@ -43,7 +43,7 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 	}
 	return advice + "To give up these data and join the others, " + s.adviseSetAside(seen) + ". " +
 		"To go on with these data and lose those of the others, stop all other members, move their data away, and start them again. " +
-		"If one of them is gone for good, " + adviseOneStart("--force-new-cluster", "COORDD_FORCE_NEW_CLUSTER", "true")
+		"If this machine still waits then, because one of them is gone for good, " + adviseOneStart("--force-new-cluster", "COORDD_FORCE_NEW_CLUSTER", "true")
 }
 
 // adviseSetAside says how to empty this machine. The data stay within their directory, which may be a mount point.
@@ -62,9 +62,10 @@ func adviseOneStart(flag, variable, value string) string {
 		flag, shellWord(variable+"="+value), unitSettings, unitRestart, restartWithout(variable))
 }
 
-// adviseStaleFlag says why a flag has no effect, and how to give it anew.
+// adviseStaleFlag says why a flag has no effect, and how to give it anew. After many refused starts, systemd needs a reset.
 func adviseStaleFlag(flag, variable string) string {
-	return fmt.Sprintf("%s was set before this machine saw that, so it counts only after a start without it: `%s`", flag, restartWithout(variable))
+	return fmt.Sprintf("%s was set before this machine saw that, so it counts only after a start without it: `systemctl reset-failed coordd; %s`",
+		flag, restartWithout(variable))
 }
 
 // restartWithout returns the commands that remove a setting. They do not wait for the machine, which may never become ready.

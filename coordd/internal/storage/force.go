@@ -131,7 +131,8 @@ func (s *Storage) refuseForce(saw identity.Sightings, restored bool) error {
 }
 
 func (s *Storage) refusedForceError() error {
-	return fmt.Errorf("coordd: --force-new-cluster removes all other members, but %v. %s. If you still need a new cluster then, stop all other members first",
+	return fmt.Errorf("coordd: --force-new-cluster removes all other members, but %v. %s. "+
+		"If you still need a new cluster then, stop all other members, and give the flag again",
 		s.sightings.RefusedForce, adviseStaleFlag("The flag", "COORDD_FORCE_NEW_CLUSTER"))
 }
 
