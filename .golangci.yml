@@ -108,6 +108,7 @@ linters:
             - pkg: github.com/coordd/coordd/coordd/internal/cluster
             - pkg: github.com/coordd/coordd/coordd/internal/transport
           allow:
+            - github.com/coordd/coordd/coordd/internal/cluster/identity # datadir stores its sightings
             - github.com/coordd/coordd/coordd/internal/cluster/member
             - github.com/coordd/coordd/coordd/internal/cluster/raftnode
         transport: # It carries messages and snapshots, and knows no service.
