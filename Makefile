@@ -145,7 +145,8 @@ fuzz: ## every fuzz target for FUZZTIME each, 20 s unless it is set
 		$(GO) test -tags long -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s $$package || exit 1; \
 	done
 
-# Compiling golangci-lint takes minutes. GOLANGCI_LINT=path uses a build of the same version instead.
+# Compiling these two takes minutes. BUF=path and GOLANGCI_LINT=path use builds of the same versions instead.
+BUF           ?= $(TOOL) buf
 GOLANGCI_LINT ?= $(GO) tool -modfile='$(CURDIR)/.ci/golangci-lint/go.mod' golangci-lint
 # Its cache has absolute paths. Findings from another checkout would match no exclusion of .golangci.yml.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
@@ -156,8 +157,8 @@ lint: lint-libraries ## golangci-lint, buf lint, whether messages are still thos
 	@$(GOLANGCI_LINT) fmt --diff $$(git ls-files '*.go')
 	for module in . $(filter-out $(ADAPTERS),$(MODULES)); do (cd $$module && $(GOLANGCI_LINT) run) || exit 1; done
 	cd $(ADAPTERS) && $(GOLANGCI_LINT) run --disable staticcheck,govet
-	cd proto && $(TOOL) buf lint
-	git archive $(RELEASED):proto | (cd proto && $(TOOL) buf breaking --against '-#format=tar')
+	cd proto && $(BUF) lint
+	git archive $(RELEASED):proto | (cd proto && $(BUF) breaking --against '-#format=tar')
 
 # PYTHON_TOOLS=folder uses mypy and ruff of the same versions from there, instead of conda-forge's.
 PYTHON_TOOLS ?= bin/python-tools/bin
@@ -175,7 +176,7 @@ vuln: ## known vulnerabilities in the code that coordd calls, by govulncheck (ne
 	$(GO) tool -modfile=.ci/govulncheck/go.mod govulncheck ./...
 
 gen: ## Go code from proto/
-	cd proto && $(TOOL) buf generate
+	cd proto && $(BUF) generate
 
 prove-locks: build ## experiments with locks, each without a protection and with it; half a minute
 	$(GO) run ./e2e/prove
