@@ -84,7 +84,7 @@ func Start(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	if err != nil {
 		s.Stop()
-		return nil, err
+		return nil, storage.AdviseSpace(err)
 	}
 	s.running.Go(func() { s.recheck(&cfg) })
 	return s, nil
@@ -227,7 +227,7 @@ func (s *Server) Ready() <-chan struct{} {
 func (s *Server) Failed() <-chan struct{} { return s.failure.Done() }
 
 // Err returns why the member failed, or nil before Failed is closed.
-func (s *Server) Err() error { return context.Cause(s.failure) }
+func (s *Server) Err() error { return storage.AdviseSpace(context.Cause(s.failure)) }
 
 // Alive returns nil when the replication loop has completed a turn and the disk has finished
 // earlier writes. It fails if ctx ends first. It does not check the rest of the cluster; see Ready.

@@ -25,7 +25,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	words := awaitExit(t, r.Members[full])
-	for _, want := range []string{"no space left on device", r.Members[full].DataDir, "this member stops"} {
+	for _, want := range []string{"no space left on device", r.Members[full].DataDir, "this member stops", "Enlarge the volume"} {
 		if !strings.Contains(words, want) {
 			t.Errorf("the member's error does not contain %q: %s", want, words)
 		}

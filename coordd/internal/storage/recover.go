@@ -44,7 +44,10 @@ func (s *Storage) recover() (err error) {
 // explain returns the damage in the data, or err if there is none: err may have another cause. It
 // closes the log and the store.
 func (s *Storage) explain(err error) error {
-	_ = s.release() // they were only read
+	_ = s.release()      // they were only read
+	if isDiskFull(err) { // the next start finishes what this one has begun
+		return err
+	}
 	if damaged := s.examine(); damaged != nil {
 		return damaged
 	}

@@ -8,10 +8,15 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 )
 
-// CheckReceived fails if a received full snapshot contains damaged records.
+// CheckReceived fails if a received full snapshot contains damaged records, or if merging a delta would fill the disk.
 func (s *Storage) CheckReceived(meta *raftpb.SnapshotMetadata) error {
 	p := snap.PositionOf(meta)
-	if kind, err := s.Snaps.Pending(p); kind != snap.Whole {
+	kind, err := s.Snaps.Pending(p)
+	if kind == snap.Delta {
+		total, inUse := s.Store.Size()
+		return s.Snaps.CheckRoom(s.FS.Allocated(s.Snaps.Received(p, kind)) - (total - inUse))
+	}
+	if kind != snap.Whole {
 		return err
 	}
 	if err := snap.Verify(s.Snaps.Received(p, snap.Whole)); err != nil {

@@ -47,6 +47,10 @@ type FS interface {
 	// needed. It does not wait: it fails with ErrLocked if another holder has the lock.
 	// Closing the result releases the lock, and so does the end of the process.
 	Lock(name string) (io.Closer, error)
+	// Space returns the size of the file system that has dir, or the zero Space if that is unknown.
+	Space(dir string) Space
+	// Allocated returns the bytes that a file takes in its file system, or 0 if that is unknown.
+	Allocated(name string) int64
 }
 
 // File is an open file. Reads and writes at different offsets may run concurrently. Close

@@ -33,6 +33,7 @@ import (
 
 const (
 	storeName     = "db"
+	defragName    = storeName + ".defrag" // package backend creates it
 	partialFormat = "receive-%d.tmp"
 	// syncEveryBytes bounds the dirty bytes of a store being received: one large flush at the
 	// end would delay the WAL's syncs on the same disk.
@@ -51,6 +52,9 @@ const (
 
 // ErrNotReceived says that there is no complete received snapshot of the position.
 var ErrNotReceived = errors.New("snap: no received snapshot of this position")
+
+// ErrNoRoom says that a received snapshot would fill the disk.
+var ErrNoRoom = errors.New("snap: the disk has no room for a snapshot beside the store: enlarge the volume, or delete files of other programs from it")
 
 // PositionOf returns the position of a Raft snapshot.
 func PositionOf(m *raftpb.SnapshotMetadata) wal.Position {
@@ -95,6 +99,25 @@ func (d *Dir) Pending(p wal.Position) (Kind, error) {
 	return None, err
 }
 
+// CheckRoom fails with [ErrNoRoom] unless the disk can spare so many bytes.
+func (d *Dir) CheckRoom(bytes int64) error {
+	if space := d.FS.Space(d.Path); space.Known() && space.Free-bytes < space.Floor() {
+		return ErrNoRoom
+	}
+	return nil
+}
+
+// CopyBytes returns the disk space of the received snapshots and of a defragmentation's copy.
+func (d *Dir) CopyBytes() (bytes int64) {
+	names, _ := d.FS.List(d.Path) // without them, the disk only seems fuller
+	for _, name := range names {
+		if _, kind := ParseReceived(name); kind != None || IsPartial(name) || name == defragName {
+			bytes += d.FS.Allocated(path.Join(d.Path, name))
+		}
+	}
+	return bytes
+}
+
 // Verify reads a received file. It fails with [backend.ErrDamaged] if the file has damaged records: the checksum of
 // a transfer cannot show damage on the sender's disk.
 func Verify(name string) error {
@@ -124,8 +147,11 @@ func (d *Dir) Receive() (*Receiver, error) {
 	}
 }
 
-// Write appends to the store.
+// Write appends to the store. It fails with [ErrNoRoom] before the disk is so full that the member would stop.
 func (r *Receiver) Write(data []byte) (int, error) {
+	if err := r.dir.CheckRoom(int64(len(data))); err != nil {
+		return 0, err
+	}
 	n, err := r.PendingFile.Write(data)
 	if err == nil && r.Written()-r.synced >= syncEveryBytes {
 		r.synced, err = r.Written(), r.Sync()

@@ -297,3 +297,22 @@ func powerFailsAt(n int) func(disk.Op) error {
 		return nil
 	}
 }
+
+// smallDisk has 5 MiB free, and each of its files takes one byte.
+type smallDisk struct{ disk.FS }
+
+func (smallDisk) Space(string) disk.Space { return disk.Space{Free: 5 << 20, Total: 1 << 30} }
+func (smallDisk) Allocated(string) int64  { return 1 }
+
+func TestReceiveLeavesRoom(t *testing.T) {
+	d := open(t, smallDisk{disk.NewVolatile()})
+	if err := receive(d, position, make([]byte, 3<<20)); !errors.Is(err, snap.ErrNoRoom) || d.CopyBytes() != 0 {
+		t.Errorf("a large snapshot: %v, and %d files are left; want %v", err, d.CopyBytes(), snap.ErrNoRoom)
+	}
+	if err := receive(d, position, []byte("small")); err != nil || d.CopyBytes() != 1 {
+		t.Errorf("a small snapshot: %v, and %d files count as copies", err, d.CopyBytes())
+	}
+	if err := d.Install(position); err != nil || d.CopyBytes() != 0 {
+		t.Errorf("the installation: %v, and %d files count as copies", err, d.CopyBytes())
+	}
+}

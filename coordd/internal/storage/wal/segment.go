@@ -20,9 +20,16 @@ const (
 	firstSegmentSize = 2 << 20
 )
 
-// segmentSize returns the size of a new segment, in bytes. It doubles with each segment, up to SegmentSize.
-func (o Options) segmentSize(sequence uint64) int64 {
-	return min(o.SegmentSize, firstSegmentSize<<min(sequence-1, 16))
+// segmentSize returns the size of a new segment, in bytes. It doubles with each segment, up to SegmentSize, and
+// shrinks with the free space of the disk.
+func (l *Log) segmentSize(sequence uint64) int64 {
+	return l.fs.Space(l.dir).Fit(min(l.options.SegmentSize, firstSegmentSize<<min(sequence-1, 16)))
+}
+
+// blankSegment is a file of durable zeros, under a temporary name.
+type blankSegment struct {
+	*disk.PendingFile
+	size int64 // bytes
 }
 
 func segmentName(sequence, first uint64) string {
@@ -34,16 +41,17 @@ func parseSegmentName(name string) (sequence, first uint64, ok bool) {
 	return sequence, first, err == nil && segmentName(sequence, first) == name
 }
 
-// prepare creates a segment of durable zeros, under a temporary name.
-func (l *Log) prepare(sequence uint64) (*disk.PendingFile, error) {
+// prepare creates a blank segment.
+func (l *Log) prepare(sequence uint64) (*blankSegment, error) {
 	pending, err := disk.NewPendingFile(l.fs, path.Join(l.dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt)))
 	if err != nil {
 		return nil, err
 	}
-	if err := l.fillZeros(pending, 0, l.options.segmentSize(sequence)); err != nil {
+	size := l.segmentSize(sequence)
+	if err := l.fillZeros(pending, 0, size); err != nil {
 		return nil, errors.Join(err, pending.Abort())
 	}
-	return pending, nil
+	return &blankSegment{pending, size}, nil
 }
 
 // fillZeros writes zeros between two offsets and syncs the file. Close interrupts it.
@@ -66,7 +74,7 @@ func (l *Log) prepareNext() {
 	if l.next != nil || !l.options.Background {
 		return
 	}
-	next, sequence := make(chan *disk.PendingFile, 1), l.header.Sequence+1
+	next, sequence := make(chan *blankSegment, 1), l.header.Sequence+1
 	l.next = next
 	go func() {
 		pending, _ := l.prepare(sequence) // after an error, roll tries again: a full disk may have space by then
@@ -75,7 +83,7 @@ func (l *Log) prepareNext() {
 }
 
 // takeNext waits for prepareNext. It returns nil if that was not called, or has failed.
-func (l *Log) takeNext() (pending *disk.PendingFile) {
+func (l *Log) takeNext() (pending *blankSegment) {
 	if l.next != nil {
 		pending, l.next = <-l.next, nil
 	}
@@ -88,7 +96,7 @@ func (l *Log) roll(frameSize int64) error {
 	h := &header{metadata: l.header.metadata, fixedHeader: fixedHeader{
 		Salt:        l.header.Salt,
 		Sequence:    sequence,
-		Size:        max(l.options.segmentSize(sequence), headerSize+frameSize),
+		Size:        headerSize + frameSize,
 		PreviousEnd: l.end,
 		Number:      l.number,
 		Before:      l.written.last,
@@ -109,7 +117,8 @@ func (l *Log) roll(frameSize int64) error {
 	return old.Close()
 }
 
-// createSegment gives a segment its zeros, then its header, and then its name, each durably.
+// createSegment gives a segment its zeros, then its header, and then its name, each durably. It raises h.Size to the
+// size of the file.
 func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
 	pending := l.takeNext()
 	if pending == nil {
@@ -118,8 +127,9 @@ func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
 		}
 	}
 	defer pending.Abort()
-	if filled := l.options.segmentSize(h.Sequence); h.Size > filled {
-		if err := l.fillZeros(pending, filled, h.Size); err != nil {
+	h.Size = max(h.Size, pending.size)
+	if h.Size > pending.size {
+		if err := l.fillZeros(pending, pending.size, h.Size); err != nil {
 			return nil, err
 		}
 	}

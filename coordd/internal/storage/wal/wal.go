@@ -59,8 +59,8 @@ type Log struct {
 	handle unique.Handle[string] // of name
 	header *header               // of the active segment
 	framing
-	segments []Segment              // oldest first, the active one last
-	next     chan *disk.PendingFile // see prepareNext
+	segments []Segment          // oldest first, the active one last
+	next     chan *blankSegment // see prepareNext
 	// written is the state recorded in the frames on disk. pending is the state after the
 	// next frame.
 	written, pending state
@@ -84,7 +84,7 @@ type Segment struct {
 
 // Options configure the files of a log.
 type Options struct {
-	SegmentSize int64 // bytes of a new segment, except the first few of a log; at least 8 KiB
+	SegmentSize int64 // bytes of a new segment, except the first few of a log and on a small disk; at least 8 KiB
 	Background  bool  // create the next segment early, in a goroutine
 	// Open calls Repairing before it removes a torn write at the end of the log. If
 	// Repairing returns an error, Open fails with it and leaves the torn write. nil allows
