@@ -289,8 +289,9 @@ func serve(ctx context.Context, cfg coordd.Config, flags *pflag.FlagSet, logs *l
 	collecting, stop := context.WithCancel(ctx)
 	defer stop()
 	go (&collector{limit: cfg.MemoryLimit, log: logs.Logger}).run(collecting)
-	for {
+	for started := time.Now(); ; {
 		if cfg.Sockets, err = serveOnce(ctx, cfg, logs); !errors.Is(err, coordd.ErrRestart) {
+			delayExit(ctx, err, started, logs.Logger)
 			return err
 		}
 	}
@@ -340,7 +341,9 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 				server.Stop()
 				return ports, errors.Join(server.Err(), err)
 			}
-			notify(logs.Logger, daemon.SdNotifyStopping)
+			if !exitsLate(server.Err()) { // systemd sends no signal to a service that says it is stopping
+				notify(logs.Logger, daemon.SdNotifyStopping)
+			}
 			server.Stop()
 			return nil, fmt.Errorf("this member failed: %w", server.Err())
 		case <-ctx.Done():

@@ -2,20 +2,47 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
+	"strings"
+	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/coordd"
 	"github.com/coreos/go-systemd/v22/activation"
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // notify sends the state to systemd, if systemd started this process.
 func notify(log *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		log.Warn("cannot notify systemd", "state", state, "error", err)
+	}
+}
+
+// fullDiskLifetime is the least time between the start and the exit of a service whose disk is full. It keeps the restarts
+// below the start limit of coordd.service, so that the member returns however late the disk gets space.
+const fullDiskLifetime = 30 * time.Second
+
+// exitsLate reports whether fullDiskLifetime applies after a failure.
+func exitsLate(failure error) bool {
+	return errors.Is(failure, syscall.ENOSPC) && os.Getenv("NOTIFY_SOCKET") != ""
+}
+
+// delayExit waits for the end of fullDiskLifetime, if that applies, or of ctx.
+func delayExit(ctx context.Context, failure error, started time.Time, log *slog.Logger) {
+	if !exitsLate(failure) {
+		return
+	}
+	notify(log, "STATUS="+strings.ReplaceAll(failure.Error(), "\n", "; "))
+	if left := fullDiskLifetime - time.Since(started); left > 0 {
+		log.Error("the disk is full; waiting before the next start", "error", failure, "wait", left.Round(time.Second))
+		retry.Sleep(ctx, left)
 	}
 }
 
