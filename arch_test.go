@@ -80,6 +80,7 @@ var startsGoroutines = []string{
 	"coordd/server.go",
 	"coordd/waiting.go",
 	"coordd/internal/cluster/maintenance/compare.go",
+	"coordd/internal/cluster/maintenance/disk_survey.go",
 	"coordd/internal/cluster/maintenance/expire.go",
 	"coordd/internal/storage/wal/segment.go",
 	"kvcore/backend/verify.go",

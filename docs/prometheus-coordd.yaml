@@ -108,11 +108,30 @@ groups:
           summary: The store of {{ $labels.instance }} uses over 90 % of its quota; writes are refused at 100 %
           action: Compact and defragment, or raise --quota-backend-bytes.
       - alert: CoorddStoreFull
-        expr: coordd_nospace_alarms > 0 and etcd_server_is_leader == 1
+        expr: coordd_nospace_alarms > 0 and etcd_server_is_leader == 1 unless coordd_nospace_alarms == coordd_disk_alarm
         labels: {severity: page}
         annotations:
           summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
           action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then, unless the cluster has a retention, run coordctl alarm disarm.
+      - alert: CoorddDiskBelowQuota
+        expr: coordd_disk_fitting_quota_bytes < etcd_server_quota_backend_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of {{ $labels.instance }} has too little free space for its quota
+          action: Enlarge the volume, delete files of other programs from it, or set --quota-backend-bytes well below coordd_disk_fitting_quota_bytes.
+      - alert: CoorddDiskNearlyFull
+        expr: coordd_disk_room_bytes < clamp_min(etcd_mvcc_db_total_size_in_use_in_bytes / 4, 16e6)
+        labels: {severity: page}
+        annotations:
+          summary: The disk of {{ $labels.instance }} is nearly full; writes are refused when no majority has room
+          action: Enlarge the volume, delete files of other programs from it, or delete keys, compact and defragment.
+      - alert: CoorddDisksFull
+        expr: coordd_disk_alarm > 0 and etcd_server_is_leader == 1
+        labels: {severity: page}
+        annotations:
+          summary: No majority of the voters has disk space, so no lock is granted and no reboot begins
+          action: coordctl alarm list names the disks and says what to do. The alarm ends by itself when a majority has room.
       - alert: CoorddLimitNearlyReached
         expr: coordd_limit_use_ratio > 0.9 and etcd_server_is_leader == 1
         for: 5m

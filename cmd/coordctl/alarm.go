@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -10,17 +12,18 @@ var alarmCommand = command{
 	short: "List or clear the alarms of the members",
 	long: `List or clear the alarms of the members.
 
-  NOSPACE  the store of a member has reached its quota; the cluster refuses writes
+  NOSPACE  the store of a member has reached its quota, or most disks are full; the cluster refuses writes
   CORRUPT  the data of a member differ from those of the other members
 
-An alarm stays active until you clear it with disarm. With a retention, NOSPACE also ends by itself: see 'coordctl retention --help'.`,
+An alarm stays active until you clear it with disarm. With a retention, NOSPACE also ends by itself: see 'coordctl retention --help'.
+The alarm of full disks always ends by itself. It has the member ID 1684632427, and list names the disks.`,
 	example: `  coordctl alarm list
   coordctl alarm disarm                     # after freeing space with del, compaction and defrag`,
 	sub: []command{{
 		use:     "list",
 		short:   "List the active alarms",
 		example: `  coordctl alarm list`,
-		ask:     func(r request) (result, error) { return alarms(r.AlarmList(r.ctx)) },
+		ask:     listAlarms,
 	}, {
 		use:     "disarm",
 		short:   "Clear all alarms",
@@ -28,6 +31,14 @@ An alarm stays active until you clear it with disarm. With a retention, NOSPACE 
 		example: `  coordctl alarm disarm`,
 		ask:     func(r request) (result, error) { return alarms(r.AlarmDisarm(r.ctx, &clientv3.AlarmMember{})) },
 	}},
+}
+
+func listAlarms(r request) (result, error) {
+	resp, err := r.AlarmList(r.ctx)
+	if err == nil && slices.ContainsFunc(resp.Alarms, isDiskAlarm) {
+		r.notef("%s", explainDiskAlarm(viewOf(r), resp.Header.GetRevision()))
+	}
+	return alarms(resp, err)
 }
 
 func alarms(resp *clientv3.AlarmResponse, err error) (result, error) {

@@ -94,6 +94,8 @@ func (t *text) plan(r *coordv1.PlanResponse) {
 		// The quota comes first: the voters do not call such an observer, so "unreachable" may be out of date.
 		if slices.Contains(r.GetPlan().GetQuotaTooSmall(), o.GetId()) {
 			state = "gets no vote: the store needs a larger --quota-backend-bytes"
+		} else if o.GetDisk().GetFull() {
+			state = "gets no vote while the voters have room: its disk is full"
 		} else if slices.Contains(r.GetPlan().GetUnreachable(), o.GetId()) {
 			state = "the voters do not reach " + strings.Join(o.GetPeerUrls(), ",")
 		}

@@ -41,6 +41,7 @@ var elsewhere = map[string]string{
 	"KUBERNETES Compose":            "e2e/kubernetes TestCompose",
 	"KUBERNETES Kubernetes":         "e2e/kubernetes TestKubernetes",
 	"LOCKSMITH yaml":                "e2e/machines TestExamplesInTheSandbox",
+	"MAINTENANCE text":              "e2e/disks TestAnotherProgramFillsVolumes",
 	"MIGRATION yaml":                "e2e/migration TestKured",
 	"REBOOTS Set up three machines": "e2e/machines TestGuide",
 	"REBOOTS yaml":                  "locksmith/internal/config TestDocsExamples",

@@ -100,7 +100,7 @@ func (c *Client) warnIfFull(ctx context.Context) {
 	raised, err := recipes.Hedge(ctx, c.Store, c.Store.AlarmList)
 	isFull := func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_NOSPACE }
 	if err == nil && slices.ContainsFunc(raised.Alarms, isFull) {
-		fmt.Fprintln(c.Notes, "Warning: the store is full, so no reboot begins. Free space, then, unless the cluster has a retention, run: coordctl alarm disarm")
+		fmt.Fprintln(c.Notes, "Warning: the store is full, so no reboot begins. Free space, then, unless the alarm ends by itself, run: coordctl alarm disarm")
 	}
 }
 

@@ -74,6 +74,44 @@ tests:
               summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
               action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then, unless the cluster has a retention, run coordctl alarm disarm.
       - {eval_time: 15m, alertname: CoorddStoreFull}
+  # The store grows by 100 MB a minute on a volume of 1 GB, which is full in minute 8. The size of b's disk is unknown.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_quota_backend_bytes{instance="a"}', values: '2e9x10'}
+      - {series: 'coordd_disk_fitting_quota_bytes{instance="a"}', values: '7e8x10'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="a"}', values: '0+1e8x8'}
+      - {series: 'coordd_disk_room_bytes{instance="a"}', values: '8e8-1e8x8'}
+      - {series: 'coordd_disk_alarm{instance="a"}', values: '0x7 1x2'}
+      - {series: 'coordd_nospace_alarms{instance="a"}', values: '0x7 1x2'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x10'}
+      - {series: 'etcd_server_quota_backend_bytes{instance="b"}', values: '2e9x10'}
+      - {series: 'coordd_disk_fitting_quota_bytes{instance="b"}', values: 'Inf Inf Inf Inf Inf Inf'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: CoorddStoreFull}
+      - {eval_time: 4m, alertname: CoorddDiskBelowQuota}
+      - eval_time: 5m
+        alertname: CoorddDiskBelowQuota
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: The disk of a has too little free space for its quota
+              action: Enlarge the volume, delete files of other programs from it, or set --quota-backend-bytes well below coordd_disk_fitting_quota_bytes.
+      - {eval_time: 6m, alertname: CoorddDiskNearlyFull}
+      - eval_time: 7m
+        alertname: CoorddDiskNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: The disk of a is nearly full; writes are refused when no majority has room
+              action: Enlarge the volume, delete files of other programs from it, or delete keys, compact and defragment.
+      - {eval_time: 7m, alertname: CoorddDisksFull}
+      - eval_time: 8m
+        alertname: CoorddDisksFull
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: No majority of the voters has disk space, so no lock is granted and no reboot begins
+              action: coordctl alarm list names the disks and says what to do. The alarm ends by itself when a majority has room.
   # The reserve is used in minute 5 only.
   - interval: 1m
     input_series:

@@ -37,7 +37,9 @@ type check func(*Server, *operation) (wait func() error, err error)
 // allChecks are the checks of every operation, in this order, whether it comes over gRPC or from this process. Whatever
 // all writes must pass belongs here.
 func allChecks() []check {
-	return []check{(*Server).isServed, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).hasSpace, (*Server).hasEpoch}
+	return []check{
+		(*Server).isServed, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).hasDiskRoom, (*Server).hasSpace, (*Server).hasEpoch,
+	}
 }
 
 // errNotCurrent says that an operation must wait until this member has applied everything that was acknowledged before.
@@ -129,6 +131,24 @@ func (s *Server) isPermitted(o *operation) (wait func() error, err error) {
 	}
 	s.logInvalidCertificate(o.ctx, err)
 	return nil, err
+}
+
+// hasDiskRoom refuses new data during the alarm of full disks. Applying would refuse them too, but only after they have taken
+// space in every log. The reserve has its own bound.
+func (s *Server) hasDiskRoom(o *operation) (wait func() error, err error) {
+	if o.reads || o.refusal != nil || s.Quota.Disks == nil {
+		return nil, nil
+	}
+	switch cost, alarmed := kvcore.Cost(o.request), s.Quota.HasDiskAlarm(); {
+	case cost == 0:
+	case alarmed && !o.current: // the alarm may have ended
+		return nil, errNotCurrent
+	case alarmed:
+		return nil, kvcore.ErrNoSpace
+	case !s.Quota.Disks.Admit(cost):
+		return func() error { return s.Quota.Disks.Renew(o.ctx) }, nil
+	}
+	return nil, nil
 }
 
 // hasSpace refuses a write that the store has no space for. The refusal raises an alarm that stops all writes. So this

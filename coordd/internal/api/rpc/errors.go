@@ -5,6 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/coordd/coordd/coordd/internal/api/token"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
@@ -13,9 +17,6 @@ import (
 	"github.com/coordd/coordd/kvcore/lease"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // wireErrors maps internal errors to the errors that etcd's clients get. Clients compare code and text, and retry on
@@ -75,7 +76,7 @@ var wireErrors = []struct{ inside, wire error }{
 	{auth.ErrWrongPassword, rpctypes.ErrGRPCAuthFailed},
 	{token.ErrVerifyOnly, status.Error(codes.Unknown, "auth: token signing attempted with verify-only key")},
 	{backend.ErrBusy, status.Error(codes.FailedPrecondition, "coordd: a defragmentation of this member is already running")},
-	{backend.ErrNoRoom, status.Error(codes.FailedPrecondition, "coordd: not enough free disk space for a copy of the store")},
+	{backend.ErrNoRoom, status.Error(codes.FailedPrecondition, "coordd: not enough free disk space for a copy of the store: delete keys and compact first, or enlarge the volume")},
 
 	{lease.ErrNotFound, rpctypes.ErrGRPCLeaseNotFound},
 	{lease.ErrNotPromoted, rpctypes.ErrGRPCLeaderChanged},

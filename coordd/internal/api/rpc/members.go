@@ -93,6 +93,12 @@ func (s *Server) MemberState() *coordv1.MemberState {
 		Status: s.MemberStatus(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
 		HasRoom: s.Quota.HasRoom(), Stuck: s.stall.isStuck() || s.Node.DiskHangs(), ActiveFormat: s.Store.ActiveFormat(),
 	}
+	if s.Quota.Disks != nil {
+		state.Disk = s.Quota.Disks.Meter.State()
+	}
+	if state.GetDisk().GetLow() && s.Quota.HasDiskAlarm() {
+		state.HasRoom = false // otherwise a leader of an earlier release would end the alarm
+	}
 	if heard := s.knownFormats.Load(); heard != nil {
 		state.HeardFormats = *heard
 	}

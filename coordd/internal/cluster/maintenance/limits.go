@@ -6,7 +6,6 @@ import (
 	"maps"
 	"sync"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/singleflight"
 	"google.golang.org/protobuf/proto"
 
@@ -85,28 +84,21 @@ func (r *recentWrites) add(limit *coordpb.Limit, bytes int64) {
 	}
 }
 
-// AwaitWrites waits until the store shows the writes that CheckHistory has admitted: it proposes an empty transaction
-// behind them. Concurrent callers share one.
+// AwaitWrites waits until the store shows the writes that CheckHistory has admitted. Concurrent callers share the wait.
 func (q *Quota) AwaitWrites(ctx context.Context) error {
 	r := &q.recent
-	applied := r.barrier.DoChan("", func() (any, error) {
+	return share(ctx, &r.barrier, func(ctx context.Context) error {
 		r.mu.Lock()
 		before := maps.Clone(r.bytes)
 		r.mu.Unlock()
-		if _, err := q.Node.Propose(context.Background(), &pb.TxnRequest{}); err != nil { // the node has a timeout of its own
-			return nil, err
+		if err := q.awaitProposed(ctx); err != nil {
+			return err
 		}
 		for limit, bytes := range before {
 			r.add(limit, -bytes)
 		}
-		return nil, nil
+		return nil
 	})
-	select {
-	case result := <-applied:
-		return result.Err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // fullestLimit returns the largest part of its limit of keys, bytes or history that a prefix uses.

@@ -1,5 +1,5 @@
 // Package maintenance runs a member's background tasks: one file per task. Only the leader changes
-// anything, except that every member watches its own quota, and defragments its own store.
+// anything, except that every member watches its own quota and the disks, and defragments its own store.
 package maintenance
 
 import (
@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
@@ -61,6 +62,23 @@ func (m *Member) propose(ctx context.Context, req proto.Message, failure string,
 	return err == nil
 }
 
+// awaitProposed waits until the store shows the earlier proposals of this member: it proposes an empty transaction behind them.
+func (m *Member) awaitProposed(ctx context.Context) error {
+	_, err := m.Node.Propose(ctx, &pb.TxnRequest{})
+	return err
+}
+
+// share runs work once for concurrent callers. The work outlives a caller whose ctx ends, so it needs timeouts of its own,
+// such as that of the node.
+func share(ctx context.Context, group *singleflight.Group, work func(context.Context) error) error {
+	select {
+	case result := <-group.DoChan("", func() (any, error) { return nil, work(context.Background()) }):
+		return result.Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // raise raises an alarm for a member and reports whether it is raised.
 func (m *Member) raise(ctx context.Context, alarm pb.AlarmType, member uint64) bool {
 	request := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: alarm}
@@ -80,7 +98,8 @@ func Collectors(quota *Quota, comparer *Comparer, transfer *StallTransfer, voter
 	return []prometheus.Collector{
 		Gauge("etcd_server_quota_backend_bytes", func() int64 { return quota.Bytes },
 			"Storage quota of the backend in bytes; 0 if there is none."),
-		Gauge("coordd_nospace_alarms", quota.alarms, "Number of members with the NOSPACE alarm. Above 0, the cluster refuses writes until it is disarmed."),
+		Gauge("coordd_nospace_alarms", quota.alarms, "Number of NOSPACE alarms, of members and of full disks. Above 0, the cluster refuses writes."),
+		Gauge("coordd_disk_alarm", quota.diskAlarms, "Whether the cluster refuses writes because no majority of the voters has disk space: 1 or 0."),
 		Gauge("coordd_limit_use_ratio", quota.fullestLimit,
 			"Highest quota utilization of any prefix, in keys, bytes or history; 0 without limits."),
 		Gauge("coordd_reserve_use_ratio", func() float64 { return quota.Store.ReserveUse(quota.ReserveBytes()) },

@@ -33,12 +33,12 @@ func (q *Quota) HasRoom() bool {
 	return q.fits(q.Bytes/roomDivisor, total, inUse)
 }
 
-// endsByItself returns the NOSPACE alarms, if the cluster has a retention.
+// endsByItself returns the NOSPACE alarms, if the cluster has a retention. It leaves that of full disks to DiskGuard.
 func (m *Member) endsByItself() []*pb.AlarmMember {
 	if m.Store.Retention() == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(m.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE })
+	return slices.DeleteFunc(m.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE || isDiskAlarm(a) })
 }
 
 // defragmented is the state of a store after a defragmentation.

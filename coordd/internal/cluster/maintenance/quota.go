@@ -6,9 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/kvcore"
 )
 
 const (
@@ -27,7 +28,8 @@ const (
 // concurrent use.
 type Quota struct {
 	Member
-	Bytes int64 // negative: no limit
+	Bytes int64      // negative: no limit
+	Disks *DiskGuard // nil: the disks set no limit
 
 	observed int64        // on an observer, its quota before Observe
 	accepted atomic.Int64 // size of the file that AcceptFile found without room; 0 once MakeRoom has defragmented it
@@ -60,10 +62,14 @@ func (q *Quota) Allows(req proto.Message) bool {
 
 // ReserveBytes returns how much history all users together may write from the reserve.
 func (q *Quota) ReserveBytes() int64 {
+	bytes := max(q.AsMember()/reserveDivisor, minReserveBytes)
 	if q.AsMember() < 0 { // other members may have a quota
-		return DefaultQuotaBytes / reserveDivisor
+		bytes = DefaultQuotaBytes / reserveDivisor
 	}
-	return max(q.AsMember()/reserveDivisor, minReserveBytes)
+	if q.Disks != nil && q.HasDiskAlarm() {
+		return min(bytes, q.Disks.reserveBytes())
+	}
+	return bytes
 }
 
 // allows reports whether this many more bytes may be written.
@@ -122,6 +128,14 @@ func (q *Quota) alarms() (n int64) {
 		}
 	}
 	return n
+}
+
+// diskAlarms is 1 during the alarm of full disks, and otherwise 0.
+func (q *Quota) diskAlarms() int {
+	if q.HasDiskAlarm() {
+		return 1
+	}
+	return 0
 }
 
 // writes counts the applied operations that take space.

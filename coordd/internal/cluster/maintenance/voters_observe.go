@@ -69,6 +69,9 @@ func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clu
 		if v.isTooSmall(o.GetQuotaBytes(), smallest) {
 			one.Barred, seen.quotaTooSmall = true, append(seen.quotaTooSmall, id)
 		}
+		if o.GetDisk().GetFull() && !v.HasDiskAlarm() { // a cluster whose disks are all full must still replace its voters
+			one.Barred = true
+		}
 		seen.Machines = append(seen.Machines, one)
 		if one.Unreachable {
 			seen.unreachable = append(seen.unreachable, id)

@@ -24,10 +24,13 @@ func (n *Node) runFlushes() {
 		case <-n.flushNow:
 		case <-removals:
 		}
-		begin := time.Now()
+		begin, released := time.Now(), n.release.Load()
 		if err := n.flush(); err != nil {
 			n.fail(err)
 			return
+		}
+		if n.release.Load() > released {
+			notify(n.appends.wake) // on a full disk, the next write may depend on the space of old segments
 		}
 		const restFactor = 3 // removals keep the flusher busy for at most a quarter of the time
 		// Never 0: in a bubble of synctest, that can crash the race detector of Go 1.26.
@@ -60,6 +63,8 @@ func (n *Node) flush() error {
 // catchUpBytes returns how much of the log to keep. An observer keeps it in memory, so only for somebody who reads it.
 func (n *Node) catchUpBytes() int {
 	switch {
+	case !n.cfg.Observer && n.cfg.FitLog != nil:
+		return n.cfg.FitLog(n.cfg.CatchUpBytes)
 	case !n.cfg.Observer:
 		return n.cfg.CatchUpBytes
 	case n.hasReaders():

@@ -10,12 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/storage/wal"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/kvcore"
 )
 
 // Errors of requests. After ErrLeaderChanged, ErrStopped and ErrTimeout the proposal may have been applied
@@ -71,13 +72,14 @@ type Log interface {
 // Config configures a Node. Every field but Memory is required.
 type Config struct {
 	ID             uint64
-	Tick           time.Duration // also the interval of a leader's heartbeats
-	ElectionTicks  int           // election timeout, in ticks; greater than 1
-	PreVote        bool          // before an election, ask whether it can be won
-	RequestTimeout time.Duration // a request that waits longer fails with ErrTimeout
-	CatchUpBytes   int           // bytes of log kept for lagging followers
-	CatchUpEntries uint64        // the same limit in entries; the lower limit applies
-	Memory         Memory        // zero: DefaultMemory
+	Tick           time.Duration       // also the interval of a leader's heartbeats
+	ElectionTicks  int                 // election timeout, in ticks; greater than 1
+	PreVote        bool                // before an election, ask whether it can be won
+	RequestTimeout time.Duration       // a request that waits longer fails with ErrTimeout
+	CatchUpBytes   int                 // bytes of log kept for lagging followers
+	CatchUpEntries uint64              // the same limit in entries; the lower limit applies
+	FitLog         func(bytes int) int // lowers CatchUpBytes to what the disk can spare now; may be nil
+	Memory         Memory              // zero: DefaultMemory
 	// CompactLimit bounds one compaction step: the keys that it examines between two entries, or the records
 	// that it removes between two flushes.
 	CompactLimit int

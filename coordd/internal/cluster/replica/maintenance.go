@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // connectTasks completes the tasks, so that their state can be read.
@@ -24,6 +26,8 @@ func (r *Replica) connectTasks() {
 	} else if r.Joins() {
 		r.Quota.AcceptFile()
 	}
+	r.Quota.Disks = &maintenance.DiskGuard{Member: self, Meter: r.disk, Ask: r.stateOf, Flush: r.Node.AwaitFlush}
+	r.measureDisk(r.ctx)
 	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
 	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }
 	r.stallTransfer = &maintenance.StallTransfer{Member: self, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
@@ -37,6 +41,8 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 		(&maintenance.Expirer{Member: self}).Run, r.Quota.Run, r.Comparer.Run, r.stallTransfer.Run,
 		func(ctx context.Context) { self.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
 		func(ctx context.Context) { self.Repeat(ctx, r.ElectionTimeout, r.transferIfDamaged) },
+		func(ctx context.Context) { self.Repeat(ctx, maintenance.DiskInterval, r.measureDisk) },
+		func(ctx context.Context) { r.Quota.Disks.Run(ctx, r.services.Heard) },
 	}
 	retention := &maintenance.Retention{Member: self, Members: r.services.Members, Paused: r.services.WhyRetentionPaused}
 	all = append(all, retention.Run,
@@ -47,6 +53,8 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 	}
 	return all
 }
+
+func (r *Replica) measureDisk(context.Context) { r.disk.Warn(r.Logger, time.Now(), r.Quota.AsMember()) }
 
 // defragment defragments the store, once a compaction's removals have reached it.
 func (r *Replica) defragment(ctx context.Context) error {
@@ -63,6 +71,7 @@ func (r *Replica) Collectors() []prometheus.Collector {
 			"Number of observers that get their entries from this server, directly or from one another."),
 		maintenance.Gauge("coordd_other_clusters", func() int { return len(r.OtherClusters()) },
 			"Number of addresses of --join at which another cluster serves."))
+	all = append(all, r.disk.Collectors()...)
 	if r.source == nil {
 		return all
 	}
@@ -96,6 +105,15 @@ func (r *Replica) callObserver(ctx context.Context, observer *coordpb.Member) er
 		}
 	}
 	return nil
+}
+
+// stateOf asks another member for its state, which is empty if its release does not tell it.
+func (r *Replica) stateOf(ctx context.Context, member uint64) (*coordv1.MemberState, error) {
+	state, err := r.Transport.Member(member).State(ctx, &coordpb.StateRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return &coordv1.MemberState{}, nil
+	}
+	return state, err
 }
 
 // hashOf asks another member for the hash of its revisions, once that member has reached the revision.

@@ -35,6 +35,9 @@ func (r *Replica) publish(ctx context.Context) {
 // ReadIndex proves that the cluster answers.
 func (r *Replica) publishOnce(ctx context.Context) error {
 	if r.Store.EpochDue() {
+		if r.Quota.HasDiskAlarm() { // it has come with a backup, and these disks may have room
+			r.Quota.Disks.Check(ctx)
+		}
 		if err := r.Quota.RaiseEpoch(ctx); err != nil {
 			return err
 		}

@@ -63,6 +63,7 @@ type Replica struct {
 	presence      *Presence
 	source        *peer.Source // nil unless this is an observer
 	services      *api.Server  // set by Run
+	disk          *maintenance.DiskMeter
 	stallTransfer *maintenance.StallTransfer
 	differ        sync.Map               // has the members that know other logs than this one as keys
 	lacking       chan struct{}          // capacity 1: a member does not know this one's log
@@ -97,7 +98,9 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 		Removed:           r.refused,
 		Displaced:         r.presence.Displaced,
 	})
+	r.disk = maintenance.NewDiskMeter(r.Store, r.Usage)
 	node := cfg.Raft
+	node.FitLog = r.disk.FitLog
 	node.ID, node.Log, node.Recovered, node.InstallSnapshot = r.MemberID, r.Log, r.Recovered, r.Install
 	node.Transport, node.Now, node.Fatal, node.Logger = r.Transport, time.Now, r.nodeFailed, r.Logger
 	if r.Observes() {

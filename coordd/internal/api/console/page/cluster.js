@@ -47,6 +47,7 @@ function member({id, name, client_urls: urls = [], is_learner: learner = false, 
     leader: status.leader ?? "0", term: Number(status.raftTerm ?? 0), index: Number(status.raftIndex ?? 0), applied: Number(status.raftAppliedIndex ?? 0),
     size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: state?.version,
     revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
+    diskIsLow: state?.disk?.low ?? false,
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
     backup: state?.backup, stuck: state?.stuck ?? false,
   };
@@ -177,9 +178,20 @@ const remedies = {
   CORRUPT: "The data of this member differ from those of the others. Rebuild the member from them before you clear the alarm.",
 };
 
+// diskAlarmID is coordv1.DiskAlarmID.
+const diskAlarmID = "1684632427";
+
+function diskAlarm(members) {
+  const full = members.filter((m) => m.diskIsLow).map((m) => m.name);
+  return el("p", {class: "summary bad"}, el("strong", {}, `NOSPACE on the disks of ${full.join(", ") || "the voters"}. `),
+    "The cluster refuses new data. Enlarge the volumes, delete files of other programs from them, or delete keys and compact. ",
+    "The alarm ends by itself when a majority of the voters answers and has room.");
+}
+
 function alarms(members) {
   const raised = new Map(members.flatMap((m) => m.alarms).map((alarm) => [`${alarm.memberID} ${alarm.alarm}`, alarm]));
   return [...raised.values()].map(({memberID, alarm}) => {
+    if (alarm === "NOSPACE" && memberID === diskAlarmID) return diskAlarm(members);
     const who = members.find(({id}) => id === memberID)?.name ?? memberID;
     return el("p", {class: "summary bad"}, el("strong", {}, `${alarm} on ${who}. `), remedies[alarm] ?? "", " ",
       button("Clear the alarm…", () => clearAlarm(memberID, alarm, who)));

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func isDiskAlarm(a *pb.AlarmMember) bool {
+	return a.GetAlarm() == pb.AlarmType_NOSPACE && a.GetMemberID() == coordv1.DiskAlarmID
+}
+
+// explainDiskAlarm says which disks are full, and what to do. The view may be nil.
+func explainDiskAlarm(view *coordv1.ObserveMembersResponse, revision int64) string {
+	var voters []string
+	for _, m := range view.GetMembers() {
+		if !m.GetIsLearner() {
+			voters = append(voters, fmt.Sprintf("  %s: %s\n", cmp.Or(m.GetName(), fmt.Sprintf("%x", m.GetId())), describeDisk(m)))
+		}
+	}
+	slices.Sort(voters)
+	return fmt.Sprintf(`The cluster refuses new data, because no majority of the voters has room on its disk.
+%sEnlarge the volumes, or delete files of other programs from them. Or give up the history of all keys:
+  coordctl compaction --physical %d
+If that is not enough, delete unneeded keys, compact at the new revision, and run: coordctl defrag --cluster
+The alarm ends by itself when a majority has room.`, strings.Join(voters, ""), revision)
+}
+
+func describeDisk(m *coordv1.MemberView) string {
+	disk := m.GetState().GetDisk()
+	free := fmt.Sprintf("%s of %s are free", humanBytes(disk.GetFreeBytes()), humanBytes(disk.GetTotalBytes()))
+	switch {
+	case !m.GetAnswered():
+		return "does not answer; check its disk, and start it"
+	case disk == nil:
+		return "does not report its disk, and counts as having room"
+	case disk.GetFull():
+		return "full; " + free
+	case disk.GetLow():
+		return "nearly full; " + free
+	}
+	return "has room; " + free
+}
