@@ -22,7 +22,9 @@ import (
 var ErrNoHealthyPeer = errors.New("coordd: no other member is available for the rebuild")
 
 // otherwise tells the user what to do when no other member helps.
-const otherwise = "Start them; if they are permanently lost, restore a backup with 'coordctl snapshot restore', or let a member that is whole go on alone with --force-new-cluster"
+const otherwise = "Start them; if they are permanently lost, compare the revision of a member that is whole ('coordctl check data') " +
+	"with that of the backup ('coordctl backup list' or 'coordctl snapshot status'). " +
+	"If the backup is newer, restore it with 'coordctl snapshot restore'; otherwise let that member go on alone with --force-new-cluster"
 
 // rebuild rebuilds one member from the others. Each step is durable before the next one starts, so
 // the rebuild can be restarted after any step.

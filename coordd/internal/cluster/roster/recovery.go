@@ -30,7 +30,9 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 	// An observer of --observe cannot start a cluster.
 	observers := slices.DeleteFunc(slices.Clone(view.GetObservers()), func(o *coordv1.Observer) bool { return !o.GetMayVote() })
 	for _, m := range found {
-		observers = append(observers, &coordv1.Observer{Id: m.GetId(), Name: m.GetName(), PeerUrls: m.GetPeerUrls(), AppliedIndex: m.GetApplied()})
+		observers = append(observers, &coordv1.Observer{
+			Id: m.GetId(), Name: m.GetName(), PeerUrls: m.GetPeerUrls(), AppliedIndex: m.GetApplied(), Revision: m.GetRevision(),
+		})
 	}
 	all := New(members, observers)
 	if at := slices.IndexFunc(found, (*coordpb.Machine).GetHasLeader); at >= 0 {
@@ -72,15 +74,15 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 			"Otherwise correct --join.")
 	}
 	start := fmt.Sprintf("What to do: start %d of the missing voters with their data, or repair the network. Then nothing is lost.", needed-answering)
-	id, index := newest(view, observers)
-	if id == 0 {
+	best := newest(view, observers)
+	if best.id == 0 {
 		return plan, append(lines, start)
 	}
-	return plan, append(lines,
-		fmt.Sprintf("Newest data: %s, up to log entry %d. Voters and observers that do not answer here may have newer ones: ask those that run.", all.Label(id), index),
-		start,
-		fmt.Sprintf("If they are gone for good: stop all other members, make sure that none starts again, and start %s once with --force-new-cluster. "+
-			"Writes that it has not received are lost. If they have new addresses, or you have forced or restored another machine, do not force: list those in --join.", all.Label(id)))
+	name := all.Label(best.id)
+	lines = append(lines,
+		fmt.Sprintf("Newest data: %s, up to log entry %d. Voters and observers that do not answer here may have newer ones: ask those that run.", name, best.index),
+		start)
+	return plan, append(lines, lastResort(name, best.revision, lastBackup(view))...)
 }
 
 // lastAddress says where a silent member is, or was.
@@ -91,20 +93,4 @@ func lastAddress(m *coordpb.Member, found []*coordpb.Machine) string {
 		}
 	}
 	return " at " + strings.Join(m.GetPeerUrls(), ",")
-}
-
-// newest returns the machine that knows the most committed entries, or 0. Of equal ones, it prefers a member: its log may
-// have further entries that were acknowledged.
-func newest(view *coordv1.ObserveMembersResponse, others []*coordv1.Observer) (id, index uint64) {
-	for _, m := range view.GetMembers() {
-		if committed := m.GetState().GetStatus().GetRaftIndex(); committed > index {
-			id, index = m.GetId(), committed
-		}
-	}
-	for _, o := range others {
-		if o.GetAppliedIndex() > index {
-			id, index = o.GetId(), o.GetAppliedIndex()
-		}
-	}
-	return id, index
 }

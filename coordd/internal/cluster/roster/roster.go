@@ -3,6 +3,7 @@
 //	roster.go    which machine a name or an ID means
 //	risk.go      whether the cluster can lose another machine
 //	recovery.go  what to do without a majority
+//	survivor.go  whether to force a survivor or to restore the backup
 package roster
 
 import (

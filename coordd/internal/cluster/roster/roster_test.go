@@ -165,6 +165,36 @@ func TestRecovery(t *testing.T) {
 	neverForces("move its data directory away")
 }
 
+func TestRecoveryComparesWithTheBackup(t *testing.T) {
+	report := func(revision int64) *coordv1.BackupState {
+		return &coordv1.BackupState{Revision: revision, TimeMillis: 1000}
+	}
+	observer := func(revision int64) []*coordpb.Machine {
+		return []*coordpb.Machine{{Id: 77, Name: "o", Applied: 60, Revision: revision}}
+	}
+	for _, c := range []struct {
+		backup *coordv1.BackupState
+		found  []*coordpb.Machine
+		want   string // before any advice to force
+		forces bool
+	}{
+		{nil, nil, "m3 has revision 40. No continuous backup has reported here. `coordctl backup list", true},
+		{report(40), nil, "at least revision 40 at 1970-01-01T00:00:01Z, and may have gone on since. `coordctl backup list", true},
+		{report(41), nil, "The backup is newer: m3 has revision 40", false},
+		{report(41), observer(45), "o has revision 45", true},
+		{report(46), observer(45), "The backup is newer: o has revision 45", false},
+		{report(41), observer(0), "on o shows its revision", true},
+	} {
+		view := viewOf(3, "ssv")
+		view.Members[2].State = &coordv1.MemberState{Backup: c.backup, Status: &pb.StatusResponse{RaftIndex: 50, Header: &pb.ResponseHeader{Revision: 40}}}
+		_, lines := roster.Recovery(view, []*coordpb.Member{{Id: view.Members[2].Id, Name: "m3"}}, c.found)
+		before, _, forces := strings.Cut(strings.Join(lines, "\n"), "--force-new-cluster")
+		if !strings.Contains(before, c.want) || !strings.Contains(before, "snapshot restore") || forces != c.forces {
+			t.Errorf("want %q, and advice to force: %t; got %q", c.want, c.forces, lines)
+		}
+	}
+}
+
 func TestPlanIsStale(t *testing.T) {
 	plan := &coordv1.VoterPlan{Members: []*coordv1.PlannedMember{{Id: a, Answers: true}, {Id: b, IsLearner: true}}}
 	for name, tc := range map[string]struct {
