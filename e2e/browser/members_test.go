@@ -30,6 +30,7 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	version, err := exec.Command(testenv.Program(t, "coordd"), "--version").Output()
 	testenv.Must(t, err)
 	p.await(`[...document.querySelectorAll("[data-label=Version]")].filter((cell) => cell.innerText === $1).length === 3`, strings.Fields(string(version))[2])
+	p.await(`[...document.querySelectorAll("[data-label=Format]")].filter((cell) => /^1 of \d+$/.test(cell.innerText)).length === 3`)
 
 	before := leader(t, store, c)
 	p.press("Make leader…")

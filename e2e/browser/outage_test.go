@@ -136,6 +136,13 @@ func TestOutage(t *testing.T) {
 	stranger.photograph("sign-in")
 	p.photograph("unknown")
 
+	p.visit("#/cluster/")
+	p.sees("its data may be out of date")
+	p.press("Save a snapshot…")
+	p.press("Save")
+	p.sees("This member does not reach a majority. It has revision")
+	p.confirm("Close")
+
 	// The write may or may not survive the election. The page must say which, also on another screen.
 	p.visit("#/space/")
 	other.Signal(syscall.SIGCONT)

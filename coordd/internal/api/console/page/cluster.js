@@ -5,7 +5,7 @@ import {label, toArray} from "./bytes.js";
 import {compact} from "./compact.js";
 import {ask, download, say} from "./dialog.js";
 import {button, cell, el, render, svg, table} from "./dom.js";
-import {clock, count, digits, duration, many, size} from "./format.js";
+import {clock, count, digits, duration, many, since, size} from "./format.js";
 import {addMember, promote, removeMember, replaceMember} from "./members.js";
 import {otherMembers, recovery} from "./outage.js";
 import {begin, listen} from "./state.js";
@@ -46,10 +46,10 @@ function member({id, name, client_urls: urls = [], is_learner: learner = false, 
     id, name: name ? label(name) : "(not started)", url: urls[0], learner, answered, error, known: Boolean(state?.status),
     leader: status.leader ?? "0", term: Number(status.raftTerm ?? 0), index: Number(status.raftIndex ?? 0), applied: Number(status.raftAppliedIndex ?? 0),
     size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: state?.version,
-    revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
+    alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
     diskIsLow: state?.disk?.low ?? false,
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
-    backup: state?.backup, stuck: state?.stuck ?? false,
+    backup: state?.backup, stuck: state?.stuck ?? false, format: formatOf(state ?? {}),
   };
 }
 
@@ -79,9 +79,8 @@ function measure(last, now, loads) {
 }
 
 function actions(cluster) {
-  const revision = Math.max(...cluster.members.map((m) => m.revision));
   return el("div", {class: "actions"}, button("Add a member…", () => addMember(cluster)),
-    button("Save a snapshot…", () => saveSnapshot(revision)), button("Compact…", compact));
+    button("Save a snapshot…", saveSnapshot), button("Compact…", compact));
 }
 
 // backup shows the newest report of a continuous backup, with the limit of the alert.
@@ -114,7 +113,7 @@ function view(cluster, loads) {
       chart(term("latency", "Latency"), `${digits(newest("latency"))} ms`, `at most ${digits(most("latency"))} ms ${watched}`, points("latency")),
       chart(term("elections", "Elections"), count(loads.reduce((sum, load) => sum + load.elections, 0)), watched, points("elections"))),
     table("members cards", ["Member", term("leader", "Leader"), term("term", "Term"), term("index", "Index"), term("lag", "Lag"),
-      term("size", "Size"), term("version", "Version"), term("alarm", "Alarms"), ""], members.map((m) => row(m, cluster, leader, index))),
+      term("size", "Size"), term("version", "Version"), term("format", "Format"), term("alarm", "Alarms"), ""], members.map((m) => row(m, cluster, leader, index))),
     observers.length > 0 && observerTable(observers, index),
   ];
 }
@@ -122,11 +121,11 @@ function view(cluster, loads) {
 // observerTable shows the read replicas, which are no members.
 function observerTable(observers, index) {
   return [el("h2", {}, "Observers"), el("p", {class: "note"}, "They serve clients from a copy, and do not vote."),
-    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag"), term("version", "Version")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote, barred, version}) => el("tr", {},
+    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag"), term("version", "Version"), term("format", "Format")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote, barred, ...release}) => el("tr", {},
       el("th", {scope: "row"}, el("bdi", {}, label(name)), mayVote && el("span", {class: "tag"}, barred ? "must not vote" : "can get a vote"),
         el("div", {class: "note"}, urls[0])),
       cell("Gets its copy from", source), cell("Index", count(Number(applied))), cell("Lag", count(Math.max(0, index - applied))),
-      cell("Version", versionOf({version})))))];
+      cell("Version", versionOf(release)), cell("Format", formatOf(release)))))];
 }
 
 // leaderOf returns the member that leads by its own account, in the newest term.
@@ -146,7 +145,8 @@ function summary(members) {
   const missing = hanging + (silent.length === 0 ? "" : `${names} ${silent.length === 1 ? "does" : "do"} not answer. `);
   if (spare < 0) {
     return el("div", {class: "summary bad"},
-      el("p", {}, `${missing}Nothing can be written until ${many(-spare, "more member")} ${hanging ? "work" : "answer"}${spare === -1 ? "s" : ""}.`), recovery(), otherMembers());
+      el("p", {}, `${missing}Nothing can be written until ${many(-spare, "more member")} ${hanging ? "work" : "answer"}${spare === -1 ? "s" : ""}.`),
+      el("p", {}, "This is what the member of this page sees. If it is cut off, the others may serve, and its data may be out of date."), recovery(), otherMembers());
   }
   if (!leaderOf(members)) return el("p", {class: "summary warn"}, `${missing}The members elect a leader. Writes wait until then.`);
   const future = voters.length === 1 ? "This cluster has one member. If it fails, nothing works until it is back."
@@ -156,6 +156,7 @@ function summary(members) {
 }
 
 const versionOf = ({version}) => version || "an earlier release";
+const formatOf = ({format, active_format: active}) => format ? `${active ?? "unknown"} of ${format}` : "unknown";
 
 // versions shows how far an upgrade is.
 function versions(machines) {
@@ -204,7 +205,7 @@ function row(m, cluster, leader, index) {
     m.id === asked && el("span", {class: "tag", title: "The member that serves this page"}, "this page"),
     m.learner && el("span", {class: "tag"}, term("learner")), el("div", {class: "note"}, m.url));
   const buttons = rowActions(m, cluster, leader);
-  if (!m.known) return el("tr", {}, name, el("td", {colspan: 7, class: "bad"}, m.error || "It does not answer."), buttons);
+  if (!m.known) return el("tr", {}, name, el("td", {colspan: 8, class: "bad"}, m.error || "It does not answer."), buttons);
   const sees = members.find(({id}) => id === m.leader)?.name ?? "none";
   const lag = Math.max(0, index - m.applied);
   return el("tr", {class: !m.answered && "stale"}, name,
@@ -212,7 +213,8 @@ function row(m, cluster, leader, index) {
     cell("Term", count(m.term)), cell("Index", count(m.applied)), cell("Lag", count(lag)),
     cell("Size", size(m.size), m.quota > 0 && [el("span", {class: "note"}, ` of ${size(m.quota)}`),
       el("meter", {min: 0, max: m.quota, high: 0.8 * m.quota, value: m.size, "aria-label": "Share of the limit"})]),
-    cell("Version", versionOf(m)), cell("Alarms", m.alarms.length === 0 ? "none" : el("span", {class: "bad"}, [...new Set(m.alarms.map(({alarm}) => alarm))].join(" "))),
+    cell("Version", versionOf(m)), cell("Format", m.format),
+    cell("Alarms", m.alarms.length === 0 ? "none" : el("span", {class: "bad"}, [...new Set(m.alarms.map(({alarm}) => alarm))].join(" "))),
     buttons);
 }
 
@@ -266,7 +268,13 @@ function clearAlarm(memberID, alarm, who) {
   });
 }
 
-const saveSnapshot = (revision) => ask({
+// ageOf says how old the state of a member may be that has not confirmed it.
+function ageOf({revision, last_entry_millis: changed}) {
+  const last = changed ? `, and its last change was ${since(Number(changed))} ago` : "";
+  return `This member does not reach a majority. It has revision ${revision}${last}.`;
+}
+
+const saveSnapshot = () => ask({
   title: "Save a snapshot?", action: "Save",
   text: "You get a file with all keys, users and permissions of this moment. coordctl snapshot restore makes a cluster from it.",
   run: async (_, {signal, progress}) => {
@@ -276,8 +284,10 @@ const saveSnapshot = (revision) => ask({
         yield toArray(atob(blob));
       }
     }
-    await download(`coordd-${revision}.db`, parts());
-    say("The snapshot is complete.");
+    const state = await call("coord.v1/freshness/confirm", {timeout_millis: 3000});
+    await download(`coordd-${state.revision}.db`, parts());
+    if (state.current) say("The snapshot is complete.");
+    else ask({title: "The snapshot may be out of date", text: [ageOf(state), "Keep your earlier backups, and save from another member if one runs."]});
   },
 });
 

@@ -41,7 +41,7 @@ export function otherMembers() {
 
 // recovery says how a cluster gets a majority again.
 export const recovery = () => el("p", {}, "Start the missing members, or repair the network between them: then nothing is lost. ",
-  el("code", {}, "coordctl member plan"), " says who has the newest data. If they never return, see “Recover when the majority is lost” in the manual.");
+  el("code", {}, "coordctl member plan"), " says who has the newest data, and compares them with the backup. If they never return, see “Recover when the majority is lost” in the manual.");
 
 // diagnosis says what a member without a majority knows of the others.
 export function diagnosis({members}) {

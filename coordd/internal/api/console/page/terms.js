@@ -10,6 +10,7 @@ const meanings = {
   lag: "Log entries that this member still has to apply. It is normally close to 0.",
   size: "Size of this member's file, and the limit at which the cluster refuses writes.",
   version: "Release of coordd that this machine runs. Earlier releases do not tell theirs.",
+  format: "Active format of its store, of the newest format that its release knows. A release must know the active one to open the store.",
   alarm: "A problem that stops writes until somebody solves it and clears the alarm.",
   latency: "Average time in which the members answered requests of clients.",
   elections: "How often a member has seen another leader.",
