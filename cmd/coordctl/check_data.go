@@ -30,6 +30,7 @@ Exit codes:
 			if err != nil {
 				return err
 			}
+			r.noteAgeOfFiles(dir)
 			showReport(r, report)
 			if !report.Whole {
 				return withCode(exitDamaged, errReported)

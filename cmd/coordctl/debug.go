@@ -42,6 +42,8 @@ func openForReading(r request, dir *datatool.DataDir) (backend.Backend, error) {
 	path := dir.DatabaseFile()
 	if len(r.args) > 0 {
 		path = r.args[0]
+	} else {
+		r.noteAgeOfFiles(dir)
 	}
 	b, err := backend.OpenBoltReadOnly(path)
 	if errors.Is(err, backend.ErrInUse) {

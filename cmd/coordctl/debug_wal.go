@@ -33,6 +33,7 @@ the file and offset, explains the consequence, and ends with exit code 1.`,
 		offline: true,
 		formats: recordFormats,
 		run: func(r request) error {
+			r.noteAgeOfFiles(dir)
 			log, err := dir.ReadLog(func(record datatool.LogRecord) { l.show(r, record) })
 			summarizeLog(r, log)
 			if errors.Is(err, datatool.ErrCorruptLog) {

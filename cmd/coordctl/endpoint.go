@@ -38,6 +38,9 @@ another machine, unless it has fewer than three.`,
 			short: "Show each member's version, size, role and progress",
 			long: `Show each member's version, size, role and progress. The table is for people; use json in scripts.
 
+The version is that of etcd's API. A second table, and Coordd in json, show the release of coordd, the newest format of the
+data that it knows, and the active format, which a release must know to open the member's store.
+
 Simple output has these columns: endpoint, ID, version, storage version, size of the store, size in use, percentage not in
 use, quota, is leader, is learner, Raft term, Raft index, applied index, errors, target version of a downgrade, downgrade
 enabled.`,
@@ -56,7 +59,7 @@ func forTargets(cluster *bool, run func(r request, targets []string) error) func
 		}
 		var targets []string
 		err := r.call(func(r request) error {
-			resp, err := r.MemberList(r.ctx, clientv3.WithSerializable()) // works without a quorum
+			resp, err := listMembers(r, true) // a serializable read works without a quorum
 			if err != nil {
 				return fmt.Errorf("list the members for --cluster: %w", err)
 			}
@@ -260,9 +263,12 @@ func showHashes(r request, targets []string, rev int64) error {
 		if err := r.beginLong(); err != nil {
 			return err
 		}
-		resp, err := r.HashKV(r.ctx, endpoint, rev)
+		resp, _, err := askLocal(r, func() (*pb.HashKVResponse, error) {
+			resp, err := r.connectedMember().HashKV(r.ctx, endpoint, rev)
+			return (*pb.HashKVResponse)(resp), err
+		})
 		if err == nil {
-			hashes = append(hashes, endpointHash{endpoint, (*pb.HashKVResponse)(resp)})
+			hashes = append(hashes, endpointHash{endpoint, resp})
 		}
 		return err
 	})

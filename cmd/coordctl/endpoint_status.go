@@ -15,7 +15,8 @@ import (
 type endpointStatus struct {
 	Endpoint string
 	Status   *pb.StatusResponse
-	source   string // of an observer; only the table shows it
+	Coordd   *coorddRelease `json:",omitempty"` // nil for etcd and earlier releases
+	source   string         // of an observer; only the table shows it
 }
 
 func (e endpointStatus) id() uint64 { return e.Status.GetHeader().GetMemberId() }
@@ -25,11 +26,11 @@ func showStatus(r request, targets []string, cluster bool) error {
 	var statuses []endpointStatus
 	var view *coordv1.ObserveMembersResponse
 	ask := func(r request, endpoint string) error {
-		resp, err := r.Status(r.ctx, endpoint)
+		resp, member, err := r.localStatus()
 		if err != nil {
 			return err
 		}
-		statuses = append(statuses, endpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)})
+		statuses = append(statuses, endpointStatus{Endpoint: endpoint, Status: resp, Coordd: releaseOf(member)})
 		if r.format == "table" && len(view.GetObservers()) == 0 && !r.lacksSecret(endpoint) {
 			view = cmp.Or(viewOf(r), view)
 			for _, o := range view.GetObservers() {
@@ -52,6 +53,9 @@ func showStatus(r request, targets []string, cluster bool) error {
 		}
 	}
 	if err := r.print(statusResult(statuses)); err != nil {
+		return err
+	}
+	if err := showReleases(r, statuses, view); err != nil {
 		return err
 	}
 	noteBackup(r, view)

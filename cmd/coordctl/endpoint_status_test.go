@@ -1,11 +1,14 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf8"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // TestStatusTable checks that the table of an old, large cluster fits into 120 columns, and shows a column if only one
@@ -44,5 +47,26 @@ func TestStatusTable(t *testing.T) {
 		if width := utf8.RuneCountInString(first); name == "healthy" && width > 120 {
 			t.Errorf("the table has %d columns, want at most 120:\n%s", width, string(table))
 		}
+	}
+}
+
+// TestReleasesOfAMixedCluster has this release, earlier ones as a member and as an observer, and a server that tells nothing.
+func TestReleasesOfAMixedCluster(t *testing.T) {
+	var statuses []endpointStatus
+	for i, endpoint := range []string{"a", "b", "c", "d"} {
+		statuses = append(statuses, endpointStatus{Endpoint: endpoint, Status: &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: uint64(i + 1)}}})
+	}
+	statuses[0].Coordd = &coorddRelease{"v5", 3, 2}
+	view := &coordv1.ObserveMembersResponse{
+		Members:   []*coordv1.MemberView{{Id: 2, State: &coordv1.MemberState{Format: 2}}, {Id: 4}},
+		Observers: []*coordv1.Observer{{Id: 3, Version: "v4", Format: 3}},
+	}
+	var table strings.Builder
+	if err := showReleases(request{session: &session{format: "table"}, stdout: &table}, statuses, view); err != nil {
+		t.Fatal(err)
+	}
+	cells := strings.Join(regexp.MustCompile(`[a-z0-9]+`).FindAllString(table.String(), -1), " ")
+	if want := "a v5 3 2 b unknown 2 unknown c v4 3 unknown d unknown unknown unknown"; cells != want {
+		t.Errorf("want the cells %q:\n%s", want, table.String())
 	}
 }

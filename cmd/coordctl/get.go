@@ -139,8 +139,11 @@ func getCommand(f *pflag.FlagSet) command {
 				}
 				clientv3.WithRev(revision)(&op)
 			}
-			resp, err := get(r, op, *stream)
-			return getResult(r, (*pb.RangeResponse)(resp), *valueOnly, op.IsCountOnly()), err
+			resp, err := askLocalIf(r, op.IsSerializable(), func() (*pb.RangeResponse, error) {
+				resp, err := get(r, op, *stream)
+				return (*pb.RangeResponse)(resp), err
+			})
+			return getResult(r, resp, *valueOnly, op.IsCountOnly()), err
 		},
 	}
 }

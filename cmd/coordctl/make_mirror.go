@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/mirror"
 
@@ -87,7 +88,7 @@ func (c *mirrorer) run(r request, destination *session) (err error) {
 	defer c.to.Close()
 	defer r.untilInterrupted()()
 	go c.report(r)
-	if err := c.copy(r.ctx, r.Client); r.ctx.Err() == nil {
+	if err := c.copy(r); r.ctx.Err() == nil {
 		return err
 	}
 	return nil
@@ -105,28 +106,52 @@ func (c *mirrorer) report(r request) {
 	}
 }
 
-func (c *mirrorer) copy(ctx context.Context, source *clientv3.Client) error {
-	syncer := mirror.NewSyncer(source, c.prefix, max(c.rev-1, 0))
+// copy copies the keys and then their changes. It leaves a member that has no leader, which would hide the changes.
+func (c *mirrorer) copy(r request) (err error) {
+	copied := c.rev - 1
 	if c.rev <= 1 {
-		answers, failed := syncer.SyncBase(ctx)
-		for answer := range answers {
-			if err := c.putAll(ctx, answer.Kvs); err != nil {
-				return err
+		if copied, err = c.copyKeys(r); err != nil {
+			return err
+		}
+	}
+	for {
+		reason := errors.New("the watch has ended")
+		for changes := range mirror.NewSyncer(r.Client, c.prefix, copied).SyncUpdates(clientv3.WithRequireLeader(r.ctx)) {
+			if err := changes.Err(); err != nil {
+				reason = err
+				break
+			}
+			if err := c.apply(r.ctx, changes.Events); err != nil {
+				return fmt.Errorf("%w; to continue, run the command again with --rev %d", err, changes.Events[0].Kv.GetModRevision())
+			}
+			if n := len(changes.Events); n > 0 {
+				copied = changes.Events[n-1].Kv.GetModRevision()
 			}
 		}
-		if err := <-failed; err != nil {
-			return fmt.Errorf("read the keys to copy: %w", err)
+		if !storeerr.Is(reason, rpctypes.ErrNoLeader) || !retry.Sleep(r.ctx, outagePause) {
+			return fmt.Errorf("watch the keys to copy: %w", reason)
+		}
+		r.sayWhyWaiting(fmt.Sprintf("the copy ends at revision %d and may be out of date, because %s", copied, noLeaderAdvice))
+	}
+}
+
+// copyKeys copies the keys of the current revision, and returns it.
+func (c *mirrorer) copyKeys(r request) (revision int64, err error) {
+	now, err := r.Get(r.ctx, cmp.Or(c.prefix, openEnd), clientv3.WithCountOnly())
+	if err != nil {
+		return 0, fmt.Errorf("read the keys to copy: %w", err)
+	}
+	revision = now.Header.GetRevision()
+	answers, failed := mirror.NewSyncer(r.Client, c.prefix, revision).SyncBase(r.ctx)
+	for answer := range answers {
+		if err := c.putAll(r.ctx, answer.Kvs); err != nil {
+			return 0, err
 		}
 	}
-	for changes := range syncer.SyncUpdates(ctx) {
-		if err := changes.Err(); err != nil {
-			return fmt.Errorf("watch the keys to copy: %w", err)
-		}
-		if err := c.apply(ctx, changes.Events); err != nil {
-			return fmt.Errorf("%w; to continue, run the command again with --rev %d", err, changes.Events[0].Kv.GetModRevision())
-		}
+	if err := <-failed; err != nil {
+		return 0, fmt.Errorf("read the keys to copy: %w", err)
 	}
-	return errors.New("the watch of the keys to copy has ended")
+	return revision, nil
 }
 
 // mirrorBytes limits the size of a transaction in the first copy: servers limit requests, to 1.5 MiB by default.

@@ -132,8 +132,7 @@ Without a majority of the members, use --consistency s.`,
 		formats: allFormats,
 		check:   func(request) error { return checkConsistency(*consistency) },
 		ask: func(r request) (result, error) {
-			resp, err := r.MemberList(r.ctx, optionIf(*consistency == "s", clientv3.WithSerializable()))
-			list := (*pb.MemberListResponse)(resp)
+			list, err := listMembers(r, *consistency == "s")
 			return membersResult(r, list, list.GetMembers(), func(t *text) {
 				t.table("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
 				for _, m := range list.GetMembers() {
@@ -147,6 +146,13 @@ Without a majority of the members, use --consistency s.`,
 			}), err
 		},
 	}
+}
+
+func listMembers(r request, serializable bool) (*pb.MemberListResponse, error) {
+	return askLocalIf(r, serializable, func() (*pb.MemberListResponse, error) {
+		resp, err := r.MemberList(r.ctx, optionIf(serializable, clientv3.WithSerializable()))
+		return (*pb.MemberListResponse)(resp), err
+	})
 }
 
 func (t *text) member(m *pb.Member) {

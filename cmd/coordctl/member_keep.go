@@ -48,8 +48,8 @@ A machine that holds a reboot slot keeps its vote. 'coordctl member plan' shows 
 				change.Paused = pause
 			}
 			if proto.Equal(change, &coordv1.KeepRequest{}) {
-				now, err := client.Plan(r.ctx, &coordv1.PlanRequest{})
-				return policyResult(now.GetPolicy()), ifUnimplemented(err, errNoVoters)
+				now, err := askLocalPlan(r, &coordv1.PlanRequest{})
+				return policyResult(now.GetPolicy()), err
 			}
 			now, err := client.Keep(r.ctx, change)
 			return policyResult(now.GetPolicy()), ifUnimplemented(err, errNoVoters)

@@ -18,11 +18,11 @@ var memberPlanCommand = command{
 The leader plans every two seconds. 'coordctl member keep' sets how many voters there are.
 Only users who may read all reboot slots see who holds one.
 
-Without a majority, it shows who is missing, who has the newest data, and what to do.`,
+Without a majority, it shows who is missing, who has the newest data, whether the backup is newer, and what to do.`,
 	example: `  coordctl member plan`,
 	formats: allFormats,
 	run: func(r request) error {
-		err := r.call(func(r request) error { return r.showPlan(askPlan(r)) })
+		err := r.call(func(r request) error { return r.showPlan(askLocalPlan(r, &coordv1.PlanRequest{})) })
 		if _, atLogin := errors.AsType[loginError](err); atLogin && unreachable(err) {
 			if plan, failed := askPlanWithoutLogin(r); failed == nil {
 				return r.showPlan(plan, nil)
@@ -37,20 +37,27 @@ func askPlan(r request) (*coordv1.PlanResponse, error) {
 	return plan, ifUnimplemented(err, errNoVoters)
 }
 
+// askLocalPlan is askPlan for a plan that is shown. It warns as readLocal does.
+func askLocalPlan(r request, question *coordv1.PlanRequest) (plan *coordv1.PlanResponse, err error) {
+	_, err = r.readLocal(func() (_ uint64, err error) {
+		plan, err = coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, question)
+		return plan.GetMemberId(), err
+	})
+	return plan, ifUnimplemented(err, errNoVoters)
+}
+
 // askPlanWithoutLogin sends the password with the request: a login needs a majority.
 func askPlanWithoutLogin(r request) (*coordv1.PlanResponse, error) {
 	cfg, err := r.shared()
 	if err != nil {
 		return nil, err
 	}
-	request := &coordv1.PlanRequest{User: cfg.Username, Password: cfg.Password}
-	c, err := r.clientWithoutLogin(cfg)
-	if err != nil {
+	if r.Client, err = r.clientWithoutLogin(cfg); err != nil {
 		return nil, err
 	}
-	defer c.Close()
+	defer r.Close()
 	defer r.within(r.commandTimeout)()
-	return coordv1.NewVotersClient(c.ActiveConnection()).Plan(r.ctx, request)
+	return askLocalPlan(r, &coordv1.PlanRequest{User: cfg.Username, Password: cfg.Password})
 }
 
 func (r request) showPlan(plan *coordv1.PlanResponse, err error) error {

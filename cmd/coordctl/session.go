@@ -49,6 +49,7 @@ type session struct {
 	shared         func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
 	withoutSecret  []string                        // URLs that noteListed has found
 	lastWaitReason atomic.Pointer[string]          // that sayWhyWaiting has printed
+	warnedOfAge    sync.Map                        // the IDs of the members that warnOfAge has named
 }
 
 func (s *session) bind(fs *pflag.FlagSet) {

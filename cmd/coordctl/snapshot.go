@@ -5,18 +5,18 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/cheggaaa/pb/v3"
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/storeerr"
-	"github.com/coordd/coordd/recipes"
 )
 
 var snapshotCommand = command{
@@ -66,6 +66,9 @@ func snapshotSaveCommand(f *pflag.FlagSet) command {
 		long: `Save the state of the member in --endpoints to a file. The file gets its name only when it is complete, on the disk, and
 its checksum is correct. With a pipe or /dev/stdout, check that the exit code is 0. This command has no time limit unless
 you set --command-timeout. With --credentials and no --endpoints, it saves the first member that is up to date.
+
+A member in --endpoints that reaches no majority is saved too, with a warning about the age of its state. If the file has
+a later revision than that member, its content is kept as FILE.revision-N.
 
 coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name that release with --for-etcd.`,
 		example: `  coordctl snapshot save backup.db
@@ -130,24 +133,69 @@ func saveSnapshot(r request, path string, release kvcore.Release) (version strin
 		}
 		defer r.untilInterrupted()()
 		return saveFile(path, release, func(file *os.File) (err error) {
-			version, err = receiveSnapshot(r, file)
-			return errors.Join(err, file.Close())
+			status, member, statusErr := r.localStatus()
+			version, err = receiveSnapshot(r, file, status.GetDbSize())
+			if err = errors.Join(err, file.Close()); err != nil || member.GetCurrent() {
+				return err
+			}
+			if statusErr != nil {
+				r.warnOfAge(anyMember, nil)
+			}
+			return keepNewer(r, path, file.Name())
 		})
 	})
 	return version, err
 }
 
-// findCurrentMember returns the first endpoint that answers a linearizable read. A member that is cut off has an old state.
+// findCurrentMember returns the first endpoint whose member is current. Only a person chooses one that is not.
 func findCurrentMember(r request) (endpoint string, err error) {
-	read := func(r request) error { return errorOf(r.Get(r.ctx, recipes.EpochKey, clientv3.WithCountOnly())) }
 	for _, endpoint = range r.endpoints {
-		err = r.connect([]string{endpoint}, func(r request) error { return r.timed(read) })
+		err = r.connect([]string{endpoint}, func(r request) error {
+			member, err := timedCall(r, request.confirm)
+			if err != nil || member.GetCurrent() {
+				return rpctypes.Error(err)
+			}
+			return errors.New(describeAge(member, time.Now()))
+		})
 		if err == nil || storeerr.IsAccess(err) || r.ctx.Err() != nil {
-			break
+			return endpoint, err
 		}
 		r.notef("Warning: skipping %s: %v", endpoint, err)
 	}
-	return endpoint, err
+	r.notef("Note: to save a member that reaches no majority, name it in --endpoints, and use --secret-file instead of --credentials.")
+	return "", err
+}
+
+// keepNewer gives the backup at path a second name if it has a later revision than the received one, which is to replace it.
+func keepNewer(r request, path, received string) error {
+	existing, ok := backupAt(path)
+	if !ok {
+		return nil
+	}
+	replacement, err := datatool.InspectSnapshot(received)
+	if err != nil || replacement.Revision >= existing.Revision {
+		return err
+	}
+	if path, err = filepath.EvalSymlinks(path); err != nil {
+		return err
+	}
+	kept := fmt.Sprintf("%s.revision-%d", path, existing.Revision)
+	if earlier, _ := backupAt(kept); earlier != existing {
+		if err := os.Link(path, kept); err != nil {
+			return &advisedError{fmt.Errorf("%s is newer than the member's state, and cannot be kept: %w", path, err), "save to another file"}
+		}
+	}
+	r.notef("Warning: %s had the later revision %d. That backup is kept as %s.", path, existing.Revision, kept)
+	return nil
+}
+
+// backupAt describes the file at path, if it is an undamaged backup.
+func backupAt(path string) (status datatool.SnapshotStatus, ok bool) {
+	if isStream(path) {
+		return status, false
+	}
+	status, err := datatool.InspectSnapshot(path)
+	return status, err == nil
 }
 
 // saveFile saves a backup to a stream or a file. A file gets its final name only when it is complete and on the disk.
@@ -169,19 +217,16 @@ func isStream(path string) bool {
 	return err == nil && !info.Mode().IsRegular() && !info.IsDir() || path == "/dev/stdout" || path == "/dev/stderr"
 }
 
-// receiveSnapshot writes a snapshot to file, durably.
-func receiveSnapshot(r request, file *os.File) (version string, err error) {
+// receiveSnapshot writes a snapshot to file, durably. The expected size is for the progress bar.
+func receiveSnapshot(r request, file *os.File, size int64) (version string, err error) {
 	snapshot, err := r.SnapshotWithVersion(r.ctx)
 	if err != nil {
 		return "", rpctypes.Error(err) // it is the status of the call
 	}
 	defer snapshot.Snapshot.Close() // it was only read
-	bar := pb.New64(0).SetWriter(r.stderr).Set(pb.Bytes, true)
+	bar := pb.New64(size).SetWriter(r.stderr).Set(pb.Bytes, true)
 	if logging.IsTerminal(r.stderr) {
 		defer bar.Start().Finish()
-	}
-	if member, err := r.Status(r.ctx, r.endpoints[0]); err == nil {
-		bar.SetTotal(member.DbSize)
 	}
 	if _, err := io.Copy(file, bar.NewProxyReader(snapshot.Snapshot)); err != nil {
 		return "", rpctypes.Error(err)

@@ -47,8 +47,11 @@ Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`
 			return script.read(prompt)
 		},
 		ask: func(r request) (result, error) {
-			resp, err := r.Txn(r.ctx).If(script.compares...).Then(script.success...).Else(script.failure...).Commit()
-			return txnResult((*pb.TxnResponse)(resp)), err
+			resp, err := askLocalIf(r, script.isSerializable(), func() (*pb.TxnResponse, error) {
+				resp, err := r.Txn(r.ctx).If(script.compares...).Then(script.success...).Else(script.failure...).Commit()
+				return (*pb.TxnResponse)(resp), err
+			})
+			return txnResult(resp), err
 		},
 	}
 }
@@ -92,6 +95,12 @@ type txnScript struct {
 	compares []clientv3.Cmp
 	success  []clientv3.Op
 	failure  []clientv3.Op
+}
+
+// isSerializable reports whether a member may answer the transaction from its own state: it has no operation but
+// serializable reads. etcd does so also if there are only comparisons.
+func (s *txnScript) isSerializable() bool {
+	return !slices.ContainsFunc(slices.Concat(s.success, s.failure), func(op clientv3.Op) bool { return !op.IsSerializable() })
 }
 
 // read reads the three blocks. It prints a prompt before each one.

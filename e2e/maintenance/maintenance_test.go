@@ -257,7 +257,7 @@ func TestVotersFail(t *testing.T) {
 
 	b.Kill()
 	for _, asked := range []*cluster.Member{c, observer} {
-		r.succeeds(asked, "member plan", "no majority", a.Name+" at "+a.PeerURL, b.Name+" at "+b.PeerURL, "Newest data: ", "--force-new-cluster")
+		r.succeeds(asked, "member plan", "no majority", a.Name+" at "+a.PeerURL, b.Name+" at "+b.PeerURL, "Newest data: ", " has revision ", "may be out of date", "--force-new-cluster")
 	}
 	if out, err := r.ctl(c, "member plan --user root:wrong"); err == nil {
 		t.Errorf("a wrong password gets the plan:\n%s", out)

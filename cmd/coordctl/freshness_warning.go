@@ -1,0 +1,48 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/coordd/coordd/coordd/datatool"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// warnOfAge says, once for each member, that its answer may be old. member is nil if it has said nothing about itself.
+func (r request) warnOfAge(id uint64, member *coordv1.ConfirmResponse) {
+	if _, warned := r.warnedOfAge.LoadOrStore(id, true); !warned {
+		r.notef("Warning: this answer may be out of date: %s. Ask another member; `coordctl endpoint health --cluster` shows which are current.",
+			describeAge(member, time.Now()))
+	}
+}
+
+// describeAge says why a member is not known to be current, and how old its state may be.
+func describeAge(m *coordv1.ConfirmResponse, now time.Time) string {
+	if m == nil {
+		return "the member has not confirmed that it is current, and the age of its state is unknown"
+	}
+	why := "has no leader"
+	if m.GetHasLeader() {
+		why = "could not confirm its state with a majority"
+	} else if millis := m.GetLeaderlessMillis(); millis > 0 {
+		why = "has had no leader for " + ageText(max(time.Duration(millis)*time.Millisecond, time.Second))
+	}
+	text := fmt.Sprintf("%s %s. It has revision %d", cmp.Or(m.GetName(), hexID(m.GetMemberId())), why, m.GetRevision())
+	if millis := m.GetLastEntryMillis(); millis > 0 {
+		text += ", and its last change is from " + timeAndAge(time.UnixMilli(millis), now)
+	}
+	return text
+}
+
+func timeAndAge(then, now time.Time) string {
+	return fmt.Sprintf("%s, %s ago", then.In(now.Location()).Format(time.RFC3339), ageText(now.Sub(then)))
+}
+
+// noteAgeOfFiles says how old the data of a stopped member may be.
+func (r request) noteAgeOfFiles(dir *datatool.DataDir) {
+	if info, err := os.Stat(dir.DatabaseFile()); err == nil { // the command itself reports a missing store
+		r.sayBack("Note: the files of one member may be out of date. Its store was last written at %s.", timeAndAge(info.ModTime(), time.Now()))
+	}
+}
