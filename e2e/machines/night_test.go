@@ -40,7 +40,7 @@ func readRestoreSteps(t *testing.T) restoreSteps {
 	}
 }
 
-// TestWorstNight restores a machine beside its living cluster, and reboots the others, while a lock is held.
+// TestWorstNight fills disks, restores a machine beside its living cluster, and reboots the others, while a lock is held.
 // Then it restores the cluster as the manual says.
 func TestWorstNight(t *testing.T) {
 	n := newNight(t)
@@ -51,6 +51,7 @@ func TestWorstNight(t *testing.T) {
 		"run --lock job --ttl 3600 -- sh -c 'touch /run/holds; exec sleep infinity'"))
 	n.await(n.c, "test -e /run/holds")
 
+	n.fillDisks()
 	n.restoreByMistake()
 	n.checkWrites()
 	for _, m := range n.Machines {
@@ -91,12 +92,28 @@ func (n *night) protect() {
 	}
 }
 
+// fillDisks lets another program fill one volume up to its last 6 MiB, and then a second one. The first stays full.
+func (n *night) fillDisks() {
+	const fill = "fallocate -l $(($(df --output=avail -k " + dataDir + " | tail -1) - 6144))K " + dataDir + "/fill"
+	n.sh(n.a, fill)
+	n.write("one-disk-full")
+	n.sh(n.b, fill)
+	n.await(n.c, "coordctl alarm list | grep NOSPACE")
+	n.await(n.c, "coordctl alarm list 2>&1 | grep -A9 'b: full' | grep 'Enlarge the volumes'")
+	n.expect(n.sh(n.c, "! coordctl put /night/refused x"), "space exceeded", "disk")
+	n.checkWrites()
+	n.checkLockIsTaken(n.c)
+	n.sh(n.b, "rm "+dataDir+"/fill")
+	n.write("room-again")
+}
+
 // restoreByMistake restores one machine beside its cluster, which then falls silent.
 func (n *night) restoreByMistake() {
 	n.expect(n.sh(n.c, n.steps.stop+n.steps.putAside+n.steps.restore), n.steps.output)
 	n.sh(n.c, "systemctl start --no-block coordd")
 	const waits = "systemctl show --value --property=StatusText coordd | grep 'mv " + dataDir + "/member'"
 	n.await(n.c, waits)
+	n.sh(n.a, "rm "+dataDir+"/fill")
 	n.write("beside-the-restored")
 
 	others := n.Machines[:2]
