@@ -43,9 +43,6 @@ func (c *Config) settle() error {
 	if err := c.checkEmptySecret(); err != nil {
 		return err
 	}
-	if err := c.checkRestored(); err != nil {
-		return err
-	}
 	return joinErr
 }
 

@@ -57,9 +57,6 @@ func (c *clients) warnUnprotected(ctx context.Context) {
 	for _, why := range c.unprotected() {
 		c.replica.Logger.Warn("this member is not protected", "why", why)
 	}
-	if c.cfg.lacksTLSOfBackup() {
-		c.replica.Logger.Warn("the data were restored from a protected cluster, and every account of this machine can reach them now; unless this is a trial, give --secret-file")
-	}
 	if c.cfg.onlySecret() && !c.replica.Store.Auth().Enabled() {
 		c.replica.Logger.Info("users are off, so only holders of the secret are served; 'coordctl credentials new' admits other clients")
 	}

@@ -35,7 +35,7 @@ the same flags afterwards. For several members, run this command once for each, 
 --initial-cluster nor a token, the token is random. With --join, restore only one machine.
 
 Run by root, the command gives the files to the owner of the directory, and those in /var/lib/coordd* to the user coordd.
-If the old cluster used TLS, the member needs a secret or certificates to serve other machines.
+A backup contains neither the secret nor certificates: give them to the member again.
 
 From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the last state
 with the revision --rev. If the directory has several histories with that moment, it lists them: give the subdirectory of one.

@@ -144,11 +144,6 @@ func (n *night) restoreWithoutTheSecret() {
 	n.onAll(n.steps.stop)
 	n.onAll(n.steps.putAside + "rm " + secretFile + "; sed -i /SECRET/d " + n.guide.storeFile)
 	n.sh(n.a, strings.Replace(n.steps.restore, "backup.db", backup, 1))
-	n.sh(n.a, "systemctl start --no-block coordd")
-	refusal := n.a.WaitJournal(harness.WithTimeout(n.T, rolloutTime), "coordd.service", "restored from a protected cluster")
-	n.expect(refusal, strings.TrimSpace(n.guide.secret), "COORDD_SECRET_FILE")
-
-	n.sh(n.a, n.steps.stop)
 	n.protect()
 	n.sh(n.a, n.steps.start)
 	n.onAll(n.steps.start)

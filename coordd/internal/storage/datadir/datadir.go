@@ -11,7 +11,6 @@
 //	<data-dir>/member/address         where a member with --join may vote
 //	<data-dir>/member/sightings       what forbids this machine to start a cluster or to vote
 //	<data-dir>/member/protected       the cluster uses a secret
-//	<data-dir>/member/needs-tls       the data were restored from a cluster with TLS
 //	<data-dir>/member/backup          the last report of a continuous backup
 //	<data-dir>/member/host            the address that a machine with --join found last
 //	<data-dir>/member/wal/aside-*/    a log that a machine with --join has given up

@@ -15,18 +15,7 @@ func (l Layout) Protected(observes bool) string {
 	return filepath.Join(l.Member(), "protected")
 }
 
-// MarkProtected creates that file, durably. It replaces the weaker mark of a restore.
+// MarkProtected creates that file, durably.
 func (l Layout) MarkProtected(files disk.FS, observes bool) error {
-	if err := save(files, l.Protected(observes), nil); err != nil || observes {
-		return err
-	}
-	return l.remove(files, l.RestoredFromTLS())
-}
-
-// RestoredFromTLS returns the path of an empty file that exists if the data come from the backup of a cluster with TLS.
-func (l Layout) RestoredFromTLS() string { return filepath.Join(l.Member(), "needs-tls") }
-
-// MarkRestoredFromTLS creates that file, durably.
-func (l Layout) MarkRestoredFromTLS(files disk.FS) error {
-	return save(files, l.RestoredFromTLS(), nil)
+	return save(files, l.Protected(observes), nil)
 }

@@ -11,7 +11,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
@@ -101,11 +100,6 @@ func restoreFrom(cfg Config, makeStore func(path string, cluster *member.Cluster
 		if err != nil {
 			return datadir.Identity{}, fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
 		}
-		if usedTLS(b) && !slices.ContainsFunc(cfg.InitialAdvertisePeerURLs, isOpenOnPurpose) {
-			if err := layout.Restoring().MarkRestoredFromTLS(disk.OS()); err != nil {
-				return datadir.Identity{}, errors.Join(err, b.Close())
-			}
-		}
 		id := datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}
 		return id, errors.Join(rebase(b, cluster.Members, cfg.BumpRevision), b.Close())
 	})
@@ -156,7 +150,7 @@ func publish(building, name string) error {
 // build creates the store and then the log. The log may be outside of the directory under
 // construction. It comes last, and coordd does not start with such a log alone.
 func build(fsys disk.FS, l datadir.Layout, makeStore func(path string) (datadir.Identity, error)) error {
-	for _, left := range []string{l.Snap(), filepath.Join(l.Member(), "wal"), l.RestoredFromTLS()} { // by an interrupted restore
+	for _, left := range []string{l.Snap(), filepath.Join(l.Member(), "wal")} { // by an interrupted restore
 		if err := os.RemoveAll(left); err != nil {
 			return fmt.Errorf("restore: remove what an interrupted restore has left: %w", err)
 		}
