@@ -30,8 +30,8 @@ func TestNetworkNamesTLSFailures(t *testing.T) {
 		unknown.URL: "tls: failed to verify certificate",
 		strings.Replace(plain.URL, "http", "https", 1): "does not use TLS",
 	} {
-		if _, err := n.Members(t.Context(), []string{url}, &coordpb.MembersRequest{}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", url, err, want)
+		if _, failures := n.Members(t.Context(), []string{url}, &coordpb.MembersRequest{}); !strings.Contains(failures[url], want) {
+			t.Errorf("%s: %v, want %q", url, failures, want)
 		}
 	}
 }
