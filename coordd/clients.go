@@ -131,6 +131,7 @@ func (c *clients) newRPC(p *ports) (*api.Server, error) {
 		Defragment:          c.replica.Defragment,
 		Logger:              c.replica.Logger,
 		Unfit:               c.replica.Unfit,
+		LacksRoom:           c.replica.LacksRoom,
 		Survey:              c.replica.Machines,
 		Listed:              func() int { return c.replica.Listed().Machines },
 		BackupReported:      c.backup.set,

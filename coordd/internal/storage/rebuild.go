@@ -160,6 +160,9 @@ func (r *rebuild) fetchStore(ctx context.Context, members []*coordpb.Member) (wa
 		r.Logger.Warn("cannot get the store of a member", "name", m.Name, "error", err)
 		failed = errors.Join(failed, err)
 	}
+	if err := r.Snaps.Shortage(0); err != nil { // the others are not at fault
+		return wal.Position{}, fmt.Errorf("coordd: %w", err)
+	}
 	return wal.Position{}, fmt.Errorf("%w: %w. %s", ErrNoHealthyPeer, failed, otherwise)
 }
 

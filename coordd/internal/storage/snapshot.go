@@ -8,18 +8,18 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 )
 
-// CheckReceived fails if a received full snapshot contains damaged records, or if merging a delta would fill the disk.
+// CheckReceived fails if the received file of a store contains damaged records.
 func (s *Storage) CheckReceived(meta *raftpb.SnapshotMetadata) error {
 	p := snap.PositionOf(meta)
 	kind, err := s.Snaps.Pending(p)
-	if kind == snap.Delta {
-		total, inUse := s.Store.Size()
-		return s.Snaps.CheckRoom(s.FS.Allocated(s.Snaps.Received(p, kind)) - (total - inUse))
-	}
 	if kind != snap.Whole {
 		return err
 	}
-	if err := snap.Verify(s.Snaps.Received(p, snap.Whole)); err != nil {
+	name := s.Snaps.Received(p, snap.Whole)
+	if records, err := s.Snaps.HasRecords(name); err != nil || records && s.Observes() {
+		return err
+	}
+	if err := snap.Verify(name); err != nil {
 		return fmt.Errorf("coordd: the other member sent a damaged store: %w", err)
 	}
 	return nil

@@ -179,6 +179,9 @@ func needsNewestUsers(request proto.Message) bool {
 // errNotCaughtUp has a code after which clients try another member.
 var errNotCaughtUp = status.Error(codes.Unavailable, "coordd: this member has not caught up with the cluster yet")
 
+// errLacksRoom has no details, because the caller is not authenticated.
+var errLacksRoom = status.Error(codes.Unavailable, "coordd: this member cannot catch up, because the disk has no room for a snapshot; its log names the next steps")
+
 // awaitReady waits until this member may answer. Before it has caught up, it may not know a change of users that
 // excludes the caller. A joining member refuses calls until then, because other members can answer. All others let
 // calls wait. If there is no leader for some election timeouts, a machine that has served before answers from its own
@@ -186,6 +189,9 @@ var errNotCaughtUp = status.Error(codes.Unavailable, "coordd: this member has no
 func (s *Server) awaitReady(ctx context.Context) error {
 	if s.isReady() {
 		return nil
+	}
+	if s.LacksRoom() {
+		return errLacksRoom
 	}
 	if s.Joins {
 		return errNotCaughtUp

@@ -103,6 +103,8 @@ type Config struct {
 	BackupReported func(*coordv1.BackupState)
 	// Unfit returns why this machine is not healthy although it answers.
 	Unfit func() []string
+	// LacksRoom reports whether this machine cannot catch up because a snapshot does not fit on its disk.
+	LacksRoom func() bool
 	// Listed returns how many machines --join lists; nil: none.
 	Listed func() int
 	// Survey returns the machines of this cluster that answer at any known address, including this one.

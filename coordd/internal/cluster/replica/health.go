@@ -32,11 +32,19 @@ func (r *Replica) Unfit() (reasons []string) {
 	if r.Node.DiskHangs() {
 		reasons = append(reasons, fmt.Sprintf("a write to the log of %s has taken more than %v: check its disk", r.Name, raftnode.HungWrite))
 	}
+	if err := r.shortage(); err != nil {
+		reasons = append(reasons, err.Error())
+	}
 	if why := r.AwaitsVote(); why != "" {
 		reasons = append(reasons, why)
 	}
 	return append(reasons, r.OtherClusters()...)
 }
+
+// LacksRoom reports whether this machine cannot catch up because a snapshot does not fit on its disk.
+func (r *Replica) LacksRoom() bool { return r.shortage() != nil }
+
+func (r *Replica) shortage() error { return r.Snaps.Shortage(r.Node.Status().Applied) }
 
 // AwaitsVote returns why this machine is not healthy before it or another one has got a vote, or "".
 func (r *Replica) AwaitsVote() string {

@@ -26,6 +26,7 @@ func (r *Replica) newSource() *peer.Source {
 	}
 	return peer.NewSource(peer.SourceConfig{
 		Self: r.self, URLs: r.sourceURLs, Others: r.presence.KnownURLs, LeaderTimeout: timeout, Observers: r.describe,
+		CheckReceived: r.CheckReceived,
 	})
 }
 

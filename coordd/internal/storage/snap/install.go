@@ -22,8 +22,8 @@ type Installer struct {
 	Options kvcore.Options
 	// Open opens the store at Snaps.Store, and creates it if it does not exist.
 	Open func(path string) (backend.Backend, error)
-	// Records says that a received full snapshot has the format of a delta, and not that of Open.
-	// Observers get their stores so.
+	// Records says that a received full snapshot may have the format of a delta, and not that of Open.
+	// Observers get their stores so, unless they are short of room.
 	Records bool
 }
 
@@ -60,7 +60,13 @@ func (i Installer) replace(p wal.Position) (b backend.Backend, err error) {
 	if err := i.Snaps.Install(p); err != nil {
 		return nil, err
 	}
+	var hasRecords bool
 	if i.Records {
+		if hasRecords, err = i.Snaps.HasRecords(i.Snaps.Store()); err != nil {
+			return nil, err
+		}
+	}
+	if hasRecords {
 		err = i.Snaps.Read(i.Snaps.Store(), func(records io.ReadSeeker) error {
 			if b, err = i.create(); err != nil { // the open file can still be read
 				return err

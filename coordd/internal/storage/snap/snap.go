@@ -53,9 +53,6 @@ const (
 // ErrNotReceived says that there is no complete received snapshot of the position.
 var ErrNotReceived = errors.New("snap: no received snapshot of this position")
 
-// ErrNoRoom says that a received snapshot would fill the disk.
-var ErrNoRoom = errors.New("snap: the disk has no room for a snapshot beside the store: enlarge the volume, or delete files of other programs from it")
-
 // PositionOf returns the position of a Raft snapshot.
 func PositionOf(m *raftpb.SnapshotMetadata) wal.Position {
 	return wal.Position{Index: m.GetIndex(), Term: m.GetTerm()}
@@ -67,6 +64,8 @@ type Dir struct {
 	Path string
 
 	received atomic.Int64 // numbers the temporary files
+
+	refusedRecords, shortage atomic.Pointer[refusal] // the last ErrNoRoomToMerge, and the last ErrNoRoom
 }
 
 // Open creates the directory if it is missing, and does not change its content. It makes
@@ -99,14 +98,6 @@ func (d *Dir) Pending(p wal.Position) (Kind, error) {
 	return None, err
 }
 
-// CheckRoom fails with [ErrNoRoom] unless the disk can spare so many bytes.
-func (d *Dir) CheckRoom(bytes int64) error {
-	if space := d.FS.Space(d.Path); space.Known() && space.Free-bytes < space.Floor() {
-		return ErrNoRoom
-	}
-	return nil
-}
-
 // CopyBytes returns the disk space of the received snapshots and of a defragmentation's copy.
 func (d *Dir) CopyBytes() (bytes int64) {
 	names, _ := d.FS.List(d.Path) // without them, the disk only seems fuller
@@ -133,8 +124,12 @@ func Verify(name string) error {
 // it with Commit or Abort; after an error of Write, only Abort is useful.
 type Receiver struct {
 	*disk.PendingFile
-	dir    *Dir
-	synced int64 // bytes
+	Offer Offer // set it before the first Write
+
+	dir        *Dir
+	synced     int64 // bytes
+	records    bool  // the data have the format of a delta
+	wantedFile bool  // at the first Write
 }
 
 // Receive starts a new temporary file.
@@ -147,9 +142,10 @@ func (d *Dir) Receive() (*Receiver, error) {
 	}
 }
 
-// Write appends to the store. It fails with [ErrNoRoom] before the disk is so full that the member would stop.
+// Write appends to the store. It fails with [ErrNoRoom] or [ErrNoRoomToMerge] as soon as it is known that the snapshot or
+// its installation would fill the disk.
 func (r *Receiver) Write(data []byte) (int, error) {
-	if err := r.dir.CheckRoom(int64(len(data))); err != nil {
+	if err := r.checkRoom(data); err != nil {
 		return 0, err
 	}
 	n, err := r.PendingFile.Write(data)

@@ -52,6 +52,14 @@ func (s *Self) openSnapshot(atLeast uint64) (kvcore.Snapshot, error) {
 	return snapshot, err
 }
 
+// applied returns the last entry of the store, or 0 if there is no store.
+func (s *Self) applied() (index uint64) {
+	if s.Store != nil {
+		index, _ = s.Store.Applied()
+	}
+	return index
+}
+
 // held returns what the store holds durably.
 func (s *Self) held() (*coordpb.StorePositionResponse, error) {
 	snapshot, err := s.Store.Snapshot()
@@ -126,14 +134,15 @@ func (next incoming) WriteTo(w io.Writer) (received int64, err error) {
 	}
 }
 
-// receive writes a snapshot to a temporary file, and calls commit if it is complete. It calls progress after each chunk. It
-// logs after each tenth of total, but at most every 64 MiB. A total of 0 means that the size is unknown.
-func (s *Self) receive(store io.WriterTo, total int64, progress func(), commit func(*snap.Receiver) error) error {
+// receive writes the snapshot of an entry to a temporary file, and calls commit if it is complete. It calls progress after each
+// chunk. It logs after each tenth of total, but at most every 64 MiB. A total of 0 means that the size is unknown.
+func (s *Self) receive(store io.WriterTo, index uint64, total int64, progress func(), commit func(*snap.Receiver) error) error {
 	file, err := s.Snaps.Receive()
 	if err != nil {
 		return err
 	}
 	defer file.Abort() // no effect after Commit; the next start deletes a leftover file
+	file.Offer = snap.Offer{Index: index, FileBytes: total, Applied: s.applied()}
 	var logged int64
 	_, err = store.WriteTo(writerFunc(func(data []byte) (int, error) {
 		defer progress()

@@ -58,7 +58,7 @@ func (s *Self) saveSnapshot(ctx context.Context, from coordpb.PeerClient, r *coo
 	if first.Index < r.GetAtLeast() {
 		return nil, fmt.Errorf("it ends at entry %d, but entry %d is needed", first.Index, r.GetAtLeast())
 	}
-	return got, s.receive(data, first.GetTotal(), progress, func(file *snap.Receiver) error {
+	return got, s.receive(data, first.Index, first.GetTotal(), progress, func(file *snap.Receiver) error {
 		s.Logger.Info("received a snapshot", "index", first.Index, "bytes", file.Written(), "delta", first.Delta)
 		return file.Commit(snap.PositionOf(got), kindOf(first.Delta))
 	})

@@ -84,7 +84,7 @@ func (s *sender) startSnapshot(m *raftpb.Message) (started bool) {
 		err := s.sendSnapshot(m)
 		if err != nil {
 			s.log.Warn("cannot send the snapshot to the member", "error", err)
-			retry.Sleep(s.ctx, snapshotBackoff)
+			retry.Sleep(s.ctx, backoffAfter(err))
 		}
 		s.sendingSnapshot.Store(false)
 		s.config.ReportSnapshot(s.id, err == nil)

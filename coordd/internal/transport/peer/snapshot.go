@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -21,6 +22,14 @@ import (
 // at once; without the delay, a member with a full disk would get the beginning of the snapshot
 // again and again.
 const snapshotBackoff = time.Second
+
+// backoffAfter returns the delay after an error of either side. It is longer if the receiver waits for its operator.
+func backoffAfter(err error) time.Duration {
+	if strings.Contains(err.Error(), snap.ErrNoRoom.Error()) {
+		return 10 * snapshotBackoff
+	}
+	return snapshotBackoff
+}
 
 // sendSnapshot sends the newest snapshot, or only the part that the member lacks. It may be
 // newer than m requests. It returns nil after the member has the store durably and has passed
@@ -59,8 +68,11 @@ func (s *sender) askHeld() *coordpb.StorePositionResponse {
 	return held
 }
 
-// StorePosition returns what this member holds.
+// StorePosition returns what this member holds. It names nothing if a delta would not fit.
 func (s *Server) StorePosition(context.Context, *coordpb.StorePositionRequest) (*coordpb.StorePositionResponse, error) {
+	if s.Snaps.WantsFile(s.applied()) {
+		return &coordpb.StorePositionResponse{}, nil
+	}
 	return s.held()
 }
 
@@ -116,7 +128,8 @@ func (s *Server) InstallSnapshot(stream grpc.ClientStreamingServer[coordpb.Snaps
 		}
 		return c, err
 	})
-	err = s.receive(store, first.GetTotal(), func() {}, func(file *snap.Receiver) error { return s.decide(m, file, first.GetDelta()) })
+	index := m.GetSnapshot().GetMetadata().GetIndex()
+	err = s.receive(store, index, first.GetTotal(), func() {}, func(file *snap.Receiver) error { return s.decide(m, file, first.GetDelta()) })
 	if _, known := status.FromError(err); !known { // only errors of the disk are no status
 		s.Logger.Warn("cannot receive a snapshot from another member", "error", err)
 		err = status.Error(codes.Internal, err.Error())

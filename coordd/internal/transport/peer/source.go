@@ -44,6 +44,8 @@ type SourceConfig struct {
 	LeaderTimeout time.Duration
 	// Observers describes this observer, which gets its entries from a URL, and those that it feeds.
 	Observers func(source string) []*coordv1.Observer
+	// CheckReceived fails if a received snapshot must not be installed.
+	CheckReceived func(*raftpb.SnapshotMetadata) error
 }
 
 // Source keeps an observer connected to one of its sources. It is the transport of the observer's node: whatever raft
@@ -117,6 +119,9 @@ func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 			if !errors.Is(err, errLeads) && err.Error() != logged[url] {
 				logged[url] = err.Error()
 				s.config.Logger.Warn("cannot follow the source; trying the next one", "source", url, "error", err)
+			}
+			if errors.Is(err, snap.ErrNoRoom) {
+				retry.Sleep(ctx, backoffAfter(err))
 			}
 			if s.lost != "" { // the list is old by now
 				passes = -1
@@ -272,9 +277,15 @@ func (f *upstream) getSnapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if f.config.Snaps.WantsFile(f.config.applied()) {
+		held = nil
+	}
 	got, err := f.config.saveSnapshot(ctx, f.client, &coordpb.StoreRequest{Held: held})
 	if err != nil {
 		return fmt.Errorf("get its store: %w", err)
+	}
+	if err := f.config.CheckReceived(got); err != nil {
+		return errors.Join(err, f.config.Snaps.Discard(snap.PositionOf(got)))
 	}
 	voters := got.GetConfState().GetVoters()
 	if len(voters) == 0 {
