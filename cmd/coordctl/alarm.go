@@ -36,7 +36,7 @@ The alarm of full disks always ends by itself. It has the member ID 1684632427, 
 func listAlarms(r request) (result, error) {
 	resp, err := r.AlarmList(r.ctx)
 	if err == nil && slices.ContainsFunc(resp.Alarms, isDiskAlarm) {
-		r.notef("%s", explainDiskAlarm(viewOf(r), resp.Header.GetRevision()))
+		r.notef("%s", explainDiskAlarm(viewOf(r), adviseRoom(r, resp.Header.GetRevision())))
 	}
 	return alarms(resp, err)
 }

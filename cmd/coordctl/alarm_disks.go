@@ -2,11 +2,14 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -16,7 +19,7 @@ func isDiskAlarm(a *pb.AlarmMember) bool {
 }
 
 // explainDiskAlarm says which disks are full, and what to do. The view may be nil.
-func explainDiskAlarm(view *coordv1.ObserveMembersResponse, revision int64) string {
+func explainDiskAlarm(view *coordv1.ObserveMembersResponse, advice string) string {
 	var voters []string
 	for _, m := range view.GetMembers() {
 		if !m.GetIsLearner() {
@@ -25,10 +28,19 @@ func explainDiskAlarm(view *coordv1.ObserveMembersResponse, revision int64) stri
 	}
 	slices.Sort(voters)
 	return fmt.Sprintf(`The cluster refuses new data, because no majority of the voters has room on its disk.
-%sEnlarge the volumes, or delete files of other programs from them. Or give up the history of all keys:
-  coordctl compaction --physical %d
-If that is not enough, delete unneeded keys, compact at the new revision, and run: coordctl defrag --cluster
-The alarm ends by itself when a majority has room.`, strings.Join(voters, ""), revision)
+%sEnlarge the volumes, or delete files of other programs from them. %s
+If that is not enough, delete unneeded keys, and compact at the new revision.
+If other programs have filled the disks, do that in small portions: a deletion takes space at first.
+The alarm ends by itself when a majority has room.`, strings.Join(voters, ""), advice)
+}
+
+// adviseRoom returns the next step that gives room and deletes no key.
+func adviseRoom(r request, revision int64) string {
+	_, err := r.Get(r.ctx, "\x00", clientv3.WithRev(revision-1), clientv3.WithSerializable(), clientv3.WithCountOnly())
+	if errors.Is(err, rpctypes.ErrCompacted) {
+		return "The history is compacted already. To release free pages:\n  coordctl defrag --cluster"
+	}
+	return fmt.Sprintf("Or give up the history of all keys:\n  coordctl compaction --physical %d", revision)
 }
 
 func describeDisk(m *coordv1.MemberView) string {

@@ -86,6 +86,9 @@ func (b *bolt) beginCopy() (*defragmentation, error) {
 	if err != nil {
 		return nil, fmt.Errorf("free space: %w", err)
 	}
+	if free < copyBytes { // even the empty copy may not fit
+		return nil, fmt.Errorf("%w: %d bytes are free", ErrNoRoom, free)
+	}
 	_, inUse := b.Size()
 	f, err := openEmpty(b.path+defragSuffix, b.mapFor(inUse))
 	if err != nil {

@@ -246,7 +246,7 @@ func TestDefragmentLeavesRoom(t *testing.T) {
 	for _, c := range []struct {
 		before, during uint64 // free MiB
 		want           error
-	}{{1000, 129, nil}, {1000, 127, ErrNoRoom}, {20, 11, nil}, {20, 9, ErrNoRoom}} {
+	}{{1000, 129, nil}, {1000, 127, ErrNoRoom}, {20, 11, nil}, {20, 9, ErrNoRoom}, {0, 20, ErrNoRoom}} {
 		b.freeBytes = func(string) (uint64, error) {
 			if b.copying == nil {
 				return c.before << 20, nil

@@ -76,7 +76,8 @@ var wireErrors = []struct{ inside, wire error }{
 	{auth.ErrWrongPassword, rpctypes.ErrGRPCAuthFailed},
 	{token.ErrVerifyOnly, status.Error(codes.Unknown, "auth: token signing attempted with verify-only key")},
 	{backend.ErrBusy, status.Error(codes.FailedPrecondition, "coordd: a defragmentation of this member is already running")},
-	{backend.ErrNoRoom, status.Error(codes.FailedPrecondition, "coordd: not enough free disk space for a copy of the store: delete keys and compact first, or enlarge the volume")},
+	{backend.ErrNoRoom, status.Error(codes.FailedPrecondition, "coordd: not enough free disk space for a copy of the store: enlarge the volume, or delete files of other programs from it. "+
+		"Or delete keys and compact first; the names of deleted keys stay until you compact after a later write")},
 
 	{lease.ErrNotFound, rpctypes.ErrGRPCLeaseNotFound},
 	{lease.ErrNotPromoted, rpctypes.ErrGRPCLeaderChanged},
