@@ -40,6 +40,9 @@ func (s *Store) Usage(prefix []byte, depth int) (folders []Folder, more bool) {
 	return folders, more
 }
 
+// TombstoneBytes returns at most what the deletion of all keys adds to the store file. It takes constant time.
+func (s *Store) TombstoneBytes() int64 { return s.view.Load().index.TombstoneBytes() }
+
 func (v *view) folder(prefix []byte) Folder {
 	f := Folder{Prefix: prefix, Usage: v.index.Usage(PrefixRange(prefix))}
 	if i, found := v.limits.find(prefix); found {

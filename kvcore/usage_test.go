@@ -1,13 +1,17 @@
 package kvcore_test
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/index"
 )
 
@@ -73,5 +77,38 @@ func TestUsageOfDeletedKeys(t *testing.T) {
 	}
 	if found, _ := s.Usage(nil, 1); len(found) != 1 || found[0].Usage != (index.Usage{}) {
 		t.Errorf("after the compaction: %+v, want nothing", found)
+	}
+}
+
+// TestTombstoneBytes compares the estimate with what a deletion adds to a file.
+func TestTombstoneBytes(t *testing.T) {
+	for _, keyBytes := range []int{8, 128, 256, 1300, 2020, 5000} {
+		b, err := backend.OpenBolt(filepath.Join(t.TempDir(), "db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := kvcore.Open(b, kvcore.Defaults())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { s.Close() })
+		inUseAfter := func(entry uint64, requests ...proto.Message) int64 {
+			s.Apply(entry, 1, requests)
+			if _, err := s.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			_, inUse := s.Size()
+			return inUse
+		}
+		var puts []proto.Message
+		for i := range 500_000 / index.RecordBytes(keyBytes, 0) {
+			puts = append(puts, &pb.PutRequest{Key: fmt.Appendf(nil, "%0*d", keyBytes, i)})
+		}
+		before := inUseAfter(1, puts...)
+		estimate := s.TombstoneBytes()
+		added := inUseAfter(2, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}) - before
+		if added > estimate || added < estimate/3 || s.TombstoneBytes() != 0 {
+			t.Errorf("keys of %d bytes: the deletion added %d bytes; the estimate was %d, and is now %d", keyBytes, added, estimate, s.TombstoneBytes())
+		}
 	}
 }

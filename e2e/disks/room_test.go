@@ -144,6 +144,15 @@ func (c *smallCluster) awaitRoom(t *testing.T) {
 	harness.CheckHashes(t, c.Cluster)
 }
 
+// deleteAndCompact deletes all data in one call, and compacts at that revision.
+func (c *smallCluster) deleteAndCompact(t *testing.T) {
+	t.Helper()
+	deleted := harness.Retry(t, func(ctx context.Context) (*clientv3.DeleteResponse, error) {
+		return c.client.Delete(ctx, "data/", clientv3.WithPrefix())
+	})
+	harness.Compact(t, c.client, deleted.Header.Revision)
+}
+
 // coordctl runs a command against a member, and returns all that it prints.
 func coordctl(t *testing.T, m *cluster.Member, args ...string) string {
 	t.Helper()
@@ -186,14 +195,22 @@ func TestWritersFillSmallVolumes(t *testing.T) {
 			c.awaitRefusal(t)
 
 			harness.Retry(t, func(ctx context.Context) (any, error) { return c.client.Delete(ctx, c.lock.Key()) })
-			deleted := harness.Retry(t, func(ctx context.Context) (*clientv3.DeleteResponse, error) {
-				return c.client.Delete(ctx, "data/", clientv3.WithPrefix())
-			})
-			harness.Compact(t, c.client, deleted.Header.Revision)
+			c.deleteAndCompact(t)
 			c.awaitRoom(t)
 			harness.Retry(t, func(ctx context.Context) (any, error) { return c.client.Defragment(ctx, first.ClientURL) })
 		})
 	}
+}
+
+// TestDeleteAllKeysOfAFullVolume uses keys without values, whose tombstones take as much space as they do.
+func TestDeleteAllKeysOfAFullVolume(t *testing.T) {
+	need(t)
+	t.Parallel()
+	c := startSmall(t, 1, tmpfsVolume)
+	c.flood(t, 0, func(writer, i int) string { return fmt.Sprintf("data/%d/%020000d", writer, i) })
+	c.awaitRefusal(t)
+	c.deleteAndCompact(t)
+	c.awaitRoom(t)
 }
 
 func TestAnotherProgramFillsVolumes(t *testing.T) {
@@ -231,6 +248,10 @@ func TestFullLogVolume(t *testing.T) {
 	c := startSmall(t, 1, tmpfsVolume, "--wal-dir", filepath.Join(string(log), "wal"))
 	log.leave(t, 1<<20)
 	c.awaitRefusal(t)
+	c.deleteAndCompact(t)
+	if advice := coordctl(t, c.Members[0], "alarm", "list"); !strings.Contains(advice, "compacted already") {
+		t.Errorf("after a compaction, the advice is: %s", advice)
+	}
 	backup := filepath.Join(t.TempDir(), "backup.db")
 	coordctl(t, c.Members[0], "snapshot", "save", backup)
 	restored := harness.StartRestored(t, cluster.Spec{Program: program(t, "coordd"), Size: 1}, backup)

@@ -16,6 +16,18 @@ const recordOverhead = 64
 // and 64 bytes for the rest of the record and its entry in a page.
 func RecordBytes(key, value int) int64 { return int64(recordOverhead + key + value) }
 
+// tombstoneBytes returns at most what the deletion of a key adds to the store file. Long keys may leave pages half empty.
+func tombstoneBytes(key int) int64 {
+	const longKey = 256
+	if key > longKey {
+		return 2 * RecordBytes(key, 0)
+	}
+	return RecordBytes(key, 0)
+}
+
+// TombstoneBytes returns at most what the deletion of all keys adds to the store file. It takes constant time.
+func (s Snapshot) TombstoneBytes() int64 { return s.top.node.tombstones }
+
 // Usage returns what the keys of [key, end) take now. The end {0} means all keys from key on. It
 // takes logarithmic time.
 func (s Snapshot) Usage(key, end []byte) Usage {
@@ -41,23 +53,24 @@ func (s Snapshot) NextDeep(key, end []byte, slashes int) []byte {
 // sizes aggregates the keys of a subtree.
 type sizes struct {
 	bytes, history int64 // see Usage
+	tombstones     int64 // see TombstoneBytes
 	slashes        int   // no key has more; less may be true after keys were removed
 }
 
 func (s sizes) plus(o sizes) sizes {
-	return sizes{s.bytes + o.bytes, s.history + o.history, max(s.slashes, o.slashes)}
+	return sizes{s.bytes + o.bytes, s.history + o.history, s.tombstones + o.tombstones, max(s.slashes, o.slashes)}
 }
 
 // minus returns what to add to the sizes of a subtree after one of its keys changed from o to s.
 func (s sizes) minus(o sizes) sizes {
-	return sizes{s.bytes - o.bytes, s.history - o.history, s.slashes}
+	return sizes{s.bytes - o.bytes, s.history - o.history, s.tombstones - o.tombstones, s.slashes}
 }
 
 func (it *item) sizes() sizes {
-	s := sizes{0, it.past.bytes, slashesIn(it.key)}
+	s := sizes{history: it.past.bytes, slashes: slashesIn(it.key)}
 	switch {
 	case it.live():
-		s.bytes = it.bytes(&it.state)
+		s.bytes, s.tombstones = it.bytes(&it.state), tombstoneBytes(len(it.key))
 	case !it.fresh():
 		s.history += it.bytes(&it.state)
 	}

@@ -69,7 +69,8 @@ func (m *Member) HasDiskAlarm() bool {
 	return m.Store.HasAlarm(pb.AlarmType_NOSPACE, coordv1.DiskAlarmID)
 }
 
-func allowanceFor(room int64) int64 { return max(room/admitters, minAllowanceBytes) }
+// allowanceFor returns what one machine may admit. A new key takes room twice: for its record, and for its tombstone.
+func allowanceFor(room int64) int64 { return max(room/2/admitters, minAllowanceBytes) }
 
 // lastCheck returns the last check. Before the first one, this machine takes its own disk for that of the voters.
 func (g *DiskGuard) lastCheck() *diskCheck {

@@ -43,8 +43,8 @@ func NewDiskMeter(store *kvcore.Store, usage func() disk.Usage) *DiskMeter {
 }
 
 func (m *DiskMeter) measure() {
-	// In this order, a flush in between makes data count twice, and never not at all.
-	u := diskUse{unflushed: int64(m.store.Unflushed())}
+	// In this order, a deletion or a flush in between makes data count twice, and never not at all.
+	u := diskUse{tombstones: m.store.TombstoneBytes(), unflushed: int64(m.store.Unflushed())}
 	u.file, u.inUse = m.store.Size()
 	u.Usage = m.usage()
 	m.last.Store(&u)
@@ -73,7 +73,7 @@ func (m *DiskMeter) Warn(log *slog.Logger, now time.Time, quotaBytes int64) {
 	u := m.read()
 	if u.Store.Known() && quotaBytes > u.fittingQuota() && !m.warnedOfQuota {
 		m.warnedOfQuota = true
-		log.Warn("the disk has too little free space for the quota, so the cluster may refuse new data earlier: enlarge the volume, or lower --quota-backend-bytes",
+		log.Warn("the disk has too little free space for the quota, so the cluster may refuse new data earlier, or lack room for a defragmentation or a snapshot: enlarge the volume, or lower --quota-backend-bytes",
 			"free_bytes", u.Store.Free, "quota_bytes", quotaBytes, "fitting_quota_bytes", u.fittingQuota())
 	}
 	if state := u.state(); state.GetLow() && now.Sub(m.warnedOfRoom) >= lowDiskInterval {
@@ -95,6 +95,6 @@ func (m *DiskMeter) Collectors() []prometheus.Collector {
 	return []prometheus.Collector{
 		gauge("coordd_disk_room_bytes", func(u *diskUse) int64 { return roomOf(u.state()) },
 			"Bytes that new data may take until the disk of the store or the log counts as full"),
-		gauge("coordd_disk_fitting_quota_bytes", (*diskUse).fittingQuota, "Largest quota in bytes that the disk of the store can hold"),
+		gauge("coordd_disk_fitting_quota_bytes", (*diskUse).fittingQuota, "Largest quota in bytes that the disk of the store can hold twice"),
 	}
 }

@@ -9,8 +9,10 @@ import (
 )
 
 // The headroom is the part of a disk that takes no new data. It is for the writes that are under way when the alarm is raised,
-// the log, the reserve, deletions and compactions. It follows the space that the store can get, and not the size of the
+// the log, the reserve and compactions. It follows the space that the store can get, and not the size of the
 // disk, so that a small store works on a large disk that is nearly full.
+//
+// Deletions are never refused, and a single one may write a tombstone for every key. So these count as written already.
 const (
 	headroomDivisor  = 4
 	maxHeadroomBytes = 128 << 20
@@ -23,6 +25,7 @@ const maxGapBytes = 32 << 20
 type diskUse struct {
 	disk.Usage
 	file, inUse, unflushed int64 // of the store
+	tombstones             int64 // that the deletion of all keys would write
 }
 
 // capacity returns the size at which the store's file would fill the disk.
@@ -34,13 +37,23 @@ func (u diskUse) headroom() int64 {
 
 // reusable returns the free pages that new data are likely to fill. A large value needs adjacent ones.
 func (u diskUse) reusable() int64 {
-	return max(u.file-u.inUse-min(u.inUse, u.headroom(), maxGapBytes), 0)
+	return max(u.file-u.inUse-min(u.inUse/2, u.headroom(), maxGapBytes), 0)
 }
 
-// fittingQuota returns a quota that the store reaches before its disk is low, in whole MiB.
+// growthBytes returns what must stay free because the file may grow in spite of its free pages: they may be too scattered, or
+// a reader may hold them. That is less likely if most pages are free.
+func (u diskUse) growthBytes() int64 {
+	if u.inUse < u.file/2 {
+		return min(u.headroom()/4, u.Store.Floor())
+	}
+	return u.headroom() / 4
+}
+
+// fittingQuota returns a quota, in whole MiB, at which the disk is not low and has room for a second copy of the store. A
+// defragmentation and a received snapshot need one.
 func (u diskUse) fittingQuota() int64 {
 	const mebibyte = 1 << 20
-	return max((u.capacity()-2*u.headroom())/mebibyte, 1) * mebibyte
+	return max((u.capacity()-2*u.headroom())/2/mebibyte, 1) * mebibyte
 }
 
 // state says whether the machine has room. It is nil if that is unknown.
@@ -53,10 +66,10 @@ func (u diskUse) state() *coordv1.DiskState {
 		has, needs int64
 	}{
 		// New data first fill the free pages of the store.
-		{u.Store, u.Store.Free + u.Copies + u.reusable() - u.unflushed, headroom},
-		// The file may grow all the same, for example while a reader holds those pages.
-		{u.Store, u.Store.Free, headroom / 4},
-		// The log cannot use them at all.
+		{u.Store, u.Store.Free + u.Copies + u.reusable() - u.unflushed - u.tombstones, headroom},
+		// The file may grow all the same.
+		{u.Store, u.Store.Free, u.growthBytes()},
+		// The log cannot use free pages at all.
 		{u.Log, u.Log.Free, u.Log.Floor()},
 	} {
 		if !c.Known() {
