@@ -105,6 +105,7 @@ func (c *clients) newRPC(p *ports) (*api.Server, error) {
 		Store:               c.replica.Store,
 		ClusterID:           c.replica.ClusterID,
 		MemberID:            c.replica.MemberID,
+		Name:                c.cfg.Name,
 		MaxRequestBytes:     c.cfg.MaxRequestBytes,
 		MaxTxnOps:           c.cfg.MaxTxnOps,
 		Limits:              limits(c.cfg),

@@ -43,7 +43,11 @@ func (w *waitingMember) reason() string {
 // awaitProof asks the other machines until this one knows what it is. Then the server fails with ErrRestart.
 func (s *Server) awaitProof(cfg *Config) error {
 	w := &waitingMember{storage: s.storage}
-	s.peers = servePeers(s.ports, peer.OnlyMembers(errMayNotVote), w, waitingHandler(w.reason))
+	refusal := errMayNotVote
+	if s.storage.IsRestored() {
+		refusal = status.Error(codes.Unavailable, identity.RestoredWaits)
+	}
+	s.peers = servePeers(s.ports, peer.OnlyMembers(refusal), w, waitingHandler(w.reason))
 	s.running.Go(func() {
 		retry.Until(s.ctx, cfg.ElectionTimeout/2, func() bool {
 			why, err := s.storage.Reconsider(s.ctx)

@@ -359,9 +359,15 @@ func TestOtherClusterIsReported(t *testing.T) {
 	reports := func(want int) func(*Server) bool {
 		return func(s *Server) bool { return len(s.replica.OtherClusters()) == want }
 	}
-	a.until("the report", reports(1))
+	isCurrent := func(s *Server) bool {
+		answer, err := coordv1.NewFreshnessClient(dialClient(t, s.ClientURLs()[0])).Confirm(t.Context(), &coordv1.ConfirmRequest{})
+		return err == nil && answer.GetCurrent()
+	}
+	a.put("herb")
+	a.until("the report, and no proof", func(s *Server) bool { return reports(1)(s) && !isCurrent(s) })
 	stranger.stop()
 	a.until("the end of the report", reports(0))
+	a.until("the proof", isCurrent)
 }
 
 // TestForgottenForceIsRefused starts a forced machine with the same flags after its cluster has grown, while the others are off.

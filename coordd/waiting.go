@@ -41,7 +41,13 @@ func (s *Server) tellClients(cfg *Config, reason func() string) error {
 		return err
 	}
 	s.reason = reason
-	s.running.Go(func() { serveWaiting(s.ctx, cfg, s.ports, places, reason) })
+	withName := func() string { // a client may have several endpoints
+		if why := reason(); why != "" {
+			return cfg.Name + " reports: " + why
+		}
+		return ""
+	}
+	s.running.Go(func() { serveWaiting(s.ctx, cfg, s.ports, places, withName) })
 	return nil
 }
 

@@ -39,6 +39,9 @@ func TestWaitingMachineTellsClientsWhy(t *testing.T) {
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), absent) {
 		t.Errorf("a put: %v; want Unavailable with %s", err, absent)
 	}
+	if !strings.Contains(err.Error(), "m reports: ") {
+		t.Errorf("the error does not name the machine: %v", err)
+	}
 	if !strings.Contains(server.Waits(), absent) {
 		t.Errorf("the machine waits for %q, want %s", server.Waits(), absent)
 	}

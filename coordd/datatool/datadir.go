@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/damage"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
 
 // DataDir is the data directory of a member. Its methods change nothing, and fail while the member runs.
@@ -18,6 +19,18 @@ func (d DataDir) layout() datadir.Layout { return datadir.Layout{Data: d.Data, W
 
 // DatabaseFile returns the path of the store's bbolt file.
 func (d DataDir) DatabaseFile() string { return d.layout().Store() }
+
+// SightingsAside returns a sentence for each directory aside-* whose machine had seen another cluster and was waiting. It
+// skips what it cannot read, and also works while a member runs.
+func (d DataDir) SightingsAside() (sentences []string) {
+	dirs, _ := d.layout().Aside(disk.OSReading())
+	for _, dir := range dirs {
+		if s, err := datadir.SightingsIn(disk.OSReading(), dir); err == nil && len(s.Seen) > 0 {
+			sentences = append(sentences, fmt.Sprintf("%s records that %v", dir, s.Seen[0]))
+		}
+	}
+	return sentences
+}
 
 // whileLocked runs read while it keeps a member away from its directory. If path does not exist, the error begins with missing.
 func (d DataDir) whileLocked(path, missing string, read func() error) error {

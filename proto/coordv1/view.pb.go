@@ -1197,10 +1197,10 @@ func (x *ConfirmRequest) GetTimeoutMillis() uint32 {
 
 type ConfirmResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// member_id is the member or observer that has answered. name is empty for an observer.
+	// member_id and name are those of the member or observer that has answered.
 	MemberId uint64 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	Name     string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// current says that it has applied every write that the cluster had acknowledged before the call.
+	// current says that it has applied every write that the cluster had acknowledged before the call, and knows no other cluster.
 	Current bool `protobuf:"varint,3,opt,name=current,proto3" json:"current,omitempty"`
 	// revision is that of its store.
 	Revision int64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`

@@ -41,9 +41,26 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 		return advice + "If these data are the copy, " + s.adviseSetAside(seen) + ". If they are the original, do that with the copy, and start the other voters. " +
 			"If this machine still waits then, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
 	}
-	return advice + "To give up these data and join the others, " + s.adviseSetAside(seen) + ". " +
+	return advice + "To give up these data and join the others, " + s.adviseSetAside(seen) + ". " + s.compareRevisions(seen) +
 		"To go on with these data and lose those of the others, stop all other members, move their data away, and start them again. " +
 		"If this machine still waits then, because one of them is gone for good, " + adviseOneStart("--force-new-cluster", "COORDD_FORCE_NEW_CLUSTER", "true")
+}
+
+// compareRevisions says what an operator must know before preferring the data of this machine.
+func (s *Storage) compareRevisions(seen identity.Sighting) string {
+	known := fmt.Sprintf("These data have revision %d", s.Store.Revision())
+	if seen.Revision > 0 {
+		known += fmt.Sprintf(", and the other machine had revision %d then", seen.Revision)
+	}
+	return known + ". Before you keep them, compare with `coordctl endpoint status -w fields` on the others, and with your newest backup. "
+}
+
+// warnOfDataAside is for a machine that begins an empty cluster. Its operator may have missed that a restore has failed.
+func (s *Storage) warnOfDataAside() {
+	if aside, err := s.Dir.Aside(s.FS); err == nil && len(aside) > 0 {
+		s.Logger.Warn("this machine begins an empty cluster beside data that were put aside. If you meant to restore a backup, "+
+			"stop all machines, move their new data away, and repeat the restore", "aside", aside)
+	}
 }
 
 // adviseSetAside says how to empty this machine. The data stay within their directory, which may be a mount point.

@@ -67,6 +67,9 @@ func (s *Storage) bootstrap() error {
 			first = wal.Position{}
 		}
 	}
+	if first == datadir.Beginning {
+		s.warnOfDataAside()
+	}
 	if len(cluster.Members) > 1 { // each of them derives the first state, so it must not depend on other settings
 		return s.createMember(cluster, first)
 	}

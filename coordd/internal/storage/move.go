@@ -93,6 +93,11 @@ func (s *Storage) soleVoterCause() identity.SoleVoterCause {
 	return identity.Joined
 }
 
+// IsRestored reports whether this member is the only voter of restored data, and has not run yet.
+func (s *Storage) IsRestored() bool {
+	return identity.IsOnlyVoter(s.Store.Members(), s.MemberID) && s.soleVoterCause() == identity.Restored
+}
+
 // dropIfNeverUsed makes a machine that was started once, but never got a write, one without data.
 func (s *Storage) dropIfNeverUsed() (dropped bool, err error) {
 	if applied, _ := s.Store.Applied(); applied != s.Recovered.LastIndex() || s.Store.Revision() > 1 || len(s.Store.Members()) > 1 {
@@ -131,8 +136,11 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 		Confirmed: s.hasMovedToFlag() && !s.sightings.StaleMovedTo,
 		Seen:      s.Sightings(), Unopposed: s.unopposed, Unverified: s.unverified,
 	}, identity.Search(ctx, s.Network, self, members, listed, slices.Concat(s.Callers(), s.Sightings().Unlisted(listed))))
-	if err := s.Remember(d.Saw); err != nil {
-		return err.Error(), nil // a process that ended would forget what it has seen
+	if err := s.Remember(d.Saw); err != nil { // a process that ended might forget what it has seen
+		if d.Do == identity.Wait {
+			return fmt.Sprintf("%s. Also, %v", s.explainWait(d), err), nil
+		}
+		return err.Error(), nil
 	}
 	if ctx.Err() != nil { // the probe is incomplete
 		return "", context.Cause(ctx)

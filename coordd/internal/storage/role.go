@@ -20,6 +20,7 @@ func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 		first := datadir.Beginning
 		self := &coordpb.Member{Id: member.RandomID(), Name: s.Name, PeerUrls: s.PeerURLs}
 		s.Logger.Info("this machine starts a new cluster; the others join it", "member", fmt.Sprintf("%x", self.Id))
+		s.warnOfDataAside()
 		if err := s.found(func(store *kvcore.Store) error { return store.Found(first.Term, first.Index, self) }); err != nil {
 			return err
 		}

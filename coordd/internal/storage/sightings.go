@@ -57,12 +57,15 @@ func (s *Storage) forgetSightings() error {
 	return s.saveSightings()
 }
 
-// saveSightings writes the sightings if they have changed.
+// saveSightings writes the sightings if they have changed. If that fails, it leaves marks for the next process, and still fails.
 func (s *Storage) saveSightings() error {
 	if reflect.DeepEqual(s.sightings, s.savedSightings) {
 		return nil
 	}
 	if err := s.Dir.SaveSightings(s.FS, s.sightings); err != nil {
+		if s.Dir.MarkSightings(s.FS, s.sightings) == nil {
+			return fmt.Errorf("this machine cannot store the details of what it has seen; repair its disk or free some space: %w", err)
+		}
 		return fmt.Errorf("this machine cannot store what it has seen of other machines; repair its disk or free some space before you restart it: %w", err)
 	}
 	s.savedSightings = s.sightings

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -17,6 +18,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
@@ -279,5 +281,60 @@ func TestEmptyMachineKeepsItsSightingsUntilItJoins(t *testing.T) {
 	testenv.Must(t, m.open().Close())
 	if stored, err := m.Dir.Sightings(m.FS); err != nil || len(stored.Seen) > 0 {
 		t.Errorf("after it has joined, the sightings are %v: %v", stored, err)
+	}
+}
+
+// fullDisk takes new files, but no data in them.
+type fullDisk struct{ disk.FS }
+
+func (d fullDisk) Create(name string) (disk.File, error) {
+	file, err := d.FS.Create(name)
+	return fullFile{file}, err
+}
+
+type fullFile struct{ disk.File }
+
+func (fullFile) WriteAt([]byte, int64) (int, error) { return 0, syscall.ENOSPC }
+
+func TestSightingOutlastsAFullDisk(t *testing.T) {
+	m := newRestoredMachine(t)
+	m.FS = fullDisk{disk.OS()}
+	living := answering(oldCluster, &coordpb.Machine{Id: 2, LogId: 2, HasLeader: true, Revision: 90})
+	seen, _, failed := strings.Cut(m.start(living, "have revision 1, and the other machine had revision 90"), ". Also, ")
+	if !failed {
+		t.Fatalf("the full disk is not reported: %s", seen)
+	}
+	m.start(cannedNetwork{}, seen)
+	m.Force = true
+	m.start(living, "only after a start without it")
+	m.FS = disk.OS()
+	m.start(cannedNetwork{}, "only after a start without it")
+	m.Force = false
+	m.start(cannedNetwork{}, seen)
+	for _, m.Force = range []bool{true, false} {
+		m.start(cannedNetwork{}, goesOn)
+	}
+}
+
+func TestEmptyClusterWarnsOfDataAside(t *testing.T) {
+	for dir, want := range map[string]bool{"aside-1": true, "lost+found": false} {
+		var log strings.Builder
+		m := newListedMachine(t, 0)
+		m.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		testenv.Must(t, os.MkdirAll(filepath.Join(m.Dir.Data, dir), 0o700))
+		s := m.open()
+		testenv.Must(t, errors.Join(s.Settle(nil), s.Close()))
+		if strings.Contains(log.String(), "repeat the restore") != want {
+			t.Errorf("beside %s, the log is: %s", dir, &log)
+		}
+	}
+}
+
+func TestListedMachineAdvisesNoSecondRestore(t *testing.T) {
+	s := newListedMachine(t, 3).open()
+	defer s.Close()
+	err := (&peer.Server{Self: s.Self()}).Check(oldCluster, 2, 1, nil)
+	if err == nil || strings.Contains(err.Error(), "restore") {
+		t.Errorf("a caller of another cluster gets: %v", err)
 	}
 }

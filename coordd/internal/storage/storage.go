@@ -234,7 +234,7 @@ func (s *Storage) logOptions() wal.Options {
 // Self returns this machine for calls to the others. The transfer of a store may make no progress for 30 seconds.
 func (s *Storage) Self() peer.Self {
 	return peer.Self{
-		ClusterID: s.ClusterID, MemberID: s.MemberID, Logger: s.Logger, TLS: s.TLS,
+		ClusterID: s.ClusterID, MemberID: s.MemberID, Joins: s.Joins(), Logger: s.Logger, TLS: s.TLS,
 		Store: s.Store, Snaps: s.Snaps, StuckAfter: 30 * time.Second,
 	}
 }

@@ -1,6 +1,7 @@
 package coordapi
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -19,7 +20,8 @@ func (s *server) Confirm(ctx context.Context, r *coordv1.ConfirmRequest) (*coord
 	}
 	state := s.MemberState()
 	response := &coordv1.ConfirmResponse{
-		MemberId: s.MemberID, Name: s.MemberRecord(s.MemberID).GetName(), Current: current,
+		MemberId: s.MemberID, Name: cmp.Or(s.MemberRecord(s.MemberID).GetName(), s.Name),
+		Current:  current && len(state.GetOtherClusters()) == 0, // the other cluster may have the newer writes
 		Revision: s.Store.Revision(), HasLeader: s.Node.ReachesLeader(), LastEntryMillis: s.Store.LastTime(),
 		Version: state.GetVersion(), Format: state.GetFormat(), ActiveFormat: state.GetActiveFormat(),
 	}

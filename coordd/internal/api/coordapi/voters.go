@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/roster"
+	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -96,7 +97,7 @@ func (s *server) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.P
 		}
 	}
 	if roster.MajorityLost(now) {
-		response.Plan, response.Recovery = roster.Recovery(now, s.Store.Members(), s.Survey(ctx))
+		response.Plan, response.Recovery = roster.Recovery(now, s.Store.Members(), s.surveyInTime(ctx))
 	}
 	return response, nil
 }
@@ -108,8 +109,22 @@ const planTimeout = 2*time.Second + rpc.ViewInterval
 func (s *service) plannedView(ctx context.Context) *coordv1.ObserveMembersResponse {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
-	retry.Until(ctx, rpc.ViewInterval/4, func() bool { return !roster.PlanIsStale(s.Members(), s.Store.Members()) })
-	return s.Members()
+	view := s.Members() // each call may wait for silent members
+	for roster.PlanIsStale(view, s.Store.Members()) && retry.Sleep(ctx, rpc.ViewInterval/4) {
+		view = s.Members()
+	}
+	return view
+}
+
+// surveyInTime is Survey within half of the time that the caller has left. Silent machines would use up all of it.
+func (s *service) surveyInTime(ctx context.Context) []*coordpb.Machine {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return s.Survey(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+	return s.Survey(ctx)
 }
 
 // listedIfFew returns how many machines --join lists, if that can matter. It may ask DNS.

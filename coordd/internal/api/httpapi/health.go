@@ -9,11 +9,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/api/routes"
-	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/internal/api/routes"
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 )
 
 // healthHandler answers health checks. Its metrics have etcd's names.
@@ -120,7 +122,7 @@ func (h *healthHandler) votes(context.Context) error {
 // oneCluster checks that no address of --join belongs to another cluster.
 func (h *healthHandler) oneCluster(context.Context) error {
 	if others := h.OtherClusters(); len(others) > 0 {
-		return errors.New(strings.Join(others, "; "))
+		return errors.New(strings.Join(others, "; ") + "; " + identity.TwoClustersAdvice)
 	}
 	return nil
 }

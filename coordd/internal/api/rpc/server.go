@@ -52,6 +52,7 @@ type Config struct {
 	Node                *raftnode.Node
 	Store               *kvcore.Store
 	ClusterID, MemberID uint64
+	Name                string // of this machine
 
 	MaxRequestBytes    int               // encoded size of one request
 	MaxTxnOps          int               // operations in one branch of a transaction

@@ -53,6 +53,9 @@ func (s *Search) obstacle(found []identity.Response, replies identity.Replies) (
 		saw = append(saw, *stranger)
 	}
 	if err := s.Memory.Remember(saw); err != nil {
+		if seen := s.Memory.Sightings().Obstacle(saw, replies); seen != nil {
+			err = fmt.Errorf("%v. %s. Also, %w", seen, s.Memory.Advise(*seen), err)
+		}
 		return "", err
 	}
 

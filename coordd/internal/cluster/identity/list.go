@@ -8,6 +8,10 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
+// TwoClustersAdvice is the next step wherever two clusters are found at the addresses of one list.
+const TwoClustersAdvice = "choose the cluster to keep: `coordctl endpoint status -w fields` shows the revision of each. " +
+	"Stop the machines of the other one, move their data away, and start them again. If the clusters are unrelated, correct --join"
+
 // OtherClusters returns a sentence for each listed machine that serves another cluster than self does. A forced cluster and a
 // copy keep the ID of the one that they came from.
 func (s ProbeResults) OtherClusters(self *coordpb.Machine) (sentences []string) {

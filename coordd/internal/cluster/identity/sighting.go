@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -28,18 +29,19 @@ const (
 // Sighting is something that forbids a machine to start a cluster or to vote. It still holds when the other machine falls
 // silent, so it must be on the disk before the machine reports it.
 type Sighting struct {
-	Kind    Kind      `json:"kind"`
-	At      time.Time `json:"at"`    // when it was first seen
-	Where   string    `json:"where"` // a peer URL, or the host of a caller
-	Cluster uint64    `json:"cluster,omitempty"`
-	Detail  string    `json:"detail,omitempty"` // why TLS failed
+	Kind     Kind      `json:"kind"`
+	At       time.Time `json:"at"`    // when it was first seen
+	Where    string    `json:"where"` // a peer URL, or the host of a caller
+	Cluster  uint64    `json:"cluster,omitempty"`
+	Revision int64     `json:"revision,omitempty"` // of the other store at that time; 0 if unknown
+	Detail   string    `json:"detail,omitempty"`   // why TLS failed
 	// Holders has the peer URLs of all members that were known to hold the data. Without any, no answer can refute the sighting.
 	Holders []string `json:"holders,omitempty"`
 }
 
 // Sighting returns the sighting of the machine that has answered, and of the members that it knows.
 func (a Response) Sighting(kind Kind, now time.Time) Sighting {
-	s := Sighting{Kind: kind, At: now, Where: a.URL, Cluster: a.GetClusterId()}
+	s := Sighting{Kind: kind, At: now, Where: a.URL, Cluster: a.GetClusterId(), Revision: a.GetMachine().GetRevision()}
 	if kind != Serving || !isObserver(a.GetMachine()) { // an observer keeps its copy during a restore
 		s.Holders = []string{a.URL}
 	}
@@ -78,7 +80,7 @@ func (s Sighting) finding() string {
 		}
 		return "the cluster has recorded this member at " + s.Where + ", so these data may be an old copy"
 	case TLSFailure:
-		return fmt.Sprintf("the old cluster may still serve at %s (%s)", s.Where, s.Detail)
+		return fmt.Sprintf("the old cluster may still serve at %s (%s)", s.Where, cmp.Or(s.Detail, "TLS fails"))
 	default: // HasData, or a kind of a later release
 		return s.Where + " has the data of a cluster"
 	}

@@ -18,6 +18,9 @@ const (
 	Restored                       // its data come from a backup, and it has not run yet
 )
 
+// RestoredWaits is what a restored machine that waits answers to the members of its old cluster.
+const RestoredWaits = "it was restored from a backup and waits; `coordctl endpoint health` on it says what to do"
+
 // maxUnreachableProbes is how often in a row the only voter must find no rival while a listed machine is silent. One that is slow, or
 // is starting too, misses a single probe.
 const maxUnreachableProbes = 4

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/cluster/roster"
@@ -38,7 +39,10 @@ func (r *Replica) Unfit() (reasons []string) {
 	if why := r.AwaitsVote(); why != "" {
 		reasons = append(reasons, why)
 	}
-	return append(reasons, r.OtherClusters()...)
+	if others := r.OtherClusters(); len(others) > 0 {
+		reasons = slices.Concat(reasons, others, []string{identity.TwoClustersAdvice})
+	}
+	return reasons
 }
 
 // LacksRoom reports whether this machine cannot catch up because a snapshot does not fit on its disk.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -48,7 +49,9 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 				"What to do: give the machines the same secret, or fitting certificates. Do not force a new cluster: the others may serve. Ask there too.",
 			}
 		}
-		if !m.GetAnswered() {
+		if m.GetError() == identity.RestoredWaits {
+			missing = append(missing, fmt.Sprintf("%s (%s)", all.Label(m.GetId()), m.GetError()))
+		} else if !m.GetAnswered() {
 			missing = append(missing, all.Label(m.GetId())+lastAddress(member.ByID(members, m.GetId()), found))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/cluster/roster"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -163,6 +164,8 @@ func TestRecovery(t *testing.T) {
 	neverForces("m1 at http://m1 has a leader", &coordpb.Machine{Id: members[0].Id, Name: "m1", PeerUrls: urls("m1"), HasLeader: true})
 	view.OtherClusters = []string{"http://m1 of --join belongs to another cluster"}
 	neverForces("move its data directory away")
+	view.Members[0].Error = identity.RestoredWaits
+	neverForces("m1 (it was restored from a backup and waits")
 }
 
 func TestRecoveryComparesWithTheBackup(t *testing.T) {

@@ -10,6 +10,7 @@
 //	<data-dir>/member/observer        the store is the copy of an observer
 //	<data-dir>/member/address         where a member with --join may vote
 //	<data-dir>/member/sightings       what forbids this machine to start a cluster or to vote
+//	<data-dir>/member/sighted-*       the same as empty files, on a full disk
 //	<data-dir>/member/protected       the cluster uses a secret
 //	<data-dir>/member/backup          the last report of a continuous backup
 //	<data-dir>/member/host            the address that a machine with --join found last

@@ -69,3 +69,12 @@ func (l Layout) QuarantineStore(files disk.FS, cluster, epoch uint64) (dir strin
 	_, err = disk.MoveIf(files, l.Snap(), dir, func(name string) bool { return name == filepath.Base(l.Store()) })
 	return dir, err
 }
+
+// Aside returns the paths of the data that an operator or an observer has put aside in the data directory.
+func (l Layout) Aside(files disk.FS) (paths []string, err error) {
+	names, err := namesWithPrefix(files, l.Data, "aside-")
+	for _, name := range names {
+		paths = append(paths, filepath.Join(l.Data, name))
+	}
+	return paths, err
+}

@@ -24,20 +24,42 @@ type Sightings struct {
 	RefusedForce *identity.Sighting `json:"refusedForce,omitempty"` // why --force-new-cluster was refused
 }
 
-func (l Layout) sightings() string { return filepath.Join(l.Member(), "sightings") }
+const sightingsName = "sightings"
 
-// Sightings returns what was saved, or the zero Sightings.
-func (l Layout) Sightings(files disk.FS) (Sightings, error) {
+func (l Layout) sightings() string { return filepath.Join(l.Member(), sightingsName) }
+
+// Sightings returns what was saved or marked, or the zero Sightings.
+func (l Layout) Sightings(files disk.FS) (Sightings, error) { return SightingsIn(files, l.Member()) }
+
+// SightingsIn is [Layout.Sightings] for the directory of a member under any name.
+func SightingsIn(files disk.FS, dir string) (Sightings, error) {
 	var s Sightings
-	err := disk.ReadFile(files, l.sightings(), func(r *io.SectionReader) error { return json.NewDecoder(r).Decode(&s) })
+	path := filepath.Join(dir, sightingsName)
+	err := disk.ReadFile(files, path, func(r *io.SectionReader) error { return json.NewDecoder(r).Decode(&s) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Sightings{}, fmt.Errorf("datadir: read %s: %w", l.sightings(), err)
+		return Sightings{}, fmt.Errorf("datadir: read %s: %w", path, err)
+	}
+	marks, err := namesWithPrefix(files, dir, markPrefix)
+	if err != nil {
+		return Sightings{}, err
+	}
+	for _, name := range marks {
+		if err := s.addMark(name); err != nil {
+			return Sightings{}, fmt.Errorf("datadir: read the name of %s: %w", filepath.Join(dir, name), err)
+		}
 	}
 	return s, nil
 }
 
-// SaveSightings makes s durable. If s forbids nothing, it removes the file.
+// SaveSightings makes s durable, in place of what was saved or marked. If s forbids nothing, no file remains.
 func (l Layout) SaveSightings(files disk.FS, s Sightings) error {
+	if err := l.writeSightings(files, s); err != nil {
+		return err
+	}
+	return l.removeMarks(files)
+}
+
+func (l Layout) writeSightings(files disk.FS, s Sightings) error {
 	if len(s.Seen) == 0 && !s.StaleMovedTo && s.RefusedForce == nil {
 		return l.remove(files, l.sightings())
 	}

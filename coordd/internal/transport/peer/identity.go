@@ -36,6 +36,7 @@ const (
 type Self struct {
 	ClusterID, MemberID uint64
 	Logs                func() member.Logs // that this member knows; nil if it has no log
+	Joins               bool               // it runs with --join
 	Logger              *slog.Logger
 	TLS                 ClientTLS     // for calls to https:// and unixs:// URLs
 	Store               *kvcore.Store // nil in a rebuild
@@ -121,6 +122,9 @@ func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
 // Check returns the gRPC status with which this server refuses a call with these IDs and logs, or nil.
 func (s *Server) Check(cluster, from, to uint64, logs member.Logs) (err error) {
 	switch {
+	case cluster != s.ClusterID && s.Joins:
+		err = fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
+			"keep one of the two, and stop the machines of the other one and move their data away, or correct --join", s.ClusterID, from, cluster)
 	case cluster != s.ClusterID:
 		err = fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
 			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert. "+
