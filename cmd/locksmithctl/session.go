@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
@@ -208,6 +209,9 @@ func (s *session) explain(doing string, err error) error {
 		if s.neededRole() == reserved.RoleOperator { // The error names the roles for one request, which may be a mere read.
 			text = storeerr.Status(err).Message()
 		}
+	case storeerr.Is(err, rpctypes.ErrNoSpace):
+		hint = "The store has reached its quota, or its disks are full. To see which, run: coordctl alarm list\n" +
+			"Free space, then, unless the alarm ends by itself, run: coordctl alarm disarm"
 	case isDown:
 		hint = "Start the store, or correct -endpoint."
 	case errors.Is(err, context.DeadlineExceeded):
