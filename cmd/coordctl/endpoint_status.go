@@ -24,7 +24,7 @@ func (e endpointStatus) id() uint64 { return e.Status.GetHeader().GetMemberId() 
 // showStatus prints the status of the targets. The table of a whole cluster also has its observers.
 func showStatus(r request, targets []string, cluster bool) error {
 	var statuses []endpointStatus
-	var view *coordv1.ObserveMembersResponse
+	var view, disks *coordv1.ObserveMembersResponse
 	ask := func(r request, endpoint string) error {
 		resp, member, err := r.localStatus()
 		if err != nil {
@@ -36,6 +36,10 @@ func showStatus(r request, targets []string, cluster bool) error {
 			for _, o := range view.GetObservers() {
 				r.noteListed(o.GetClientUrls())
 			}
+		}
+		// A member without a leader would wait for the silent ones.
+		if disks == nil && r.format == "simple" && member.GetHasLeader() && releaseOf(member) != nil {
+			disks = viewOf(r)
 		}
 		return nil
 	}
@@ -59,6 +63,7 @@ func showStatus(r request, targets []string, cluster bool) error {
 		return err
 	}
 	noteBackup(r, view)
+	r.warnOfDisks(cmp.Or(view, disks))
 	return failed
 }
 

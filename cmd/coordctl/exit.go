@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -104,6 +105,9 @@ func advise(err error) string {
 	}
 	if isWaitsError(err) {
 		return waitsAdvice
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		return "the disk is full: enlarge the volume, or move files to another one, such as data that were put aside; then repeat the command"
 	}
 	for _, a := range []struct {
 		err    error

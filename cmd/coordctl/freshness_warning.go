@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/coordd/datatool"
@@ -14,8 +15,21 @@ import (
 func (r request) warnOfAge(id uint64, member *coordv1.ConfirmResponse) {
 	if _, warned := r.warnedOfAge.LoadOrStore(id, true); !warned {
 		r.notef("Warning: this answer may be out of date: %s. Ask another member; `coordctl endpoint health --cluster` shows which are current.",
-			describeAge(member, time.Now()))
+			r.whyNotCurrent(member))
 	}
+}
+
+// whyNotCurrent is describeAge with the problems that a member reports although it has a leader, such as a second cluster.
+func (r request) whyNotCurrent(m *coordv1.ConfirmResponse) string {
+	why := describeAge(m, time.Now())
+	if !m.GetHasLeader() {
+		return why
+	}
+	defer r.within(adviceTimeout)()
+	if s, err := r.connectedMember().Status(r.ctx, ""); err == nil && s.Header.GetMemberId() == m.GetMemberId() && len(s.Errors) > 0 {
+		why += ". It reports: " + strings.ReplaceAll(strings.Join(s.Errors, "; "), "coordd: ", "")
+	}
+	return why
 }
 
 // describeAge says why a member is not known to be current, and how old its state may be.
@@ -25,7 +39,7 @@ func describeAge(m *coordv1.ConfirmResponse, now time.Time) string {
 	}
 	why := "has no leader"
 	if m.GetHasLeader() {
-		why = "could not confirm its state with a majority"
+		why = "could not confirm that it is current"
 	} else if millis := m.GetLeaderlessMillis(); millis > 0 {
 		why = "has had no leader for " + ageText(max(time.Duration(millis)*time.Millisecond, time.Second))
 	}

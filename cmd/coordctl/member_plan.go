@@ -22,14 +22,28 @@ Without a majority, it shows who is missing, who has the newest data, whether th
 	example: `  coordctl member plan`,
 	formats: allFormats,
 	run: func(r request) error {
-		err := r.call(func(r request) error { return r.showPlan(askLocalPlan(r, &coordv1.PlanRequest{})) })
+		err := r.call(showPlanAndDisks)
 		if _, atLogin := errors.AsType[loginError](err); atLogin && unreachable(err) {
 			if plan, failed := askPlanWithoutLogin(r); failed == nil {
 				return r.showPlan(plan, nil)
 			}
 		}
+		if err = r.explain(err); err != nil && advise(err) == noLeaderAdvice { // that advice names this command
+			return &advisedError{err, "the server reaches no leader, and needs a few seconds to look for the others; allow more time with --command-timeout"}
+		}
 		return err
 	},
+}
+
+func showPlanAndDisks(r request) error {
+	plan, err := askLocalPlan(r, &coordv1.PlanRequest{})
+	if err := r.showPlan(plan, err); err != nil {
+		return err
+	}
+	if r.isForPeople() && len(plan.GetRecovery()) == 0 {
+		r.warnOfDisks(viewOf(r))
+	}
+	return nil
 }
 
 func askPlan(r request) (*coordv1.PlanResponse, error) {
@@ -77,6 +91,10 @@ func (t *text) plan(r *coordv1.PlanResponse) {
 	for _, why := range r.GetOtherClusters() {
 		t.linef("Warning: %s", why)
 		t.quoted("OtherCluster", why)
+	}
+	if len(r.GetOtherClusters()) > 0 && len(r.GetRecovery()) == 0 {
+		t.line("What to do: choose the cluster to keep. Stop the machines of the other one, move their data away, and start them again. " +
+			"If the clusters are unrelated, correct --join.")
 	}
 	for _, line := range r.GetRecovery() {
 		t.line(line)

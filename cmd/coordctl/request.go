@@ -49,10 +49,12 @@ func (r request) notef(format string, args ...any) { fmt.Fprintf(r.stderr, forma
 
 // sayBack is notef for what a command has understood. It is silent in the formats for programs.
 func (r request) sayBack(format string, args ...any) {
-	if r.format == "simple" || r.format == "table" {
+	if r.isForPeople() {
 		r.notef(format, args...)
 	}
 }
+
+func (r request) isForPeople() bool { return r.format == "simple" || r.format == "table" }
 
 // connect runs f with a client for the endpoints.
 func (r request) connect(endpoints []string, f func(request) error) (err error) {

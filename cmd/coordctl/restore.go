@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -88,6 +89,10 @@ func restoreMember(r request, cfg datatool.RestoreConfig, at string, revision in
 	data.finish(r)
 	log.finish(r)
 	printNextSteps(r, cfg)
+	for _, seen := range (datatool.DataDir{Data: cfg.DataDir}).SightingsAside() {
+		r.notef("Warning: %s. The restored data do not know that: if they start while those machines are silent, there may be two clusters. "+
+			"If that cluster still has its majority, move the restored data away, and start this machine empty.", seen)
+	}
 	return nil
 }
 
@@ -99,6 +104,9 @@ func restoreFile(r request, cfg datatool.RestoreConfig) error {
 		return err
 	}
 	r.notef("Restored %s to %s, as member %s", cfg.Snapshot, cfg.DataDir, cfg.Name)
+	if cfg.SkipHashCheck {
+		noteAgeOfStore(r, cfg.Snapshot)
+	}
 	if !hasOthers(cfg) {
 		return nil
 	}
@@ -107,6 +115,15 @@ func restoreFile(r request, cfg datatool.RestoreConfig) error {
 		r.notef("Each must print the same revision %d and hash %x", status.Revision, status.Hash)
 	}
 	return nil
+}
+
+// noteAgeOfStore describes a restored file that may be the store of a member that was behind.
+func noteAgeOfStore(r request, path string) {
+	status, ok := backupAt(path)
+	if info, err := os.Stat(path); ok && err == nil {
+		r.notef("Note: this file has revision %d, and was last written at %s. The store of one member may be out of date: "+
+			"compare with the others and your backups, using `coordctl snapshot status`.", status.Revision, timeAndAge(info.ModTime(), time.Now()))
+	}
 }
 
 func printNextSteps(r request, cfg datatool.RestoreConfig) {

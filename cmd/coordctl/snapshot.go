@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/cheggaaa/pb/v3"
 	"github.com/spf13/pflag"
@@ -67,8 +66,8 @@ func snapshotSaveCommand(f *pflag.FlagSet) command {
 its checksum is correct. With a pipe or /dev/stdout, check that the exit code is 0. This command has no time limit unless
 you set --command-timeout. With --credentials and no --endpoints, it saves the first member that is up to date.
 
-A member in --endpoints that reaches no majority is saved too, with a warning about the age of its state. If the file has
-a later revision than that member, its content is kept as FILE.revision-N.
+A member in --endpoints that reaches no majority is saved too, with a warning about the age of its state. Whenever the file
+has a later revision than the saved member, its content is kept as FILE.revision-N.
 
 coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name that release with --for-etcd.`,
 		example: `  coordctl snapshot save backup.db
@@ -133,15 +132,18 @@ func saveSnapshot(r request, path string, release kvcore.Release) (version strin
 		}
 		defer r.untilInterrupted()()
 		return saveFile(path, release, func(file *os.File) (err error) {
-			status, member, statusErr := r.localStatus()
+			status, _, statusErr := r.localStatus()
+			if isWaitsError(statusErr) { // etcd's client would ask for the snapshot again and again
+				return errors.Join(statusErr, file.Close())
+			}
 			version, err = receiveSnapshot(r, file, status.GetDbSize())
-			if err = errors.Join(err, file.Close()); err != nil || member.GetCurrent() {
+			if err = errors.Join(err, file.Close()); err != nil {
 				return err
 			}
 			if statusErr != nil {
 				r.warnOfAge(anyMember, nil)
 			}
-			return keepNewer(r, path, file.Name())
+			return keepNewer(r, path, file.Name(), status.GetHeader().GetRevision())
 		})
 	})
 	return version, err
@@ -155,7 +157,7 @@ func findCurrentMember(r request) (endpoint string, err error) {
 			if err != nil || member.GetCurrent() {
 				return rpctypes.Error(err)
 			}
-			return errors.New(describeAge(member, time.Now()))
+			return errors.New(r.whyNotCurrent(member))
 		})
 		if err == nil || storeerr.IsAccess(err) || r.ctx.Err() != nil {
 			return endpoint, err
@@ -167,9 +169,10 @@ func findCurrentMember(r request) (endpoint string, err error) {
 }
 
 // keepNewer gives the backup at path a second name if it has a later revision than the received one, which is to replace it.
-func keepNewer(r request, path, received string) error {
+// The member had the revision atLeast before it sent that, so the received file rarely has to be read.
+func keepNewer(r request, path, received string, atLeast int64) error {
 	existing, ok := backupAt(path)
-	if !ok {
+	if !ok || existing.Revision <= atLeast {
 		return nil
 	}
 	replacement, err := datatool.InspectSnapshot(received)

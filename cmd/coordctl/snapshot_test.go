@@ -15,6 +15,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/coordd/coorddtest"
 )
 
 // inProcess runs one command line in this process.
@@ -265,5 +267,35 @@ func TestDebugHash(t *testing.T) {
 	}
 	if code, _, errs := inProcess(t, "debug", "hash", path, "--rev", "29"); code != exitError || !strings.Contains(errs, "compacted") {
 		t.Errorf("a compacted revision: exit code %d, %s", code, errs)
+	}
+}
+
+func TestRestoreSaysWhatMayBeNewer(t *testing.T) {
+	dir := t.TempDir()
+	aside, seen := filepath.Join(dir, "aside-1"), `{"seen":[{"kind":"serving","where":"http://n1"}]}`
+	if err := errors.Join(os.Mkdir(aside, 0o700), os.WriteFile(filepath.Join(aside, "sightings"), []byte(seen), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	code, _, errs := inProcess(t, "snapshot", "restore", backupFile(t), "--skip-hash-check", "--data-dir", dir)
+	for _, want := range []string{"Warning: " + aside, "http://n1 belongs to a cluster that still serves", "this file has revision "} {
+		if code != 0 || !strings.Contains(errs, want) {
+			t.Errorf("exit code %d, %s; want %q", code, errs, want)
+		}
+	}
+}
+
+func TestSaveOfAnEmptyClusterKeepsTheBackup(t *testing.T) {
+	endpoint, path := coorddtest.Start(t), backupFile(t)
+	for _, warns := range []bool{true, false} {
+		if code, _, errs := inProcess(t, "--endpoints", endpoint, "snapshot", "save", path); code != 0 || strings.Contains(errs, "is kept as") != warns {
+			t.Fatalf("exit code %d, %s; want a warning: %t", code, errs, warns)
+		}
+	}
+	kept, err := filepath.Glob(path + ".revision-*")
+	if err != nil || len(kept) != 1 {
+		t.Fatalf("the kept files are %v, %v", kept, err)
+	}
+	if got, err := os.ReadFile(kept[0]); err != nil || !bytes.Equal(got, etcdBackup(t)) {
+		t.Errorf("the kept file differs from the backup (%v)", err)
 	}
 }

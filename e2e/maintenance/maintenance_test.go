@@ -275,8 +275,8 @@ func TestOtherCluster(t *testing.T) {
 	r.await(func() error { return r.ready(m) })
 	m.Stop()
 	testenv.Must(r.T, m.Start(m.JoinFlags(slices.Concat(r.Members, other.Members))...))
-	r.succeeds(m, "member plan", "Warning: ", stranger)
-	r.fails(m, "endpoint health", stranger)
+	r.succeeds(m, "member plan", "Warning: ", stranger, "What to do: ")
+	r.fails(m, "endpoint health", stranger, "choose the cluster to keep")
 	for path, want := range map[string]string{"/readyz": stranger, "/health": stranger, "/metrics": "coordd_other_clusters 1"} {
 		_, body, err := r.get(m, path)
 		testenv.Must(r.T, err)
