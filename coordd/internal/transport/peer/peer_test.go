@@ -72,7 +72,7 @@ type receiver struct {
 
 func newReceiver(t *testing.T) *receiver {
 	fs := disk.NewMemory()
-	dir, err := snap.Open(fs, "/data/member/snap")
+	dir, err := snap.Open(largeDisk{fs}, "/data/member/snap")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +90,11 @@ func newReceiver(t *testing.T) *receiver {
 	t.Cleanup(func() { r.stop() })
 	return r
 }
+
+// largeDisk reports its size, so that a receiver checks its room.
+type largeDisk struct{ disk.FS }
+
+func (largeDisk) Space(string) disk.Space { return disk.Space{Free: 1 << 40, Total: 1 << 40} }
 
 func (r *receiver) start() {
 	r.t.Helper()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -23,9 +22,12 @@ import (
 // again and again.
 const snapshotBackoff = time.Second
 
+// codeNoRoom tells the sender of a snapshot about [snap.ErrNoRoom]. ResourceExhausted says that the receiver is busy.
+const codeNoRoom = codes.OutOfRange
+
 // backoffAfter returns the delay after an error of either side. It is longer if the receiver waits for its operator.
 func backoffAfter(err error) time.Duration {
-	if strings.Contains(err.Error(), snap.ErrNoRoom.Error()) {
+	if errors.Is(err, snap.ErrNoRoom) || status.Code(err) == codeNoRoom {
 		return 10 * snapshotBackoff
 	}
 	return snapshotBackoff
@@ -132,7 +134,10 @@ func (s *Server) InstallSnapshot(stream grpc.ClientStreamingServer[coordpb.Snaps
 	err = s.receive(store, index, first.GetTotal(), func() {}, func(file *snap.Receiver) error { return s.decide(m, file, first.GetDelta()) })
 	if _, known := status.FromError(err); !known { // only errors of the disk are no status
 		s.Logger.Warn("cannot receive a snapshot from another member", "error", err)
-		err = status.Error(codes.Internal, err.Error())
+		if errors.Is(err, snap.ErrNoRoom) {
+			return status.Error(codeNoRoom, err.Error())
+		}
+		return status.Error(codes.Internal, err.Error())
 	}
 	if err != nil {
 		return err

@@ -246,6 +246,7 @@ func TestInstallSnapshotRefuses(t *testing.T) {
 		{"missing data", []*coordpb.SnapshotChunk{first, last}, codes.InvalidArgument},
 		{"doubled data", []*coordpb.SnapshotChunk{first, data, data, last}, codes.DataLoss},
 		{"no checksum", []*coordpb.SnapshotChunk{first, data}, codes.InvalidArgument},
+		{"larger than the disk", []*coordpb.SnapshotChunk{{Message: first.Message, Total: 1 << 60}, data, last}, codes.OutOfRange},
 		{"nothing", nil, codes.InvalidArgument},
 		{"no message", []*coordpb.SnapshotChunk{data, last}, codes.InvalidArgument},
 		{"garbage message", []*coordpb.SnapshotChunk{{Message: []byte{0xff}}, data, last}, codes.InvalidArgument},
