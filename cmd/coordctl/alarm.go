@@ -5,6 +5,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 var alarmCommand = command{
@@ -35,7 +37,7 @@ The alarm of full disks always ends by itself. It has the member ID 1684632427, 
 
 func listAlarms(r request) (result, error) {
 	resp, err := r.AlarmList(r.ctx)
-	if err == nil && slices.ContainsFunc(resp.Alarms, isDiskAlarm) {
+	if err == nil && slices.ContainsFunc(resp.Alarms, coordv1.IsDiskAlarm) {
 		r.notef("%s", explainDiskAlarm(viewOf(r), adviseRoom(r, resp.Header.GetRevision())))
 	}
 	return alarms(resp, err)

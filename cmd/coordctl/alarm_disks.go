@@ -7,16 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
 )
-
-func isDiskAlarm(a *pb.AlarmMember) bool {
-	return a.GetAlarm() == pb.AlarmType_NOSPACE && a.GetMemberID() == coordv1.DiskAlarmID
-}
 
 // explainDiskAlarm says which disks are full, and what to do. The view may be nil.
 func explainDiskAlarm(view *coordv1.ObserveMembersResponse, advice string) string {

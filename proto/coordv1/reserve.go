@@ -17,9 +17,6 @@ const ReserveHeader = "coordd-reserve"
 // it leaves a part of the reserve to others. They send "true".
 const ReserveForConsumer = "consumer"
 
-// DiskAlarmID takes the place of a member's ID in the alarm NOSPACE that full disks raise. It is "disk" in ASCII.
-const DiskAlarmID uint64 = 0x6469736b
-
 // WithReserve returns a context whose requests have ReserveHeader. It keeps a value that ctx has.
 func WithReserve(ctx context.Context) context.Context { return withReserve(ctx, "true") }
 

@@ -60,10 +60,6 @@ type diskCheck struct {
 	ownRoom   int64 // of this machine's disk at that time
 }
 
-func isDiskAlarm(a *pb.AlarmMember) bool {
-	return a.GetAlarm() == pb.AlarmType_NOSPACE && a.GetMemberID() == coordv1.DiskAlarmID
-}
-
 // HasDiskAlarm reports whether the cluster refuses new data because of full disks.
 func (m *Member) HasDiskAlarm() bool {
 	return m.Store.HasAlarm(pb.AlarmType_NOSPACE, coordv1.DiskAlarmID)

@@ -59,7 +59,7 @@ func (g *DiskGuard) stateOf(ctx context.Context, id uint64) (*coordv1.MemberStat
 func (s *diskSurvey) add(id uint64, state *coordv1.MemberState, alarmed bool) {
 	disk := state.GetDisk()
 	s.disks = append(s.disks, disk)
-	isBehind := alarmed && !slices.ContainsFunc(state.GetAlarms(), isDiskAlarm)
+	isBehind := alarmed && !slices.ContainsFunc(state.GetAlarms(), coordv1.IsDiskAlarm)
 	switch {
 	case disk.GetFull():
 		s.full = append(s.full, id)

@@ -38,7 +38,7 @@ func (m *Member) endsByItself() []*pb.AlarmMember {
 	if m.Store.Retention() == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(m.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE || isDiskAlarm(a) })
+	return slices.DeleteFunc(m.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm != pb.AlarmType_NOSPACE || coordv1.IsDiskAlarm(a) })
 }
 
 // defragmented is the state of a store after a defragmentation.
