@@ -2,12 +2,13 @@ package credentials
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // login is the content of the files user and password.
@@ -42,7 +43,7 @@ func (f *Folder) renewLogins() grpc.UnaryClientInterceptor {
 		current := last.Load()
 		for _, password := range current.passwords {
 			err = invoke(ctx, method, &pb.AuthenticateRequest{Name: current.user, Password: password}, reply, conn, opts...)
-			if !errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
+			if !storeerr.Is(err, rpctypes.ErrAuthFailed) {
 				break
 			}
 		}

@@ -155,7 +155,7 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	state, err := p.Group.State(ctx)
 	if storeerr.IsAccess(err) {
 		say("slot", "the store refuses the agent: %v", err)
-		say("slot", "%s", accessAdvice)
+		say("slot", "%v", errNeedsRole)
 		return
 	}
 	if err != nil {

@@ -2,8 +2,8 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"log/slog"
-	"strings"
 
 	"github.com/coordd/coordd/proto/storeerr"
 )
@@ -14,9 +14,9 @@ type advisingHandler struct{ slog.Handler }
 // Handle passes a record on.
 func (h advisingHandler) Handle(ctx context.Context, r slog.Record) error {
 	for a := range r.Attrs {
-		if err, ok := a.Value.Any().(error); ok && storeerr.IsAccess(err) && !strings.Contains(err.Error(), accessAdvice) {
+		if err, ok := a.Value.Any().(error); ok && storeerr.IsAccess(err) && !errors.Is(err, errNeedsRole) {
 			r = r.Clone()
-			r.Add("hint", accessAdvice)
+			r.Add("hint", errNeedsRole.Error())
 			break
 		}
 	}

@@ -46,7 +46,8 @@ type store struct {
 // errNoLogin says nothing against the credentials.
 var errNoLogin = errors.New("the store does not answer the login")
 
-const accessAdvice = "store.credentials, or store.username with its password, must name a user with the role " + reserved.RoleReboots
+// errNeedsRole is the advice for an agent that the store refuses.
+var errNeedsRole = errors.New("store.credentials, or store.username with its password, must name a user with the role " + reserved.RoleReboots)
 
 func openStore(l login) (s *store, err error) {
 	s = &store{login: l}
@@ -57,7 +58,7 @@ func openStore(l login) (s *store, err error) {
 		return s, fmt.Errorf("%w: %w", errNoLogin, err)
 	}
 	if storeerr.IsAccess(err) {
-		return s, fmt.Errorf("%w; %s", err, accessAdvice)
+		return s, fmt.Errorf("%w; %w", err, errNeedsRole)
 	}
 	if err == nil && l.group != "" {
 		s.group, err = slots.NewGroup(s.client, l.prefix, l.group)

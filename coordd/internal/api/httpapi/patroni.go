@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -99,5 +98,8 @@ func (h *heldError) parse() gatewayError {
 	if err := json.Unmarshal(h.body.Bytes(), &body); err != nil {
 		return gatewayError{Code: codes.Unknown, Message: h.body.String()}
 	}
-	return cmp.Or(body.OfStream, body.gatewayError)
+	if body.OfStream != (gatewayError{}) {
+		return body.OfStream
+	}
+	return body.gatewayError
 }

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,6 +14,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Conn returns a connection to this member's services for servers of other protocols in this process. Its calls are
@@ -65,7 +65,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 			}
 		}
 		err := do(scope{identity: &streamIdentity{named: true, user: auth.Root, member: true, revision: table.Revision()}}.in(ctx))
-		refused := errors.Is(rpctypes.Error(err), rpctypes.ErrAuthOldRevision) || errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty)
+		refused := storeerr.Is(err, rpctypes.ErrAuthOldRevision) || storeerr.Is(err, rpctypes.ErrUserEmpty)
 		if !refused || s.Store.Auth() == table {
 			return err
 		}
