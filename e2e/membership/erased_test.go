@@ -109,3 +109,29 @@ func TestMemberWithoutItsDataIsRefused(t *testing.T) {
 	harness.ExpectExit(t, lost, "belong to member "+other.Name)
 	harness.StartAll(t, lost, other)
 }
+
+// Two members that have lost their data would be a majority with an empty store. They must not take a restart of the third for
+// permission, but may begin again when that one is erased too.
+func TestErasedMembersRememberTheirRefusal(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true})
+	witness, erased := c.Members[0], c.Members[1:]
+	harness.Put(t, harness.NewClient(t, witness.ClientURL), "kept", "1")
+	for _, m := range erased {
+		m.Kill()
+		harness.RemoveAll(t, m.DataDir)
+	}
+	for _, m := range erased {
+		harness.ExpectRefusal(t, m, "according to "+witness.Name)
+	}
+	witness.Kill()
+	for _, m := range erased {
+		harness.ExpectRefusal(t, m, "remembers this member")
+	}
+
+	harness.RemoveAll(t, witness.DataDir)
+	testenv.Must(t, witness.Start())
+	harness.AwaitLog(t, witness, `"msg":"raft state"`)
+	harness.StartAll(t, erased...)
+	harness.WantKeys(t, harness.NewClient(t, c.Endpoints()...), "kept", 0)
+}

@@ -33,6 +33,9 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 	if seen.Kind == identity.TLSFailure {
 		advice += "First give all machines the same secret or CAs. "
 	}
+	if s.mayRunAlone(seen) {
+		advice += "If --join names the wrong machines, start this one once without that flag: both clusters then keep their data. "
+	}
 	switch {
 	case s.Store == nil:
 		return advice + "To keep that cluster, start its machines, or restore a backup. " +

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/damage"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
@@ -50,22 +51,9 @@ func (s *Storage) bootstrap() error {
 	if err != nil {
 		return err
 	}
-	// The others must not remember this member. It would have lost entries that it acknowledged; with its vote the cluster
-	// could lose them too. No answer counts as a no: when a cluster starts, no member answers.
-	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
-	defer cancel()
-	first, self := datadir.Beginning, peer.Self{ClusterID: cluster.ID, MemberID: cluster.Self, TLS: s.TLS}
-	for a := range self.AskHasRun(ctx, cluster.Members) {
-		switch {
-		case errors.Is(a.Err, peer.ErrRemoved):
-			return fmt.Errorf("%w. If another member has replaced it since and lost its data, add %s to the flags for one start",
-				s.RemovedError(cluster.Self), damage.RebuildFlag)
-		case a.Response.GetHasRun():
-			return fmt.Errorf("coordd: member %x has run in this cluster before, according to %s, but this data directory does not contain its data. A member without its data must not vote. Restore the data, or give their directory with --data-dir. If they are lost, add %s to the flags for one start",
-				cluster.Self, a.From.Name, damage.RebuildFlag)
-		case a.Response.GetClusterHasRun():
-			first = wal.Position{}
-		}
+	first, err := s.checkNeverRan(cluster)
+	if err != nil {
+		return err
 	}
 	if first == datadir.Beginning {
 		s.warnOfDataAside()
@@ -80,6 +68,45 @@ func (s *Storage) bootstrap() error {
 		return err
 	}
 	return s.createLog(cluster, first)
+}
+
+// checkNeverRan fails if another member remembers this one. It would have lost entries that it acknowledged; with its vote the
+// cluster could lose them too. No answer counts as a no: when a cluster starts, no member answers. But a yes is stored, and holds
+// until that member says no. The result is the position after which the log begins.
+func (s *Storage) checkNeverRan(cluster *member.Cluster) (first wal.Position, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
+	defer cancel()
+	first, self := datadir.Beginning, peer.Self{ClusterID: cluster.ID, MemberID: cluster.Self, TLS: s.TLS}
+	var denying []string // peer URLs
+	for a := range self.AskHasRun(ctx, cluster.Members) {
+		saw := identity.Sightings{{Kind: identity.HasRun, At: time.Now(), Where: a.From.PeerUrls[0], Cluster: cluster.ID, Holders: a.From.PeerUrls}}
+		switch {
+		case errors.Is(a.Err, peer.ErrRemoved):
+			err := fmt.Errorf("%w. If another member has replaced it since and lost its data, add %s to the flags for one start",
+				s.RemovedError(cluster.Self), damage.RebuildFlag)
+			return first, errors.Join(err, s.Remember(saw))
+		case a.Response.GetHasRun():
+			return first, errors.Join(hasRunError(cluster.Self, "according to "+a.From.Name), s.Remember(saw))
+		case a.Response.GetClusterHasRun():
+			first = wal.Position{}
+		}
+		if a.Err == nil {
+			denying = append(denying, a.From.PeerUrls...)
+		}
+	}
+	for _, seen := range s.Sightings() {
+		if seen.Kind == identity.HasRun && seen.Cluster == cluster.ID && !member.ShareAddress(denying, []string{seen.Where}) {
+			return first, fmt.Errorf("%w. To begin an empty cluster instead, erase the data of all members, and start that one first",
+				hasRunError(cluster.Self, "because "+seen.String()))
+		}
+	}
+	return first, s.forgetSightings()
+}
+
+func hasRunError(id uint64, evidence string) error {
+	return fmt.Errorf("coordd: member %x has run in this cluster before, %s, but this data directory does not contain its data. "+
+		"A member without its data must not vote. Restore the data, or give their directory with --data-dir. "+
+		"If they are lost, add %s to the flags for one start", id, evidence, damage.RebuildFlag)
 }
 
 // found creates the store of a cluster that this machine starts alone. begin writes its first state.

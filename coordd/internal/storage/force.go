@@ -100,15 +100,13 @@ func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 	return s.checkNotLeftOver(others)
 }
 
-// livingCluster returns the signs that the cluster from which these data come has not lost its majority.
+// livingCluster returns the signs that the cluster from which these data come may still have a majority.
 func (s *Storage) livingCluster(probed identity.ProbeResults, restored bool) (saw identity.Sightings) {
 	for _, a := range probed.Responses {
-		switch other := a.GetMachine(); {
-		case other.GetLogId() == 0 || other.GetWaits(): // only a running member knows
-		case restored && a.ConflictWithRestore() != "":
-			saw = append(saw, a.Sighting(a.ConflictWithRestore(), time.Now()))
-		case a.GetClusterId() == s.ClusterID && other.GetHasLeader():
-			saw = append(saw, a.Sighting(identity.Serving, time.Now()))
+		isRunningMember := a.GetMachine().GetLogId() != 0 && !a.GetMachine().GetWaits()
+		isRelated := restored || a.GetClusterId() == s.ClusterID // a restored cluster has a new ID
+		if kind := a.ConflictWithNewCluster(); kind != "" && isRunningMember && isRelated {
+			saw = append(saw, a.Sighting(kind, time.Now()))
 		}
 	}
 	if s.HasSecret || restored {

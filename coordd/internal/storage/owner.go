@@ -27,6 +27,9 @@ func (s *Storage) checkOwner() error {
 	if err := s.checkSightingsWithoutJoin(); err != nil {
 		return err
 	}
+	if err := s.forgetSightings(); err != nil {
+		return err
+	}
 	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
 		return nil
 	}

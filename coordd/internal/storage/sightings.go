@@ -3,7 +3,6 @@ package storage
 import (
 	"fmt"
 	"reflect"
-	"slices"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
@@ -72,15 +71,17 @@ func (s *Storage) saveSightings() error {
 	return nil
 }
 
-// checkSightingsWithoutJoin refuses a machine that has waited under --join, and now lacks that flag. One that ran alone and has only
-// met unrelated clusters may run alone again: its list was the mistake.
+// mayRunAlone reports whether a machine that ran alone has only met an unrelated cluster. Then its list was the mistake.
+func (s *Storage) mayRunAlone(seen identity.Sighting) bool {
+	return seen.Kind == identity.OtherCluster && s.soleVoterCause() == identity.RanAlone
+}
+
+// checkSightingsWithoutJoin refuses a machine that has waited under --join, and now lacks that flag.
 func (s *Storage) checkSightingsWithoutJoin() error {
-	seen := s.Sightings()
-	at := slices.IndexFunc(seen, func(one identity.Sighting) bool {
-		return one.Kind != identity.OtherCluster || s.soleVoterCause() != identity.RanAlone
-	})
-	if at < 0 {
-		return s.forgetSightings()
+	for _, seen := range s.Sightings() {
+		if seen.Kind != identity.HasRun && !s.mayRunAlone(seen) { // checkNeverRan judges the first kind
+			return fmt.Errorf("coordd: %v. Removing --join does not change that: give the flag again. %s", seen, s.Advise(seen))
+		}
 	}
-	return fmt.Errorf("coordd: %v. Removing --join does not change that: give the flag again. %s", seen[at], s.Advise(seen[at]))
+	return nil
 }

@@ -163,6 +163,7 @@ func TestRefusedForceStaysRefused(t *testing.T) {
 		without string // the outcome without the flag
 	}{
 		"a member":           {newListedMachine(t, 3), serving(ownCluster), goesOn},
+		"a leaderless voter": {newListedMachine(t, 3), answering(ownCluster, &coordpb.Machine{Id: 2, LogId: 2}), goesOn},
 		"a restored machine": {newRestoredMachine(t), serving(oldCluster), "still serves"},
 		"another secret":     {newRestoredMachine(t), cannedNetwork{tlsFailures: map[string]string{secondURL: "tls: bad certificate"}}, "may still serve"},
 	} {
@@ -260,6 +261,9 @@ func TestMachineThatRanAloneMayDropAWrongList(t *testing.T) {
 		want string
 	}{{identity.OtherCluster, goesOn}, {identity.Twin, "give the flag again"}} {
 		s := m.open()
+		if advice := s.Advise(identity.Sighting{Kind: tc.kind}); strings.Contains(advice, "without that flag") != (tc.want == goesOn) {
+			t.Errorf("the advice for %s is: %s", tc.kind, advice)
+		}
 		testenv.Must(t, errors.Join(s.Remember(identity.Sightings{{Kind: tc.kind}}), s.Close()))
 		m.start(cannedNetwork{}, tc.want)
 	}

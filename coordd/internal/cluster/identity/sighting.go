@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
@@ -16,13 +17,14 @@ type Kind string
 // The kinds of a [Sighting].
 const (
 	Serving      Kind = "serving"       // a cluster with a leader
-	OldVoter     Kind = "old-voter"     // a voter without a leader, seen by a restored machine
+	OldVoter     Kind = "old-voter"     // a voter without a leader, seen by a restored or forced machine
 	SoleVoter    Kind = "sole-voter"    // the only voter of another cluster, seen by a restored machine
 	Twin         Kind = "twin"          // another process with the data of this member
 	LongerLog    Kind = "longer-log"    // newer data of this cluster, seen by its only voter
 	OtherCluster Kind = "other-cluster" // data that have nothing in common with those of this machine
 	Superseded   Kind = "superseded"    // a newer store that has this member elsewhere, or not at all
 	HasData      Kind = "has-data"      // any data, seen by a machine without data
+	HasRun       Kind = "has-run"       // a member that remembers this one, seen by a machine with etcd's flags and without data
 	TLSFailure   Kind = "tls-failure"   // a machine that could not be asked, and may be any of the above
 )
 
@@ -79,6 +81,8 @@ func (s Sighting) finding() string {
 			return "the cluster has removed this member, so these data may be an old copy"
 		}
 		return "the cluster has recorded this member at " + s.Where + ", so these data may be an old copy"
+	case HasRun:
+		return s.Where + " remembers this member"
 	case TLSFailure:
 		return fmt.Sprintf("the old cluster may still serve at %s (%s)", s.Where, cmp.Or(s.Detail, "TLS fails"))
 	default: // HasData, or a kind of a later release
@@ -91,7 +95,8 @@ func (s Sighting) repeats(other Sighting) bool { return s.Kind == other.Kind && 
 // isRefuted reports whether an operator has removed what was seen: all its holders answer, and have no data anymore. After a
 // failure of TLS, any answer will do, because the caller judges that answer itself.
 func (s Sighting) isRefuted(r Replies) bool {
-	cleared := r.vacant
+	// This machine may be one of the members that the other has named. If it has taken that one's address, that proves nothing.
+	cleared := slices.Concat(r.vacant, exceptAddresses(r.own, strings.Split(s.Where, ",")))
 	if s.Kind == TLSFailure {
 		cleared = r.answered
 	}
@@ -101,7 +106,8 @@ func (s Sighting) isRefuted(r Replies) bool {
 // Replies says which URLs have answered in one round of calls.
 type Replies struct {
 	answered []string
-	vacant   []string // those without data, and those of the process that has asked
+	vacant   []string // those of other machines without data
+	own      []string // those of the process that has asked
 }
 
 // Note adds the response from a URL, which is nil for a silent machine. self is the process that has asked.
@@ -110,8 +116,10 @@ func (r *Replies) Note(url string, response *coordpb.MembersResponse, self uint6
 		return
 	}
 	r.answered = append(r.answered, url)
-	m := response.GetMachine()
-	if response.GetClusterId() == 0 || m.GetProcess() == self || isObserver(m) && m.GetApplied() == 0 {
+	switch m := response.GetMachine(); {
+	case m.GetProcess() == self, response.GetWaiting().GetProcess() == self:
+		r.own = append(r.own, url)
+	case response.GetClusterId() == 0, isObserver(m) && m.GetApplied() == 0:
 		r.vacant = append(r.vacant, url)
 	}
 }

@@ -58,6 +58,18 @@ func TestSightingOfTheOnlyVoterHoldsUntilAllAreErased(t *testing.T) {
 	}
 }
 
+func TestCopyThatTakesTheAddressOfItsOriginalStillWaits(t *testing.T) {
+	s := newScene(1)
+	first := s.look(t, func(s *scene) { s.runs(1, 2) })
+	d := s.look(t, func(s *scene) {
+		s.erased(1, 3)
+		s.network[at(2)] = s.network[at(9)]
+	})
+	if d.Do != identity.Wait || d.Why != first.Why {
+		t.Errorf("the decision is %+v, want %+v", d, first)
+	}
+}
+
 func TestRestoredMachineAsksTheVotersOfAnObserver(t *testing.T) {
 	s := newScene(1)
 	s.SoleVoterCause = identity.Restored

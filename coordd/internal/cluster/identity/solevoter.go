@@ -82,7 +82,7 @@ func (m Member) conflict(a Response) Kind {
 	case a.GetClusterId() == 0: // it has no data
 		return ""
 	case m.SoleVoterCause == Restored:
-		return a.ConflictWithRestore()
+		return a.ConflictWithNewCluster()
 	case sameID && other.GetId() == m.Self.GetId() && other.GetLogId() == m.Self.GetLogId():
 		return Twin
 	case sameID && other.GetId() == m.Self.GetId(): // clusters with the same flags have the same IDs
@@ -95,9 +95,9 @@ func (m Member) conflict(a Response) Kind {
 	return ""
 }
 
-// ConflictWithRestore returns why restored data must not serve beside the machine that has answered, or "". The old cluster may
-// have any ID. A single one of its voters counts, because the others may only be restarting.
-func (a Response) ConflictWithRestore() Kind {
+// ConflictWithNewCluster returns why a restored or forced cluster must not serve beside the machine that has answered, or "".
+// A single voter of the old cluster counts, because the others may only be restarting.
+func (a Response) ConflictWithNewCluster() Kind {
 	other, voters := a.GetMachine(), votersOf(a.GetMembers())
 	switch {
 	case other.GetHasLeader():
