@@ -57,6 +57,6 @@ func timeAndAge(then, now time.Time) string {
 // noteAgeOfFiles says how old the data of a stopped member may be.
 func (r request) noteAgeOfFiles(dir *datatool.DataDir) {
 	if info, err := os.Stat(dir.DatabaseFile()); err == nil { // the command itself reports a missing store
-		r.sayBack("Note: the files of one member may be out of date. Its store was last written at %s.", timeAndAge(info.ModTime(), time.Now()))
+		r.notef("Note: the files of one member may be out of date. Its store was last written at %s.", timeAndAge(info.ModTime(), time.Now()))
 	}
 }

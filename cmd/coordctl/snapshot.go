@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"syscall"
 
 	"github.com/cheggaaa/pb/v3"
@@ -166,39 +165,6 @@ func findCurrentMember(r request) (endpoint string, err error) {
 	}
 	r.notef("Note: to save a member that reaches no majority, name it in --endpoints, and use --secret-file instead of --credentials.")
 	return "", err
-}
-
-// keepNewer gives the backup at path a second name if it has a later revision than the received one, which is to replace it.
-// The member had the revision atLeast before it sent that, so the received file rarely has to be read.
-func keepNewer(r request, path, received string, atLeast int64) error {
-	existing, ok := backupAt(path)
-	if !ok || existing.Revision <= atLeast {
-		return nil
-	}
-	replacement, err := datatool.InspectSnapshot(received)
-	if err != nil || replacement.Revision >= existing.Revision {
-		return err
-	}
-	if path, err = filepath.EvalSymlinks(path); err != nil {
-		return err
-	}
-	kept := fmt.Sprintf("%s.revision-%d", path, existing.Revision)
-	if earlier, _ := backupAt(kept); earlier != existing {
-		if err := os.Link(path, kept); err != nil {
-			return &advisedError{fmt.Errorf("%s is newer than the member's state, and cannot be kept: %w", path, err), "save to another file"}
-		}
-	}
-	r.notef("Warning: %s had the later revision %d. That backup is kept as %s.", path, existing.Revision, kept)
-	return nil
-}
-
-// backupAt describes the file at path, if it is an undamaged backup.
-func backupAt(path string) (status datatool.SnapshotStatus, ok bool) {
-	if isStream(path) {
-		return status, false
-	}
-	status, err := datatool.InspectSnapshot(path)
-	return status, err == nil
 }
 
 // saveFile saves a backup to a stream or a file. A file gets its final name only when it is complete and on the disk.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // inProcess runs one command line in this process.
@@ -296,6 +297,22 @@ func TestSaveOfAnEmptyClusterKeepsTheBackup(t *testing.T) {
 		t.Fatalf("the kept files are %v, %v", kept, err)
 	}
 	if got, err := os.ReadFile(kept[0]); err != nil || !bytes.Equal(got, etcdBackup(t)) {
+		t.Errorf("the kept file differs from the backup (%v)", err)
+	}
+}
+
+// Root can read every file, and then keeps this one for its revision.
+func TestSaveKeepsABackupThatItMayNotRead(t *testing.T) {
+	path := backupFile(t)
+	testenv.Must(t, os.Chmod(path, 0))
+	code, _, errs := inProcess(t, "--endpoints", coorddtest.Start(t), "snapshot", "save", path)
+	_, kept, warns := strings.Cut(errs, "is kept as ")
+	if code != 0 || !warns {
+		t.Fatalf("exit code %d, %s; want a warning", code, errs)
+	}
+	kept, _, _ = strings.Cut(kept, ".\n")
+	testenv.Must(t, os.Chmod(kept, 0o600))
+	if got, err := os.ReadFile(kept); err != nil || !bytes.Equal(got, etcdBackup(t)) {
 		t.Errorf("the kept file differs from the backup (%v)", err)
 	}
 }
