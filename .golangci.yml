@@ -99,6 +99,7 @@ linters:
             - pkg: github.com/coordd/coordd/coordd/internal/api
             - pkg: github.com/coordd/coordd/coordd/internal/storage
           allow:
+            - github.com/coordd/coordd/coordd/internal/storage/disk # maintenance judges the free space
             - github.com/coordd/coordd/coordd/internal/storage/wal
         storage: # Only package storage itself fetches data from other members.
           list-mode: lax

@@ -84,7 +84,7 @@ func (h *handover) isFor(a account) bool { return h != nil && !a.isRoot() && h.t
 
 func (h *handover) close() {
 	if h != nil {
-		h.base.Close()
+		_ = h.base.Close() // a directory has nothing to flush
 	}
 }
 

@@ -215,7 +215,7 @@ func TestStoresWithoutEnd(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return &coordpb.SnapshotChunk{Message: m, Total: 1 << 62}
+		return &coordpb.SnapshotChunk{Message: m, Total: 512 * mib} // more than the member may keep in memory
 	}
 	chunk := func(size int) []byte { return framed(&coordpb.SnapshotChunk{Data: bytes.Repeat([]byte("x"), size)}) }
 	for name, end := range map[string]struct {

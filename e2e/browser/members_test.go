@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // testMembers tests all actions of the screen Cluster, and kills members while it is open.
@@ -30,7 +31,10 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	version, err := exec.Command(testenv.Program(t, "coordd"), "--version").Output()
 	testenv.Must(t, err)
 	p.await(`[...document.querySelectorAll("[data-label=Version]")].filter((cell) => cell.innerText === $1).length === 3`, strings.Fields(string(version))[2])
-	p.await(`[...document.querySelectorAll("[data-label=Format]")].filter((cell) => /^1 of \d+$/.test(cell.innerText)).length === 3`)
+	own, err := coordv1.NewFreshnessClient(store.ActiveConnection()).Confirm(harness.Context(t), &coordv1.ConfirmRequest{})
+	testenv.Must(t, err) // the limits of other screens raise the active format
+	p.await(`[...document.querySelectorAll("[data-label=Format]")].filter((cell) => cell.innerText === $1).length === 3`,
+		fmt.Sprintf("%d of %d", own.GetActiveFormat(), own.GetFormat()))
 
 	before := leader(t, store, c)
 	p.press("Make leader…")
