@@ -147,6 +147,16 @@ func (h *host) clone() *host {
 	return c
 }
 
+// restore gives a stopped machine the data of a store, without any flag about its cluster.
+func (h *host) restore(store string) {
+	h.DataDir = h.t.TempDir()
+	local := []string{"http://localhost:2380"}
+	flags := member.Config{Name: "default", InitialAdvertisePeerURLs: local, InitialCluster: "default=" + local[0]}
+	if err := restore.Restore(restore.Config{Config: flags, DataDir: h.DataDir, Snapshot: store, SkipHashCheck: true}); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
 // threeVoters returns stopped machines with --join that have voted together and hold the key fruit. They start with etcd's flags,
 // which is quicker.
 func threeVoters(t *testing.T) (a, b, c *host) {
@@ -426,6 +436,26 @@ func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	a.awaitKeys("fruit", "vegetable")
 }
 
+// TestRestoredMachineYieldsToTheMajority restores a machine that reaches nobody at its start, so that it serves.
+func TestRestoredMachineYieldsToTheMajority(t *testing.T) {
+	a, b, c := threeVoters(t)
+	c.restore(c.layout().Store())
+	c.start()
+	c.put("herb")
+	startHosts(a, b)
+	a.put("vegetable")
+	c.awaitReason("still serves")
+	for _, h := range []*host{a, b, c} {
+		h.stop()
+	}
+	c.start()
+	c.awaitReason("still serves")
+
+	a.DataDir, b.DataDir = t.TempDir(), t.TempDir()
+	startHosts(a, b)
+	a.awaitKeys("fruit", "herb")
+}
+
 // TestNewMachineExpectsTheListedOnes joins a forced machine before the third listed one does.
 func TestNewMachineExpectsTheListedOnes(t *testing.T) {
 	a, b, _ := threeVoters(t)
@@ -490,12 +520,7 @@ func TestObserverFollowsARestore(t *testing.T) {
 		voter.put("vegetable")
 		observer.awaitKeys("fruit", "vegetable")
 		voter.stop()
-		voter.DataDir = t.TempDir()
-		local := []string{"http://localhost:2380"}
-		flags := member.Config{Name: "default", InitialAdvertisePeerURLs: local, InitialCluster: "default=" + local[0]}
-		if err := restore.Restore(restore.Config{Config: flags, DataDir: voter.DataDir, Snapshot: backup, SkipHashCheck: true}); err != nil {
-			t.Fatal(err)
-		}
+		voter.restore(backup)
 		voter.start()
 		observer.awaitKeys("fruit")
 		if kept, err := filepath.Glob(filepath.Join(observer.DataDir, "aside-*", "db")); len(kept) != restores {

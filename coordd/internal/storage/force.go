@@ -104,7 +104,10 @@ func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 func (s *Storage) livingCluster(probed identity.ProbeResults, restored bool) (saw identity.Sightings) {
 	for _, a := range probed.Responses {
 		isRunningMember := a.GetMachine().GetLogId() != 0 && !a.GetMachine().GetWaits()
-		isRelated := restored || a.GetClusterId() == s.ClusterID // a restored cluster has a new ID
+		hasServed := func(seen identity.Sighting) bool {
+			return seen.Kind == identity.Serving && seen.Cluster == a.GetClusterId()
+		}
+		isRelated := a.GetClusterId() == s.ClusterID || restored || slices.ContainsFunc(s.Sightings(), hasServed)
 		if kind := a.ConflictWithNewCluster(); kind != "" && isRunningMember && isRelated {
 			saw = append(saw, a.Sighting(kind, time.Now()))
 		}

@@ -253,6 +253,21 @@ func TestSightingIsVoidOnceTheLogHasGrown(t *testing.T) {
 	m.start(cannedNetwork{}, goesOn)
 }
 
+func TestMemberThatHasYieldedWaits(t *testing.T) {
+	m := newRestoredMachine(t)
+	m.start(cannedNetwork{}, goesOn)
+	s := m.open()
+	saw := identity.Sightings{{Kind: identity.Serving, Cluster: oldCluster, Where: secondURL, Holders: []string{secondURL}}}
+	if err := s.Yield(saw); !errors.Is(err, ErrRestart) {
+		t.Fatal(err)
+	}
+	testenv.Must(t, s.Log.Save(nil, []*raftpb.Entry{{Index: new(uint64(2)), Term: new(uint64(1))}}, true))
+	testenv.Must(t, s.Close())
+	m.start(cannedNetwork{}, m.start(cannedNetwork{}, "still serves"))
+	m.Force = true
+	m.start(serving(oldCluster), "only after a start without it")
+}
+
 func TestMachineThatRanAloneMayDropAWrongList(t *testing.T) {
 	m := newListedMachine(t, 1)
 	m.Join = nil

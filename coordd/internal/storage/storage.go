@@ -99,7 +99,7 @@ type Storage struct {
 	lock         io.Closer
 	defragmenter defragmenter
 
-	// The goroutine that waits owns these. A running member changes them only in Displace.
+	// The goroutine that waits owns these. A running member changes them only in Displace and Yield.
 	sightings, savedSightings datadir.Sightings
 	unopposed, unverified     int // see identity.Member
 }

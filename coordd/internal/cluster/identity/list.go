@@ -30,6 +30,22 @@ func (s ProbeResults) OtherClusters(self *coordpb.Machine) (sentences []string) 
 	return sentences
 }
 
+// ListedMajority returns the sightings of a cluster with another ID whose members serve at most of the listed addresses, or nil.
+// others counts those addresses, without that of self.
+func (s ProbeResults) ListedMajority(self *coordpb.Machine, others int) Sightings {
+	byCluster := map[uint64]Sightings{}
+	for _, a := range s.Responses {
+		id, other := a.GetClusterId(), a.GetMachine()
+		if !a.Listed || id == self.GetClusterId() || !other.GetHasLeader() || isObserver(other) {
+			continue
+		}
+		if byCluster[id] = append(byCluster[id], a.Sighting(Serving, s.at)); len(byCluster[id]) > (others+1)/2 {
+			return byCluster[id]
+		}
+	}
+	return nil
+}
+
 // hasForked reports whether a machine with the same cluster ID belongs to a separate cluster.
 func (s ProbeResults) hasForked(self *coordpb.Machine, a Response) bool {
 	other := a.GetMachine()

@@ -47,7 +47,7 @@ type Presence struct {
 	round, lonely int  // lonely counts the rounds since this machine had a leader
 	stranded      int  // rounds in which this machine had no data, and no other one a leader
 	suspected     int  // the round after the last one in which this member found another cluster
-	left          bool // the directory is that of another cluster or machine now
+	left          bool // this process ends: the directory has a new cluster, machine or sighting
 }
 
 // Links is what a Presence needs of Raft and of the connections.
@@ -104,13 +104,30 @@ func (p *Presence) Announce(ctx context.Context) {
 		p.fail(p.BecomeNewMachine())
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
-		p.reportIfRepeated(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil).OtherClusters(self))
+		probed := identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil)
+		p.reportIfRepeated(probed.OtherClusters(self))
+		p.yieldToMajority(self, probed)
 	}
 	if p.left {
 		return
 	}
 	if err := p.RemoveQuarantinedLogs(); err != nil {
 		p.Logger.Warn("cannot delete a log that is not needed anymore", "error", err)
+	}
+}
+
+// yieldToMajority ends the only voter of a second cluster, so that it waits for an operator. It may be a restored machine
+// that reached nobody at its start. A forced start is a decision of the operator already.
+func (p *Presence) yieldToMajority(self *coordpb.Machine, probed identity.ProbeResults) {
+	if len(p.OtherClusters()) == 0 || p.Force || p.Observes() || !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
+		return
+	}
+	if saw := probed.ListedMajority(self, len(p.OthersListed())); saw != nil {
+		p.displacing.Do(func() {
+			p.Logger.Error("most addresses of --join serve another cluster; this member stops serving, and keeps its data")
+			p.left = true
+			p.fail(p.Yield(saw))
+		})
 	}
 }
 
