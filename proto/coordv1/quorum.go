@@ -50,6 +50,8 @@ func (m *MemberView) whyUnhealthy(term, index uint64) string {
 		return cmp.Or(m.GetError(), "does not answer")
 	case m.GetState().GetStuck():
 		return "applies no writes: check its disk"
+	case m.GetState().GetDisk().GetFull():
+		return "has a full disk"
 	case s == nil: // an old release tells no more
 	case s.GetLeader() == 0:
 		return "has no leader"

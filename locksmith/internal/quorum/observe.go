@@ -46,6 +46,7 @@ type observation struct {
 
 	listed []*pb.Member
 	view   *coordv1.ObserveMembersResponse // nil before the first round
+	disks  map[uint64]*coordv1.DiskState   // by member; etcd's status lacks them
 	took   time.Duration                   // the age of the oldest answer, at most
 }
 
@@ -108,6 +109,10 @@ func (o observation) showsElection() bool {
 //
 // A member that was silent once stays so, and is not asked again. All other answers are those of the last round.
 func (s observer) observe(ctx context.Context, o observation) (observation, error) {
+	o.disks = map[uint64]*coordv1.DiskState{}
+	for _, m := range reportedMembers(ctx, s.store) { // before the rounds, whose answers must not age
+		o.disks[m.GetId()] = m.GetState().GetDisk()
+	}
 	o = s.round(ctx, o)
 	electionDeadline := time.Now().Add(s.timeout)
 	var settled time.Time
@@ -149,9 +154,31 @@ func (s observer) round(ctx context.Context, o observation) observation {
 	}
 	start := time.Now()
 	view := viewOf(ctx, s.store, ask, s.timeout)
+	for _, m := range view.Members {
+		if m.State != nil {
+			m.State.Disk = o.disks[m.Id]
+		}
+	}
 	view.Members = append(view.Members, skipped...)
 	o.view, o.took = view, time.Since(start)
 	return o
+}
+
+// reportedMembers returns what the members of coordd say about themselves. It returns nil for etcd, and after an error.
+func reportedMembers(ctx context.Context, store *clientv3.Client) []*coordv1.MemberView {
+	const timeout = 2 * time.Second // the store waits a second for a dead member
+	conn := store.ActiveConnection()
+	if conn == nil { // a client that was put together from its services
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	stream, err := coordv1.NewMembersClient(conn).Observe(ctx, &coordv1.ObserveMembersRequest{})
+	if err != nil {
+		return nil
+	}
+	view, _ := stream.Recv() // nil after an error
+	return view.GetMembers()
 }
 
 // viewOf asks all members at once for their status. A voter counts as answering only if it then applies all that was committed.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -146,16 +145,8 @@ func (g *Guard) detect(ctx context.Context, r *Roster) (found map[uint64]bool, e
 
 // membersOnHost returns the members that report a host ID. etcd and earlier releases of coordd report none.
 func membersOnHost(ctx context.Context, store *clientv3.Client, hostID string) map[uint64]bool {
-	const timeout = 2 * time.Second // the store waits a second for a dead member
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	stream, err := coordv1.NewMembersClient(store.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
-	if err != nil {
-		return nil
-	}
-	view, _ := stream.Recv() // without an answer, earlier claims decide
 	found := map[uint64]bool{}
-	for _, m := range view.GetMembers() {
+	for _, m := range reportedMembers(ctx, store) { // without an answer, earlier claims decide
 		if hostID != "" && m.GetState().GetHostId() == hostID {
 			found[m.GetId()] = true
 		}
