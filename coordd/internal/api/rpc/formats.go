@@ -14,7 +14,6 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/recipes/retry"
 )
 
 // The formats that know a command: see kvcore.Format.
@@ -137,25 +136,28 @@ func (s *Server) LearnFormats(ctx context.Context) {
 		return
 	}
 	for backoff := time.Second; ctx.Err() == nil; {
-		formats := s.formats.refresh(s.askFormats)
-		if s.knowReserve(formats) {
-			backoff = time.Second
-			s.awaitNewMember(ctx, formats)
-		} else {
-			retry.Sleep(ctx, backoff)
-			backoff = min(2*backoff, maxFormatsInterval)
+		asked, interval := s.Store.Members(), backoff
+		backoff = min(2*backoff, maxFormatsInterval)
+		if s.knowReserve(s.formats.refresh(s.askFormats)) {
+			interval, backoff = maxFormatsInterval, time.Second
+		}
+		if s.awaitOtherMembers(ctx, asked, interval) {
+			backoff = time.Second // a new member may need a moment to answer
 		}
 	}
 }
 
-// awaitNewMember waits until there is a member whose format is unknown, for at most maxFormatsInterval.
-func (s *Server) awaitNewMember(ctx context.Context, formats map[uint64]uint32) {
-	ctx, cancel := context.WithTimeout(ctx, maxFormatsInterval)
+// awaitOtherMembers reports whether a member is added or removed within the timeout.
+func (s *Server) awaitOtherMembers(ctx context.Context, known []*coordpb.Member, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		changed := s.Store.Changed()
-		if !s.knowReserve(formats) || Await(ctx, changed) != nil {
-			return
+		if !slices.EqualFunc(known, s.Store.Members(), func(a, b *coordpb.Member) bool { return a.GetId() == b.GetId() }) {
+			return true
+		}
+		if Await(ctx, changed) != nil {
+			return false
 		}
 	}
 }
