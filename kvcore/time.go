@@ -39,6 +39,17 @@ func (s *Store) SetTime(millis int64) { s.millis = millis }
 // LastTime returns the time of the last entry, in milliseconds since 1970.
 func (s *Store) LastTime() (millis int64) { return s.view.Load().times.now }
 
+// LastTimeOf is [Store.LastTime] for a store that is not loaded. It is 0 if the store has no times.
+func LastTimeOf(b backend.Backend) (millis int64, err error) {
+	r := b.Reader()
+	defer r.Release()
+	var st loaded
+	if err := loadTimeline(&st, r); err != nil {
+		return 0, err
+	}
+	return st.times.now, nil
+}
+
 // advance takes the time of the entry whose first revision may be next.
 func (t *timeline) advance(millis, next int64) {
 	switch {

@@ -56,7 +56,19 @@ func timeAndAge(then, now time.Time) string {
 
 // noteAgeOfFiles says how old the data of a stopped member may be.
 func (r request) noteAgeOfFiles(dir *datatool.DataDir) {
-	if info, err := os.Stat(dir.DatabaseFile()); err == nil { // the command itself reports a missing store
-		r.notef("Note: the files of one member may be out of date. Its store was last written at %s.", timeAndAge(info.ModTime(), time.Now()))
+	if age, ok := ageOfStore(dir.DatabaseFile()); ok { // the command itself reports a missing store
+		r.notef("Note: the files of one member may be out of date. Its store %s.", age)
 	}
+}
+
+// ageOfStore says when a store last changed. The time of the file is the second choice, because each start of a member renews it.
+func ageOfStore(path string) (age string, ok bool) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", false
+	}
+	if changed, err := datatool.LastChange(path); err == nil && !changed.IsZero() {
+		return "has its last change from " + timeAndAge(changed, time.Now()), true
+	}
+	return "has no change after " + timeAndAge(info.ModTime(), time.Now()), true
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -120,9 +119,12 @@ func restoreFile(r request, cfg datatool.RestoreConfig) error {
 // noteAgeOfStore describes a restored file that may be the store of a member that was behind.
 func noteAgeOfStore(r request, path string) {
 	status, ok := backupAt(path)
-	if info, err := os.Stat(path); ok && err == nil {
-		r.notef("Note: this file has revision %d, and was last written at %s. The store of one member may be out of date: "+
-			"compare with the others and your backups, using `coordctl snapshot status`.", status.Revision, timeAndAge(info.ModTime(), time.Now()))
+	if !ok {
+		return
+	}
+	if age, ok := ageOfStore(path); ok {
+		r.notef("Note: this file has revision %d, and %s. The store of one member may be out of date: "+
+			"compare with the others and your backups, using `coordctl snapshot status`.", status.Revision, age)
 	}
 }
 

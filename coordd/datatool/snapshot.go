@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 	"path/filepath"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/restore"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/backend"
 )
 
 // SaveSnapshot saves a snapshot to path. receive writes it to the file, syncs the file and closes it. The file gets its
@@ -64,4 +66,19 @@ type SnapshotStatus struct {
 func InspectSnapshot(path string) (SnapshotStatus, error) {
 	status, err := restore.Inspect(path)
 	return SnapshotStatus(status), err
+}
+
+// LastChange returns the time of the last entry in a snapshot, or in the database file of a stopped member. It is the zero
+// time for a file without times, such as one of etcd.
+func LastChange(path string) (time.Time, error) {
+	store, err := backend.OpenBoltReadOnly(path)
+	if err != nil {
+		return time.Time{}, err
+	}
+	defer store.Close() // it was only read
+	millis, err := kvcore.LastTimeOf(store)
+	if millis == 0 {
+		return time.Time{}, err
+	}
+	return time.UnixMilli(millis), nil
 }

@@ -74,7 +74,7 @@ func TestCommandsAtACutOffMember(t *testing.T) {
 	testenv.Must(t, err)
 	p.Kill()
 	for _, line := range []string{"check data", "debug db", "debug hash", "debug wal"} {
-		at.wantWarning(t, "coordctl "+line+" --data-dir "+at.member.DataDir, "Its store was last written at ")
+		at.wantWarning(t, "coordctl "+line+" --data-dir "+at.member.DataDir, "Its store has its last change from ")
 	}
 	testenv.Must(t, at.member.Start())
 	harness.Await(t, "the survivor does not answer", func() bool {
