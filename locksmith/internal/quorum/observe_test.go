@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"strconv"
 	"testing"
@@ -11,6 +12,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // raftState is what a scripted member answers.
@@ -199,4 +204,38 @@ func TestOldAnswersAllowNothing(t *testing.T) {
 			t.Errorf("the reasons are %q, %v; want a timeout", why, err)
 		}
 	})
+}
+
+// fullDiskView says that the disk of member 3 is full.
+type fullDiskView struct {
+	coordv1.UnimplementedMembersServer
+}
+
+func (fullDiskView) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
+	full := &coordv1.MemberView{Id: 3, State: &coordv1.MemberState{Disk: &coordv1.DiskState{Full: true}}}
+	return stream.Send(&coordv1.ObserveMembersResponse{Members: []*coordv1.MemberView{full}})
+}
+
+// TestFullDiskLeavesNoSpareVoter: without another voter, no majority would have room, and the store would refuse new data.
+func TestFullDiskLeavesNoSpareVoter(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	server := grpc.NewServer()
+	coordv1.RegisterMembersServer(server, fullDiskView{})
+	go func() { _ = server.Serve(listener) }() // Stop ends it
+	defer server.Stop()
+	store, err := clientv3.New(clientv3.Config{Endpoints: []string{listener.Addr().String()}})
+	testenv.Must(t, err)
+	defer store.Close()
+	scripted := newScriptedStore([]scene{at(0, after, after, after)})
+	store.Cluster, store.Maintenance = scripted.Cluster, scripted.Maintenance
+
+	for stops, want := range map[string][]string{
+		"n1": {"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: has a full disk"},
+		"n3": nil,
+	} {
+		why, err := (&Guard{Store: store, Unit: "store.service", Stops: stops, Strict: true}).check(t.Context(), statusTimeout)
+		testenv.Must(t, err)
+		expect(t, why, want...)
+	}
 }
