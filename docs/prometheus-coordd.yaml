@@ -9,7 +9,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          action: Look at the service and its last log line. Start it, or replace the member.
+          action: Run systemctl status coordd there. If the machine waits for a decision, that says what to do. Otherwise start it, or replace the member.
       - alert: CoorddNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m

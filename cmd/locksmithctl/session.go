@@ -210,8 +210,7 @@ func (s *session) explain(doing string, err error) error {
 			text = storeerr.Status(err).Message()
 		}
 	case storeerr.Is(err, rpctypes.ErrNoSpace):
-		hint = "The store has reached its quota, or its disks are full. To see which, run: coordctl alarm list\n" +
-			"Free space, then, unless the alarm ends by itself, run: coordctl alarm disarm"
+		hint = app.FullStoreAdvice
 	case isDown:
 		hint = "Start the store, or correct -endpoint."
 	case errors.Is(err, context.DeadlineExceeded):

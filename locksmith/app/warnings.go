@@ -17,6 +17,10 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
+// FullStoreAdvice is the next step while the store has the alarm NOSPACE.
+const FullStoreAdvice = "The store has reached its quota, or no majority of its members has disk space. To see which, run: coordctl alarm list\n" +
+	"Free space, then, unless the alarm ends by itself, run: coordctl alarm disarm"
+
 // emptyTimeout limits the look for machines, which only leads to a warning.
 const emptyTimeout = 2 * time.Second
 
@@ -100,7 +104,7 @@ func (c *Client) warnIfFull(ctx context.Context) {
 	raised, err := recipes.Hedge(ctx, c.Store, c.Store.AlarmList)
 	isFull := func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_NOSPACE }
 	if err == nil && slices.ContainsFunc(raised.Alarms, isFull) {
-		fmt.Fprintln(c.Notes, "Warning: the store is full, so no reboot begins. Free space, then, unless the alarm ends by itself, run: coordctl alarm disarm")
+		fmt.Fprintln(c.Notes, "Warning: the store is full, so no reboot begins.\n"+FullStoreAdvice)
 	}
 }
 
