@@ -96,6 +96,11 @@ func (r *Replica) awaitSpare(ctx context.Context) {
 // atRisk reports whether the cluster cannot lose a machine. It has at least the expected number of them.
 func (r *Replica) atRisk(expected int) bool {
 	view := r.services.Members()
+	// The view may be older than this machine's copy, or than its connections. Then it does not tell whether a policy will come.
+	isSilent := func(m *coordv1.MemberView) bool { return !m.GetAnswered() }
+	if expected > 0 && view.GetPolicy() == nil && (len(view.GetMembers()) == 0 || slices.ContainsFunc(view.GetMembers(), isSilent)) {
+		return true
+	}
 	return roster.AtRisk(&coordv1.ObserveMembersResponse{
 		Members: view.GetMembers(), Policy: view.GetPolicy(),
 		Observers: slices.Concat(view.GetObservers(), r.describe("")), // its source may not have reported it yet
