@@ -65,7 +65,7 @@ var commands = []command{
 	{"app", "coordctl latch count-down index a", outcome{}},
 	{"app", "coordctl latch wait index", outcome{}},
 	{"app", "coordctl latch delete index", outcome{}},
-	{"app", "coordctl elect app/office me", outcome{runs: "me"}},
+	{"app", "coordctl elect app/office my-proposal", outcome{runs: "my-proposal"}},
 	{"app", "coordctl epoch", outcome{}},
 	{"app", "coordctl epoch bump", outcome{}},
 	{"app", "coordctl endpoint health", outcome{}},
