@@ -33,7 +33,7 @@ The alarm ends by itself when a majority has room.`, strings.Join(voters, ""), a
 func adviseRoom(r request, revision int64) string {
 	_, err := r.Get(r.ctx, "\x00", clientv3.WithRev(revision-1), clientv3.WithSerializable(), clientv3.WithCountOnly())
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		return "The history is compacted already. To release free pages:\n  coordctl defrag --cluster"
+		return "The history is compacted already. If a disk has room for a copy of the data in use, release the free pages:\n  coordctl defrag --cluster"
 	}
 	return fmt.Sprintf("Or give up the history of all keys:\n  coordctl compaction --physical %d", revision)
 }
