@@ -124,7 +124,6 @@ func (c *conn) readPreface() error {
 	}
 	// A listener may have read a part of the preface to choose the server. Only now is the rest in the socket.
 	if raw := clientconn.Socket(c.nc); raw != nil && c.secure == nil {
-		reportRest(raw)
 		c.mu.Lock()
 		c.raw = raw
 		c.mu.Unlock()
@@ -144,27 +143,8 @@ func (c *conn) readPreface() error {
 	return c.nc.SetDeadline(time.Time{})
 }
 
-// next waits for the client and handles one frame, or more if they are there.
-func (c *conn) next() (err error) {
-	if c.raw == nil || len(c.input.rest) > 0 {
-		return c.one()
-	}
-	c.beforeWait()
-	c.awaitSpace()
-	failed := c.input.each(func() (more bool) {
-		for err == nil && c.input.whole() {
-			err = c.one()
-		}
-		return err == nil && len(c.input.rest) == 0 && c.beforeWait()
-	})
-	if err != nil {
-		return err
-	}
-	return failed
-}
-
-// one reads and handles one frame.
-func (c *conn) one() error {
+// next reads and handles one frame.
+func (c *conn) next() error {
 	frame, err := c.frames.ReadFrame()
 	if err != nil {
 		return err
@@ -454,7 +434,7 @@ func (c *conn) disconnect() {
 	if tcp, ok := clientconn.TCP(c.nc); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection has ended
 	}
-	go c.nc.Close() // waits for the reader, which may be the caller
+	go c.nc.Close() // with TLS, it waits for a write
 }
 
 // goAwayPing is the ping after GOAWAY. The client's answer proves that it has received the GOAWAY.

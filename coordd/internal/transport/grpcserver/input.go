@@ -1,11 +1,10 @@
 package grpcserver
 
 import (
+	"errors"
 	"io"
 	"sync"
 	"syscall"
-
-	"golang.org/x/net/http2"
 )
 
 const (
@@ -24,7 +23,6 @@ type input struct {
 	buffer  *[inputBytes]byte
 	secured []byte // replaces buffer if the connection is not a plain socket
 	rest    []byte // unread part of buffer or secured
-	control [24]byte
 }
 
 func (in *input) Read(p []byte) (int, error) {
@@ -52,7 +50,7 @@ func (in *input) drop() {
 // fill waits for data from the client.
 func (in *input) fill() error {
 	if in.conn.raw != nil {
-		return in.each(func() (more bool) { return false })
+		return in.fillFromSocket()
 	}
 	if in.secured == nil {
 		in.secured = make([]byte, securedBytes)
@@ -66,49 +64,29 @@ func (in *input) fill() error {
 	return err
 }
 
-// each waits for data from the socket and calls handle, again and again until that returns false. If handle has
-// emptied the socket, each waits without another system call. That is only possible within one call of RawConn.Read.
-// Meanwhile Close waits for handle.
-func (in *input) each(handle func() (more bool)) (err error) {
-	failed := in.conn.raw.Read(func(fd uintptr) (done bool) {
-		for empty := false; !empty; {
-			in.buffer = inputs.Get().(*[inputBytes]byte)
-			var n int
-			if n, empty, err = in.receive(fd); n > 0 {
-				in.rest = in.buffer[:n]
-				in.conn.recordContact()
-				if !handle() {
-					return true
-				}
-				continue
-			}
-			in.drop()
-			switch err { //nolint:errorlint // it comes straight from the system call
-			case syscall.EINTR:
-			case syscall.EAGAIN:
-				err = nil
-				return false
-			case nil:
-				err = io.EOF
-				return true
-			default:
-				return true
-			}
+// fillFromSocket is fill for a plain socket. It holds no buffer while it waits.
+func (in *input) fillFromSocket() error {
+	var n int
+	var readErr error
+	err := in.conn.raw.Read(func(fd uintptr) (done bool) {
+		in.buffer = inputs.Get().(*[inputBytes]byte)
+		for readErr = syscall.EINTR; errors.Is(readErr, syscall.EINTR); {
+			n, readErr = syscall.Read(int(fd), in.buffer[:])
 		}
-		return false
+		if n <= 0 {
+			in.drop()
+		}
+		return !errors.Is(readErr, syscall.EAGAIN)
 	})
-	if failed != nil {
-		return failed
+	switch {
+	case err != nil:
+		return err
+	case readErr != nil:
+		return readErr
+	case n == 0:
+		return io.EOF
 	}
-	return err
-}
-
-// whole reports whether rest begins with a frame that can be handled without more data.
-func (in *input) whole() bool {
-	if len(in.rest) < frameHeaderBytes {
-		return false
-	}
-	length := int(in.rest[0])<<16 | int(in.rest[1])<<8 | int(in.rest[2])
-	continues := http2.FrameType(in.rest[3]) == http2.FrameHeaders && !http2.Flags(in.rest[4]).Has(http2.FlagHeadersEndHeaders)
-	return len(in.rest) >= frameHeaderBytes+length && !continues
+	in.rest = in.buffer[:n]
+	in.conn.recordContact()
+	return nil
 }

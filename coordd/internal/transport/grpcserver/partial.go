@@ -113,9 +113,8 @@ func (call *Call) markPartial() {
 	}
 }
 
-// beforeWait runs when all data from the client are handled, before the reader waits for more. It returns false if the
-// reader must first call awaitSpace.
-func (c *conn) beforeWait() (space bool) {
+// beforeWait runs when all data from the client are handled, before the reader waits for more.
+func (c *conn) beforeWait() {
 	c.flush()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +127,6 @@ func (c *conn) beforeWait() (space bool) {
 	}
 	clear(c.begun)
 	c.begun = c.begun[:0]
-	return len(c.queue) < queueBytes
 }
 
 // watchDeadline ends a call at its deadline if it has no handler by then, because its request is incomplete. The caller

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"math/big"
 	"net"
@@ -16,6 +17,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/recipes/retry"
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/interop/grpc_testing"
@@ -227,5 +230,27 @@ func TestPeekedPreface(t *testing.T) {
 			t.Error("the server does not use the socket directly")
 		}
 		c.mu.Unlock()
+	}
+}
+
+// TestResetAfterTheLastFrame ends connections as a gRPC client does that has unread data: the reset follows its GOAWAY at once.
+// The server often gets both with one event, and has nothing to write that could fail.
+func TestResetAfterTheLastFrame(t *testing.T) {
+	s, address := listen(t, testConfig(), echo{})
+	for range 100 {
+		w := dial(t, address)
+		w.finish(w.unary(1, &grpc_testing.SimpleRequest{}))
+		if err := errors.Join(w.conn.(*net.TCPConn).SetLinger(0), w.WriteGoAway(0, http2.ErrCodeNo, nil), w.conn.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	open := 0
+	if !retry.Until(within(t), 10*time.Millisecond, func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		open = len(s.conns)
+		return open == 0
+	}) {
+		t.Errorf("the server keeps %d connections that their clients have reset", open)
 	}
 }
