@@ -50,8 +50,10 @@ func TestNoSpaceForTheNextSegment(t *testing.T) {
 	d := r.disks[0]
 	l := startLoad(t, 2, r.Endpoints()...)
 	l.await(t, 20)
+	r.Members[0].Stop() // so that it has no next segment yet
 	fault := disks.Fault{Op: "write", Path: "*.tmp", Error: "ENOSPC"}
 	inject(t, d, fault)
+	r.start(t, 0)
 	go fill(t, r.Cluster, 80)
 	checkLastWords(t, awaitExit(t, r.Members[0]), fault)
 	if hits := stats(t, d).Hits[0]; hits < 2 {

@@ -240,6 +240,29 @@ func TestAnotherProgramFillsVolumes(t *testing.T) {
 	harness.Await(t, "the alarm waits for the dead member", func() bool { return !c.hasAlarm(t) })
 }
 
+// TestLogGoesOnWithoutAFreeByte lets deletions fill several segments of the log after another program has taken
+// the whole volume.
+func TestLogGoesOnWithoutAFreeByte(t *testing.T) {
+	need(t)
+	t.Parallel()
+	log := tmpfsVolume(t, filepath.Join(t.TempDir(), "log"))
+	c := startSmall(t, 1, tmpfsVolume, "--wal-dir", filepath.Join(string(log), "wal"))
+	harness.Await(t, "the log has no spare segment", func() bool {
+		spare, _ := filepath.Glob(filepath.Join(string(log), "wal", "*.tmp"))
+		return len(spare) == 1 && len(harness.ReadFile(t, spare[0])) >= 3<<20
+	})
+	log.leave(t, 0)
+	c.awaitRefusal(t)
+	const keyBytes = 50_000
+	for i := range 10 << 20 / keyBytes {
+		harness.Retry(t, func(ctx context.Context) (any, error) { return c.client.Delete(ctx, strings.Repeat("k", keyBytes)) })
+		if i%8 == 0 { // a member releases its log after a flush of the store, for which a snapshot waits
+			harness.Retry(t, c.client.SnapshotWithVersion).Snapshot.Close()
+		}
+	}
+	c.awaitRefusal(t)
+}
+
 // TestFullLogVolume also restores a backup that has the alarm.
 func TestFullLogVolume(t *testing.T) {
 	need(t)

@@ -68,8 +68,8 @@ func (l *Log) fillZeros(file disk.File, from, to int64) error {
 	return file.Sync()
 }
 
-// prepareNext lets a goroutine prepare the next segment while the log still fills the active
-// one.
+// prepareNext lets a goroutine prepare the next segment as soon as the log uses the active one. So the log can go on when
+// another program has filled the disk: with the next segment, it can release the active one, and use that space again.
 func (l *Log) prepareNext() {
 	if l.next != nil || !l.options.Background {
 		return

@@ -262,9 +262,7 @@ func (l *Log) flush() error {
 	if cap(l.buf) > maxIdleBuffer {
 		l.buf, l.unwritten = nil, nil
 	}
-	if l.end > l.header.Size/2 {
-		l.prepareNext()
-	}
+	l.prepareNext()
 	return nil
 }
 
