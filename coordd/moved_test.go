@@ -418,9 +418,11 @@ func TestOldVotersFollowAForcedMachine(t *testing.T) {
 	c.awaitKeys("fruit", "herb", "vegetable")
 }
 
-// TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which still serve.
+// TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which still serve. Once they
+// have seen it, they do not follow it when they restart and have no leader.
 func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	a, b, c := threeVoters(t)
+	a.ElectionTimeout, b.ElectionTimeout = 2*time.Second, 2*time.Second // they keep their leader until then, also on a busy machine
 	c.ForceNewCluster = true
 	c.start()
 	c.put("herb")
@@ -430,9 +432,15 @@ func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	b.awaitKeys("fruit", "vegetable")
 	c.ForceNewCluster = false
 	c.start()
+	reports := func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 }
 	for _, h := range []*host{a, b, c} {
-		h.until("the report", func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 })
+		h.until("the report", reports)
 	}
+	a.stop()
+	b.stop()
+	a.start()
+	a.until("the report without a leader", reports)
+	b.start()
 	a.awaitKeys("fruit", "vegetable")
 }
 

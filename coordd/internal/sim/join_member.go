@@ -218,7 +218,9 @@ func (d *daemon) accepts(caller *daemon, to uint64, o peer.Origin) bool {
 	if err == nil && d.node != nil && d.server.Displaced(caller.data.MemberID, o) {
 		err = peer.ErrDisplaced
 	}
-	caller.refused(err)
+	if !errors.Is(err, peer.ErrRemoved) || !caller.presence.HasRival() {
+		caller.refused(err)
+	}
 	return err == nil
 }
 

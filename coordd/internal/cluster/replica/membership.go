@@ -87,6 +87,13 @@ func (r *Replica) askIfRemoved(ctx context.Context, asked []*coordpb.Member, tim
 	}
 }
 
+// linkRefused is refused for the link to a member, which may belong to a rival now. Presence asks the others.
+func (r *Replica) linkRefused() {
+	if !r.presence.HasRival() {
+		r.refused()
+	}
+}
+
 // refused is called when another member reports that this one was removed. The member ends only
 // after one more election timeout, because it may have to answer the client that asked it to remove
 // itself.

@@ -39,6 +39,7 @@ type Presence struct {
 	told       atomic.Pointer[[]string] // see KnownURLs
 	others     atomic.Pointer[[]string] // see OtherClusters
 	recorded   atomic.Bool              // the record of this member with --join has had its present address
+	hasRival   atomic.Bool              // see HasRival
 	newest     newestObserver
 	displacing sync.Once
 	saidTaken  bool // owned by RecordAddress
@@ -65,6 +66,7 @@ type Links interface {
 func NewPresence(data *storage.Storage, links Links, fail func(error)) *Presence {
 	p := &Presence{Storage: data, links: links, fail: fail}
 	p.recorded.Store(p.Joins() && !p.Observes() && p.IsRecordedHere())
+	p.hasRival.Store(!p.Observes() && p.RivalEpoch() != 0)
 	return p
 }
 
@@ -105,7 +107,11 @@ func (p *Presence) Announce(ctx context.Context) {
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
 		probed := identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil)
-		p.reportIfRepeated(probed.OtherClusters(self))
+		others := probed.OtherClusters(self)
+		if p.isRepeated(others) {
+			p.noteRival(self, probed)
+			p.report(others)
+		}
 		p.yieldToMajority(self, probed)
 	}
 	if p.left {
@@ -113,6 +119,22 @@ func (p *Presence) Announce(ctx context.Context) {
 	}
 	if err := p.RemoveQuarantinedLogs(); err != nil {
 		p.Logger.Warn("cannot delete a log that is not needed anymore", "error", err)
+	}
+}
+
+// HasRival reports whether this member has had a leader while a cluster that was forced from its own served too. An operator must
+// choose between the two. So the word of that rival does not remove this member, not even after a restart or without a leader.
+func (p *Presence) HasRival() bool { return p.hasRival.Load() }
+
+// noteRival stores the rival of a member with a leader. A silent rival stays one.
+func (p *Presence) noteRival(self *coordpb.Machine, probed identity.ProbeResults) {
+	epoch := probed.RivalEpoch(self)
+	if p.Observes() || epoch == 0 && (len(probed.Unreachable) > 0 || probed.HasEpoch(p.RivalEpoch())) {
+		return
+	}
+	p.hasRival.Store(epoch != 0)
+	if err := p.RememberRival(epoch); err != nil {
+		p.Logger.Error("cannot store which other cluster this member has seen", "error", err)
 	}
 }
 
@@ -173,13 +195,19 @@ func (p *Presence) search(ctx context.Context, mayFollow bool) {
 		return
 	}
 	p.warnWithoutCopy(self.GetApplied() == 0 && !probed.Serves(self.GetClusterId()))
-	p.report(probed.OtherClusters(self))
+	others, witnesses := probed.OtherClusters(self), p.KnownURLs()
+	if p.HasRival() {
+		var rivals []string
+		rivals, witnesses = probed.SplitByRival(p.RivalEpoch())
+		others = slices.Compact(append(others, rivals...))
+	}
+	p.report(others)
 	for _, m := range probed.Running(self, members) {
 		if !p.Observes() && p.links.ActiveSince(m.GetId()).IsZero() && !member.ShareURL(member.ByID(members, m.GetId()).GetPeerUrls(), m.GetPeerUrls()) {
 			p.links.Called(m.GetId(), peer.Origin{URLs: m.GetPeerUrls(), Exact: true})
 		}
 	}
-	p.links.AskIfRemoved(ctx, p.KnownURLs())
+	p.links.AskIfRemoved(ctx, witnesses)
 }
 
 // warnWithoutCopy logs noCopy once it has been true for some rounds. This machine knows no leader while its first copy
@@ -194,15 +222,14 @@ func (p *Presence) warnWithoutCopy(isStranded bool) {
 	}
 }
 
-// reportIfRepeated is report, but a member must find other clusters in two rounds in a row. One that was frozen and
-// replaced still believes in its leader, so its own cluster looks like another. It knows better a round later.
-func (p *Presence) reportIfRepeated(others []string) {
-	if len(others) == 0 || p.Observes() || p.suspected == p.round {
-		p.report(others)
-	}
+// isRepeated reports whether the other clusters of this round count. A member must find them in two rounds in a row. One that
+// was frozen and replaced still believes in its leader, so its own cluster looks like another. It knows better a round later.
+func (p *Presence) isRepeated(others []string) bool {
+	counts := len(others) == 0 || p.Observes() || p.suspected == p.round
 	if len(others) > 0 {
 		p.suspected = p.round + 1
 	}
+	return counts
 }
 
 // report sets what OtherClusters returns, and logs a change.

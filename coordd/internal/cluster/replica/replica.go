@@ -95,7 +95,7 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 		Origin:            r.presence.Origin,
 		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
 		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
-		Removed:           r.refused,
+		Removed:           r.linkRefused,
 		Displaced:         r.presence.Displaced,
 	})
 	r.disk = maintenance.NewDiskMeter(r.Store, r.Usage)
