@@ -66,7 +66,8 @@ its checksum is correct. With a pipe or /dev/stdout, check that the exit code is
 you set --command-timeout. With --credentials and no --endpoints, it saves the first member that is up to date.
 
 A member in --endpoints that reaches no majority is saved too, with a warning about the age of its state. Whenever the file
-has a later revision than the saved member, its content is kept as FILE.revision-N.
+has a later revision than the saved member, its content is kept as FILE.revision-N. One that cannot be read is kept as
+FILE.unreadable.
 
 coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name that release with --for-etcd.`,
 		example: `  coordctl snapshot save backup.db

@@ -51,8 +51,8 @@ func addName(path, name string) error {
 		}
 		return fmt.Errorf("%s: %w", name, fs.ErrExist)
 	}
-	if os.Link(path, name) == nil {
-		return nil
+	if err := os.Link(path, name); err == nil || errors.Is(err, fs.ErrExist) { // another save may have taken the name
+		return err
 	}
 	return os.Rename(path, name)
 }
