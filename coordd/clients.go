@@ -132,7 +132,7 @@ func (c *clients) newRPC(p *ports) (*api.Server, error) {
 		Defragment:          c.replica.Defragment,
 		Logger:              c.replica.Logger,
 		Unfit:               c.replica.Unfit,
-		LacksRoom:           c.replica.LacksRoom,
+		LacksRoom:           func() bool { return c.replica.Shortage() != nil },
 		Survey:              c.replica.Machines,
 		Listed:              func() int { return c.replica.Listed().Machines },
 		BackupReported:      c.backup.set,

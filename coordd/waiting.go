@@ -24,12 +24,19 @@ const (
 	waitingHeaderBytes = 1 << 20
 )
 
-// Waits returns why a machine with Config.Join cannot take part in its cluster yet, or "".
+// Waits returns why this machine cannot take part in its cluster, or "". With Config.Join, it may not have found its
+// place yet. Any machine may lack the disk space to catch up.
 func (s *Server) Waits() string {
-	if s.reason == nil {
+	if s.reason != nil {
+		return s.reason()
+	}
+	if s.replica == nil {
 		return ""
 	}
-	return s.reason()
+	if err := s.replica.Shortage(); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 // tellClients answers every client with the reason why this machine waits, until Stop. So the wait must end with
@@ -70,7 +77,7 @@ func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn
 			if service, isPeer := strings.CutPrefix(path.Dir(method), "/coordpb."); isPeer { // the caller has the wrong port
 				return status.Errorf(codes.Unimplemented, "unknown service coordpb.%s", service)
 			}
-			return status.Error(codes.Unavailable, waitsBecause(reason()))
+			return storeerr.Repeatable(method, status.Error(codes.Unavailable, waitsBecause(reason())))
 		},
 		HTTP: web.Handler, Logger: p.log,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxHeaderBytes: waitingHeaderBytes, MaxStreams: cfg.MaxConcurrentStreams,

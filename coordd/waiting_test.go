@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -26,6 +28,28 @@ func dialClient(t *testing.T, url string) *grpc.ClientConn {
 	return conn
 }
 
+// TestEtcdsClientPassesAWaitingMachine uses a client without any of our options. It repeats no write after other errors.
+func TestEtcdsClientPassesAWaitingMachine(t *testing.T) {
+	waiting, serving := newHost(t, "waiting"), newHost(t, "serving")
+	waiting.Join = []string{waiting.ListenPeerURLs[0], freeURL(t)}
+	startHosts(waiting, serving)
+	var endpoints []string
+	for h, state := range map[*host]func(*Server) bool{waiting: func(s *Server) bool { return s.Waits() != "" }, serving: isReady} {
+		h.until("the start", state)
+		endpoints = append(endpoints, h.server.ClientURLs()...)
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for range 20 {
+		if _, err := client.Put(t.Context(), "k", "v"); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestWaitingMachineTellsClientsWhy(t *testing.T) {
 	cfg, absent := machine(t, "m"), freeURL(t)
 	cfg.Join = []string{cfg.ListenPeerURLs[0], absent}
@@ -36,7 +60,7 @@ func TestWaitingMachineTellsClientsWhy(t *testing.T) {
 	defer server.Stop()
 	url := server.ClientURLs()[0]
 	_, err = pb.NewKVClient(dialClient(t, url)).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), absent) {
+	if err = storeerr.Status(err).Err(); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), absent) {
 		t.Errorf("a put: %v; want Unavailable with %s", err, absent)
 	}
 	if !strings.Contains(err.Error(), "m reports: ") {

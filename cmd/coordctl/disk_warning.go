@@ -17,6 +17,11 @@ func (r request) warnOfDisks(view *coordv1.ObserveMembersResponse) {
 }
 
 func (r request) warnOfDisk(machine string, disk *coordv1.DiskState) {
+	if disk.GetNoRoomForSnapshot() {
+		r.notef("Warning: %s cannot catch up, because its disk has no room for a snapshot: %s of %s are free. Enlarge the volume; "+
+			"its log names other ways.", machine, humanBytes(disk.GetFreeBytes()), humanBytes(disk.GetTotalBytes()))
+		return
+	}
 	state := "nearly full"
 	if disk.GetFull() {
 		state = "full"

@@ -322,14 +322,17 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 	for {
 		select {
 		case <-poll:
-			if reason := server.Waits(); reason != waits && reason != "" {
-				waits = reason
+			reason := server.Waits()
+			if reason != waits && reason != "" {
 				notify(logs.Logger, "STATUS=waiting for its cluster: "+strings.ReplaceAll(reason, "\n", "; "))
+			} else if reason != waits && ready == nil {
+				notify(logs.Logger, "STATUS=serving")
 			}
+			waits = reason
 		case <-ready:
 			logs.Info("ready to serve client requests", "name", cfg.Name, "urls", server.ClientURLs())
 			notify(logs.Logger, daemon.SdNotifyReady+"\nSTATUS=serving")
-			ready, poll = nil, nil
+			ready, waits = nil, ""
 		case <-toggles:
 			logs.toggle()
 		case <-hangups:

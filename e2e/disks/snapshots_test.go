@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // TestStoreAboveHalfOfTheVolume: no machine has room for the store twice, and each one gets it.
@@ -48,6 +49,17 @@ func TestStoreAboveHalfOfTheVolume(t *testing.T) {
 		status, err := client.Status(harness.Context(t), lagging.ClientURL)
 		return strings.Contains(fmt.Sprint(status, err), "the disk has no room for a snapshot")
 	})
+	harness.Await(t, "the plan does not name the disk", func() bool {
+		return strings.Contains(coordctl(t, c.Members[0], "member", "plan"), lagging.Name+" cannot catch up")
+	})
+
+	t.Log("etcd's client, which repeats no failed write, gives its logins and writes to the other members.")
+	everywhere := harness.NewClient(t, c.Endpoints()...)
+	for range 30 {
+		if _, err := everywhere.Put(harness.Context(t), "k", "v"); storeerr.KindOf(err) == storeerr.Joining {
+			t.Fatalf("beside a healthy majority: %v", err)
+		}
+	}
 	lagging.Kill()
 	harness.RemoveAll(t, harness.StoreFile(lagging))
 	harness.StartReady(t, lagging, "--rebuild-from-peers")

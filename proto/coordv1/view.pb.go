@@ -746,9 +746,11 @@ type DiskState struct {
 	// full says that there is no room. Without a majority of voters that have room, the cluster raises the alarm NOSPACE.
 	Full bool `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`
 	// low says that the disk is full or nearly so. That alarm ends when the disks of a majority of the voters are not low.
-	Low           bool `protobuf:"varint,6,opt,name=low,proto3" json:"low,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Low bool `protobuf:"varint,6,opt,name=low,proto3" json:"low,omitempty"`
+	// no_room_for_snapshot says that the machine cannot catch up, because the snapshot that it needs does not fit.
+	NoRoomForSnapshot bool `protobuf:"varint,7,opt,name=no_room_for_snapshot,json=noRoomForSnapshot,proto3" json:"no_room_for_snapshot,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiskState) Reset() {
@@ -819,6 +821,13 @@ func (x *DiskState) GetFull() bool {
 func (x *DiskState) GetLow() bool {
 	if x != nil {
 		return x.Low
+	}
+	return false
+}
+
+func (x *DiskState) GetNoRoomForSnapshot() bool {
+	if x != nil {
+		return x.NoRoomForSnapshot
 	}
 	return false
 }
@@ -3060,7 +3069,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\ractive_format\x18\x17 \x01(\rR\factiveFormat\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb7\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xe8\x01\n" +
 	"\tDiskState\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x01 \x01(\x03R\tfreeBytes\x12\x1f\n" +
@@ -3070,7 +3079,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"room_bytes\x18\x03 \x01(\x03R\troomBytes\x12%\n" +
 	"\x0eheadroom_bytes\x18\x04 \x01(\x03R\rheadroomBytes\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x10\n" +
-	"\x03low\x18\x06 \x01(\bR\x03low\"\xb9\x03\n" +
+	"\x03low\x18\x06 \x01(\bR\x03low\x12/\n" +
+	"\x14no_room_for_snapshot\x18\a \x01(\bR\x11noRoomForSnapshot\"\xb9\x03\n" +
 	"\vSecretState\x12\"\n" +
 	"\ffingerprints\x18\x01 \x03(\tR\ffingerprints\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1f\n" +

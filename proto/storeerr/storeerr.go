@@ -18,7 +18,7 @@ const (
 	Interrupted Kind = "interrupted" // the member has given up: it stops, its leader has changed, or no majority has answered
 	NoLeader    Kind = "no leader"   // the member knows no leader
 	Overloaded  Kind = "overloaded"  // the member has too many requests
-	Joining     Kind = "joining"     // the machine still waits for its cluster
+	Joining     Kind = "joining"     // the machine still waits for its cluster, or cannot catch up with it
 
 	Unauthenticated Kind = "unauthenticated" // the user, password or token is missing or not valid
 	Denied          Kind = "denied"          // no role of the user permits the request

@@ -9,9 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// JoiningText begins every answer of a machine that waits for its cluster. Like etcd's texts, it is part of the protocol.
-const JoiningText = "this machine waits for its cluster"
-
 // prefixFullText begins the refusal of a write below a prefix that has reached its limit.
 const prefixFullText = "coordd: the prefix "
 
@@ -100,7 +97,7 @@ func Status(err error) *status.Status {
 		return status.New(answer.Code(), answer.Error())
 	}
 	if answer, ok := errors.AsType[statusError](err); ok {
-		return answer.GRPCStatus()
+		return unwrapRepeatable(answer.GRPCStatus())
 	}
 	return status.FromContextError(err)
 }

@@ -83,11 +83,11 @@ func skipJoining(endpoints int) grpc.DialOption {
 	) error {
 		for try := 1; ; try++ {
 			err := invoke(ctx, method, request, reply, conn, opts...)
-			if storeerr.KindOf(err) != storeerr.Joining || endpoints < 2 || try == 2*endpoints {
+			if storeerr.KindOf(err) != storeerr.Joining {
 				return err
 			}
-			if try == endpoints && !retry.Sleep(ctx, connectDelay) {
-				return err
+			if endpoints < 2 || try == 2*endpoints || try == endpoints && !retry.Sleep(ctx, connectDelay) {
+				return storeerr.Status(err).Err() // with the reason, and not as [storeerr.Repeatable] has sent it
 			}
 		}
 	})

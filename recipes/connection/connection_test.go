@@ -105,6 +105,17 @@ func TestWritesPassAMachineThatJoins(t *testing.T) {
 	})
 }
 
+func TestOnlyEndpointSaysWhyItWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const why = storeerr.JoiningText + ": no answer"
+		joining := answering(storeerr.Repeatable(pb.KV_Put_FullMethodName, status.Error(codes.Unavailable, why)))
+		_, err := connect(t, connection.Identity{}, map[string]*member{"a:1": joining}).Put(t.Context(), "k", "v")
+		if status.Convert(err).Message() != why || storeerr.MayHaveApplied(err) {
+			t.Errorf("the put fails with %v, want %s", err, why)
+		}
+	})
+}
+
 func TestWriteInDoubtIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var puts atomic.Int32

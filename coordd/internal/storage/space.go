@@ -10,7 +10,8 @@ import (
 
 // Usage measures the file systems of the store and the log.
 func (s *Storage) Usage() disk.Usage {
-	u := disk.Usage{Store: s.FS.Space(s.Snaps.Path), Copies: s.Snaps.CopyBytes()}
+	applied, _ := s.Store.Applied()
+	u := disk.Usage{Store: s.FS.Space(s.Snaps.Path), Copies: s.Snaps.CopyBytes(), NoRoomForSnapshot: s.Snaps.Shortage(applied) != nil}
 	if u.Log = u.Store; s.Dir.WAL != "" {
 		u.Log = s.FS.Space(s.Dir.WAL)
 	}

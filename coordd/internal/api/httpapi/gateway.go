@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	gw "go.etcd.io/etcd/api/v3/etcdserverpb/gw"
@@ -73,8 +74,11 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, out runtime.Marshale
 	runtime.DefaultHTTPErrorHandler(ctx, mux, out, w, r, ownError(err))
 }
 
-// ownError removes the text that the gateway puts around an error of prepare.
+// ownError removes the text that the gateway puts around an error of prepare, and the form that is meant for etcd's gRPC client.
 func ownError(err error) error {
+	if storeerr.KindOf(err) == storeerr.Joining {
+		return storeerr.Status(err).Err()
+	}
 	for _, own := range []error{rpctypes.ErrGRPCRequestTooManyRequests, errAnswerLost} {
 		if errors.Is(err, own) {
 			return own

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/proto/storeerr"
@@ -95,5 +94,5 @@ func (h *Handler) httpErrorOf(r *http.Request, err error) httpError {
 			return p
 		}
 	}
-	return httpError{http.StatusInternalServerError, status.Convert(err).Message()}
+	return httpError{http.StatusInternalServerError, storeerr.Status(err).Message()}
 }

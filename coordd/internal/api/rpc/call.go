@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/admission"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // All unary calls take the same steps:
@@ -176,11 +177,13 @@ func needsNewestUsers(request proto.Message) bool {
 	return false
 }
 
-// errNotCaughtUp has a code after which clients try another member.
-var errNotCaughtUp = status.Error(codes.Unavailable, "coordd: this member has not caught up with the cluster yet")
-
-// errLacksRoom has no details, because the caller is not authenticated.
-var errLacksRoom = status.Error(codes.Unavailable, "coordd: this member cannot catch up, because the disk has no room for a snapshot; its log names the next steps")
+// These errors refuse a call before it has begun, so clients give it to another member. They have no details, because the
+// caller is not authenticated.
+var (
+	errNotCaughtUp = status.Error(codes.Unavailable, storeerr.JoiningText+": it has not caught up yet")
+	errLacksRoom   = status.Error(codes.Unavailable,
+		storeerr.JoiningText+": it cannot catch up, because the disk has no room for a snapshot; its log names the next steps")
+)
 
 // awaitReady waits until this member may answer. Before it has caught up, it may not know a change of users that
 // excludes the caller. A joining member refuses calls until then, because other members can answer. All others let
@@ -230,6 +233,8 @@ func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	case (status.Leader == 0 || s.stall.isLeaderless()) && RequiresLeader(ctx):
 		return rpctypes.ErrGRPCNoLeader
+	case data && status.Leader != 0 && s.LacksRoom(): // it would apply no write, and could answer no read
+		return errLacksRoom
 	case data && s.Store.Corrupt(s.MemberID):
 		return kvcore.ErrCorrupt
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/lease"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -113,7 +114,7 @@ func wireErrorOf(method string, err error) error {
 	case isAny(err, recipes.ErrNoCandidate, recipes.ErrNoLeader, recipes.ErrKeyDeleted):
 		return status.Error(codes.NotFound, err.Error())
 	}
-	return WireError(err)
+	return storeerr.Repeatable(method, WireError(err))
 }
 
 func isAny(err error, targets ...error) bool {

@@ -162,7 +162,7 @@ func (c *fastCall) answerLarge(pending *kvcore.Pending) {
 		if err == nil {
 			c.server.fill(response.(HeaderResponse).GetHeader())
 		}
-		err = WireError(err)
+		err = wireErrorOf(c.method.name, err)
 		c.end(ctx, err)
 		return response, err
 	})
@@ -199,7 +199,7 @@ func (c *fastCall) finish(response proto.Message, err error) {
 		c.wait()
 		return
 	}
-	err = WireError(err)
+	err = wireErrorOf(c.method.name, err)
 	c.end(c.client, err)
 	c.client.Respond(response, err)
 }

@@ -5,6 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 )
 
@@ -15,6 +18,9 @@ const (
 	// stallChecks is how often per election timeout a member checks whether it has stalled.
 	stallChecks = 4
 )
+
+// errStuck ends a call that has begun. It has a code after which clients try another member.
+var errStuck = status.Error(codes.Unavailable, "coordd: this member has not caught up with the cluster yet")
 
 // stall tells whether this member has stopped following the cluster. A call that waits here for another client would not
 // learn that its turn has come, and would block all behind it.
@@ -65,7 +71,7 @@ func (s *stall) reason() error {
 	case s.isLeaderless():
 		return raftnode.ErrNoLeader
 	case s.isStuck():
-		return errNotCaughtUp
+		return errStuck
 	}
 	return nil
 }

@@ -199,7 +199,7 @@ func TestWhenAMemberHasStalled(t *testing.T) {
 		{105, seen{true, true, 11}, nil},
 		{110, seen{true, true, 12}, nil}, // slow
 		{111, seen{true, true, 12}, nil},
-		{114, seen{true, true, 12}, errNotCaughtUp},
+		{114, seen{true, true, 12}, errStuck},
 		{115, seen{true, true, 13}, nil},
 	} {
 		s.node = step.node

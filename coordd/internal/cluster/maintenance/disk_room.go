@@ -85,7 +85,7 @@ func (u diskUse) state() *coordv1.DiskState {
 		}
 	}
 	if state != nil {
-		state.Low = low
+		state.Low, state.NoRoomForSnapshot = low, u.NoRoomForSnapshot
 	}
 	return state
 }

@@ -33,7 +33,7 @@ func (r *Replica) Unfit() (reasons []string) {
 	if r.Node.DiskHangs() {
 		reasons = append(reasons, fmt.Sprintf("a write to the log of %s has taken more than %v: check its disk", r.Name, raftnode.HungWrite))
 	}
-	if err := r.shortage(); err != nil {
+	if err := r.Shortage(); err != nil {
 		reasons = append(reasons, err.Error())
 	}
 	if why := r.AwaitsVote(); why != "" {
@@ -45,10 +45,8 @@ func (r *Replica) Unfit() (reasons []string) {
 	return reasons
 }
 
-// LacksRoom reports whether this machine cannot catch up because a snapshot does not fit on its disk.
-func (r *Replica) LacksRoom() bool { return r.shortage() != nil }
-
-func (r *Replica) shortage() error { return r.Snaps.Shortage(r.Node.Status().Applied) }
+// Shortage returns nil unless this machine cannot catch up because a snapshot does not fit on its disk.
+func (r *Replica) Shortage() error { return r.Snaps.Shortage(r.Node.Status().Applied) }
 
 // AwaitsVote returns why this machine is not healthy before it or another one has got a vote, or "".
 func (r *Replica) AwaitsVote() string {

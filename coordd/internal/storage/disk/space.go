@@ -27,6 +27,8 @@ type Usage struct {
 	Store, Log Space
 	// Copies is the bytes beside the store that a defragmentation or a received snapshot takes for a while.
 	Copies int64
+	// NoRoomForSnapshot says that the store cannot catch up, because the snapshot that it needs does not fit.
+	NoRoomForSnapshot bool
 }
 
 // Space implements FS. The size is unknown.
