@@ -39,6 +39,7 @@ var startsGoroutines = []string{
 	"coordd/local/server.go",
 	"locksmith/internal/daemon/services.go",
 	"locksmith/internal/follower/inbox.go",
+	"locksmith/internal/standby/server.go",
 	"locksmith/internal/follower/restart.go",
 	"cmd/coordd/gateway.go",
 	"cmd/internal/play/play.go",
