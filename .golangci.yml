@@ -53,6 +53,7 @@ linters:
             - github.com/coordd/coordd/recipes/input
             - github.com/coordd/coordd/recipes/internal/
             - github.com/coordd/coordd/recipes/retry
+            - github.com/coordd/coordd/recipes/schedule
         fence: # A resource checks tokens without the lock library.
           list-mode: lax
           files: ["!$test", "${config-path}/recipes/fence/**"]

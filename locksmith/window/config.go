@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes/input"
+	calendar "github.com/coordd/coordd/recipes/schedule"
 )
 
 // Limits of a configuration.
@@ -84,13 +85,13 @@ func (b *Blackout) Check() error {
 func (w *Window) compile(f *setting.Errors, prefix string, local *time.Location, expected time.Duration) recurrence {
 	r := recurrence{length: w.Length}
 	for i, text := range w.Days {
-		d, err := parseDays(text)
+		d, err := calendar.ParseDays(text)
 		f.Add(fmt.Sprintf("%sdays[%d]", prefix, i), err)
 		r.days = append(r.days, d)
 	}
 	on, start := splitStart(w.Start)
 	if on != "" {
-		d, err := parseDays(on)
+		d, err := calendar.ParseDays(on)
 		f.Add(prefix+"start", err)
 		f.If(err == nil && len(w.Days) > 0, prefix+"start", "%q contains days, but the setting days is also set", w.Start)
 		r.days = append(r.days, d)
@@ -177,7 +178,7 @@ func ParseCoreOS(start, length string) (Window, error) {
 	_, _, err := timeOfDay(at)
 	if on != "" && err == nil {
 		w.Days = []string{on}
-		_, err = parseDays(on)
+		_, err = calendar.ParseDays(on)
 	}
 	if err != nil {
 		return Window{}, fmt.Errorf("start %q: %w", start, err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/recipes/input"
+	calendar "github.com/coordd/coordd/recipes/schedule"
 )
 
 // Schedule says when one machine may reboot. It may be used concurrently.
@@ -25,7 +26,7 @@ type Schedule struct {
 }
 
 type recurrence struct {
-	days         []days // any of them; none: every day
+	days         []calendar.Days // any of them; none: every day
 	hour, minute int
 	length       time.Duration
 	zone         *time.Location
@@ -187,7 +188,7 @@ func (r *recurrence) occurrences(all []span, from, to time.Time) []span {
 	// Count the days in UTC, where every day exists and has 24 hours.
 	y, m, d := from.Add(-r.length - 24*time.Hour).In(r.zone).Date()
 	for day := time.Date(y, m, d, r.hour, r.minute, 0, 0, time.UTC); day.Before(to.Add(48 * time.Hour)); day = day.AddDate(0, 0, 1) {
-		if len(r.days) > 0 && !slices.ContainsFunc(r.days, func(d days) bool { return d.contains(day) }) {
+		if len(r.days) > 0 && !slices.ContainsFunc(r.days, func(d calendar.Days) bool { return d.Contains(day) }) {
 			continue
 		}
 		start, exists := input.AtWall(day, r.zone, false)

@@ -1,21 +1,18 @@
-package window
+package schedule
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// days is a set of calendar days: those whose weekday, year, month and date all match. Bit n of
-// a field represents the number n.
-type days struct {
-	weekdays, months, dates uint32
+// Days is a set of calendar days: those whose weekday, year, month and date all match.
+type Days struct {
+	weekdays, months, dates bits
 	fromEnd                 bool  // dates count from the end of the month: 1 is its last day
 	years                   []int // nil: all
 }
@@ -26,15 +23,18 @@ const (
 	allDates    = 1<<32 - 1<<1
 )
 
-// contains reports whether a day, given as a time in UTC, is in the set.
-func (d days) contains(day time.Time) bool {
+// Contains reports whether the date that day shows is in the set.
+func (d Days) Contains(day time.Time) bool {
 	date := day.Day()
 	if d.fromEnd {
 		date = time.Date(day.Year(), day.Month()+1, 1, 0, 0, 0, 0, time.UTC).AddDate(0, 0, -date).Day()
 	}
-	return d.weekdays>>day.Weekday()&1 == 1 && d.months>>day.Month()&1 == 1 && d.dates>>date&1 == 1 &&
-		(d.years == nil || slices.Contains(d.years, day.Year()))
+	return d.weekdays.has(int(day.Weekday())) && d.months.has(int(day.Month())) && d.dates.has(date) && d.hasYear(day.Year())
 }
+
+func (d Days) hasYear(year int) bool { return d.years == nil || slices.Contains(d.years, year) }
+
+func everyDay() Days { return Days{weekdays: allWeekdays, months: allMonths, dates: allDates} }
 
 // The other ways in which people write ranges and lists of days.
 var (
@@ -44,17 +44,17 @@ var (
 		"every day", "mon..sun", "every ", "", "1st ", "first ", "2nd ", "second ", "3rd ", "third ", "4th ", "fourth ")
 )
 
-// parseDays parses weekdays, such as Monday or mon-fri, a weekday of the month, such as
+// ParseDays parses weekdays, such as Monday or mon-fri, a weekday of the month, such as
 // first sat, or what systemd.time(7) has before the time of day: weekdays, a date, or
 // both, such as Sat *-*-1..7.
-func parseDays(text string) (days, error) {
-	d := days{weekdays: allWeekdays, months: allMonths, dates: allDates}
+func ParseDays(text string) (Days, error) {
+	d := everyDay()
 	plain := dayWords.Replace(strings.Join(strings.Fields(strings.ToLower(text)), " "))
 	fields := strings.Fields(listPattern.ReplaceAllString(rangePattern.ReplaceAllString(plain, "$1..$2"), ","))
 	weeks := []string{"first", "second", "third", "fourth", "last"}
 	switch last := len(fields) - 1; {
 	case last < 0:
-		d = days{}
+		d = Days{}
 	case slices.Contains(weeks, fields[0]):
 		week := slices.Index(weeks, fields[0])
 		d.dates, d.fromEnd = 0b1111_1110<<(7*(week%4)), week == 4
@@ -68,19 +68,19 @@ func parseDays(text string) (days, error) {
 		d.weekdays = parseWeekdays(fields[:last])
 	}
 	if d.weekdays == 0 || d.months == 0 || d.dates == 0 {
-		return days{}, fmt.Errorf("%q is not a day such as mon, mon-fri, first sat, Sat *-*-1..7 or 2027-03-28", text)
+		return Days{}, fmt.Errorf("%q is not a day such as mon, mon-fri, first sat, Sat *-*-1..7 or 2027-03-28", text)
 	}
 	return d, d.checkExist(text)
 }
 
 // checkExist rejects dates that never occur, such as 30 February.
-func (d days) checkExist(text string) error {
+func (d Days) checkExist(text string) error {
 	if d.years == nil {
 		d.weekdays, d.years = allWeekdays, []int{2024} // a leap year
 	}
 	for _, year := range d.years {
 		for day := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC); day.Year() == year; day = day.AddDate(0, 0, 1) {
-			if d.contains(day) {
+			if d.Contains(day) {
 				return nil
 			}
 		}
@@ -90,7 +90,7 @@ func (d days) checkExist(text string) error {
 
 // parseWeekdays parses weekdays such as mon, or mon..thu,saturday. Like the parsers below, it returns an empty set
 // for an invalid text.
-func parseWeekdays(words []string) (set uint32) {
+func parseWeekdays(words []string) (set bits) {
 	weekday := func(name string) int {
 		if day, ok := input.Weekday(name); ok && !strings.HasSuffix(name, ".") {
 			return int(day)
@@ -112,70 +112,42 @@ func parseWeekdays(words []string) (set uint32) {
 // datePattern matches 2027-03-28, *-*-1..7, and *-*~1, which counts the days from the end of the month. The year may be missing.
 var datePattern = regexp.MustCompile(`^(?:([^-~]+)-)?([^-~]+)([-~])([^-~]+)$`)
 
-// lastYear is the last one that systemd knows.
-const lastYear = 2199
+// The years that systemd knows.
+const (
+	firstYear = 1970
+	lastYear  = 2199
+)
 
-func parseDate(text string) days {
+func parseDate(text string) Days {
 	parts := datePattern.FindStringSubmatch(text)
 	if parts == nil {
-		return days{}
+		return Days{}
 	}
-	d := days{weekdays: allWeekdays, fromEnd: parts[3] == "~"}
-	d.months, d.dates = bitsOf(parseNumbers(parts[2], 1, 12, false)), bitsOf(parseNumbers(parts[4], 1, 31, d.fromEnd))
+	d := Days{weekdays: allWeekdays, fromEnd: parts[3] == "~"}
+	d.months = bitsOf(field{lowest: 1, highest: 12}.parse(parts[2]))
+	d.dates = bitsOf(field{lowest: 1, highest: 31, fromEnd: d.fromEnd}.parse(parts[4]))
 	if year := parts[1]; year != "" && year != "*" {
-		if d.years = parseNumbers(year, minYear, lastYear, false); d.years == nil {
-			return days{}
+		if d.years = (field{lowest: firstYear, highest: lastYear}).parse(year); d.years == nil {
+			return Days{}
 		}
 	}
 	return d
 }
 
-func bitsOf(numbers []int) (set uint32) {
-	for _, n := range numbers {
-		set |= 1 << n
+// format returns the days as systemd.time(7) normalizes them.
+func (d Days) format() string {
+	year, separator := "*", "-"
+	if d.years != nil {
+		year = field{lowest: firstYear, highest: lastYear}.format(d.years)
 	}
-	return set
-}
-
-// parseNumbers parses *, and numbers, ranges and steps such as 1,8..14,20/2. A step
-// without an end continues to the highest number, or to the lowest if the days count from
-// the end of the month.
-func parseNumbers(text string, lowest, highest int, fromEnd bool) []int {
-	if text == "*" {
-		text = fmt.Sprintf("%d..%d", lowest, highest)
+	if d.fromEnd {
+		separator = "~"
 	}
-	number := func(text string) int {
-		n, _ := strconv.ParseUint(text, 10, 16) // an error gives a number out of range
-		return int(n)
+	date := year + "-" + field{lowest: 1, highest: 12}.format(d.months.numbers()) +
+		separator + field{lowest: 1, highest: 31, fromEnd: d.fromEnd}.format(d.dates.numbers())
+	if d.weekdays == allWeekdays {
+		return date
 	}
-	set := map[int]bool{}
-	for part := range strings.SplitSeq(text, ",") {
-		part, by, hasStep := strings.Cut(part, "/")
-		first, last := parseRange(part, number)
-		step := 1
-		if hasStep {
-			step = number(by)
-		}
-		switch {
-		case first < lowest, step < 1, max(last, step) > highest, last < first:
-			return nil
-		case !hasStep, strings.Contains(part, ".."):
-		case fromEnd:
-			step = -step
-		default:
-			last = highest
-		}
-		for n := first; lowest <= n && n <= last; n += step {
-			set[n] = true
-		}
-	}
-	return slices.Sorted(maps.Keys(set))
-}
-
-// parseRange parses first..last, or one value that is both.
-func parseRange(text string, parse func(string) int) (first, last int) {
-	if from, to, isRange := strings.Cut(text, ".."); isRange {
-		return parse(from), parse(to)
-	}
-	return parse(text), parse(text)
+	fromMonday := (d.weekdays | d.weekdays<<7) & (allWeekdays << 1)
+	return formatRanges(fromMonday.numbers(), func(n int) string { return time.Weekday(n % 7).String()[:3] }) + " " + date
 }

@@ -1,4 +1,4 @@
-package window
+package schedule
 
 import (
 	"os"
@@ -15,12 +15,12 @@ import (
 // daysOf lists the first days of a set from the beginning of 2026.
 func daysOf(t *testing.T, text string, limit int) (list []string) {
 	t.Helper()
-	d, err := parseDays(text)
+	d, err := ParseDays(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC); len(list) < limit && day.Year() < 2080; day = day.AddDate(0, 0, 1) {
-		if d.contains(day) {
+		if d.Contains(day) {
 			list = append(list, day.Format("Mon 2006-01-02"))
 		}
 	}
@@ -81,7 +81,7 @@ func TestInvalidDays(t *testing.T) {
 		"", "sit", "first", "fifth sat", "first first", "first *-*-1", "sat first", "*-2-30", "*-*-0", "*-*-32", "*-13-1", "26-1-1", "2027-2-29", "Mon 2027-03-28", "*-*-7..1",
 		"*-*-1..", "*-*-..7", "*-*-1/0", "*-*-1/", "*", "1", "*-*-*-*", "*-*~0", "-1-1", "*-*-+1", "Sat *-*-1..7 UTC", "*-*-1..7 Sat", "mon..", ",", "*-*-1,",
 	} {
-		if d, err := parseDays(text); err == nil {
+		if d, err := ParseDays(text); err == nil {
 			t.Errorf("%q: %+v, want an error", text, d)
 		}
 	}

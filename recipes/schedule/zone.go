@@ -1,0 +1,78 @@
+package schedule
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// zone is a time zone with the name by which other machines know it.
+type zone struct {
+	rules *time.Location
+	name  string // "" if it has none
+}
+
+// zonePattern matches a word that may be the name of a zone, and regionPattern one that can be nothing else.
+var (
+	zonePattern   = regexp.MustCompile(`^[A-Za-z][\w/+-]*$`)
+	regionPattern = regexp.MustCompile(`^[A-Za-z]+/[A-Za-z]`)
+)
+
+// cutZone splits the words of an expression into its zone, by default local, and the rest.
+func cutZone(words []string, local *time.Location) (rest []string, _ zone, err error) {
+	rest, name := words[:len(words)-1], words[len(words)-1]
+	if len(rest) == 0 || !zonePattern.MatchString(name) {
+		return words, zoneOf(local), nil
+	}
+	named, err := input.Zone(name)
+	if err == nil {
+		return rest, zoneOf(named), nil
+	}
+	for _, t := range seasons(local) { // systemd also knows the local abbreviations, such as CEST
+		if abbreviation, offset := t.Zone(); abbreviation == name {
+			return rest, zoneOf(time.FixedZone("", offset)), nil
+		}
+	}
+	_, notClock := input.TimeOfDay(rest[len(rest)-1] + name) // as in "6:30 pm"
+	if regionPattern.MatchString(name) || strings.Contains(rest[len(rest)-1], ":") && notClock != nil {
+		return nil, zone{}, err
+	}
+	return words, zoneOf(local), nil
+}
+
+// zoneOf finds the name of a zone. It takes the first one that stands for the same offsets.
+func zoneOf(rules *time.Location) zone {
+	name := rules.String()
+	if name == "Local" {
+		name, _ = os.Readlink("/etc/localtime") // without a link, the zone is named by its offset, or not at all
+	}
+	if _, inDatabase, isPath := strings.Cut(name, "zoneinfo/"); isPath {
+		name = inDatabase
+	}
+	_, offset := seasons(rules)[0].Zone()
+	for _, name := range []string{strings.Replace(name, "Etc/UTC", "UTC", 1), "UTC", fmt.Sprintf("Etc/GMT%+d", -offset/3600)} {
+		if named, err := input.Zone(name); err == nil && hasSameOffsets(named, rules) {
+			return zone{rules, name}
+		}
+	}
+	return zone{rules: rules}
+}
+
+// seasons returns a day of this winter and one of this summer.
+func seasons(rules *time.Location) [2]time.Time {
+	january := time.Date(time.Now().Year(), 1, 15, 0, 0, 0, 0, time.UTC)
+	return [2]time.Time{january.In(rules), january.AddDate(0, 6, 0).In(rules)}
+}
+
+func hasSameOffsets(a, b *time.Location) bool {
+	for _, t := range seasons(a) {
+		if t.Format("-0700") != t.In(b).Format("-0700") {
+			return false
+		}
+	}
+	return true
+}
