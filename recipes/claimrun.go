@@ -11,17 +11,26 @@ import (
 // BeginRun is the part of Hold.RunOnce before the job, for the token's holder. It reports whether the job is due. The
 // error is a *LostError if the hold has ended.
 func (c *Claim) BeginRun(ctx context.Context, scheduled time.Time) (due bool, err error) {
-	e, err := c.lockEntry(ctx)
+	e, holder, err := c.lockEntry(ctx)
 	if err != nil {
 		return false, err
 	}
-	return e.beginIfDue(ctx, scheduled, 0)
+	begun, err := e.beginIfDue(ctx, runRequest{due: scheduled, host: holder.Host})
+	return begun != nil, err
 }
 
 // FinishRun records the run that BeginRun has begun, unless this or a later one is recorded. The error is a *LostError
 // if the hold has ended, and ErrWrongToken if no run has begun for that time.
 func (c *Claim) FinishRun(ctx context.Context, scheduled time.Time) error {
-	e, err := c.lockEntry(ctx)
+	return c.FinishRunAs(ctx, scheduled, RunFinished)
+}
+
+// FinishRunAs is FinishRun with a result for ListJobs: RunSucceeded, RunFailed or RunFinished.
+func (c *Claim) FinishRunAs(ctx context.Context, scheduled time.Time, result RunResult) error {
+	if !result.counts() {
+		return fmt.Errorf("recipes: %.20q is not the result of a finished run", result)
+	}
+	e, _, err := c.lockEntry(ctx)
 	if err != nil {
 		return err
 	}
@@ -32,26 +41,27 @@ func (c *Claim) FinishRun(ctx context.Context, scheduled time.Time) error {
 	if string(record.begun.GetValue()) != timeText(scheduled) {
 		return fmt.Errorf("%w: no run of %s has begun for %s", ErrWrongToken, e.path, timeText(scheduled))
 	}
-	if err := e.recordRun(ctx, scheduled); err != nil {
-		return fmt.Errorf("recipes: store the last run of %s: %w", e.path, err)
+	history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
+	if !history.isRunning() { // a member of an earlier release has begun the run
+		return e.finishRun(ctx, scheduled)
 	}
-	return nil
+	return e.finishRun(ctx, scheduled, e.putHistory(history.ended(result, nil)))
 }
 
-// lockEntry returns the entry of the exclusive lock that the token holds.
-func (c *Claim) lockEntry(ctx context.Context) (*entry, error) {
+// lockEntry returns the entry of the exclusive lock that the token holds, and its holder.
+func (c *Claim) lockEntry(ctx context.Context) (*entry, Holder, error) {
 	if c.queue == "" || c.token.Mode != fence.Exclusive {
-		return nil, fmt.Errorf("%w: a run needs an exclusive lock", ErrWrongToken)
+		return nil, Holder{}, fmt.Errorf("%w: a run needs an exclusive lock", ErrWrongToken)
 	}
 	standing, held, err := c.check(ctx)
 	if err != nil {
-		return nil, err
+		return nil, Holder{}, err
 	}
 	l := &object{session: AttachSession(ctx, c.client, held.Lease), what: lockKind, path: c.path}
 	if standing != Current {
-		return nil, l.keyDeleted()
+		return nil, Holder{}, l.keyDeleted()
 	}
 	e := l.newEntry(c.key, "")
 	e.revision = held.Revision
-	return e, nil
+	return e, held.Holder, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/schedule"
 )
 
 // A run is recorded when it has finished, and the store may be full by then. So a run writes its time before it begins,
@@ -20,6 +21,8 @@ const (
 	ranKey        = "/ran" // below a lock's path: the scheduled time for which the job last ran
 	begunKey      = ranKey + "/begun"
 	unfinishedKey = ranKey + "/unfinished"
+	// Earlier releases leave this key alone: their lists omit what begins with ranKey, and they delete only what is below it.
+	historyKey = ranKey + "-history"
 )
 
 // maxAhead is how far the time of the last run may be in the future of this host. Clocks differ, and a program may run a
@@ -34,6 +37,9 @@ var ErrRanInFuture = errors.New("recipes: the last run is recorded for a time in
 // ErrInterrupted is in the error of RunOnce if the job's context ended before the job returned. The run is not recorded.
 var ErrInterrupted = errors.New("interrupted")
 
+// ErrScheduleDiffers is a warning, see SessionOptions.Warn: the job's last run had another schedule or time zone.
+var ErrScheduleDiffers = errors.New("recipes: the hosts of a job have different schedules")
+
 var errNoRunOnce = errors.New("recipes: RunOnce needs an exclusive lock that is not in etcd's layout")
 
 // RunOnce runs f as WithHold does, unless f has already run for the scheduled time or a later one, here or elsewhere.
@@ -44,6 +50,8 @@ var errNoRunOnce = errors.New("recipes: RunOnce needs an exclusive lock that is 
 // the program is told to stop, or because the lock was lost. Then the error is ErrInterrupted, and the next caller runs
 // f. If f has done its work in spite of that, it can call Hold.SetLastRun itself. The next caller also runs f if the
 // lock is lost before the store has recorded the run. f does not begin while the store has no space for the record.
+//
+// ListJobs shows the run, and whether f has returned an error. The error's text is not stored.
 func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context.Context, *Hold) error) (ran bool, err error) {
 	if m.err != nil {
 		return false, m.err
@@ -72,59 +80,105 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 func (h *Hold) RunOnce(
 	ctx context.Context, scheduled time.Time, tolerance time.Duration, f func(context.Context) error,
 ) (ran bool, err error) {
+	return h.runIfDue(ctx, runRequest{due: scheduled, tolerance: tolerance}, f)
+}
+
+// RunScheduled is RunOnce for a due time of a schedule. Get that time from s.Due before you wait for the lock. The schedule is
+// stored with the run, so ListJobs can tell when the job is overdue.
+func (h *Hold) RunScheduled(ctx context.Context, s *schedule.Schedule, due time.Time, f func(context.Context) error) (ran bool, err error) {
+	return h.runIfDue(ctx, runRequest{due: due, schedule: s.String()}, f)
+}
+
+// runRequest is a caller's wish to run a job.
+type runRequest struct {
+	due       time.Time
+	tolerance time.Duration
+	schedule  string // "" if the caller has not given one
+	host      string
+}
+
+func (h *Hold) runIfDue(ctx context.Context, r runRequest, f func(context.Context) error) (ran bool, err error) {
 	e := h.entry
 	if e.inEtcdLayout() || h.mode != fence.Exclusive || h.slots != nil {
 		return false, errNoRunOnce
 	}
 	held, stop := join(ctx, e.ctx)
 	defer stop()
-	if due, err := e.beginIfDue(held, scheduled, tolerance); !due {
+	r.host = e.session.host
+	begun, err := e.beginIfDue(held, r)
+	if begun == nil {
 		return false, err
 	}
 	err = f(held)
 	// held ends a moment after its reasons, which f may have seen already.
 	if why := errors.Join(context.Cause(ctx), h.Valid()); why != nil {
+		e.noteInterruption(ctx, begun.ended(RunInterrupted, nil))
 		return true, errors.Join(err, fmt.Errorf("recipes: the run of %s was %w: %w", e.path, ErrInterrupted, why))
 	}
 	finishing, cancel := closing(held)
 	defer cancel()
-	return true, errors.Join(err, h.SetLastRun(finishing, scheduled))
+	return true, errors.Join(err, e.finishRun(finishing, r.due, e.putHistory(begun.ended(resultOf(err), err))))
 }
 
-// beginIfDue begins a run, unless the job has run for the scheduled time.
-func (e *entry) beginIfDue(ctx context.Context, scheduled time.Time, tolerance time.Duration) (begun bool, err error) {
+// noteTimeout limits how long the note of an interruption delays a program that was told to stop.
+const noteTimeout = time.Second
+
+// noteInterruption stores the history after an interrupted run. If that fails, the run shows as lost.
+func (e *entry) noteInterruption(ctx context.Context, h jobHistory) {
+	if e.ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
+	defer cancel()
+	_, _ = e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, e.putHistory(h))
+}
+
+// beginIfDue begins a run, and returns the history with it. That is nil if the job has run for the due time, or on an error.
+func (e *entry) beginIfDue(ctx context.Context, r runRequest) (*jobHistory, error) {
 	record, err := e.readJobRecord(ctx, e.read)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	if due, err := record.isDue(scheduled, tolerance); !due {
-		return false, err
+	history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
+	if r.schedule != "" && history.Schedule != "" && r.schedule != history.Schedule {
+		e.session.warnOnce(fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), history.Schedule, r.schedule))
 	}
-	if err := e.beginRun(ctx, record, scheduled); err != nil {
-		return false, fmt.Errorf("recipes: begin the run of %s: %w", e.path, err)
+	if due, err := record.isDue(r.due, r.tolerance); !due {
+		return nil, err
 	}
-	return true, nil
+	history = history.begun(r, e.attempt())
+	if err := e.beginRun(ctx, record, r.due, history); err != nil {
+		return nil, fmt.Errorf("recipes: begin the run of %s: %w", e.path, err)
+	}
+	return &history, nil
 }
 
 // jobRecord is the record of a job.
 type jobRecord struct {
-	path       string
-	last       time.Time        // for which the job has last run to its end
-	ran, begun *mvccpb.KeyValue // nil if the key does not exist
+	path string
+	last time.Time // for which the job has last run to its end
+
+	ran, begun, unfinished, history *mvccpb.KeyValue // nil if the key does not exist
 }
 
 func (o *object) readJobRecord(ctx context.Context, read reader) (jobRecord, error) {
-	resp, err := read(ctx, clientv3.OpGet(o.path+ranKey), clientv3.OpGet(o.path+begunKey), clientv3.OpGet(o.path+unfinishedKey))
+	get := func(key string) clientv3.Op { return clientv3.OpGet(o.path + key) }
+	resp, err := read(ctx, get(ranKey), get(begunKey), get(unfinishedKey), get(historyKey))
 	if err != nil {
 		return jobRecord{}, fmt.Errorf("recipes: last run of %s: %w", o.path, err)
 	}
-	r := jobRecord{path: o.path, ran: keyOf(resp, 0), begun: keyOf(resp, 1)}
-	newest := r.ran
-	if keyOf(resp, 2) == nil && r.begun.GetModRevision() >= r.ran.GetModRevision() {
-		newest = r.begun
+	return newJobRecord(o.path, keyOf(resp, 0), keyOf(resp, 1), keyOf(resp, 2), keyOf(resp, 3))
+}
+
+// newJobRecord reads the keys of a job. With an error, the record only lacks the time of the last run.
+func newJobRecord(path string, ran, begun, unfinished, history *mvccpb.KeyValue) (jobRecord, error) {
+	r := jobRecord{path: path, ran: ran, begun: begun, unfinished: unfinished, history: history}
+	newest := ran
+	if unfinished == nil && begun.GetModRevision() >= ran.GetModRevision() {
+		newest = begun
 	}
 	if newest != nil && r.last.UnmarshalText(newest.Value) != nil {
-		return jobRecord{}, fmt.Errorf("recipes: the value of %s is %.40q, not a time", newest.Key, newest.Value)
+		return r, fmt.Errorf("recipes: the value of %s is %.40q, not a time", newest.Key, newest.Value)
 	}
 	return r, nil
 }
@@ -138,9 +192,9 @@ func (r jobRecord) isDue(scheduled time.Time, tolerance time.Duration) (bool, er
 }
 
 // beginRun writes the time of a run as unfinished. It compares the record, so that a late try changes nothing.
-func (e *entry) beginRun(ctx context.Context, r jobRecord, scheduled time.Time) error {
+func (e *entry) beginRun(ctx context.Context, r jobRecord, scheduled time.Time, h jobHistory) error {
 	ran, begun := e.path+ranKey, e.path+begunKey
-	puts := []clientv3.Op{clientv3.OpPut(begun, timeText(scheduled)), clientv3.OpPut(e.path+unfinishedKey, "")}
+	puts := []clientv3.Op{clientv3.OpPut(begun, timeText(scheduled)), clientv3.OpPut(e.path+unfinishedKey, ""), e.putHistory(h)}
 	if r.begun != nil && !r.last.IsZero() { // that key may be the only record of the last run
 		puts = append(puts, clientv3.OpPut(ran, timeText(r.last)))
 	}
@@ -164,16 +218,21 @@ func (h *Hold) LastRun(ctx context.Context) (time.Time, error) {
 // SetLastRun stores the scheduled time for which the lock's job has run. That time outlives the lock. The error is a
 // *LostError if the hold has ended.
 func (h *Hold) SetLastRun(ctx context.Context, scheduled time.Time) error {
-	if err := h.entry.recordRun(ctx, scheduled); err != nil {
-		return fmt.Errorf("recipes: store the last run of %s: %w", h.entry.path, err)
+	return h.entry.finishRun(ctx, scheduled)
+}
+
+// finishRun records a run. It also applies ifSpace, unless the store is full.
+func (e *entry) finishRun(ctx context.Context, scheduled time.Time, ifSpace ...clientv3.Op) error {
+	if err := e.recordRun(ctx, scheduled, ifSpace); err != nil {
+		return fmt.Errorf("recipes: store the last run of %s: %w", e.path, err)
 	}
 	return nil
 }
 
-func (e *entry) recordRun(ctx context.Context, scheduled time.Time) error {
+func (e *entry) recordRun(ctx context.Context, scheduled time.Time, ifSpace []clientv3.Op) error {
 	text := timeText(scheduled)
 	move := append(deletePrefixes(e.path+ranKey+"/"), clientv3.OpPut(e.path+ranKey, text))
-	stored, refusal := e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, move...)
+	stored, refusal := e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, append(move, ifSpace...)...)
 	if refusal == nil && !stored {
 		return e.lost()
 	}

@@ -18,9 +18,17 @@ func (o *object) warn(ctx context.Context) {
 		return
 	}
 	for _, warning := range o.readDisagreements(ctx) {
-		if _, told := s.warned.LoadOrStore(warning.Error(), true); !told {
-			s.options.Warn(warning)
-		}
+		s.warnOnce(warning)
+	}
+}
+
+// warnOnce passes a warning to SessionOptions.Warn, unless the session has done so before.
+func (s *Session) warnOnce(warning error) {
+	if s.options.Warn == nil {
+		return
+	}
+	if _, told := s.warned.LoadOrStore(warning.Error(), true); !told {
+		s.options.Warn(warning)
 	}
 }
 

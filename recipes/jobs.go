@@ -1,0 +1,126 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/schedule"
+)
+
+// ErrNoJob is the error for a name under which no job has run.
+var ErrNoJob = errors.New("recipes: no such job")
+
+// Job is a lock under which RunOnce or RunScheduled has run something.
+type Job struct {
+	Name     string `json:"name"`
+	Schedule string `json:"schedule,omitempty"` // as Hold.RunScheduled has last stored it
+	// Next is the first due time for which the job has not run and is not running. If it has passed, the job is overdue. It
+	// is zero without a schedule, after the schedule's end, and if the newest run did not follow the schedule.
+	Next time.Time `json:"next,omitzero"`
+	Runs []JobRun  `json:"runs"` // the last ten, the newest first
+}
+
+// Failed reports whether the last run that has come to its own end has failed.
+func (j Job) Failed() bool { return j.lastFinished().Result == RunFailed }
+
+func (j Job) lastFinished() JobRun {
+	for _, run := range j.Runs {
+		if run.Result.counts() {
+			return run
+		}
+	}
+	return JobRun{}
+}
+
+// ListJobs returns the jobs below DefaultLockPrefix, sorted by name and at one revision. Like List, it reads the keys of all
+// locks, or of those that the user may read.
+func ListJobs(ctx context.Context, kv clientv3.KV) ([]Job, error) {
+	kvs, _, err := newLister(ctx, kv).keysBelow(ctx, DefaultLockPrefix)
+	if err != nil {
+		return nil, err
+	}
+	return jobsOf(kvs), nil
+}
+
+// ReadJob returns one job, or ErrNoJob.
+func ReadJob(ctx context.Context, kv clientv3.KV, name string) (Job, error) {
+	path, err := pathOf(DefaultLockPrefix, name)
+	if err != nil {
+		return Job{}, err
+	}
+	kvs, _, err := readPrefixes(ctx, newHedgedReads(kv), []string{path + "/"})
+	if err != nil {
+		return Job{}, fmt.Errorf("recipes: read the job %q: %w", name, err)
+	}
+	jobs := jobsOf(kvs)
+	if len(jobs) == 0 {
+		return Job{}, fmt.Errorf("%w: %q", ErrNoJob, name)
+	}
+	return jobs[0], nil
+}
+
+// ForgetJob deletes all that is stored about a job, so its next caller runs it for any time. The error is ErrLocked while
+// somebody holds the job's lock or waits for it, and ErrNoJob if nothing is stored.
+func ForgetJob(ctx context.Context, kv clientv3.KV, name string) error {
+	path, err := pathOf(DefaultLockPrefix, name)
+	if err != nil {
+		return err
+	}
+	// It is sent once: a late copy could delete the record of the next run.
+	resp, err := kv.Txn(ctx).If(absent(path + queueDir).WithPrefix()).Then(deletePrefixes(path + ranKey)...).Commit()
+	switch {
+	case err != nil:
+		return fmt.Errorf("recipes: forget the job %q: %w", name, err)
+	case !resp.Succeeded:
+		return fmt.Errorf("recipes: forget the job %q: %w", name, ErrLocked)
+	case resp.Responses[0].GetResponseDeleteRange().GetDeleted() == 0:
+		return fmt.Errorf("%w: %q", ErrNoJob, name)
+	}
+	return nil
+}
+
+// jobsOf finds the jobs in keys below DefaultLockPrefix.
+func jobsOf(kvs []*mvccpb.KeyValue) []Job {
+	byKey, paths := map[string]*mvccpb.KeyValue{}, map[string]bool{}
+	for _, kv := range kvs {
+		byKey[string(kv.Key)] = kv
+		escaped, below, _ := strings.Cut(string(kv.Key[len(DefaultLockPrefix)+1:]), "/")
+		if strings.HasPrefix("/"+below, ranKey) {
+			paths[DefaultLockPrefix+"/"+escaped] = true
+		}
+	}
+	jobs := []Job{}
+	for path := range paths {
+		// One damaged record must not hide the other jobs. Its own callers get the error.
+		record, _ := newJobRecord(path, byKey[path+ranKey], byKey[path+begunKey], byKey[path+unfinishedKey], byKey[path+historyKey])
+		h := record.settledHistory(func(attempt string) bool { return byKey[path+writersDir+attempt] != nil })
+		jobs = append(jobs, Job{Name: lockName(path), Schedule: h.Schedule, Next: h.next(record.last), Runs: append([]JobRun{}, h.Runs...)})
+	}
+	slices.SortFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Name, b.Name) })
+	return jobs
+}
+
+// next returns Job.Next, given the due time of the last recorded run.
+func (h jobHistory) next(last time.Time) time.Time {
+	s, err := schedule.Parse(h.Schedule, time.UTC)
+	if err != nil || len(h.Runs) == 0 {
+		return time.Time{}
+	}
+	switch newest := h.Runs[0].Due; {
+	case !s.Due(newest).Equal(newest):
+		return time.Time{}
+	case h.isRunning():
+		return s.Next(newest).UTC()
+	case last.IsZero():
+		return h.Runs[len(h.Runs)-1].Due
+	}
+	return s.Next(last).UTC()
+}
