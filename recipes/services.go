@@ -1,0 +1,145 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// A service is an election that remembers its candidates, so that a machine that is down, and a service without a leader, show
+// up as such. Each machine has these keys below the path of the election.
+const (
+	enrolledDir = "/service/c/" // its ServiceCandidate, without a lease
+	readyDir    = "/service/r/" // empty, with its lease, while it leads or would lead at once
+)
+
+// Service is the state of an election whose candidates have enrolled, as lock-leader@.service does. See [Candidacy].
+type Service struct {
+	Name       string             `json:"name"`
+	Leader     *Place             `json:"leader"`  // nil: there is none
+	Waiting    []Place            `json:"waiting"` // in the order of their turns
+	Candidates []ServiceCandidate `json:"candidates"`
+}
+
+// ServiceCandidate is a machine that has enrolled for a service.
+type ServiceCandidate struct {
+	Host      string `json:"host"`
+	MachineID string `json:"machine_id"`
+	// IsReady says that it leads or would lead at once, and has not begun to stop. Otherwise it is down, or Note says why.
+	IsReady bool             `json:"ready"`
+	Lease   clientv3.LeaseID `json:"lease,omitempty"` // of its last session
+	// RunningSince is when it has last found the service running as the leader, by its own clock. It is zero before that.
+	RunningSince time.Time `json:"running_since,omitzero"`
+	Note         string    `json:"note,omitempty"`
+
+	id              string
+	enrolled, ready *mvccpb.KeyValue
+}
+
+// Leading returns the candidate that leads, or nil. A leader that has not enrolled is no candidate.
+func (s *Service) Leading() *ServiceCandidate {
+	at := slices.IndexFunc(s.Candidates, func(c ServiceCandidate) bool { return s.Leader != nil && c.Lease == s.Leader.Lease })
+	if at < 0 {
+		return nil
+	}
+	return &s.Candidates[at]
+}
+
+// ListServices returns all services below DefaultElectionPrefix, sorted by name and at one revision. Like [List], it returns
+// those that the user may read.
+func ListServices(ctx context.Context, kv clientv3.KV) (all []Service, err error) {
+	kvs, _, err := newLister(ctx, kv).keysBelow(ctx, DefaultElectionPrefix)
+	if err != nil {
+		return nil, err
+	}
+	for len(kvs) > 0 {
+		escaped, _, _ := strings.Cut(string(kvs[0].Key[len(DefaultElectionPrefix)+1:]), "/")
+		path, n := DefaultElectionPrefix+"/"+escaped, 1
+		for n < len(kvs) && strings.HasPrefix(string(kvs[n].Key), path+"/") {
+			n++
+		}
+		if s := serviceOf(path, kvs[:n]); len(s.Candidates) > 0 {
+			all = append(all, s)
+		}
+		kvs = kvs[n:]
+	}
+	slices.SortFunc(all, func(a, b Service) int { return cmp.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+// ReadService returns one service, linearizably. An unknown one has no candidates.
+func ReadService(ctx context.Context, kv clientv3.KV, name string) (Service, error) {
+	path, err := pathOf(DefaultElectionPrefix, name)
+	if err != nil {
+		return Service{}, err
+	}
+	return readService(ctx, newHedgedReads(kv).read, path)
+}
+
+func readService(ctx context.Context, read reader, path string) (Service, error) {
+	resp, err := read(ctx, clientv3.OpGet(path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(path+readyDir))))
+	if err != nil {
+		return Service{}, fmt.Errorf("recipes: read the service %s: %w", lockName(path), err)
+	}
+	return serviceOf(path, resp.Responses[0].GetResponseRange().GetKvs()), nil
+}
+
+// serviceOf makes a service from the sorted keys below its path.
+func serviceOf(path string, kvs []*mvccpb.KeyValue) Service {
+	s := Service{Name: lockName(path), Waiting: []Place{}, Candidates: []ServiceCandidate{}}
+	for _, p := range buildPlaces(kvs, nil) {
+		if p.State == Holding {
+			s.Leader = &p
+		} else {
+			s.Waiting = append(s.Waiting, p)
+		}
+	}
+	ready := map[string]*mvccpb.KeyValue{}
+	for _, kv := range slices.Backward(kvs) { // the ready keys sort last
+		if id, ok := strings.CutPrefix(string(kv.Key), path+readyDir); ok {
+			ready[id] = kv
+		}
+		if id, ok := strings.CutPrefix(string(kv.Key), path+enrolledDir); ok {
+			var c ServiceCandidate
+			_ = json.Unmarshal(kv.Value, &c) // a damaged record still counts, and can be forgotten
+			c.Host = cmp.Or(c.Host, id)
+			c.id, c.enrolled, c.ready, c.IsReady = id, kv, ready[id], ready[id] != nil
+			s.Candidates = append(s.Candidates, c)
+		}
+	}
+	slices.Reverse(s.Candidates)
+	return s
+}
+
+// ErrCandidateIsReady is the error of [ForgetCandidate] for a machine that takes part in the election.
+var ErrCandidateIsReady = errors.New("recipes: the candidate is ready")
+
+// ForgetCandidate removes a candidate, as [ReadService] has returned it. A service ends with its last candidate. A machine that
+// still runs enrolls again when it is ready.
+func ForgetCandidate(ctx context.Context, kv clientv3.KV, c ServiceCandidate) error {
+	if c.enrolled == nil {
+		return errors.New("recipes: the candidate was not read from the store")
+	}
+	if c.IsReady {
+		return ErrCandidateIsReady
+	}
+	key := string(c.enrolled.Key)
+	resp, _, err := sendHedged(kv)(ctx, transaction{
+		when: []clientv3.Cmp{unchanged(c.enrolled)}, then: []clientv3.Op{clientv3.OpDelete(key)}, otherwise: []clientv3.Op{clientv3.OpGet(key)},
+	})
+	if err != nil {
+		return fmt.Errorf("recipes: forget %s: %w", key, err)
+	}
+	if !resp.Succeeded && keyOf(resp, 0) != nil {
+		return fmt.Errorf("recipes: forget %s: the candidate has just changed", key)
+	}
+	return nil
+}
