@@ -156,7 +156,7 @@ type client struct {
 
 func (d Dir) dial(ctx context.Context, unit string) (*client, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(d.Of(unit), socketName))
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EINVAL) { // the last: too long a name
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EINVAL) { // no candidate can listen at too long a path
 		return nil, ErrNoCandidate
 	}
 	if err != nil {
