@@ -418,40 +418,47 @@ func TestOldVotersFollowAForcedMachine(t *testing.T) {
 	c.awaitKeys("fruit", "herb", "vegetable")
 }
 
-// TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which still serve. Once they
-// have seen it, they do not follow it when they restart and have no leader.
+// TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which go on writing. They do not follow
+// it when they restart and have no leader. It yields to them instead.
 func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	a, b, c := threeVoters(t)
-	a.ElectionTimeout, b.ElectionTimeout = 2*time.Second, 2*time.Second // they keep their leader until then, also on a busy machine
 	c.ForceNewCluster = true
 	c.start()
 	c.put("herb")
 	c.stop()
-	startHosts(a, b)
-	a.put("vegetable")
-	b.awaitKeys("fruit", "vegetable")
+	writeAndStop(a, b)
 	c.ForceNewCluster = false
 	c.start()
-	reports := func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 }
-	for _, h := range []*host{a, b, c} {
-		h.until("the report", reports)
+	c.awaitKeys("fruit", "herb")
+	a.start()
+	a.until("the report", func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 })
+	b.start()
+	a.awaitKeys("fruit", "vegetable")
+	c.awaitReason("still serves")
+}
+
+func writeAndStop(a, b *host) {
+	startHosts(a, b)
+	a.put("vegetable")
+	for _, h := range []*host{a, b} {
+		h.awaitKeys("fruit", "vegetable")
 	}
 	a.stop()
 	b.stop()
-	a.start()
-	a.until("the report without a leader", reports)
-	b.start()
-	a.awaitKeys("fruit", "vegetable")
 }
 
-// TestRestoredMachineYieldsToTheMajority restores a machine that reaches nobody at its start, so that it serves.
+// TestRestoredMachineYieldsToTheMajority restores a machine that reaches nobody at its start, so that it serves. The others go on
+// writing.
 func TestRestoredMachineYieldsToTheMajority(t *testing.T) {
 	a, b, c := threeVoters(t)
 	c.restore(c.layout().Store())
 	c.start()
 	c.put("herb")
+	c.stop()
+	writeAndStop(a, b)
+	c.start()
+	c.awaitKeys("fruit", "herb")
 	startHosts(a, b)
-	a.put("vegetable")
 	c.awaitReason("still serves")
 	for _, h := range []*host{a, b, c} {
 		h.stop()
@@ -462,6 +469,29 @@ func TestRestoredMachineYieldsToTheMajority(t *testing.T) {
 	a.DataDir, b.DataDir = t.TempDir(), t.TempDir()
 	startHosts(a, b)
 	a.awaitKeys("fruit", "herb")
+}
+
+// TestOldVotersWaitBesideARestore restores a machine while the others are off. They must not overthrow it when they return.
+func TestOldVotersWaitBesideARestore(t *testing.T) {
+	a, b, c := threeVoters(t)
+	c.restore(c.layout().Store())
+	c.start()
+	c.put("herb")
+	for _, h := range []*host{a, b} {
+		h.start()
+		h.awaitReason("restored while this one was down")
+	}
+	c.awaitKeys("fruit", "herb")
+	c.stop()
+	a.stop()
+	a.start()
+	a.awaitReason("restored while this one was down")
+
+	c.DataDir = t.TempDir()
+	c.start()
+	for _, h := range []*host{a, b, c} {
+		h.awaitKeys("fruit")
+	}
 }
 
 // TestNewMachineExpectsTheListedOnes joins a forced machine before the third listed one does.

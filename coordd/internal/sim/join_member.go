@@ -218,9 +218,7 @@ func (d *daemon) accepts(caller *daemon, to uint64, o peer.Origin) bool {
 	if err == nil && d.node != nil && d.server.Displaced(caller.data.MemberID, o) {
 		err = peer.ErrDisplaced
 	}
-	if !errors.Is(err, peer.ErrRemoved) || !caller.presence.HasRival() {
-		caller.refused(err)
-	}
+	caller.refused(err)
 	return err == nil
 }
 

@@ -40,12 +40,16 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 	case s.Store == nil:
 		return advice + "To keep that cluster, start its machines, or restore a backup. " +
 			"To begin an empty cluster instead, make sure that the old one never runs again, and on each machine that says this, " + s.adviseSetAside(seen)
+	case seen.Kind == identity.Replaced:
+		return advice + "To give up these data and join the restored cluster, on each machine that says this, " + s.adviseSetAside(seen) + ". " +
+			s.compareRevisions(seen) + "To go back to these data and lose the writes since the restore, do that on the voters of the restored cluster instead. " +
+			"If one of them is gone for good, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
 	case !identity.IsOnlyVoter(s.Store.Members(), s.MemberID):
 		return advice + "If these data are the copy, " + s.adviseSetAside(seen) + ". If they are the original, do that with the copy, and start the other voters. " +
 			"If this machine still waits then, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
 	}
 	return advice + "To give up these data and join the others, " + s.adviseSetAside(seen) + ". " + s.compareRevisions(seen) +
-		"To go on with these data and lose those of the others, stop all other members, move their data away, and start them again. " +
+		"To go on with these data and lose those of the others, first stop all other members, then move their data away, and start them again. " +
 		"If this machine still waits then, because one of them is gone for good, " + adviseOneStart("--force-new-cluster", "COORDD_FORCE_NEW_CLUSTER", "true")
 }
 

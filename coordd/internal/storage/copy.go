@@ -94,11 +94,13 @@ func (s *Storage) DropCopy() error {
 	case !s.Joins() || applied == 0:
 		return s.Snaps.RemoveStore()
 	}
+	revision := s.Store.Revision()
 	dir, err := s.Dir.QuarantineStore(s.FS, s.ClusterID, s.epoch())
 	if err != nil {
 		return fmt.Errorf("coordd: put the copy aside: %w", err)
 	}
-	s.Logger.Warn("put the old copy of this observer aside; delete it if you do not need it", "directory", dir)
+	s.Logger.Warn("put the old data of this machine aside; after a restore or a forced start, they may have acknowledged writes that the cluster lacks",
+		"directory", dir, "revision", revision)
 	return nil
 }
 

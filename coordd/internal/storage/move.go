@@ -131,7 +131,7 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 	self, members, listed := s.Describe(false), s.Store.Members(), s.OthersListed()
 	d := identity.Decide(identity.Member{
 		Self: self, Members: members, LastIndex: s.Recovered.LastIndex(), SoleVoterCause: s.soleVoterCause(),
-		Proven: s.address.Proven, Displaced: s.address.Displaced,
+		Proven: s.address.Proven, Displaced: s.address.Displaced, HasNotMoved: s.isWhereItVoted(member.ByID(members, s.MemberID)),
 		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
 		Confirmed: s.hasMovedToFlag() && !s.sightings.StaleMovedTo,
 		Seen:      s.Sightings(), Unopposed: s.unopposed, Unverified: s.unverified,

@@ -62,15 +62,6 @@ func (s *Storage) Yield(saw identity.Sightings) error {
 	return fmt.Errorf("%w: %v", ErrRestart, saw[0])
 }
 
-// RivalEpoch returns what RememberRival has stored.
-func (s *Storage) RivalEpoch() uint64 { return s.sightings.RivalEpoch }
-
-// RememberRival stores the epoch of a forced cluster that serves beside that of this member, or 0 when there is none anymore.
-func (s *Storage) RememberRival(epoch uint64) error {
-	s.sightings.RivalEpoch = epoch
-	return s.saveSightings()
-}
-
 // forgetSightings is for a machine that may go on.
 func (s *Storage) forgetSightings() error {
 	s.sightings = datadir.Sightings{}

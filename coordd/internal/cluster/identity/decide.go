@@ -22,6 +22,8 @@ type Member struct {
 	SoleVoterCause SoleVoterCause
 	// Proven has the last address at which it was allowed to vote, if that may not be recorded yet.
 	Proven []string
+	// HasNotMoved says that it is where it last voted, and waits for other reasons.
+	HasNotMoved bool
 	// Displaced says that the cluster has recorded it at another address while it was at the old one.
 	Displaced bool
 	// Replacing says that it has asked for its replacement. It may not have got the answer.
@@ -93,6 +95,9 @@ func Decide(m Member, s ProbeResults) Decision {
 	}
 	if m.Displaced {
 		return m.wait("the cluster has recorded this member at another address, so these data may be an old copy")
+	}
+	if m.HasNotMoved && len(m.Seen) > 0 && !slices.ContainsFunc(m.Seen, func(s Sighting) bool { return s.Kind != Replaced }) {
+		return Decision{Do: Vote, Why: "the restored cluster was erased"}
 	}
 	missing := m.missing(voters, local)
 	if len(missing) > 0 && len(s.TLSFailures) > 0 {

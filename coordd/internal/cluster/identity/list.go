@@ -34,41 +34,14 @@ func (a Response) forkSentence() string {
 	return a.URL + " of --join serves another cluster with the same ID: one of the two was forced, restored, copied or started alone"
 }
 
-// RivalEpoch returns the epoch of a listed cluster that was forced from that of self, and serves beside it. It is 0 if there is
-// none. Such a rival says that it has removed self.
-func (s ProbeResults) RivalEpoch(self *coordpb.Machine) uint64 {
-	for _, a := range s.of(self.GetClusterId()) {
-		if other := a.GetMachine(); a.Listed && a.GetRemoved() && other.GetHasLeader() && other.GetEpoch() != self.GetEpoch() {
-			return other.GetEpoch()
-		}
-	}
-	return 0
-}
-
-// HasEpoch reports whether a machine with that epoch has answered.
-func (s ProbeResults) HasEpoch(epoch uint64) bool {
-	return slices.ContainsFunc(s.Responses, func(a Response) bool { return a.GetMachine().GetEpoch() == epoch })
-}
-
-// SplitByRival returns the sentences of OtherClusters for the machines of a rival, and the URLs of all others that have answered.
-func (s ProbeResults) SplitByRival(epoch uint64) (sentences, others []string) {
-	for _, a := range s.Responses {
-		if other := a.GetMachine(); other.GetEpoch() != epoch {
-			others = append(others, a.URL)
-		} else if a.Listed && other.GetHasLeader() {
-			sentences = append(sentences, a.forkSentence())
-		}
-	}
-	return sentences, others
-}
-
-// ListedMajority returns the sightings of a cluster with another ID whose members serve at a majority of the listed addresses, or nil.
+// ListedMajority returns the sightings of another cluster whose members serve at a majority of the listed addresses, or nil.
 // others counts those addresses, without that of self.
 func (s ProbeResults) ListedMajority(self *coordpb.Machine, others int) Sightings {
 	byCluster := map[uint64]Sightings{}
 	for _, a := range s.Responses {
 		id, other := a.GetClusterId(), a.GetMachine()
-		if !a.Listed || id == self.GetClusterId() || !other.GetHasLeader() || isObserver(other) {
+		isOwn := id == self.GetClusterId() && !s.hasForked(self, a)
+		if !a.Listed || isOwn || !other.GetHasLeader() || isObserver(other) {
 			continue
 		}
 		if byCluster[id] = append(byCluster[id], a.Sighting(Serving, s.at)); len(byCluster[id]) > (others+1)/2 {

@@ -5,7 +5,7 @@
 //	probe.go    asks who runs at which address; callers.go passes addresses on
 //	decide.go   what a member that waits does with the answers; solevoter.go for the only voter
 //	sighting.go what it must not forget when the others fall silent
-//	list.go     what the answers say about other clusters
+//	list.go     what the answers say about other clusters; successor.go about one that was restored or forced
 package identity
 
 import (

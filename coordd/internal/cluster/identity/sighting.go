@@ -23,6 +23,7 @@ const (
 	LongerLog    Kind = "longer-log"    // newer data of this cluster, seen by its only voter
 	OtherCluster Kind = "other-cluster" // data that have nothing in common with those of this machine
 	Superseded   Kind = "superseded"    // a newer store that has this member elsewhere, or not at all
+	Replaced     Kind = "replaced"      // a cluster that was restored after the last entry of this voter
 	HasData      Kind = "has-data"      // any data, seen by a machine without data
 	HasRun       Kind = "has-run"       // a member that remembers this one, seen by a machine with etcd's flags and without data
 	TLSFailure   Kind = "tls-failure"   // a machine that could not be asked, and may be any of the above
@@ -81,6 +82,8 @@ func (s Sighting) finding() string {
 			return "the cluster has removed this member, so these data may be an old copy"
 		}
 		return "the cluster has recorded this member at " + s.Where + ", so these data may be an old copy"
+	case Replaced:
+		return fmt.Sprintf("%s serves a cluster (%x) that was restored while this one was down", s.Where, s.Cluster)
 	case HasRun:
 		return s.Where + " remembers this member"
 	case TLSFailure:

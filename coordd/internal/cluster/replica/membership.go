@@ -87,9 +87,9 @@ func (r *Replica) askIfRemoved(ctx context.Context, asked []*coordpb.Member, tim
 	}
 }
 
-// linkRefused is refused for the link to a member, which may belong to a rival now. Presence asks the others.
-func (r *Replica) linkRefused() {
-	if !r.presence.HasRival() {
+// linkRefused is refused for the link to another member, which may have been forced beside a living cluster.
+func (r *Replica) linkRefused(by uint64) {
+	if !r.Joins() || r.Node.Status().Leader == 0 && r.presence.IsWitness(r.ctx, by) || r.Store.Removed(r.MemberID) {
 		r.refused()
 	}
 }

@@ -39,7 +39,6 @@ type Presence struct {
 	told       atomic.Pointer[[]string] // see KnownURLs
 	others     atomic.Pointer[[]string] // see OtherClusters
 	recorded   atomic.Bool              // the record of this member with --join has had its present address
-	hasRival   atomic.Bool              // see HasRival
 	newest     newestObserver
 	displacing sync.Once
 	saidTaken  bool // owned by RecordAddress
@@ -66,7 +65,6 @@ type Links interface {
 func NewPresence(data *storage.Storage, links Links, fail func(error)) *Presence {
 	p := &Presence{Storage: data, links: links, fail: fail}
 	p.recorded.Store(p.Joins() && !p.Observes() && p.IsRecordedHere())
-	p.hasRival.Store(!p.Observes() && p.RivalEpoch() != 0)
 	return p
 }
 
@@ -107,11 +105,7 @@ func (p *Presence) Announce(ctx context.Context) {
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
 		probed := identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil)
-		others := probed.OtherClusters(self)
-		if p.isRepeated(others) {
-			p.noteRival(self, probed)
-			p.report(others)
-		}
+		p.reportIfRepeated(probed.OtherClusters(self))
 		p.yieldToMajority(self, probed)
 	}
 	if p.left {
@@ -122,35 +116,33 @@ func (p *Presence) Announce(ctx context.Context) {
 	}
 }
 
-// HasRival reports whether this member has had a leader while a cluster that was forced from its own served too. An operator must
-// choose between the two. So the word of that rival does not remove this member, not even after a restart or without a leader.
-func (p *Presence) HasRival() bool { return p.hasRival.Load() }
-
-// noteRival stores the rival of a member with a leader. A silent rival stays one.
-func (p *Presence) noteRival(self *coordpb.Machine, probed identity.ProbeResults) {
-	epoch := probed.RivalEpoch(self)
-	if p.Observes() || epoch == 0 && (len(probed.Unreachable) > 0 || probed.HasEpoch(p.RivalEpoch())) {
-		return
-	}
-	p.hasRival.Store(epoch != 0)
-	if err := p.RememberRival(epoch); err != nil {
-		p.Logger.Error("cannot store which other cluster this member has seen", "error", err)
-	}
-}
-
-// yieldToMajority ends the only voter of a second cluster, so that it waits for an operator. It may be a restored machine
-// that reached nobody at its start. A forced start is a decision of the operator already.
+// yieldToMajority ends the only voter of a second cluster, so that it waits for an operator. It may be a restored or forced
+// machine that reached nobody at its start.
 func (p *Presence) yieldToMajority(self *coordpb.Machine, probed identity.ProbeResults) {
-	if len(p.OtherClusters()) == 0 || p.Force || p.Observes() || !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
+	if len(p.OtherClusters()) == 0 || p.Observes() || !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
 		return
 	}
 	if saw := probed.ListedMajority(self, len(p.OthersListed())); saw != nil {
-		p.displacing.Do(func() {
-			p.Logger.Error("most addresses of --join serve another cluster; this member stops serving, and keeps its data")
-			p.left = true
-			p.fail(p.Yield(saw))
-		})
+		p.yield(saw, "most addresses of --join serve another cluster; this member stops serving, and keeps its data")
 	}
+}
+
+func (p *Presence) yield(saw identity.Sightings, why string) {
+	p.displacing.Do(func() {
+		p.Logger.Error(why)
+		p.left = true
+		p.fail(p.Yield(saw))
+	})
+}
+
+func (p *Presence) lastEntry() time.Time { return time.UnixMilli(p.Store.LastTime()) }
+
+// IsWitness reports whether the word of another member may remove this one while it has no leader.
+func (p *Presence) IsWitness(ctx context.Context, id uint64) bool {
+	self, members := p.Describe(false), p.Store.Members()
+	urls := member.ByID(members, id).GetPeerUrls()
+	witnesses, _ := identity.Ask(ctx, p.Network, self, members, nil, urls).Witnesses(self, p.lastEntry())
+	return len(witnesses) > 0 || len(urls) == 0
 }
 
 // hasTwin reports whether a member runs elsewhere with an ID of this machine. A bar of either would hit both.
@@ -186,7 +178,7 @@ func (p *Presence) listedNonMembers() []string {
 // search looks for the members: they may have moved, or have other IDs by now. An observer that may follow takes a restored
 // cluster instead of its own.
 func (p *Presence) search(ctx context.Context, mayFollow bool) {
-	self, members := p.Describe(false), p.Store.Members()
+	self, members, lastEntry := p.Describe(false), p.Store.Members(), p.lastEntry()
 	probed := identity.Search(ctx, p.Network, self, members, p.OthersListed(), p.KnownURLs())
 	if cluster := probed.Successor(self); cluster != 0 && mayFollow && p.Observes() && !p.links.HasLeader() {
 		p.Logger.Warn("the cluster of this observer is gone; it follows the one that serves at the addresses of --join", "cluster", fmt.Sprintf("%x", cluster))
@@ -194,14 +186,13 @@ func (p *Presence) search(ctx context.Context, mayFollow bool) {
 		p.fail(p.Follow(cluster))
 		return
 	}
-	p.warnWithoutCopy(self.GetApplied() == 0 && !probed.Serves(self.GetClusterId()))
-	others, witnesses := probed.OtherClusters(self), p.KnownURLs()
-	if p.HasRival() {
-		var rivals []string
-		rivals, witnesses = probed.SplitByRival(p.RivalEpoch())
-		others = slices.Compact(append(others, rivals...))
+	if saw := probed.Replacement(self, lastEntry); saw != nil && !p.Observes() {
+		p.yield(saw, "a cluster that was restored meanwhile serves at an address of --join; this member keeps its data, and waits")
+		return
 	}
-	p.report(others)
+	p.warnWithoutCopy(self.GetApplied() == 0 && !probed.Serves(self.GetClusterId()))
+	witnesses, rivals := probed.Witnesses(self, lastEntry)
+	p.report(slices.Compact(append(probed.OtherClusters(self), rivals...)))
 	for _, m := range probed.Running(self, members) {
 		if !p.Observes() && p.links.ActiveSince(m.GetId()).IsZero() && !member.ShareURL(member.ByID(members, m.GetId()).GetPeerUrls(), m.GetPeerUrls()) {
 			p.links.Called(m.GetId(), peer.Origin{URLs: m.GetPeerUrls(), Exact: true})
@@ -222,14 +213,15 @@ func (p *Presence) warnWithoutCopy(isStranded bool) {
 	}
 }
 
-// isRepeated reports whether the other clusters of this round count. A member must find them in two rounds in a row. One that
-// was frozen and replaced still believes in its leader, so its own cluster looks like another. It knows better a round later.
-func (p *Presence) isRepeated(others []string) bool {
-	counts := len(others) == 0 || p.Observes() || p.suspected == p.round
+// reportIfRepeated is report, but a member must find other clusters in two rounds in a row. One that was frozen and
+// replaced still believes in its leader, so its own cluster looks like another. It knows better a round later.
+func (p *Presence) reportIfRepeated(others []string) {
+	if len(others) == 0 || p.Observes() || p.suspected == p.round {
+		p.report(others)
+	}
 	if len(others) > 0 {
 		p.suspected = p.round + 1
 	}
-	return counts
 }
 
 // report sets what OtherClusters returns, and logs a change.

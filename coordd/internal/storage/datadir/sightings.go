@@ -22,9 +22,6 @@ type Sightings struct {
 	// A flag that was set before a sighting is no decision about it. Each of these lasts until a start without its flag.
 	StaleMovedTo bool               `json:"staleMovedTo,omitempty"`
 	RefusedForce *identity.Sighting `json:"refusedForce,omitempty"` // why --force-new-cluster was refused
-
-	// RivalEpoch is that of a forced cluster beside which this member has served. That cluster cannot remove it.
-	RivalEpoch uint64 `json:"rivalEpoch,omitempty"`
 }
 
 const sightingsName = "sightings"
@@ -63,7 +60,7 @@ func (l Layout) SaveSightings(files disk.FS, s Sightings) error {
 }
 
 func (l Layout) writeSightings(files disk.FS, s Sightings) error {
-	if len(s.Seen) == 0 && !s.StaleMovedTo && s.RefusedForce == nil && s.RivalEpoch == 0 {
+	if len(s.Seen) == 0 && !s.StaleMovedTo && s.RefusedForce == nil {
 		return l.remove(files, l.sightings())
 	}
 	data, err := json.Marshal(s)

@@ -211,7 +211,7 @@ func newTransport(t *testing.T, change func(*peer.Config)) *transport {
 		Origin:            func() peer.Origin { return peer.Origin{URLs: []string{"http://alice:1", "http://älice:2"}} },
 		ReportUnreachable: func(id uint64) { tr.unreachable <- id },
 		ReportSnapshot:    func(id uint64, ok bool) { tr.snapshots <- snapshotReport{id, ok} },
-		Removed:           func() { tr.removed <- struct{}{} },
+		Removed:           func(uint64) { tr.removed <- struct{}{} },
 	}
 	if change != nil {
 		change(&c)

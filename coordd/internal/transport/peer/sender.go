@@ -120,7 +120,7 @@ func (s *sender) connect() {
 		}
 		s.config.ReportUnreachable(s.id)
 		if errors.Is(err, ErrRemoved) {
-			s.config.Removed()
+			s.config.Removed(s.id)
 		}
 		if errors.Is(err, ErrDisplaced) {
 			s.config.Displaced()

@@ -58,7 +58,7 @@ type Config struct {
 	ReportSnapshot    func(id uint64, ok bool)
 	// Removed is called, perhaps often, when another member reports that this one was removed from the
 	// cluster. It must not block.
-	Removed func()
+	Removed func(by uint64)
 	// Displaced is the same for [ErrDisplaced].
 	Displaced func()
 }
