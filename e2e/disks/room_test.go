@@ -240,19 +240,28 @@ func TestAnotherProgramFillsVolumes(t *testing.T) {
 	harness.Await(t, "the alarm waits for the dead member", func() bool { return !c.hasAlarm(t) })
 }
 
-// TestLogGoesOnWithoutAFreeByte lets deletions fill several segments of the log after another program has taken
-// the whole volume.
-func TestLogGoesOnWithoutAFreeByte(t *testing.T) {
+// TestMemberGoesOnWithoutAFreeByte lets the store grow, and deletions fill several segments of the log, after another program has
+// taken both volumes.
+func TestMemberGoesOnWithoutAFreeByte(t *testing.T) {
 	need(t)
 	t.Parallel()
 	log := tmpfsVolume(t, filepath.Join(t.TempDir(), "log"))
 	c := startSmall(t, 1, tmpfsVolume, "--wal-dir", filepath.Join(string(log), "wal"))
+	for i := range 20 { // the tombstones of these keys take space
+		harness.Put(t, c.client, fmt.Sprintf("data/%020000d", i), "")
+	}
+	harness.Await(t, "the store has no space in hand", func() bool {
+		var s unix.Stat_t
+		return unix.Stat(harness.StoreFile(c.Members[0]), &s) == nil && s.Blocks*512 >= 4<<20
+	})
 	harness.Await(t, "the log has no spare segment", func() bool {
 		spare, _ := filepath.Glob(filepath.Join(string(log), "wal", "*.tmp"))
 		return len(spare) == 1 && len(harness.ReadFile(t, spare[0])) >= 3<<20
 	})
 	log.leave(t, 0)
+	c.volumes[0].leave(t, 0)
 	c.awaitRefusal(t)
+	c.deleteAndCompact(t)
 	const keyBytes = 50_000
 	for i := range 10 << 20 / keyBytes {
 		harness.Retry(t, func(ctx context.Context) (any, error) { return c.client.Delete(ctx, strings.Repeat("k", keyBytes)) })

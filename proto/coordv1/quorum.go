@@ -52,6 +52,8 @@ func (m *MemberView) whyUnhealthy(term, index uint64) string {
 		return "applies no writes: check its disk"
 	case m.GetState().GetDisk().GetFull():
 		return "has a full disk"
+	case m.GetState().GetDisk().GetNoRoomForSnapshot():
+		return "has no room for a snapshot"
 	case s == nil: // an old release tells no more
 	case s.GetLeader() == 0:
 		return "has no leader"

@@ -18,6 +18,18 @@ func (s *Storage) Usage() disk.Usage {
 	return u
 }
 
+// ReserveGrowth allocates some space behind the store's pages, so that releases and renewals can still be written when another
+// program has taken the last byte of the disk. last is the result of the call before; only a store of another size needs more.
+func (s *Storage) ReserveGrowth(last int64) (size int64) {
+	size, _ = s.Store.Size()
+	space := s.FS.Space(s.Snaps.Path)
+	if size == last || space.Free < 4*space.Floor() || !space.Known() {
+		return last
+	}
+	_ = disk.Preallocate(s.Snaps.Store(), size, space.Floor()) // not every file system can, and the store works without it
+	return size
+}
+
 // isDiskFull reports whether err comes from a full file system.
 func isDiskFull(err error) bool { return errors.Is(err, syscall.ENOSPC) }
 

@@ -54,7 +54,10 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 	return all
 }
 
-func (r *Replica) measureDisk(context.Context) { r.disk.Warn(r.Logger, time.Now(), r.Quota.AsMember()) }
+func (r *Replica) measureDisk(context.Context) {
+	r.reservedAt = r.ReserveGrowth(r.reservedAt)
+	r.disk.Warn(r.Logger, time.Now(), r.Quota.AsMember())
+}
 
 // defragment defragments the store, once a compaction's removals have reached it.
 func (r *Replica) defragment(ctx context.Context) error {

@@ -70,6 +70,7 @@ type Replica struct {
 	awaits        atomic.Pointer[string] // see AwaitsVote
 	ready         chan struct{}
 
+	reservedAt   int64       // see ReserveGrowth; owned by measureDisk
 	startedEmpty bool        // the store had no data at Start
 	inSharedName atomic.Bool // a name of Join stands for this machine and others; set by keepInTouch
 

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"math"
+	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,6 +15,16 @@ func (osFS) Space(dir string) Space {
 	// Network file systems without a limit report 8 EiB or more, with which sums would overflow.
 	bytes := func(blocks uint64) int64 { return int64(min(float64(blocks)*float64(s.Frsize), math.MaxInt64/8)) }
 	return Space{Free: bytes(s.Bavail), Total: bytes(s.Blocks)}
+}
+
+// Preallocate gives a range of a real file its blocks, also beyond its end. That changes neither its size nor its content.
+func Preallocate(name string, offset, bytes int64) error {
+	file, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close() // nothing was written
+	return retryInterrupted(func() error { return unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, offset, bytes) })
 }
 
 func (osFS) Allocated(name string) int64 {
