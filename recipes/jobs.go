@@ -21,6 +21,7 @@ var ErrNoJob = errors.New("recipes: no such job")
 // Job is a lock under which RunOnce or RunScheduled has run something.
 type Job struct {
 	Name     string `json:"name"`
+	Path     string `json:"-"`                  // what its keys begin with, without the slash
 	Schedule string `json:"schedule,omitempty"` // as Hold.RunScheduled has last stored it
 	// Next is the first due time for which the job has not run and is not running. If it has passed, the job is overdue. It
 	// is zero without a schedule, after the schedule's end, and if the newest run did not follow the schedule.
@@ -29,15 +30,13 @@ type Job struct {
 }
 
 // Failed reports whether the last run that has come to its own end has failed.
-func (j Job) Failed() bool { return j.lastFinished().Result == RunFailed }
-
-func (j Job) lastFinished() JobRun {
+func (j Job) Failed() bool {
 	for _, run := range j.Runs {
 		if run.Result.counts() {
-			return run
+			return run.Result == RunFailed
 		}
 	}
-	return JobRun{}
+	return false
 }
 
 // ListJobs returns the jobs below DefaultLockPrefix, sorted by name and at one revision. Like List, it reads the keys of all
@@ -102,7 +101,9 @@ func jobsOf(kvs []*mvccpb.KeyValue) []Job {
 		// One damaged record must not hide the other jobs. Its own callers get the error.
 		record, _ := newJobRecord(path, byKey[path+ranKey], byKey[path+begunKey], byKey[path+unfinishedKey], byKey[path+historyKey])
 		h := record.settledHistory(func(attempt string) bool { return byKey[path+writersDir+attempt] != nil })
-		jobs = append(jobs, Job{Name: lockName(path), Schedule: h.Schedule, Next: h.next(record.last), Runs: append([]JobRun{}, h.Runs...)})
+		jobs = append(jobs, Job{
+			Name: lockName(path), Path: path, Schedule: h.Schedule, Next: h.next(record.last), Runs: append([]JobRun{}, h.Runs...),
+		})
 	}
 	slices.SortFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Name, b.Name) })
 	return jobs
