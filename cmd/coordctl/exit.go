@@ -39,6 +39,9 @@ type exitCodeError struct {
 
 func (e *exitCodeError) Unwrap() error { return e.error }
 
+// ExitCode lets the history of a job show the code.
+func (e *exitCodeError) ExitCode() int { return e.code }
+
 func withCode(code int, err error) error {
 	if err == nil {
 		return nil

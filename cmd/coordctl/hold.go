@@ -39,6 +39,8 @@ func (r request) printWarning(warning error) {
 		r.notef("Warning: %v; `coordctl semaphore limit` changes it", warning)
 	case errors.Is(warning, recipes.ErrKindDiffers):
 		r.notef("Warning: %v; use each name for one kind", warning)
+	case errors.Is(warning, recipes.ErrScheduleDiffers):
+		r.notef("Warning: %v; give all hosts the same --schedule, with a time zone", warning)
 	default:
 		r.notef("Warning: %v", warning)
 	}

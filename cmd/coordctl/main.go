@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 	"os"
+	_ "time/tzdata" // schedules name time zones, and not every machine has their rules
 
 	"github.com/spf13/cobra"
 

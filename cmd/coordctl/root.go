@@ -68,7 +68,7 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 		downgradeCommand, snapshotCommand, backupCommand, withFlags(convertCommand), debugCommand)
 	group("coordination", "Coordination:",
 		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand,
-		latchCommand(), withFlags(locksCommand), epochCommand)
+		latchCommand(), withFlags(locksCommand), jobsCommand, epochCommand)
 	group("auth", "Users and roles:", secretCommand, credentialsCommand, authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
 	group("other", "Other:",
 		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand, optionsCommand, completionCommand(), versionCommand)

@@ -2,19 +2,18 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/schedule"
 )
 
 // Exit codes of run besides the command's own, as in env and timeout.
@@ -34,10 +33,11 @@ type runOptions struct {
 	etcdLayout bool
 	reason     string
 	ttlSeconds int64
-	killAfter  time.Duration // between TERM and KILL if the hold is in danger; 0: no TERM
-	timeout    time.Duration // or noTimeout
-	oncePer    time.Duration // above 0: skip the command if it already ran for the same scheduled time
-	yield      bool          // release, or send TERM to the command, when another client asks for the release
+	killAfter  time.Duration      // between TERM and KILL if the hold is in danger; 0: no TERM
+	timeout    time.Duration      // or noTimeout
+	oncePer    time.Duration      // above 0: skip the command if it already ran for the same scheduled time
+	schedule   *schedule.Schedule // if set: skip the command if it already ran for the due time
+	yield      bool               // release, or send TERM to the command, when another client asks for the release
 }
 
 func runCommand(f *pflag.FlagSet) command {
@@ -47,6 +47,7 @@ func runCommand(f *pflag.FlagSet) command {
 	f.BoolVar(&o.shared, "shared", false, "share the lock with others that share it")
 	f.BoolVar(&o.etcdLayout, "etcd-layout", false, "the command gets the key and the token of etcd's layout")
 	f.DurationVar(&o.oncePer, "once-per", 0, "time between two runs of a schedule; only one of the hosts that start the command runs it")
+	f.String("schedule", "", "when the job is due, as in '02:00 Europe/Berlin', systemd's OnCalendar= or a crontab; one host runs it")
 	return command{
 		use:   "run --lock NAME [flags] -- command [arg...]",
 		short: "Run a command under a lock or in a slot of a semaphore",
@@ -58,6 +59,7 @@ So do etcdctl lock and etcd's library, if the user may write the keys below NAME
   COORDD_LOCK           the name
   COORDD_LOCK_KEY       the holder's key in the store
   COORDD_LOCK_REVISION  the revision of the grant
+  COORDD_DUE            with --schedule: the due time, such as 2027-01-05T02:00:00+01:00
 
 The command runs in its own process group. coordctl passes on the signals INT, TERM, HUP, QUIT, USR1 and USR2, but not
 Ctrl-Z. The command gets no terminal input: use coordctl lock for interactive commands. coordctl releases the lock when
@@ -79,11 +81,16 @@ This work can continue without the lock, and only a check of the token protects 
   - the command's descendants, if coordctl and lock-supervisor are both killed
   - without Linux and /proc: processes that left the group, and all while coordctl is stopped or after it was killed
 
---once-per runs a job on one host, although a timer starts it on several. A job does not run if another has begun within
-half of that duration, by the hosts' clocks. The other hosts wait while it runs, and then exit with 0, even if the job has
-failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or one
-of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no space to record it.
---once-per records when a job has begun, while the libraries record when it was due: do not use both for one name.
+--schedule runs a job on one host, although a timer or cron starts it on several: see docs/JOBS.md. A start belongs to the
+latest due time, or to the next one if that is at most a minute away, and at most a tenth of the time between the two. The
+job runs once for each due time. The other hosts wait while it runs, say that they skip it, and exit with 0, even if the job
+has failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or
+one of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no space to record it.
+coordctl jobs shows the last runs.
+
+--once-per does the same without a schedule. A job does not run if another has begun within half of that duration, by the
+hosts' clocks, so a host that starts late can cancel the next run. It records when a job has begun, while --schedule and the
+libraries record when it was due: do not use both for one name.
 
 coordctl waits for the lock through outages of the cluster, and says why it waits. A refusal ends the wait at once.
 
@@ -102,7 +109,7 @@ Exit codes:
   coordctl run --lock nightly-backup --timeout 0 -- backup   # fails if it runs elsewhere
   coordctl run --lock builders -n 3 --reason "build 4711" -- make
   coordctl run --lock inventory --shared -- report
-  coordctl run --lock report --once-per 24h -- report --mail   # on each host, by the same timer`,
+  coordctl run --lock report --schedule '02:00 Europe/Berlin' -- report --mail   # in a timer or cron, on each host`,
 		edit:        func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
 		longRunning: true,
 		args:        anyArguments,
@@ -133,10 +140,10 @@ func (o *runOptions) checkRun(r request) error {
 		return badArguments("run needs a command: coordctl run --lock NAME -- command")
 	case o.shared && slots, o.etcdLayout && (o.shared || slots || o.yield):
 		return badArguments("-n excludes --shared, and --etcd-layout excludes -n, --shared and --yield")
-	case r.changed("once-per") && o.oncePer < time.Second:
-		return badArguments("--once-per is %v: give 1s or more", o.oncePer)
-	case o.oncePer > 0 && (slots || o.shared || o.etcdLayout):
-		return badArguments("--once-per excludes -n, --shared and --etcd-layout")
+	case r.changed("once-per"), r.changed("schedule"):
+		if err := o.checkJob(r); err != nil {
+			return err
+		}
 	case slots:
 		o.weight = 1
 		if err := checkRange("-n", o.limit, 1, recipes.MaxLimit); err != nil {
@@ -173,12 +180,15 @@ func (o *runOptions) run(r request, command []string) error {
 		return runExitCode(c.Err) // before anyone waits for the lock
 	}
 	o.reason = cmp.Or(o.reason, command[0])
-	begun := time.Now()
+	due, isDue := o.dueAt(r, time.Now())
+	if !isDue {
+		return nil
+	}
 	return o.withHold(r, func(r request, hold *recipes.Hold) error {
 		c.Env = append(os.Environ(), tokenVariables(hold)...)
 		c.Env = append(c.Env, "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(), fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
-		if o.oncePer > 0 {
-			return o.runOnce(r, c, hold, begun)
+		if o.oncePer > 0 || o.schedule != nil {
+			return o.runJob(r, c, hold, due)
 		}
 		return runExitCode(c.run(hold, forwardedSignals...))
 	})
@@ -187,56 +197,6 @@ func (o *runOptions) run(r request, command []string) error {
 // tokenVariables returns the part of a command's environment that fences its writes.
 func tokenVariables(hold *recipes.Hold) []string {
 	return []string{"COORDD_TOKEN=" + hold.Token().String(), "COORDD_SORT_KEY=" + hold.Token().SortKey()}
-}
-
-// runOnce runs the child, unless it already ran for the scheduled time nearest to begun.
-func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time.Time) error {
-	defer r.untilInterrupted()()
-	ctx, interrupt := context.WithCancel(r.ctx)
-	defer interrupt()
-	if last, err := hold.LastRun(ctx); err == nil { // RunOnce reports an error
-		o.warnIfOffSchedule(r, last, begun)
-	}
-	var outcome error
-	ran, err := hold.RunOnce(ctx, begun, o.oncePer/2, func(context.Context) error {
-		outcome = c.run(hold, forwardedSignals...)
-		if !c.finished {
-			interrupt()
-		}
-		return nil
-	})
-	switch {
-	case errors.Is(err, recipes.ErrRanInFuture):
-		path, _, _ := strings.Cut(hold.Key(), "/q/")
-		return fmt.Errorf("%w; check the clocks of the hosts, then forget that run: coordctl del --prefix %s/ran", err, path)
-	case !ran && err != nil && r.ctx.Err() != nil:
-		return withCode(exitNotAcquired, errInterrupted)
-	case !ran:
-		return err
-	case err == nil, !c.started: // the run is recorded, or the command did not start
-	case errors.Is(err, recipes.ErrInterrupted):
-		r.notef("coordctl: %s was interrupted, so this run does not count: the next host runs it", c.Args[0])
-	case outcome == nil:
-		return fmt.Errorf("%s has run, but another host may run it again: %w", c.Args[0], err)
-	default:
-		r.notef("coordctl: another host may run %s again: %v", c.Args[0], err)
-	}
-	return runExitCode(outcome)
-}
-
-// warnIfOffSchedule warns if the last run belongs neither to this start of the timer nor to an earlier one. Then the hosts
-// disagree about the schedule, and the job runs more or less often than the user expects.
-func (o *runOptions) warnIfOffSchedule(r request, last, begun time.Time) {
-	since, jitter := begun.Sub(last), o.oncePer/10
-	if since <= jitter || since >= o.oncePer-jitter {
-		return
-	}
-	outcome := "so this run is skipped"
-	if since > o.oncePer/2 {
-		outcome = "but it runs again now"
-	}
-	r.notef("Warning: %s last ran %v ago, %s. With --once-per %v, all hosts must start it at about the same time.",
-		o.lock, since.Round(time.Second), outcome, o.oncePer)
 }
 
 // runExitCode adds the exit code to the error of a child that was ended or did not start.
