@@ -172,9 +172,12 @@ func (c *client) call(ctx context.Context, do verb) (Status, error) {
 	if err == nil {
 		err = c.responses.Decode(&answer)
 	}
+	if err != nil && ctx.Err() != nil { // that has closed the connection
+		err = ctx.Err()
+	}
 	switch {
 	case err != nil:
-		return Status{}, fmt.Errorf("ask lock-leader@%s: %w", c.unit, cmp.Or(ctx.Err(), err))
+		return Status{}, fmt.Errorf("ask lock-leader@%s: %w", c.unit, err)
 	case answer.Error != "":
 		return Status{}, fmt.Errorf("lock-leader@%s: %s", c.unit, answer.Error)
 	}

@@ -15,7 +15,9 @@ func isTrusted(conn net.Conn) bool {
 		return false
 	}
 	var caller *syscall.Ucred
-	failed := raw.Control(func(fd uintptr) { caller, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED) })
+	failed := raw.Control(func(fd uintptr) {
+		caller, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
+	})
 	if failed != nil || err != nil {
 		return false
 	}
