@@ -18,6 +18,7 @@ func newRebootCommand(s *session) *cobra.Command {
 machine's group, block inhibitors, and the quorum of a store with three or more members. Of windows, other
 blockers, canaries and rollouts it only warns, unless the agent's setting commands.obey names them.
 The hooks before a reboot do not run: drain the machine first. If logind refuses, it releases the slot.
+It hands over the services that run under lock-leader@, and fails if one of them needs this machine.
 
 After the reboot locksmithd releases the slot when the machine is healthy. Without locksmithd, run
 'locksmithctl unlock'. To reboot a machine again that is back but not healthy, run

@@ -100,6 +100,8 @@ func refusalHint(why reason.List) string {
 	switch {
 	case why.Has(reason.Quorum):
 		return "Repair the store first, or this machine's connection to its members. To reboot anyway, run: systemctl reboot"
+	case why.Has(reason.Standby):
+		return "Wait until another machine stands by: see the status of lock-leader@ there. To reboot anyway, run: systemctl reboot"
 	case why.Has(reason.NotDrained):
 		return "Ask locksmithd for the reboot: create its sentinel file, or start a rollout."
 	case why.Has(reason.Inhibitor):

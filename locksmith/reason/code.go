@@ -38,6 +38,13 @@ const (
 	RebootLoop   Code = "loop"      // the machine has rebooted too often in a row
 )
 
+// Services under lock-leader@. The subject is the unit.
+const (
+	Standby       Code = "standby"        // no other machine is known to be ready to run it; also a label of locksmithd_blocked
+	SoleCandidate Code = "sole-candidate" // a warning: no other machine is a candidate
+	NotLeading    Code = "not-leading"    // the machine stands by, so a restart has started nothing
+)
+
 // Rollouts. The subject is the ID of the rollout.
 const (
 	RolloutScheduled Code = "rollout-scheduled" // it has not begun

@@ -89,8 +89,9 @@ func (m *Machine) newPipeline(way rules.Way, want slots.Record) *pipeline.Pipeli
 	}
 }
 
-// addOwnRules adds the rules in the settings of this machine.
+// addOwnRules adds the rules in the settings of this machine, and those of its services.
 func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
+	p.Admission.Candidates = control.Candidates(m.Input.Environ)
 	if !m.hasSettings() {
 		return nil
 	}

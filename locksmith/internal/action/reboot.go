@@ -79,12 +79,14 @@ func (m *Machine) Reboot(ctx context.Context, why string) (*slots.Slot, error) {
 	if m.DryRun {
 		return p.Slot(), nil
 	}
+	defer p.Close()
 	switch err := m.askLogind(ctx, p); {
 	case err == nil:
 		return p.Slot(), nil
 	case errors.Is(err, bus.ErrUncertain):
 		return nil, err
 	default:
+		p.ResumeCandidacy(ctx)
 		return nil, &RebootError{Err: err, Kept: m.stayUp(ctx, p, hadSlot, err)}
 	}
 }
@@ -132,8 +134,19 @@ func (m *Machine) addInhibitors(c *admission.Controller) {
 	}
 }
 
-func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline) error {
+// lastCheck hands over and confirms the request. Both may take long, and a candidate may restart meanwhile, so it hands over twice.
+func lastCheck(ctx context.Context, p *pipeline.Pipeline) reason.List {
+	if why := p.HandOver(ctx).Refusals; len(why) > 0 {
+		return why
+	}
 	if why := p.Confirm(ctx); len(why) > 0 {
+		return why
+	}
+	return p.HandOver(ctx).Refusals
+}
+
+func (m *Machine) askLogind(ctx context.Context, p *pipeline.Pipeline) error {
+	if why := lastCheck(ctx, p); len(why) > 0 {
 		return &pipeline.RefusedError{Why: why}
 	}
 	short, cancel := context.WithTimeout(ctx, m.Timeout)

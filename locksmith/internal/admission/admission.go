@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -29,6 +30,8 @@ type Controller struct {
 	Home     *slots.Group     // of the machine
 	Schedule *window.Schedule // the machine's own windows
 	HasHooks bool             // the machine must be drained before a reboot
+
+	Candidates handover.Candidates // of the services under lock-leader@
 
 	// Binding returns the rollouts that keep a machine from rebooting.
 	Binding func(context.Context, slots.Record, time.Time) (reason.List, error)
@@ -69,11 +72,16 @@ func (c *Controller) Refusals(ctx context.Context, r *Request, now time.Time) re
 	return nil
 }
 
-// Warnings returns the objections of the rules that the request passes.
+// Warnings returns the objections of the rules that the request passes, and the services that have no other machine.
 func (c *Controller) Warnings(ctx context.Context, r *Request, now time.Time) (why reason.List) {
+	if r.Treats(rules.Standby) != rules.Ignores {
+		ctx, cancel := context.WithTimeout(ctx, WarningTimeout)
+		why = c.Candidates.Check(ctx).Warnings
+		cancel()
+	}
 	k := &check{Controller: c, request: r, rules: r.rulesWith(rules.Warns), now: now}
 	if len(k.rules) == 0 {
-		return nil
+		return why
 	}
 	k.findRepair(ctx)
 	for _, step := range k.steps() {
@@ -160,6 +168,9 @@ func (c *check) machine(ctx context.Context) (why reason.List) {
 	}
 	if c.request.Unit != "" {
 		why = slices.DeleteFunc(why, func(r reason.Reason) bool { return r.Code == reason.Inhibitor && r.Subject == RestartInhibitor })
+	}
+	if c.rules.has(rules.Standby) {
+		why = append(why, c.Candidates.Check(ctx).Refusals...)
 	}
 	if c.Quorum != nil && c.rules.has(rules.Quorum) {
 		why = append(why, c.Quorum(ctx)...)

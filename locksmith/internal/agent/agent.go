@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/canary"
 	"github.com/coordd/coordd/locksmith/internal/follower"
+	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/journal"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/presence"
@@ -73,7 +74,8 @@ type attempt struct {
 	asked   bool // logind was asked
 	leaving bool // in Gone: logind has confirmed the shutdown
 
-	doubtSince time.Time // since when the brakes give no answer
+	doubtSince time.Time   // since when the brakes give no answer
+	sole       reason.List // the services that no other machine takes over
 
 	failure    reason.List // from Asked and GivingUp on: why the machine stays up
 	isOverdue  bool        // in GivingUp: the store knows that the machine was not healthy in time
@@ -165,7 +167,9 @@ func (a *Agent) stepTimeout() time.Duration {
 		d *= 2
 	}
 	switch a.state {
-	case Draining, Rebooting, Verifying, Failed, GivingUp:
+	case Draining, Rebooting:
+		d += handover.Timeout + a.callTimeout()
+	case Verifying, Failed, GivingUp:
 		d += a.callTimeout()
 	}
 	return d

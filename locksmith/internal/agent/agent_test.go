@@ -22,6 +22,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/rules"
@@ -156,6 +157,8 @@ type world struct {
 	rollouts *rollout.Store // nil: none
 	allowed  config.Rollouts
 	units    *simulatedUnits
+
+	candidates handover.Candidates
 }
 
 // restart replaces the agent with a new one, as after a boot or a restart of the agent.
@@ -171,7 +174,7 @@ func (w *world) restart() {
 		Rollouts: w.allowed,
 	}
 	w.agent = New(Config{Units: w.units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
-		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts,
+		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Candidates: w.candidates,
 		Self: slots.Record{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
 		Log:  slog.New(slog.DiscardHandler), StateDir: host.StateDir(w.state),
 	}})
@@ -342,7 +345,9 @@ func startStore(dir string) (stop func(), err error) {
 }
 
 // inWorld runs a test with a new machine and group. A reboot is requested.
-func inWorld(t *testing.T, test func(w *world)) {
+func inWorld(t *testing.T, test func(w *world)) { test(newWorld(t)) }
+
+func newWorld(t *testing.T) *world {
 	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{store}})
 	if err != nil {
 		t.Fatal(err)
@@ -355,7 +360,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 	w := &world{T: t, client: client, group: g, now: noon, machine: &simulated{member: "store-1", wanted: []string{"a new kernel"}}}
 	t.Cleanup(func() { w.kill() })
 	w.restart()
-	test(w)
+	return w
 }
 
 var errRefused = errors.New("logind says no")

@@ -2,8 +2,8 @@
 //
 // The agent is a state machine with one step for each state. While a reboot is requested,
 // it waits for the window, the blockers and its turn in the queue. With the slot, it warns
-// logged-in users, runs the programs before a reboot, records that the machine goes down,
-// checks everything again, and asks logind to reboot. The next agent finds the record. If
+// logged-in users, hands over its services, runs the programs before a reboot, records that the
+// machine goes down, checks everything again, and asks logind to reboot. The next agent finds the record. If
 // the boot id has changed, it releases the slot once the machine is healthy. If not, only
 // the agent was restarted, and it continues from the recorded phase.
 //
@@ -34,6 +34,7 @@
 //   - The machine never reboots without its slot: the agent verifies the slot's fence
 //     right before it asks logind.
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
+//   - It never reboots as a candidate of a service that another machine could run: see handOver.
 //   - It asks logind or systemd at most once for each attempt of a rollout: see [follower.Follower.Commit].
 //   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
 //   - The agent releases a slot only if the drain has not begun, or if the machine has passed its

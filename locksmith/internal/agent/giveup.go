@@ -39,10 +39,12 @@ func (a *Agent) abortRefused(now time.Time, err error) {
 	a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
 }
 
-// abortBlocked ends the attempt because a blocker objects.
+// abortBlocked ends the attempt because a blocker objects. A service that needs the machine is no fault of the drain.
 func (a *Agent) abortBlocked(now time.Time, why reason.List) {
 	if a.state == Rebooting {
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
+	}
+	if a.state == Rebooting && !why.Has(reason.Standby) {
 		if last, isLast := a.requests.CountUndoneDrain(now, why); isLast {
 			a.Metrics.reboots.WithLabelValues("failed").Inc()
 			text := fmt.Sprintf("%d drains were undone because a blocker objected after each: %s", trigger.MaxUndoneDrains, why)
@@ -118,10 +120,13 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	return 0, nil
 }
 
-// undoDrain runs the programs after a reboot, and then records that the machine stays up: the store may be gone, and they
-// must not wait for it.
+// undoDrain runs the programs after a reboot, resumes the candidacy, and then records that the machine stays up: the store may
+// be gone, and they must not wait for it.
 func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 	hookErr := a.runAfter(ctx)
+	if hookErr == nil { // a machine that is still drained must not get a service
+		a.pipeline.ResumeCandidacy(ctx)
+	}
 	if deadline := a.Settings.Health.Deadline; hookErr != nil && deadline > 0 && now.Sub(a.since) >= deadline {
 		a.Warn("cannot record the failure", a.recordFailure(ctx, now, "the drain cannot be undone: "+hookErr.Error()))
 	}

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
@@ -91,6 +92,9 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	clock := setup.ClockFrom(now)
 	if !a.drained { // otherwise the store has not answered since
 		a.notice.SetPlaceholder(ctx)
+		if !a.handOver(ctx, clock) {
+			return ctx.Err()
+		}
 		a.journal.SetDrained(a.BootID)
 		s := a.runBefore(ctx, clock)
 		switch {
@@ -106,6 +110,25 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 		return err
 	}
 	return a.advance(ctx, now, Rebooting, slots.Rebooting)
+}
+
+// handOver reports whether the machine has withdrawn from its services. If one refuses, it gives up the attempt.
+func (a *Agent) handOver(ctx context.Context, clock func() time.Time) bool {
+	verdict := a.current().HandOver(ctx)
+	if ctx.Err() != nil {
+		return false
+	}
+	if len(verdict.Refusals) > 0 {
+		a.abortBlocked(clock(), verdict.Refusals)
+		return false
+	}
+	for _, warning := range verdict.Warnings {
+		if !slices.Contains(a.sole, warning) {
+			a.Log.Warn(warning.String())
+		}
+	}
+	a.sole = verdict.Warnings
+	return true
 }
 
 // runBefore runs the programs before a reboot, until one fails or a brake stops them. A program that runs is not
@@ -129,8 +152,14 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 }
 
 // reboot is the step of Rebooting. Checking the machine takes time. So the brakes
-// and the slot are checked again afterwards, in the step that reboots.
+// and the slot are checked again afterwards, in the step that reboots. Both steps renew the handover, because the agent or a
+// candidate may have restarted since the drain.
 func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
+	clock := setup.ClockFrom(now)
+	if !a.handOver(ctx, clock) {
+		return 0, ctx.Err()
+	}
+	now = clock()
 	if !a.checked {
 		ready, idle, err := a.ready(ctx, now)
 		if a.checked = ready; ready {
@@ -139,7 +168,7 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 		return idle, err
 	}
 	a.checked = false
-	if stopped, err := a.isStopped(ctx, setup.ClockFrom(now)); stopped {
+	if stopped, err := a.isStopped(ctx, clock); stopped {
 		return 0, err
 	}
 	a.notice.RemovePlaceholder(ctx)

@@ -71,5 +71,7 @@ func (c Checks) ask(ctx context.Context, path string, answer any) (here *host.Ho
 	if err != nil {
 		return nil, fmt.Errorf("read the settings of locksmithd: %w", err)
 	}
-	return &host.Host{Settings: &loaded.Config, StateDir: host.DefaultStateDir, Log: slog.New(slog.DiscardHandler)}, nil
+	return &host.Host{
+		Settings: &loaded.Config, StateDir: host.DefaultStateDir, Candidates: Candidates(c.Input.Environ), Log: slog.New(slog.DiscardHandler),
+	}, nil
 }

@@ -15,6 +15,9 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
+
+	"github.com/coordd/coordd/locksmith/internal/handover"
+	"github.com/coordd/coordd/locksmith/internal/standby"
 )
 
 // Names of the sockets.
@@ -69,13 +72,23 @@ func RuntimeDir(environ []string) string {
 	return ""
 }
 
+// Candidates returns the candidates of lock-leader@ on the machine. Their directory is beside that of the agent.
+func Candidates(environ []string) handover.Candidates {
+	if dir := RuntimeDir(environ); isAgentDir(dir) && isOwn(dir) {
+		return handover.In(standby.Dir(filepath.Join(filepath.Dir(dir), "lock-leader")))
+	}
+	return handover.In("")
+}
+
+func isAgentDir(dir string) bool { return filepath.Base(dir) == filepath.Base(DefaultDir) }
+
 // dial connects to a socket in the runtime directory of this process, or else in the usual one. The first may be that
 // of any unit, whose user must not choose the store for root. So it counts only if it belongs to this user.
 func dial(ctx context.Context, environ []string, socket string) (net.Conn, error) {
 	var dialer net.Dialer
 	if dir := RuntimeDir(environ); dir != "" && isOwn(dir) {
 		conn, err := dialer.DialContext(ctx, "unix", filepath.Join(dir, socket))
-		if isOurs := filepath.Base(dir) == filepath.Base(DefaultDir); err == nil || isOurs {
+		if err == nil || isAgentDir(dir) {
 			return conn, err
 		}
 	}

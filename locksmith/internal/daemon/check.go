@@ -103,12 +103,16 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 		say("wanted", "no")
 	}
 	say("window", "%s", p.Schedule.At(time.Now(), time.Time{}).Why)
-	blocks := slices.Concat(p.Machine.Blocks(ctx, rules.All()), p.Machine.Quorum(ctx))
+	services := p.Candidates.Check(ctx)
+	blocks := slices.Concat(p.Machine.Blocks(ctx, rules.All()), services.Refusals, p.Machine.Quorum(ctx))
 	for _, b := range blocks {
 		say("blocked", "%s", b)
 	}
 	if len(blocks) == 0 {
 		say("blocked", "no")
+	}
+	for _, warning := range services.Warnings {
+		say("warning", "%s", warning)
 	}
 	if c.Blockers.Users.Block {
 		sessions, err := p.host.Sessions(ctx)

@@ -109,13 +109,14 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup) (*ag
 		}
 		return nil, err
 	}
+	h.Candidates = control.Candidates(os.Environ())
 	if earlier != nil {
 		h.Follow(earlier.host)
 	}
 	return &agentSetup{agent.Config{
 		Setup: setup.Setup{
 			Settings: c, Group: s.group, Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Machine: h, Schedule: schedule,
-			StateDir: h.StateDir, Log: log,
+			StateDir: h.StateDir, Candidates: h.Candidates, Log: log,
 			Self: slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		},
 		Notes: host.RebootingUpdaters("/"), Boots: journal.Boots(host.DefaultStateDir),

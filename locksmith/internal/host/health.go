@@ -44,7 +44,7 @@ func (h *Host) Health(ctx context.Context) (instances string, err error) {
 func (h *Host) HealthAfterRestart(ctx context.Context) (instances string, err error) {
 	settings := *h.Settings
 	settings.Health.BootComplete = false
-	return (&Host{Settings: &settings, StateDir: h.StateDir, Log: h.Log}).Health(ctx)
+	return (&Host{Settings: &settings, StateDir: h.StateDir, Candidates: h.Candidates, Log: h.Log}).Health(ctx)
 }
 
 func (h *Host) check(ctx context.Context) (all probes) {
@@ -56,7 +56,7 @@ func (h *Host) check(ctx context.Context) (all probes) {
 		add("boot", checkBootComplete)
 	}
 	if c.SystemRunning {
-		add("system", checkSystem)
+		add("system", h.checkSystem)
 	}
 	if h.Settings.Kubernetes.Drain {
 		add("kubernetes", h.node().checkReady)
@@ -64,7 +64,7 @@ func (h *Host) check(ctx context.Context) (all probes) {
 	for _, name := range c.Units {
 		all.add("unit "+name, func(ctx context.Context) ([]string, error) {
 			u, err := bus.Systemd{}.Unit(ctx, name)
-			if err == nil {
+			if err == nil && inactive(&u) != nil && !h.Candidates.IsStandby(ctx, name) {
 				err = inactive(&u)
 			}
 			return []string{u.Invocation}, err
@@ -145,15 +145,21 @@ func checkBootComplete(ctx context.Context) error {
 	return nil
 }
 
-func checkSystem(ctx context.Context) error {
+// checkSystem passes the failed unit of a standby: the loss of a leadership kills the service.
+func (h *Host) checkSystem(ctx context.Context) error {
 	state, err := bus.Systemd{}.State(ctx)
 	if err != nil || state == "running" {
 		return err
 	}
 	failed, err := bus.Systemd{}.Failed(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("is %s; list the failed units: %w", state, err)
+	}
+	hasFailed := len(failed) > 0
+	failed = slices.DeleteFunc(failed, func(unit string) bool { return h.Candidates.IsStandby(ctx, unit) })
+	switch {
+	case len(failed) == 0 && hasFailed && state == "degraded":
+		return nil
 	case len(failed) == 0:
 		return fmt.Errorf("is %s", state)
 	}

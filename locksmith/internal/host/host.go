@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/command"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
@@ -30,6 +31,8 @@ type Host struct {
 	Store    *clientv3.Client // nil: there is none
 	StateDir StateDir
 	Log      *slog.Logger
+	// Candidates tell the health checks which units are meant not to run here.
+	Candidates handover.Candidates
 	// Changed gets a value when a trigger signals that Wanted may have a new answer. Files and
 	// commands do not signal changes.
 	Changed chan struct{}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -44,6 +45,8 @@ type Pipeline struct {
 	tracker   health.Tracker
 	isHealthy bool // by the last checks
 	isLate    bool // it has failed before
+
+	withdrawals handover.Withdrawals
 }
 
 // Admit returns why the request must wait, or nothing. It runs before the slot, and again before the action.
@@ -69,8 +72,10 @@ func (p *Pipeline) Slot() *slots.Slot {
 // Drop forgets the slots without a release: somebody else has ended them, or they are found again later.
 func (p *Pipeline) Drop() { p.slots = nil }
 
-// Reset prepares for the next request.
-func (p *Pipeline) Reset() { *p = Pipeline{Request: p.Request, Admission: p.Admission} }
+// Reset prepares for the next request. It does not end a handover.
+func (p *Pipeline) Reset() {
+	*p = Pipeline{Request: p.Request, Admission: p.Admission, withdrawals: p.withdrawals}
+}
 
 func (p *Pipeline) each(do func(*slots.Slot) error) (err error) {
 	for _, slot := range p.slots {

@@ -42,13 +42,15 @@ const (
 	Blockers    Rule = "blockers"     // users, commands, alerts and pods
 	Uptime      Rule = "uptime"       // what concerns only a boot
 	Quorum      Rule = "quorum"       // of the store
+	Standby     Rule = "standby"      // a service under lock-leader@ keeps a machine that can run it
+	Handover    Rule = "handover"     // such a service moves to another machine first
 	Drain       Rule = "drain"        // the hooks run first
 	Health      Rule = "health"       // the slot is kept until the checks pass, and a failure counts for the circuit breaker
 )
 
 // All returns all rules.
 func All() []Rule {
-	return []Rule{Limits, Pause, GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Drain, Health}
+	return []Rule{Limits, Pause, GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health}
 }
 
 // Treatment is what a way does about a rule.
@@ -64,21 +66,21 @@ const (
 // waivers has all exceptions. A way obeys every rule that is not listed here.
 var waivers = map[Way]struct{ warns, ignores []Rule }{
 	RolloutRestart: {
-		ignores: []Rule{Rollout, Uptime, Drain},
+		ignores: []Rule{Rollout, Uptime, Standby, Handover, Drain},
 	},
 	Restart: {
 		warns:   []Rule{Window, Canaries, Inhibitors, Blockers},
-		ignores: []Rule{Rollout, Uptime, Drain},
+		ignores: []Rule{Rollout, Uptime, Standby, Handover, Drain},
 	},
 	Reboot: {
 		warns: []Rule{GroupWindow, Window, Rollout, Canaries, Blockers, Uptime, Drain},
 	},
 	Lock: { // its caller drains, acts and verifies
-		warns:   []Rule{GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum},
-		ignores: []Rule{Drain, Health},
+		warns:   []Rule{GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby},
+		ignores: []Rule{Handover, Drain, Health},
 	},
 	FleetLock: { // the server knows only the client's ID and group
-		ignores: []Rule{Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Drain, Health},
+		ignores: []Rule{Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health},
 	},
 	WithoutSlot: { // the machine is in no group
 		ignores: []Rule{Limits, Pause, GroupWindow, Rollout, Canaries},
@@ -130,6 +132,8 @@ func Of(code reason.Code) Rule {
 		return Uptime
 	case reason.Quorum:
 		return Quorum
+	case reason.Standby:
+		return Standby
 	case reason.NotDrained:
 		return Drain
 	case reason.Full, reason.ClusterLimit, reason.ZoneLimit:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -34,6 +35,8 @@ type Setup struct {
 	StateDir host.StateDir
 	Log      *slog.Logger
 	Self     slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
+
+	Candidates handover.Candidates // of the services under lock-leader@
 
 	// The agent sets the following when it starts.
 
@@ -80,6 +83,7 @@ func (s *Setup) CheckHealth(ctx context.Context) (instances string, failed error
 func (s *Setup) Admission(cache *admission.Cache) admission.Controller {
 	c := admission.Controller{
 		Group: s.Group, Home: s.Group, Schedule: s.Schedule, Blocks: s.Machine.Blocks, Quorum: s.Machine.Quorum, Cache: cache,
+		Candidates: s.Candidates,
 	}
 	if s.Rollouts != nil {
 		c.Binding = s.Rollouts.Binding

@@ -5,6 +5,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/standby"
+	"github.com/coordd/coordd/locksmith/internal/standby/standbytest"
 )
 
 // obstacle is a situation to which one rule objects, and no other.
@@ -25,6 +27,8 @@ var obstacles = map[rules.Rule]obstacle{
 	rules.Blockers:    {place: (*site).runBackup, says: "a backup runs"},
 	rules.Uptime:      {place: (*site).requireUptime, says: "the last boot was less than"},
 	rules.Quorum:      {place: (*site).stopOtherMember, says: "members of the store would be healthy"},
+	rules.Standby:     {place: (*site).loseStandby, says: "no other machine stands by"},
+	rules.Handover:    {place: (*site).loseRace, says: "the standby has just withdrawn"},
 	rules.Drain:       {place: (*site).slowDownDrain, says: "(connections are left\n){3}|hooks"},
 	rules.Health:      {place: (*site).breakService, says: "(?s)(the check fails.*){3}", isAfterwards: true},
 }
@@ -115,6 +119,21 @@ func (s *site) stopOtherMember() func() {
 	s.set("blockers.quorum", "true")
 	s.bootIdle()
 	return func() { testenv.Must(s.t, other.Start()) }
+}
+
+func (s *site) loseStandby() func() {
+	c := s.startCandidate(service, standby.Status{State: standby.Leading, Needed: "no other machine stands by"})
+	s.bootIdle()
+	return func() { c.Set(func(s *standbytest.State) { s.Needed = "" }) }
+}
+
+// loseRace lets the standby withdraw between the machine's question and its own withdrawal.
+func (s *site) loseRace() func() {
+	c := s.startCandidate(service, standby.Status{State: standby.Leading})
+	c.Set(func(s *standbytest.State) { s.Refusal = "the standby has just withdrawn" })
+	s.set("reboot.back_off", "1s")
+	s.bootIdle()
+	return func() { c.Set(func(s *standbytest.State) { s.Refusal = "" }) }
 }
 
 func (s *site) slowDownDrain() func() {

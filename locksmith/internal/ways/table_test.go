@@ -40,9 +40,11 @@ var expected = map[rules.Rule][]outcome{
 	// These concern only reboots.
 	"rollout": {waits, waits, goes, goes, warns, warns, goes, goes},
 	"uptime":  {waits, waits, goes, goes, warns, warns, goes, waits},
+	"standby": {waits, waits, goes, goes, waits, warns, goes, waits},
 	// With lock and FleetLock, these are up to the caller.
-	"drain":  {waits, waits, goes, goes, warns, goes, goes, waits},
-	"health": {waits, waits, waits, waits, waits, goes, goes, waits},
+	"handover": {waits, waits, goes, goes, waits, goes, goes, waits},
+	"drain":    {waits, waits, goes, goes, warns, goes, goes, waits},
+	"health":   {waits, waits, waits, waits, waits, goes, goes, waits},
 }
 
 func TestMain(m *testing.M) {
