@@ -66,6 +66,10 @@ func (m *Machine) Restart(ctx context.Context, c *Client, q *RestartRequest) (*R
 		return nil, explainKept(job, here.Restart(ctx, job))
 	}
 	slot, err := here.TryRestart(ctx, job)
+	if errors.Is(err, restart.ErrStandby) {
+		why := restart.StandsBy(job.Unit)
+		return say(why, "Would do nothing: %s.\n", why), nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run].
+// Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run], but a standby succeeds.
 func (m *Machine) Restart(ctx context.Context, c *restart.Config) error {
 	if err := m.prepareRestart(c); err != nil {
 		return err
@@ -30,7 +30,11 @@ func (m *Machine) Restart(ctx context.Context, c *restart.Config) error {
 		return err
 	}
 	m.warnIfUnhealthy(ctx, c)
-	return restart.Run(ctx, *c, bus.Systemd{})
+	if err := restart.Run(ctx, *c, bus.Systemd{}); !errors.Is(err, restart.ErrStandby) {
+		return err
+	}
+	c.Report(restart.StandsBy(c.Unit).String())
+	return nil
 }
 
 // CleanUpRestart is [restart.Release].
@@ -47,10 +51,14 @@ func (m *Machine) CleanUpRestart(ctx context.Context, c *restart.Config) error {
 }
 
 // TryRestart returns the slot that a restart would get now, and warns of what else would stop it. It is for a dry run.
+// On a standby, it returns [restart.ErrStandby].
 func (m *Machine) TryRestart(ctx context.Context, c *restart.Config) (*slots.Slot, error) {
 	short, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
 	if err := m.prepareRestart(c); err != nil {
+		return nil, err
+	}
+	if err := c.CheckLeadership(ctx); err != nil {
 		return nil, err
 	}
 	if err := m.findGroups(short, c); err != nil {
@@ -98,7 +106,7 @@ func (m *Machine) prepareRestart(c *restart.Config) error {
 
 // warnIfUnhealthy tells early of a check that will keep the slot, unless the restart repairs it.
 func (m *Machine) warnIfUnhealthy(ctx context.Context, c *restart.Config) {
-	if c.Health == nil {
+	if c.Health == nil || c.CheckLeadership(ctx) != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, admission.WarningTimeout)

@@ -128,7 +128,8 @@ func (f *Follower) restartConfig(job *restartJob) restart.Config {
 	return restart.Config{
 		Request: *f.restartRequest(job.task), Boots: slices.Clone(f.Journal.Boots), OnlyIfRunning: true,
 		Wait: rollout.MaxLifetime, StableFor: checks.StableFor, Deadline: cmp.Or(checks.Deadline, rollout.MaxLifetime) + checks.StableFor,
-		Health: f.Machine.Health, Report: func(string) {}, OnWait: job.onWait, Proceed: job.proceed,
+		Admission: admission.Controller{Candidates: f.Candidates},
+		Health:    f.Machine.Health, Report: func(string) {}, OnWait: job.onWait, Proceed: job.proceed,
 	}
 }
 
@@ -186,6 +187,8 @@ func (f *Follower) endRestart(err error, now time.Time) {
 	switch {
 	case job.isAllowed && err == nil:
 		f.progress(t, rollout.Done, now)
+	case errors.Is(err, restart.ErrStandby):
+		f.progress(t, rollout.Done, now, restart.StandsBy(t.Rollout.Unit))
 	case errors.Is(err, restart.ErrStopped):
 		f.progress(t, rollout.Done, now, reason.Reason{Code: reason.UnitStopped, Subject: t.Rollout.Unit})
 	case job.isAllowed, errors.Is(err, restart.ErrNoUnit), t.Acted && errors.Is(err, restart.ErrKept):

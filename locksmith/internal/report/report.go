@@ -80,6 +80,7 @@ type Counts struct {
 	Waiting int `json:"waiting"`
 
 	Stopped int `json:"stopped,omitempty"` // of those that are done: their unit was not running, and was not restarted
+	Standby int `json:"standby,omitempty"` // of those that are done: they do not lead the service, and started nothing
 }
 
 // Skipped is the state of a machine that an operator has taken out of the rollout.
@@ -132,6 +133,11 @@ func (m *Machine) waitsAs(planned *plan.Machine) {
 // isLeftStopped reports whether the machine is done without a restart, because its unit was not running.
 func (m *Machine) isLeftStopped() bool {
 	return m.State == rollout.Done && m.Reasons.Has(reason.UnitStopped)
+}
+
+// isStandby reports whether the machine is done without a restart, because it does not lead the service.
+func (m *Machine) isStandby() bool {
+	return m.State == rollout.Done && m.Reasons.Has(reason.NotLeading)
 }
 
 // IsActive reports whether the machine is between its drain and the end of its checks.
@@ -294,6 +300,9 @@ func (r *Report) count() {
 		case m.isLeftStopped():
 			c.Done++
 			c.Stopped++
+		case m.isStandby():
+			c.Done++
+			c.Standby++
 		case m.State == rollout.Done:
 			c.Done++
 		case m.State == Skipped:
@@ -315,6 +324,9 @@ func (r *Report) count() {
 	r.Summary = fmt.Sprintf("%d of %d done", c.Done, len(r.Targets))
 	if c.Stopped > 0 {
 		r.Summary += fmt.Sprintf(" (%d left stopped)", c.Stopped)
+	}
+	if c.Standby > 0 {
+		r.Summary += fmt.Sprintf(" (%d on standby)", c.Standby)
 	}
 	for _, part := range []struct {
 		n    int
@@ -359,7 +371,7 @@ func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
 	}
 	tooLate := "the rollout ended before its " + v.Action() + ": " + v.Ended(r.Now)
 	for _, m := range r.Targets {
-		if m.State == Skipped || m.isLeftStopped() {
+		if m.State == Skipped || m.isLeftStopped() || m.isStandby() {
 			names[m.Why] = append(names[m.Why], m.Name)
 		} else if r.State.IsOver() && (m.State == rollout.Waiting || m.State == rollout.Refused) {
 			names[tooLate] = append(names[tooLate], m.Name)

@@ -103,7 +103,7 @@ func (c *Config) kept(because error) error {
 }
 
 // Run waits for a slot, restarts the unit, watches it, and releases the slot. The error
-// is [ErrNoSlot] or [ErrKept]; after any other error nothing was restarted
+// is [ErrNoSlot], [ErrStandby] or [ErrKept]; after any other error nothing was restarted
 // and no slot is held. If ctx ends after the restart has begun, the machine keeps its slot.
 func Run(ctx context.Context, c Config, systemd Systemd) error {
 	if err := c.CheckUnit(ctx, systemd); err != nil {
@@ -116,6 +116,17 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 		return err
 	}
 	defer lock.Close()
+	if err = c.CheckLeadership(ctx); err == nil {
+		err = c.run(ctx, waiting, systemd)
+	}
+	if errors.Is(err, ErrStandby) {
+		return c.standBy(ctx)
+	}
+	return err
+}
+
+// run is Run with the lock of the machine. waiting limits the wait for the slots. After [ErrStandby] they may still be held.
+func (c *Config) run(ctx, waiting context.Context, systemd Systemd) error {
 	t, err := c.awaitClearTurn(waiting)
 	if err != nil {
 		return err
@@ -130,6 +141,9 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 // lastCheck returns why the unit must not be restarted although it is its turn. Only then does a stopped unit tell that
 // somebody wants it so: before, a drain may have stopped it.
 func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error {
+	if err := c.CheckLeadership(ctx); err != nil {
+		return err
+	}
 	if c.OnlyIfRunning && !t.wasKept() {
 		u, err := systemd.Unit(ctx, c.Unit)
 		if err != nil {
@@ -186,7 +200,10 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 	default:
 		return errors.Join(err, c.yield(ctx, t))
 	}
-	if err := c.restartUnit(ctx, t, systemd); err != nil {
+	switch err := c.restartUnit(ctx, t, systemd); {
+	case errors.Is(err, ErrStandby):
+		return err
+	case err != nil:
 		return c.keep(ctx, t, err)
 	}
 	err = c.release(ctx, func(ctx context.Context) error { return t.Release(ctx, time.Now()) })
@@ -202,11 +219,15 @@ func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) erro
 	c.Report(c.progressNote())
 	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
 	defer cancel()
+	before, _ := systemd.Unit(bounded, c.Unit) // without it, a skipped start may count as a failure
 	t.Touch()
 	err := systemd.Restart(bounded, c.Unit)
 	if err == nil {
 		c.Report("watches " + c.Unit)
 		err = c.awaitHealthy(bounded, t, systemd)
+	}
+	if err != nil && c.hasMoved(bounded, systemd, before) {
+		return ErrStandby
 	}
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("interrupted before %s was healthy: %w", c.Unit, err)

@@ -52,6 +52,11 @@ type site struct {
 
 func newSite(t *testing.T, store *clientv3.Client, way rules.Way) *site {
 	t.Parallel()
+	return siteOf(t, store, way)
+}
+
+// siteOf is newSite for a test that is parallel already.
+func siteOf(t *testing.T, store *clientv3.Client, way rules.Way) *site {
 	m := newMachine(t, "web-1", store, rand.Text())
 	return &site{machine: m, operator: m, way: way, door: doors[way]}
 }
