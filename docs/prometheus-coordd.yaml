@@ -204,3 +204,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses over 80 % of its file descriptors; then new connections wait"
           action: Raise LimitNOFILE=, or close connections.
+      # Only the leader reports jobs and services, so these alerts drop the instance. Names need --metrics extensive.
+      - alert: CoorddJobFailed
+        expr: max without (instance) (coordd_jobs_failed) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'The last run of {{ or $labels.name "a job" }} has failed'
+          action: coordctl jobs names the job and its host. The next successful run ends this alert, and so does coordctl jobs forget.
+      - alert: CoorddJobOverdue
+        expr: max without (instance) (coordd_jobs_overdue_seconds) > 15 * 60
+        labels: {severity: warning}
+        annotations:
+          summary: 'No host has run {{ or $labels.name "a job" }}, which was due {{ $value | humanizeDuration }} ago'
+          action: coordctl jobs names the job. Check its timers, and whether its last run hangs. If the job is retired, run coordctl jobs forget.
+      - alert: CoorddServiceWithoutLeader
+        expr: max without (instance) (coordd_services_leaderless) > 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: 'No machine runs {{ or $labels.name "a service that has candidates" }}'
+          action: locksmithctl service list names the service, and says why its candidates do not lead.
+      - alert: CoorddJobsNotChecked
+        expr: max without (instance) (coordd_jobs_search_failed) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader cannot read all jobs and services, so alerts about them may be missing
+          action: coordctl du /coordd/ shows which locks and elections take the space. Until they shrink, look at coordctl jobs.

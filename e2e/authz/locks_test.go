@@ -31,6 +31,7 @@ func TestLockCredentials(t *testing.T) {
 	t.Run("other names", s.testOtherNames)
 	t.Run("other cluster", s.testOtherCluster)
 	t.Run("lists", s.testLists)
+	t.Run("jobs", s.testJobs)
 	t.Run("ask and break", s.testAskAndBreak)
 	t.Run("advice", s.testAdvice)
 	t.Run("start slots", s.testStartSlots)
@@ -40,6 +41,7 @@ func TestLockCredentials(t *testing.T) {
 // recipeCommands succeed in this order, if the user may use the name.
 var recipeCommands = []string{
 	"lock NAME true", "run --lock NAME true", "run --lock NAME --shared true", "run --lock NAME --once-per 1h true",
+	"jobs NAME", "jobs forget NAME", "run --lock NAME --schedule daily true",
 	"semaphore limit NAME 2", "semaphore acquire NAME true", "semaphore status NAME", "locks NAME",
 	"barrier hold NAME", "barrier release NAME", "barrier wait NAME", "barrier enter NAME --parties 1",
 	"latch set NAME 1", "latch count-down NAME a", "latch count NAME", "latch wait NAME", "latch delete NAME",
@@ -111,6 +113,24 @@ func (s site) testLists(t *testing.T) {
 		testenv.Must(t, err)
 		check("the console", view.String())
 	}
+}
+
+func (s site) testJobs(t *testing.T) {
+	for _, name := range []string{"shop/report", "blog/report"} {
+		s.Coordctl(t, "run", "--lock", name, "--schedule", "daily", "true")
+	}
+	for user, seesAll := range map[string]bool{"shop": false, "all": true, "viewer": true} {
+		stdout, _, err := s.as(t, user, "jobs")
+		testenv.Must(t, err)
+		jobs, err := coordv1.NewJobsClient(connectWith(t, s.Dir+"/"+user).ActiveConnection()).List(harness.Context(t), &coordv1.ListJobsRequest{})
+		testenv.Must(t, err)
+		for what, shown := range map[string]string{"coordctl": stdout, "the console": jobs.String()} {
+			if !strings.Contains(shown, "shop/report") || strings.Contains(shown, "blog/report") != seesAll {
+				t.Errorf("%s shows to %s:\n%s", what, user, shown)
+			}
+		}
+	}
+	s.expect(t, "! coordctl --credentials viewer jobs forget shop/report", "permission denied")
 }
 
 func (s site) testAskAndBreak(t *testing.T) {

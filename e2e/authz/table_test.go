@@ -117,6 +117,7 @@ var table = []row{
 	{"coord.v1.Holds/Release", `{"token": "$lock"}`, keysOfLocks},
 	{"coord.v1.Holds/Abandon", `{"session": $termSession}`, keysOfLocks},
 	{"coord.v1.Places/Observe", `{}`, anyUser}, // each user sees only what it may read
+	{"coord.v1.Jobs/List", `{}`, anyUser},
 	{"coord.v1.Places/Break", `{"key": </coordd/locks/gone/q/w/0123456789abcdef0123456789abcdef>, "create_revision": 1, "reason": "stuck"}`,
 		keysOfLocks.failing("deleted")},
 	{"coord.v1.History/Changes", `{"key": </a/x>}`, keysOfA},

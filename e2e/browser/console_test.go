@@ -23,7 +23,7 @@ func TestConsole(t *testing.T) {
 		{"restore", testRestore}, {"json", testJSON}, {"search", testSearch}, {"files", testFiles}, {"space", testSpace},
 		{"bytes", testUnchangedBytes}, {"names", testNames}, {"windows", testWindowsFiles}, {"fields", testFields},
 		{"lost request", testLostRequest}, {"slow member", testSlowMember}, {"cluster pause", testClusterPause},
-		{"locks", testLocks}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
+		{"locks", testLocks}, {"jobs", testJobs}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
 		{"rollouts", testRollouts}, {"large rollout", testLargeRollout},
 		{"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
 	} {
@@ -106,7 +106,7 @@ func testShortcuts(t *testing.T, member string, _ *clientv3.Client) {
 	p.do(chromedp.KeyEvent("?"))
 	p.sees("Go to Keys")
 	p.confirm("Close")
-	for keys, title := range map[string]string{"gk": "Keys", "gs": "Space", "gl": "Locks", "gr": "Reboots", "go": "Rollouts", "gv": "Live", "gu": "Users", "gc": "Cluster"} {
+	for keys, title := range map[string]string{"gk": "Keys", "gs": "Space", "gl": "Locks", "gj": "Jobs", "gr": "Reboots", "go": "Rollouts", "gv": "Live", "gu": "Users", "gc": "Cluster"} {
 		p.do(chromedp.KeyEvent(keys))
 		p.await(`document.querySelector("h1")?.innerText === $1`, title)
 	}

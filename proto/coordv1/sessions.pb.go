@@ -934,7 +934,10 @@ type RunRequest struct {
 	// name is required only if the token does not contain it.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// scheduled is the time for which the job runs, in RFC 3339.
-	Scheduled     string `protobuf:"bytes,3,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
+	Scheduled string `protobuf:"bytes,3,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
+	// succeeded tells FinishRun the result, for Jobs.List. It may be absent. Earlier releases refuse it in JSON, with
+	// INVALID_ARGUMENT: then repeat the call without it.
+	Succeeded     *bool `protobuf:"varint,4,opt,name=succeeded,proto3,oneof" json:"succeeded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -988,6 +991,13 @@ func (x *RunRequest) GetScheduled() string {
 		return x.Scheduled
 	}
 	return ""
+}
+
+func (x *RunRequest) GetSucceeded() bool {
+	if x != nil && x.Succeeded != nil {
+		return *x.Succeeded
+	}
+	return false
 }
 
 type BeginRunResponse struct {
@@ -1138,12 +1148,15 @@ const file_coordv1_sessions_proto_rawDesc = "" +
 	"\belection\x18\x06 \x01(\tH\x00R\belectionB\x06\n" +
 	"\x04name\"4\n" +
 	"\x16ReleaseAttemptResponse\x12\x1a\n" +
-	"\breleased\x18\x01 \x01(\bR\breleased\"T\n" +
+	"\breleased\x18\x01 \x01(\bR\breleased\"\x85\x01\n" +
 	"\n" +
 	"RunRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
-	"\tscheduled\x18\x03 \x01(\tR\tscheduled\"$\n" +
+	"\tscheduled\x18\x03 \x01(\tR\tscheduled\x12!\n" +
+	"\tsucceeded\x18\x04 \x01(\bH\x00R\tsucceeded\x88\x01\x01B\f\n" +
+	"\n" +
+	"_succeeded\"$\n" +
 	"\x10BeginRunResponse\x12\x10\n" +
 	"\x03due\x18\x01 \x01(\bR\x03due\"\x13\n" +
 	"\x11FinishRunResponse2\xeb\x03\n" +
@@ -1234,6 +1247,7 @@ func file_coordv1_sessions_proto_init() {
 		(*ReleaseAttemptRequest_Semaphore)(nil),
 		(*ReleaseAttemptRequest_Election)(nil),
 	}
+	file_coordv1_sessions_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

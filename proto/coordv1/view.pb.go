@@ -2370,6 +2370,275 @@ func (*BreakResponse) Descriptor() ([]byte, []int) {
 	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
+type ListJobsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsRequest) Reset() {
+	*x = ListJobsRequest{}
+	mi := &file_coordv1_view_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsRequest) ProtoMessage() {}
+
+func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
+func (*ListJobsRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+}
+
+type ListJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// jobs has the first 1,000 jobs, by name.
+	Jobs []*Job `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// more says that there are more.
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// partial says that the caller may not read all locks, so jobs may be missing.
+	Partial       bool `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsResponse) Reset() {
+	*x = ListJobsResponse{}
+	mi := &file_coordv1_view_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsResponse) ProtoMessage() {}
+
+func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
+func (*ListJobsResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ListJobsResponse) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListJobsResponse) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+// Job is a lock under which something has run once per due time. Times are in RFC 3339, and empty if they are not known.
+type Job struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// name is percent-encoded if it is not UTF-8.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// schedule is a calendar event of systemd, or several with ";" between them. It is empty if no run had one.
+	Schedule string `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	// next is the first due time for which the job has not run and is not running. If it has passed, the job is overdue.
+	Next string `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
+	// failed says that the last run that has come to its own end has failed.
+	Failed bool `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
+	// runs has the last ten runs, the newest first.
+	Runs          []*JobRun `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_coordv1_view_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Job) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Job) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *Job) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+func (x *Job) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *Job) GetRuns() []*JobRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+// JobRun is one run of a Job.
+type JobRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Due   string                 `protobuf:"bytes,1,opt,name=due,proto3" json:"due,omitempty"`
+	Host  string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	Start string                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
+	End   string                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
+	// result is "running", "succeeded", "failed", "finished" with an unknown result, "interrupted", or "lost" if the hold
+	// ended before the run.
+	Result string `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
+	// exit_code is that of a command that has failed.
+	ExitCode      int64 `protobuf:"varint,6,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobRun) Reset() {
+	*x = JobRun{}
+	mi := &file_coordv1_view_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobRun) ProtoMessage() {}
+
+func (x *JobRun) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
+func (*JobRun) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *JobRun) GetDue() string {
+	if x != nil {
+		return x.Due
+	}
+	return ""
+}
+
+func (x *JobRun) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *JobRun) GetStart() string {
+	if x != nil {
+		return x.Start
+	}
+	return ""
+}
+
+func (x *JobRun) GetEnd() string {
+	if x != nil {
+		return x.End
+	}
+	return ""
+}
+
+func (x *JobRun) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *JobRun) GetExitCode() int64 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
+}
+
 type GetUsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// prefix may be empty, for all keys.
@@ -2385,7 +2654,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +2666,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +2679,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -2447,7 +2716,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2728,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2741,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -2508,7 +2777,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2789,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2802,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -2593,7 +2862,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2874,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2887,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -2650,7 +2919,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2931,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2944,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
 }
 
 type GetRetentionRequest struct {
@@ -2686,7 +2955,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2698,7 +2967,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2711,7 +2980,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
 }
 
 type SetRetentionRequest struct {
@@ -2724,7 +2993,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +3005,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +3018,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetRetentionRequest) GetSeconds() uint32 {
@@ -2779,7 +3048,7 @@ type RetentionResponse struct {
 
 func (x *RetentionResponse) Reset() {
 	*x = RetentionResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +3060,7 @@ func (x *RetentionResponse) String() string {
 func (*RetentionResponse) ProtoMessage() {}
 
 func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +3073,7 @@ func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionResponse.ProtoReflect.Descriptor instead.
 func (*RetentionResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RetentionResponse) GetSeconds() uint32 {
@@ -2860,7 +3129,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +3141,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +3154,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AutoCompaction) GetMode() string {
@@ -2912,7 +3181,7 @@ type GetLoginRequest struct {
 
 func (x *GetLoginRequest) Reset() {
 	*x = GetLoginRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[37]
+	mi := &file_coordv1_view_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3193,7 @@ func (x *GetLoginRequest) String() string {
 func (*GetLoginRequest) ProtoMessage() {}
 
 func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[37]
+	mi := &file_coordv1_view_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3206,7 @@ func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
 func (*GetLoginRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetLoginRequest) GetUser() string {
@@ -2964,7 +3233,7 @@ type GetLoginResponse struct {
 
 func (x *GetLoginResponse) Reset() {
 	*x = GetLoginResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[38]
+	mi := &file_coordv1_view_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2976,7 +3245,7 @@ func (x *GetLoginResponse) String() string {
 func (*GetLoginResponse) ProtoMessage() {}
 
 func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[38]
+	mi := &file_coordv1_view_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2989,7 +3258,7 @@ func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
 func (*GetLoginResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetLoginResponse) GetLogin() string {
@@ -3198,7 +3467,25 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x0fcreate_revision\x18\x02 \x01(\x03R\x0ecreateRevision\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1a\n" +
 	"\bidentity\x18\x04 \x01(\tR\bidentity\"\x0f\n" +
-	"\rBreakResponse\"Y\n" +
+	"\rBreakResponse\"\x11\n" +
+	"\x0fListJobsRequest\"c\n" +
+	"\x10ListJobsResponse\x12!\n" +
+	"\x04jobs\x18\x01 \x03(\v2\r.coord.v1.JobR\x04jobs\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x18\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\"\x87\x01\n" +
+	"\x03Job\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\tR\x04next\x12\x16\n" +
+	"\x06failed\x18\x04 \x01(\bR\x06failed\x12$\n" +
+	"\x04runs\x18\x05 \x03(\v2\x10.coord.v1.JobRunR\x04runs\"\x8b\x01\n" +
+	"\x06JobRun\x12\x10\n" +
+	"\x03due\x18\x01 \x01(\tR\x03due\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\tR\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\tR\x03end\x12\x16\n" +
+	"\x06result\x18\x05 \x01(\tR\x06result\x12\x1b\n" +
+	"\texit_code\x18\x06 \x01(\x03R\bexitCode\"Y\n" +
 	"\x0fGetUsageRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x18\n" +
@@ -3272,7 +3559,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\bGetLogin\x12\x19.coord.v1.GetLoginRequest\x1a\x1a.coord.v1.GetLoginResponse2\x90\x01\n" +
 	"\x06Places\x12L\n" +
 	"\aObserve\x12\x1e.coord.v1.ObservePlacesRequest\x1a\x1f.coord.v1.ObservePlacesResponse0\x01\x128\n" +
-	"\x05Break\x12\x16.coord.v1.BreakRequest\x1a\x17.coord.v1.BreakResponse2\x84\x01\n" +
+	"\x05Break\x12\x16.coord.v1.BreakRequest\x1a\x17.coord.v1.BreakResponse2E\n" +
+	"\x04Jobs\x12=\n" +
+	"\x04List\x12\x19.coord.v1.ListJobsRequest\x1a\x1a.coord.v1.ListJobsResponse2\x84\x01\n" +
 	"\x05Space\x12A\n" +
 	"\bGetUsage\x12\x19.coord.v1.GetUsageRequest\x1a\x1a.coord.v1.GetUsageResponse\x128\n" +
 	"\x05Limit\x12\x16.coord.v1.LimitRequest\x1a\x17.coord.v1.LimitResponseB(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
@@ -3290,7 +3579,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -3321,22 +3610,26 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Listing)(nil),                     // 26: coord.v1.Listing
 	(*BreakRequest)(nil),                // 27: coord.v1.BreakRequest
 	(*BreakResponse)(nil),               // 28: coord.v1.BreakResponse
-	(*GetUsageRequest)(nil),             // 29: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 30: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 31: coord.v1.Folder
-	(*LimitRequest)(nil),                // 32: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 33: coord.v1.LimitResponse
-	(*GetRetentionRequest)(nil),         // 34: coord.v1.GetRetentionRequest
-	(*SetRetentionRequest)(nil),         // 35: coord.v1.SetRetentionRequest
-	(*RetentionResponse)(nil),           // 36: coord.v1.RetentionResponse
-	(*AutoCompaction)(nil),              // 37: coord.v1.AutoCompaction
-	(*GetLoginRequest)(nil),             // 38: coord.v1.GetLoginRequest
-	(*GetLoginResponse)(nil),            // 39: coord.v1.GetLoginResponse
-	nil,                                 // 40: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 41: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 42: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 43: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 44: coord.v1.Place
+	(*ListJobsRequest)(nil),             // 29: coord.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),            // 30: coord.v1.ListJobsResponse
+	(*Job)(nil),                         // 31: coord.v1.Job
+	(*JobRun)(nil),                      // 32: coord.v1.JobRun
+	(*GetUsageRequest)(nil),             // 33: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 34: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 35: coord.v1.Folder
+	(*LimitRequest)(nil),                // 36: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 37: coord.v1.LimitResponse
+	(*GetRetentionRequest)(nil),         // 38: coord.v1.GetRetentionRequest
+	(*SetRetentionRequest)(nil),         // 39: coord.v1.SetRetentionRequest
+	(*RetentionResponse)(nil),           // 40: coord.v1.RetentionResponse
+	(*AutoCompaction)(nil),              // 41: coord.v1.AutoCompaction
+	(*GetLoginRequest)(nil),             // 42: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 43: coord.v1.GetLoginResponse
+	nil,                                 // 44: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 45: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 46: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 47: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 48: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
@@ -3345,15 +3638,15 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	7,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	6,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
 	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	42, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	43, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	46, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	47, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	22, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	9,  // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	40, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	44, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
 	8,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
 	7,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	37, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	41, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
 	6,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
 	10, // 16: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
 	17, // 17: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
@@ -3364,41 +3657,45 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	23, // 22: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
 	26, // 23: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
 	0,  // 24: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	44, // 25: coord.v1.Listing.places:type_name -> coord.v1.Place
-	31, // 26: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	41, // 27: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	37, // 28: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
-	1,  // 29: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	13, // 30: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	15, // 31: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	11, // 32: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
-	18, // 33: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	20, // 34: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	34, // 35: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	35, // 36: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	38, // 37: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	24, // 38: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	27, // 39: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	29, // 40: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	32, // 41: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 42: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	14, // 43: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	16, // 44: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	12, // 45: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
-	19, // 46: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	21, // 47: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	36, // 48: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	36, // 49: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	39, // 50: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	25, // 51: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	28, // 52: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	30, // 53: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	33, // 54: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	42, // [42:55] is the sub-list for method output_type
-	29, // [29:42] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	48, // 25: coord.v1.Listing.places:type_name -> coord.v1.Place
+	31, // 26: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
+	32, // 27: coord.v1.Job.runs:type_name -> coord.v1.JobRun
+	35, // 28: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	45, // 29: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	41, // 30: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 31: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	13, // 32: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	15, // 33: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	11, // 34: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
+	18, // 35: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	20, // 36: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	38, // 37: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	39, // 38: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	42, // 39: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	24, // 40: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	27, // 41: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	29, // 42: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
+	33, // 43: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	36, // 44: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 45: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	14, // 46: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	16, // 47: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	12, // 48: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
+	19, // 49: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	21, // 50: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	40, // 51: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	40, // 52: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	43, // 53: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	25, // 54: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	28, // 55: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	30, // 56: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
+	34, // 57: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	37, // 58: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	45, // [45:59] is the sub-list for method output_type
+	31, // [31:45] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -3409,17 +3706,17 @@ func file_coordv1_view_proto_init() {
 	file_coordv1_coord_proto_init()
 	file_coordv1_view_proto_msgTypes[17].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[25].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[31].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[34].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[35].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   45,
 			NumExtensions: 0,
-			NumServices:   7,
+			NumServices:   8,
 		},
 		GoTypes:           file_coordv1_view_proto_goTypes,
 		DependencyIndexes: file_coordv1_view_proto_depIdxs,

@@ -192,3 +192,44 @@ tests:
             exp_annotations:
               summary: Writes on always wait or fail
               action: Check that there is a leader, and look at the disks and the network.
+  # The leadership moves from a to b at minute 5. That does not interrupt an alert. A handover of a service causes none.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_jobs_failed{instance="a"}', values: '0 1x3 0x20'}
+      - {series: 'coordd_jobs_failed{instance="b"}', values: '0x4 1x20'}
+      - {series: 'coordd_jobs_overdue_seconds{instance="b", name="report"}', values: '0+60x24'}
+      - {series: 'coordd_services_leaderless{instance="a", name="scheduler"}', values: '0x2 1 1 0x20'}
+      - {series: 'coordd_services_leaderless{instance="b", name="scheduler"}', values: '0x4 1x20'}
+      - {series: 'coordd_services_leaderless{instance="b", name="moved"}', values: '0x4 1 1 0x20'}
+      - {series: 'coordd_jobs_search_failed{instance="b"}', values: '0x4 1x20'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: CoorddJobFailed}
+      - eval_time: 5m
+        alertname: CoorddJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The last run of a job has failed
+              action: coordctl jobs names the job and its host. The next successful run ends this alert, and so does coordctl jobs forget.
+      - {eval_time: 15m, alertname: CoorddJobOverdue}
+      - eval_time: 16m
+        alertname: CoorddJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, name: report}
+            exp_annotations:
+              summary: No host has run report, which was due 16m 0s ago
+              action: coordctl jobs names the job. Check its timers, and whether its last run hangs. If the job is retired, run coordctl jobs forget.
+      - eval_time: 6m
+        alertname: CoorddServiceWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, name: scheduler}
+            exp_annotations:
+              summary: No machine runs scheduler
+              action: locksmithctl service list names the service, and says why its candidates do not lead.
+      - eval_time: 15m
+        alertname: CoorddJobsNotChecked
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The leader cannot read all jobs and services, so alerts about them may be missing
+              action: coordctl du /coordd/ shows which locks and elections take the space. Until they shrink, look at coordctl jobs.

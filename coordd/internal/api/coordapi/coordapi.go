@@ -42,6 +42,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterBarriersServer(core.GRPC, &barriersServer{service: base})
 	coordv1.RegisterSessionsServer(core.GRPC, &sessionsServer{service: base})
 	coordv1.RegisterPlacesServer(core.GRPC, &placesServer{service: base})
+	coordv1.RegisterJobsServer(core.GRPC, &jobsServer{service: base})
 	coordv1.RegisterHoldsServer(core.GRPC, most)
 	coordv1.RegisterTurnsServer(core.GRPC, most)
 	coordv1.RegisterMembersServer(core.GRPC, most)
@@ -52,6 +53,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterFreshnessServer(core.GRPC, most)
 	coordv1.RegisterUsersServer(core.GRPC, most)
 	coordv1.RegisterRetentionServer(core.GRPC, &retentionServer{service: base})
+	core.Metrics.MustRegister(&troubleCollector{service: base})
 	core.CheckEncoded = checkRestoreParts
 }
 

@@ -107,10 +107,7 @@ var kinds = map[string]coordv1.Kind{
 
 func (s *service) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
 	shown := &coordv1.Listing{
-		Kind: kinds[kind.Name], Name: l.Name, Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
-	}
-	if !utf8.ValidString(l.Name) {
-		shown.Name = url.PathEscape(l.Name)
+		Kind: kinds[kind.Name], Name: shownName(l.Name), Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
 	}
 	for _, p := range l.Places[:min(len(l.Places), maxShownContenders)] {
 		p.Value = p.Value[:min(len(p.Value), maxShownBytes)]
@@ -121,6 +118,14 @@ func (s *service) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *c
 		shown.Places = append(shown.Places, place)
 	}
 	return shown
+}
+
+// shownName returns a name as valid UTF-8.
+func shownName(name string) string {
+	if !utf8.ValidString(name) {
+		return url.PathEscape(name)
+	}
+	return name
 }
 
 // storeClient returns a client that reads the store directly, without a read index and without permission checks.

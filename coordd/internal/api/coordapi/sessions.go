@@ -153,8 +153,14 @@ func (s *sessionsServer) FinishRun(ctx context.Context, r *coordv1.RunRequest) (
 	if err != nil {
 		return nil, err
 	}
+	result := recipes.RunFinished
+	if r.GetSucceeded() {
+		result = recipes.RunSucceeded
+	} else if r.Succeeded != nil {
+		result = recipes.RunFailed
+	}
 	return &coordv1.FinishRunResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
-		return c.FinishRun(ctx, scheduled)
+		return c.FinishRunAs(ctx, scheduled, result)
 	})
 }
 

@@ -100,7 +100,7 @@ var others = strings.Fields(`
 	/v3electionpb.Election/Leader /v3electionpb.Election/Observe
 	/coord.v1.Locks/List /coord.v1.Semaphores/List /coord.v1.Semaphores/GetLimit
 	/coord.v1.Elections/List /coord.v1.Elections/GetLeader /coord.v1.Elections/Observe /coord.v1.Elections/Transfer
-	/coord.v1.Barriers/Wait /coord.v1.Holds/Verify /coord.v1.Sessions/Renew /coord.v1.Places/Observe /coord.v1.Space/GetUsage
+	/coord.v1.Barriers/Wait /coord.v1.Holds/Verify /coord.v1.Sessions/Renew /coord.v1.Places/Observe /coord.v1.Space/GetUsage /coord.v1.Jobs/List
 	/coord.v1.Members/Observe /coord.v1.Members/Defragment /coord.v1.Members/MoveLeader /coord.v1.Freshness/Confirm
 	/coord.v1.Voters/Keep /coord.v1.Voters/Plan /coord.v1.Retention/Get /coord.v1.Retention/Set /coord.v1.Users/GetLogin
 	/coord.v1.History/Changes /coord.v1.History/Moment /coord.v1.History/Follow /coord.v1.Recovery/ReportBackup

@@ -20,10 +20,9 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/admission"
 )
 
-// registerMetrics makes the registry. Metrics have etcd's names where the meaning is the same, so that dashboards for etcd
+// registerMetrics adds the server's own metrics. They have etcd's names where the meaning is the same, so that dashboards for etcd
 // work.
 func (s *Server) registerMetrics() {
-	s.Metrics = prometheus.NewRegistry()
 	s.Metrics.MustRegister(append(s.Node.Collectors(), collector{s})...)
 	ranges := promauto.With(s.Metrics).NewHistogramVec(prometheus.HistogramOpts{ // without the wait for the cluster
 		Name: "etcd_server_range_duration_seconds", Help: "Duration of range reads in the store.",

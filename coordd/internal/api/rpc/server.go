@@ -158,6 +158,7 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{Config: cfg, health: health.NewServer(), checks: allChecks(), Passwords: newPasswords(cfg.BcryptCost, cfg.RequestTimeout)}
 	s.stall.node = cfg.Node
+	s.Metrics = prometheus.NewRegistry()
 	s.Admission = admission.NewController(cfg.Node.Lag, s.admissionID)
 	s.Stopping, s.stop = context.WithCancel(context.Background())
 	c := cfg.Connections

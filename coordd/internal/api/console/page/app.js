@@ -8,6 +8,7 @@ import {current, go, link} from "./route.js";
 import {checkMember, forget} from "./state.js";
 import {explainTerms} from "./terms.js";
 import * as cluster from "./cluster.js";
+import * as jobs from "./jobs.js";
 import * as keys from "./keys.js";
 import * as live from "./live.js";
 import * as locks from "./locks.js";
@@ -16,7 +17,7 @@ import * as rollouts from "./rollouts.js";
 import * as space from "./space.js";
 import * as users from "./users.js";
 
-const screens = {cluster, keys, space, locks, reboots, rollouts, live, users};
+const screens = {cluster, keys, space, locks, jobs, reboots, rollouts, live, users};
 const main = document.getElementById("main");
 let shown = ""; // name of the screen
 
