@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -86,7 +87,9 @@ func commandLine(t *testing.T, program string, r request) []string {
 		argv = append(argv, "--credentials", r.Credentials)
 	}
 	line, hasWork := strings.CutSuffix(r.Call, "WORK")
-	argv = append(argv, strings.Fields(strings.NewReplacer("NAME", r.Name, "LIMIT", fmt.Sprint(r.Limit), "VALUE", r.Value).Replace(line))...)
+	due, _ := time.Parse(time.RFC3339, r.Value) // the value of a job is its time
+	line = strings.NewReplacer("NAME", r.Name, "LIMIT", fmt.Sprint(r.Limit), "VALUE", r.Value, "DUE", fmt.Sprint("@", due.Unix())).Replace(line)
+	argv = append(argv, strings.Fields(line)...)
 	if hasWork {
 		argv = append(argv, "--", "sh", "-c", "echo holding; read line")
 	}

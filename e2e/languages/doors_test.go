@@ -119,6 +119,7 @@ var jobDoors = []door{
 	{inPython, "once", bothOrOurs},
 	{inNode, "once", bothOrOurs},
 	{coordctl, "run --lock NAME --ttl 600 --once-per 24h WORK", bothOrOurs},
+	{coordctl, "run --lock NAME --ttl 600 --schedule DUE WORK", bothOrOurs},
 	{released, "run --lock NAME --ttl 600 --once-per 24h WORK", bothOrOurs},
 }
 

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -198,6 +199,15 @@ func testRunOnce(t *testing.T, s stage) {
 	failing.holds(t)
 	failing.ask(t, "fail", "RuntimeError")
 	s.start(t, tuesday).expect(t, "returned false")
+	job, err := recipes.ReadJob(harness.Context(t), s.root, s.lock)
+	testenv.Must(t, err)
+	var results []recipes.RunResult
+	for _, run := range job.Runs {
+		results = append(results, run.Result)
+	}
+	if want := []recipes.RunResult{recipes.RunFailed, recipes.RunSucceeded, recipes.RunLost}; !slices.Equal(results, want) {
+		t.Errorf("the history has %v, want %v", results, want)
+	}
 }
 
 // testNewCredentials: a holder logs in again with a new password, which ends its login.

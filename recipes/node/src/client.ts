@@ -157,19 +157,24 @@ export class Client {
       const run = { token: hold.token, name, scheduled: time };
       if (!(await attempt.call<{ due?: boolean }>("sessions/beginrun", run)).due) return false;
       hold.signal.throwIfAborted();
-      const finish = async () => {
+      const finish = async (succeeded: boolean) => {
         hold.signal.throwIfAborted();
-        await attempt.insist("sessions/finishrun", run);
+        try {
+          await attempt.insist("sessions/finishrun", { ...run, succeeded });
+        } catch (error) {
+          if (!isRefusal(error, Code.invalidArgument)) throw error;
+          await attempt.insist("sessions/finishrun", run); // earlier releases take no result
+        }
       };
       let result: unknown;
       try {
         result = await job(hold);
       } catch (error) {
-        await finish().catch(() => {}); // the job's error matters more
+        await finish(false).catch(() => {}); // the job's error matters more
         throw error;
       }
       checkResult(result);
-      await finish();
+      await finish(true);
       return true;
     });
   }

@@ -206,10 +206,10 @@ class AsyncClient(BaseClient[AsyncLock]):
                 result = await work if inspect.isawaitable(work) else work
             except Exception:
                 with suppress(Error):  # The job's error matters more.
-                    await _finish_run(grant, due)
+                    await _finish_run(grant, due, succeeded=False)
                 raise
             check_result("the job", result)
-            await _finish_run(grant, due)
+            await _finish_run(grant, due, succeeded=True)
             return True
 
     async def verify(self, token: str, name: str) -> bool:
@@ -230,9 +230,9 @@ class AsyncClient(BaseClient[AsyncLock]):
             self._core.transport.close()
 
 
-async def _finish_run(grant: Grant, due: str) -> None:
+async def _finish_run(grant: Grant, due: str, *, succeeded: bool) -> None:
     """Record a run. A cancellation waits for that, or the release could overtake it and the job would run again."""
-    recorded = grant.pool.submit(partial(grant.finish_run, due))
+    recorded = grant.pool.submit(partial(grant.finish_run, due, succeeded=succeeded))
     try:
         await _first(recorded)
     except asyncio.CancelledError:

@@ -145,10 +145,10 @@ class Client(BaseClient[Lock]):
                 result = job(hold)
             except Exception:
                 with suppress(Error):  # The job's error matters more.
-                    hold._grant.finish_run(due, now())
+                    hold._grant.finish_run(due, now(), succeeded=False)
                 raise
             check_result("the job", result)
-            hold._grant.finish_run(due, now())
+            hold._grant.finish_run(due, now(), succeeded=True)
             return True
 
     def verify(self, token: str, name: str) -> bool:

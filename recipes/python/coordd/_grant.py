@@ -6,9 +6,9 @@ from collections.abc import Callable
 from datetime import datetime, timezone
 from typing import Any
 
-from ._answers import JSON
+from ._answers import INVALID_ARGUMENT, JSON
 from ._attempt import Attempt
-from ._errors import ClosedError, Error, LostError, UnavailableError
+from ._errors import ClosedError, Error, LostError, RefusedError, UnavailableError
 from ._future import Future
 from ._runtime import Runtime
 
@@ -54,11 +54,17 @@ class Grant:
         """Report whether the job is due."""
         return bool(self._call_run("sessions/beginrun", scheduled, self._timeout, since).get("due"))
 
-    def finish_run(self, scheduled: str, since: float) -> None:
+    def finish_run(self, scheduled: str, since: float, *, succeeded: bool) -> None:
         """Record the run of the job. It tries for as long as the session is valid."""
         self.check()
+        timeout = max(self._timeout, self.attempt.remaining())
         try:
-            self._call_run("sessions/finishrun", scheduled, max(self._timeout, self.attempt.remaining()), since)
+            try:
+                self._call_run("sessions/finishrun", scheduled, timeout, since, succeeded=succeeded)
+            except RefusedError as refusal:
+                if refusal.code != INVALID_ARGUMENT:
+                    raise
+                self._call_run("sessions/finishrun", scheduled, timeout, since)  # Earlier releases take no result.
         except UnavailableError as error:  # This error would look as if the job had not begun.
             name = self.attempt.name
             raise LostError(f"lost {name}: the job has run, but that may not be recorded: {error}") from None
@@ -84,8 +90,8 @@ class Grant:
         if confirm and loss:
             raise loss
 
-    def _call_run(self, method: str, scheduled: str, timeout: float, since: float) -> JSON:
-        run = {"token": self.attempt.token, "name": self.attempt.name, "scheduled": scheduled}
+    def _call_run(self, method: str, scheduled: str, timeout: float, since: float, **result: bool) -> JSON:
+        run = {"token": self.attempt.token, "name": self.attempt.name, "scheduled": scheduled, **result}
         return self.attempt.call(self.pool, method, run, timeout, since)
 
 
