@@ -64,6 +64,9 @@ use_credentials --lock-prefix maintenance --lock-prefix inventory --lock-prefix 
 help 'coordctl lock maintenance *' until 'printed maintenance'
 help 'coordctl lock inventory *' until 'printed inventory'
 help 'coordctl run * -- report*' | has 'ran report'
+help 'coordctl jobs' | has succeeded
+help 'coordctl jobs report *' | has Europe/Berlin
+help 'coordctl jobs forget *' | has Forgot
 hold report lock report --ttl 600
 key=$(coordctl get --prefix /coordd/locks/report/q/w/ --keys-only)
 help 'coordctl locks break /coordd/*' 0123456789abcdef0123456789abcdef=${key##*/}
