@@ -111,11 +111,12 @@ func TestWaitEndsWithoutAStore(t *testing.T) {
 func TestOncePerWarnsOffSchedule(t *testing.T) {
 	t.Parallel()
 	x, c := runner(t, coorddtest.Start(t))
-	for hoursAgo, want := range map[time.Duration]string{1: "", 10: "is skipped", 14: "runs again", 24: ""} {
+	for hoursAgo, want := range map[time.Duration]string{1: "skipping job", 10: "is skipped", 14: "runs again", 24: ""} {
 		_, err := c.Put(t.Context(), "/coordd/locks/job/ran", time.Now().Add(-hoursAgo*time.Hour).Format(time.RFC3339))
 		testenv.Must(t, err)
 		b := x.start(t, "--command-timeout=1m", "run", "--lock=job", "--once-per=24h", "true")
-		if code, said := b.end(t), b.stderr.String(); code != 0 || !strings.Contains(said, want) || want == "" && said != "" {
+		code, said := b.end(t), b.stderr.String()
+		if isOff := hoursAgo == 10 || hoursAgo == 14; code != 0 || !strings.Contains(said, want) || strings.Contains(said, "Warning") != isOff {
 			t.Errorf("%d hours after the last run: exit code %d and %q, want %q", hoursAgo, code, said, want)
 		}
 	}
