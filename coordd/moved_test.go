@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/replica"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/restore"
@@ -469,6 +470,35 @@ func TestRestoredMachineYieldsToTheMajority(t *testing.T) {
 	a.DataDir, b.DataDir = t.TempDir(), t.TempDir()
 	startHosts(a, b)
 	a.awaitKeys("fruit", "herb")
+}
+
+// TestListedObserverKeepsItsCluster has a cluster that serves at two of three listed addresses only if its observer counts. The
+// restored machine yields to it, and the observer does not follow that machine while its own voter is off.
+func TestListedObserverKeepsItsCluster(t *testing.T) {
+	t.Parallel()
+	voter, observer, restored := newHost(t, "voter"), newHost(t, "observer"), newHost(t, "restored")
+	voter.Join = voter.ListenPeerURLs
+	voter.start()
+	voter.put("fruit")
+	voter.stop()
+	restored.restore(voter.clone().layout().Store())
+	observer.Join = slices.Concat(voter.ListenPeerURLs, observer.ListenPeerURLs, restored.ListenPeerURLs)
+	restored.Join = observer.Join
+	restored.start()
+	restored.put("herb")
+	restored.stop()
+	startHosts(voter, observer)
+	voter.put("vegetable")
+	observer.awaitKeys("fruit", "vegetable")
+	voter.stop()
+	observer.stop()
+
+	startHosts(restored, observer)
+	observer.until("the report", func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 })
+	time.Sleep(5 * replica.AnnounceEvery * observer.ElectionTimeout) // the rounds after which it would follow
+	voter.start()
+	restored.awaitReason("still serves")
+	observer.awaitKeys("fruit", "vegetable")
 }
 
 // TestOldVotersWaitBesideARestore restores a machine while the others are off. They must not overthrow it when they return.

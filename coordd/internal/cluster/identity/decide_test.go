@@ -187,7 +187,7 @@ func TestOtherClustersAndSuccessor(t *testing.T) {
 		s := newScene(3)
 		tc.set(s)
 		probed := s.probed(t)
-		if reports, next := probed.OtherClusters(s.Self), probed.Successor(s.Self); len(reports) != tc.reports || next != tc.successor {
+		if reports, next := probed.OtherClusters(s.Self), probed.Successor(s.Self, time.Time{}); len(reports) != tc.reports || next != tc.successor {
 			t.Errorf("%s: reports %q and follows %d; want %d reports and %d", name, reports, next, tc.reports, tc.successor)
 		}
 	}

@@ -34,14 +34,14 @@ func (a Response) forkSentence() string {
 	return a.URL + " of --join serves another cluster with the same ID: one of the two was forced, restored, copied or started alone"
 }
 
-// ListedMajority returns the sightings of another cluster whose members serve at a majority of the listed addresses, or nil.
+// ListedMajority returns the sightings of another cluster whose machines serve at a majority of the listed addresses, or nil.
 // others counts those addresses, without that of self.
 func (s ProbeResults) ListedMajority(self *coordpb.Machine, others int) Sightings {
 	byCluster := map[uint64]Sightings{}
 	for _, a := range s.Responses {
 		id, other := a.GetClusterId(), a.GetMachine()
 		isOwn := id == self.GetClusterId() && !s.hasForked(self, a)
-		if !a.Listed || isOwn || !other.GetHasLeader() || isObserver(other) {
+		if !a.Listed || isOwn || !other.GetHasLeader() {
 			continue
 		}
 		if byCluster[id] = append(byCluster[id], a.Sighting(Serving, s.at)); len(byCluster[id]) > (others+1)/2 {
@@ -89,20 +89,4 @@ func MajorityRuns(responses []Response, cluster uint64) bool {
 		}
 		return found > len(voters)/2
 	})
-}
-
-// Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one
-// that was restored after the observer's copy began: the epoch is the time of the restore. An observer without a copy has nothing
-// to keep, and follows any.
-func (s ProbeResults) Successor(self *coordpb.Machine) (cluster uint64) {
-	if s.Serves(self.GetClusterId()) || MajorityRuns(s.Responses, self.GetClusterId()) {
-		return 0
-	}
-	for _, a := range s.Responses {
-		other := a.GetMachine()
-		if a.Listed && other.GetHasLeader() && (other.GetEpoch() > self.GetEpoch() || self.GetApplied() == 0) {
-			return a.GetClusterId()
-		}
-	}
-	return 0
 }

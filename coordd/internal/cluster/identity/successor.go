@@ -16,6 +16,26 @@ func isOutlived(other, self *coordpb.Machine, lastEntry time.Time) bool {
 	return other.GetEpoch() > self.GetEpoch() && uint64(max(lastEntry.UnixMicro(), 0)) > other.GetEpoch()
 }
 
+// isLater reports whether it was restored or forced after that entry.
+func isLater(other, self *coordpb.Machine, lastEntry time.Time) bool {
+	return other.GetEpoch() > self.GetEpoch() && !isOutlived(other, self, lastEntry)
+}
+
+// Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one
+// that was restored after the observer's last entry. An observer without a copy has nothing to keep, and follows any.
+func (s ProbeResults) Successor(self *coordpb.Machine, lastEntry time.Time) (cluster uint64) {
+	if s.Serves(self.GetClusterId()) || MajorityRuns(s.Responses, self.GetClusterId()) {
+		return 0
+	}
+	for _, a := range s.Responses {
+		other := a.GetMachine()
+		if a.Listed && other.GetHasLeader() && (isLater(other, self, lastEntry) || self.GetApplied() == 0) {
+			return a.GetClusterId()
+		}
+	}
+	return 0
+}
+
 // Witnesses returns the URLs of the machines that have answered, and whose word may remove a member without a leader. rivals has
 // the sentences of OtherClusters for those that were forced while the cluster of self still wrote.
 func (s ProbeResults) Witnesses(self *coordpb.Machine, lastEntry time.Time) (urls, rivals []string) {
@@ -37,9 +57,9 @@ func (s ProbeResults) Replacement(self *coordpb.Machine, lastEntry time.Time) Si
 	}
 	for _, a := range s.Responses {
 		other := a.GetMachine()
-		isLater := other.GetEpoch() > self.GetEpoch() && !isOutlived(other, self, lastEntry)
 		isOnMember := member.ShareAddress(member.PeerURLs(s.members), []string{a.URL})
-		if a.Listed && isOnMember && isLater && a.GetClusterId() != self.GetClusterId() && other.GetHasLeader() && !isObserver(other) {
+		servesOther := a.GetClusterId() != self.GetClusterId() && other.GetHasLeader() && !isObserver(other)
+		if a.Listed && isOnMember && servesOther && isLater(other, self, lastEntry) {
 			return Sightings{a.Sighting(Replaced, s.at)}
 		}
 	}

@@ -180,7 +180,7 @@ func (p *Presence) listedNonMembers() []string {
 func (p *Presence) search(ctx context.Context, mayFollow bool) {
 	self, members, lastEntry := p.Describe(false), p.Store.Members(), p.lastEntry()
 	probed := identity.Search(ctx, p.Network, self, members, p.OthersListed(), p.KnownURLs())
-	if cluster := probed.Successor(self); cluster != 0 && mayFollow && p.Observes() && !p.links.HasLeader() {
+	if cluster := probed.Successor(self, lastEntry); cluster != 0 && mayFollow && p.Observes() && !p.links.HasLeader() {
 		p.Logger.Warn("the cluster of this observer is gone; it follows the one that serves at the addresses of --join", "cluster", fmt.Sprintf("%x", cluster))
 		p.left = true
 		p.fail(p.Follow(cluster))
