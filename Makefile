@@ -253,6 +253,11 @@ install-locksmith:
 	install -D -m 755 -t $(to)/bin $(BIN)/locksmithd $(BIN)/locksmithctl
 	$(call place,deploy/systemd/locksmithd.service,$(systemd)/system/locksmithd.service)
 	$(call place,deploy/systemd/lock-restart@.service,$(systemd)/system/lock-restart@.service)
+	$(call place,deploy/systemd/lock-leader@.service,$(systemd)/system/lock-leader@.service)
+	$(call place,deploy/systemd/lock-timer@.service,$(systemd)/system/lock-timer@.service)
+	$(call place,deploy/systemd/lock-guard@.service,$(systemd)/system/lock-guard@.service)
+	install -D -m 755 -t $(systemd)/system-generators deploy/systemd/locksmith-generator
+	$(call keep,deploy/needrestart-locksmith.conf,$(DESTDIR)/etc/needrestart/conf.d/locksmith.conf,644)
 	$(call place,deploy/systemd/50-start-slot.conf,$(to)/share/doc/locksmith/examples/50-start-slot.conf)
 	install -D -m 644 -t $(systemd)/system-preset deploy/systemd/90-locksmith.preset
 	install -D -m 644 deploy/systemd/locksmith-sysusers.conf $(to)/lib/sysusers.d/locksmith.conf

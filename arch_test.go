@@ -39,6 +39,8 @@ var startsGoroutines = []string{
 	"coordd/local/server.go",
 	"locksmith/internal/daemon/services.go",
 	"locksmith/internal/follower/inbox.go",
+	"locksmith/internal/leader/candidate.go",
+	"locksmith/internal/leader/term.go",
 	"locksmith/internal/standby/server.go",
 	"locksmith/internal/follower/restart.go",
 	"cmd/coordd/gateway.go",

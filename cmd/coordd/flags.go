@@ -158,7 +158,7 @@ func bindReplication(f *pflag.FlagSet, cfg *settings) {
 
 func bindMonitoring(f *pflag.FlagSet, cfg *settings) {
 	f.Var((*list)(&cfg.ListenMetricsURLs), "listen-metrics-urls", "additional URLs that serve only /metrics and health checks; https uses --cert-file")
-	f.StringVar(&cfg.Metrics, "metrics", cfg.Metrics, "basic, or extensive to add latency histograms of gRPC calls")
+	f.StringVar(&cfg.Metrics, "metrics", cfg.Metrics, "basic, or extensive to add latency histograms of gRPC calls, and the names of jobs and services")
 	f.BoolVar(&cfg.EnablePprof, "enable-pprof", false, "serve Go profiles under /debug/pprof/")
 	f.DurationVar(&cfg.WarningUnaryRequestDuration, "warning-unary-request-duration", cfg.WarningUnaryRequestDuration, "log unary requests that take longer")
 }

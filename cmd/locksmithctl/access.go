@@ -25,6 +25,8 @@ func (s *session) adviseOnAccess(err error) string {
 		return "Check -etcd-username and -etcd-password."
 	case folder != "" && storeerr.Is(err, rpctypes.ErrUserEmpty):
 		return "Users are off, so only the holder of the secret is served. Run 'coordctl auth enable' on a member."
+	case isOfServices(s.cmd):
+		return s.adviseOnServiceAccess()
 	case folder != "" && storeerr.KindOf(err) == storeerr.Denied:
 		return fmt.Sprintf("The credentials in %s lack the role %s. As root on a member, give -secret-file %s instead.\n"+
 			"Elsewhere, give other -credentials, or have the role granted: %s", folder, s.neededRole(), secret.DefaultFile, s.grantLine())

@@ -36,6 +36,9 @@ func groupUseOf(cmd *cobra.Command) groupUse {
 	if isOfRollouts(cmd) {
 		return showsGroup
 	}
+	if isOfServices(cmd) {
+		return ignoresGroup
+	}
 	switch cmd.Name() {
 	case "lock", "unlock", "set-max", "status":
 		return keepsDefault
@@ -63,6 +66,9 @@ func (s *session) follow(environ []string) (err error) {
 	}
 	if !s.namesAccess() && !isStartSlot(s.cmd) {
 		s.client.Credentials = folderOf(environ)
+	}
+	if !s.namesAccess() && isOfServices(s.cmd) && flags.NArg() > 0 {
+		s.client.Credentials = app.ServiceCredentials(flags.Arg(0))
 	}
 	hasOwnAccess := s.client.Credentials != "" || s.client.SecretFile != ""
 	if !hasOwnAccess && !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, s.machine.Endpoints) {

@@ -34,6 +34,8 @@ the pause of that group, and the machine does not reboot meanwhile. The agent's 
 afterwards. Of its window, blockers and canaries, restart only warns, unless its setting commands.obey
 names them. On the machine of a member of the store, restart waits until the others are a healthy quorum.
 
+A service under lock-leader@ restarts only on its leader. On a standby, restart starts nothing.
+
 If the restart fails, the unit does not stay active, or a check does not pass within --deadline, this
 machine keeps its slot and all others wait. Repair the unit and run restart on this machine again, or
 release the slot:
@@ -45,7 +47,7 @@ state of the unit is unknown. --release cleans up after a killed restart; lock-r
 it.
 
 Exit codes:
-  0    the unit was restarted and is healthy; with --release: nothing to report
+  0    the unit was restarted and is healthy, or this machine stands by; with --release: nothing to report
   1    the unit may not be healthy and the machine keeps its slot, or nothing was done
   2    wrong command line
   124  no slot within --wait, or interrupted while waiting: nothing was restarted`,
@@ -87,10 +89,7 @@ Exit codes:
 
 // restart restarts the unit of c, or cleans up after a killed restart.
 func (s *session) restart(c *app.RestartRequest, release bool) error {
-	c.Report = func(line string) { // for systemctl first, so that a reader of the output finds the same text there
-		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
-		fmt.Fprintln(s.cmd.ErrOrStderr(), line)
-	}
+	c.Report = s.reportState
 	ctx := s.cmd.Context()
 	switch {
 	case s.dryRun:

@@ -93,7 +93,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
 		newRolloutCommand(s), newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s), newHoldCommand(s), newUnholdCommand(s),
 		newMembersCommand(s), linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
 	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
-	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
+	addGroup(root, "services", "Run, restart and start services:", newServiceCommand(s), linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
 	s.completeFlags(root)
 	environment.AddAliases(root)
 	manpages.AddCommand(root)

@@ -43,6 +43,8 @@ type session struct {
 	usualGroup string       // of the command, without --group; "": the default one
 	withheld   string       // why the agent's credentials are not used; "": they are, or it has none
 
+	serviceName string // of the election or lock under which a unit runs
+
 	cmd   *cobra.Command   // that runs
 	store *clientv3.Client // in connected
 	group *slots.Group     // in connected

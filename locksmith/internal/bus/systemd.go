@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -50,16 +51,22 @@ func (u Unit) String() string {
 }
 
 // Unit reads the state of a unit; systemd loads it if needed. Load says whether it exists.
-func (Systemd) Unit(ctx context.Context, name string) (u Unit, err error) {
+func (Systemd) Unit(ctx context.Context, name string) (Unit, error) {
+	return readUnit(ctx, name, map[string]any{})
+}
+
+// readUnit also stores further properties in values, by name.
+func readUnit(ctx context.Context, name string, values map[string]any) (u Unit, err error) {
 	var at dbus.ObjectPath
 	if err := manager.call(ctx, "LoadUnit", []any{name}, &at); err != nil {
 		return Unit{}, err
 	}
 	var id []byte // empty for some units
-	all, err := allProperties(ctx, systemd1, at, map[string]any{
+	maps.Copy(values, map[string]any{
 		"LoadState": &u.Load, "ActiveState": &u.Active, "SubState": &u.Sub, "InvocationID": &id,
 		"WantedBy": &u.WantedBy, "RequiredBy": &u.RequiredBy,
 	})
+	all, err := allProperties(ctx, systemd1, at, values)
 	u.Invocation = hex.EncodeToString(id)
 	u.ID, _ = all["Id"].Value().(string)
 	u.Result, _ = all["Result"].Value().(string)

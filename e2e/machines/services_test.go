@@ -1,0 +1,244 @@
+//go:build long
+
+package machines_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/doccode"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
+)
+
+// scheduler writes from a process that ignores TERM and has left the process group. Its unit leaves that process behind.
+const scheduler = `#!/bin/sh
+say() { echo "$COORDD_SORT_KEY $(hostname) $1" >> /srv/shared/scheduler; }
+[ ! -e /run/broken ] || exit 1
+if [ "$1" = writer ]; then trap '' TERM; while sleep 0.05; do say works; done; fi
+trap 'say reloads' HUP
+trap 'while [ -e /run/slow ]; do sleep 0.1; done; say stops; exit' TERM
+say starts
+setsid "$0" writer &
+while :; do sleep 0.1; done
+`
+
+const schedulerUnit = `[Service]
+ExecStart=/usr/local/bin/scheduler
+ExecReload=/bin/kill -HUP $MAINPID
+KillMode=process
+Restart=always
+[Install]
+WantedBy=multi-user.target
+`
+
+// report runs for as long as the file /srv/shared/busy exists.
+const report = `#!/bin/sh
+say() { echo "$COORDD_SORT_KEY $(hostname) $1 ${COORDD_DUE:-by-hand}" >> /srv/shared/report; }
+say begins
+while [ -e /srv/shared/busy ]; do say works; sleep 0.05; done
+say ends
+`
+
+// services is a packaged, protected cluster whose machines run an unchanged service and an unchanged timer. Each of the two appends to
+// a log that all machines share, with its token.
+type services struct {
+	*night
+	shared string
+}
+
+func newServices(t *testing.T) *services {
+	testenv.Need(t, lacking)
+	shared := t.TempDir()
+	r := newGuideFleet(t, debian(t), buildPackages(t), func(s *machines.Spec) {
+		s.Volumes = map[string]string{"/srv/shared": shared}
+		s.Files["/usr/local/bin/scheduler"], s.Files["/etc/systemd/system/scheduler.service"] = scheduler, schedulerUnit
+		s.Files["/usr/local/bin/report"] = report
+		s.Files["/etc/systemd/system/report.service"] = "[Service]\nType=oneshot\nExecStart=/usr/local/bin/report\n"
+		s.Files["/etc/systemd/system/report.timer"] = "[Timer]\nOnCalendar=*:*:0/3\nAccuracySec=10ms\n[Install]\nWantedBy=timers.target\n"
+	})
+	s := &services{night: &night{rollout: r, a: r.Machines[0], b: r.Machines[1], c: r.Machines[2], guide: readGuide(t)}, shared: shared}
+	s.onAll("mkdir /var/lib/dpkg/updates; dpkg --install /opt/coordd.deb /opt/locksmith.deb")
+	s.protect()
+	s.onAll("systemctl enable --now coordd")
+	s.awaitVoters()
+	s.sh(s.a, "cd /srv/shared; mkdir folders; cd folders; "+s.block("coordctl credentials new")+
+		"coordctl credentials new report --lock-prefix report/; coordctl credentials new machine --role reboots")
+	s.onAll("cp -r /srv/shared/folders/scheduler /srv/shared/folders/report /etc/locksmith/services/")
+	return s
+}
+
+func (s *services) block(beginning string) string { return doccode.Find(s.T, "SERVICES", beginning) }
+
+// TestServiceAndTimerRunOnce follows docs/SERVICES.md, and then breaks one thing after the other.
+func TestServiceAndTimerRunOnce(t *testing.T) {
+	s := newServices(t)
+	s.sh(s.a, "! systemctl start lock-leader@scheduler || exit 1; systemctl status lock-leader@scheduler | grep 'systemctl enable'")
+	s.sh(s.a, "systemctl enable --now scheduler") // as before the guide
+	s.awaitLine("scheduler", " a works")
+	s.sh(s.a, s.block("systemctl enable"))
+	s.awaitLeader(s.a)
+	s.onAll("systemctl enable scheduler; " + s.block("systemctl enable"))
+	s.followGuide()
+	s.failService()
+	s.failHolder()
+	s.runTimer()
+	s.rebootAll()
+	s.checkOneWriter("scheduler")
+	s.checkOneWriter("report")
+
+	s.onAll(s.block("systemctl disable"))
+	s.expect(s.await(s.a, "locksmithctl --secret-file "+secretFile+" service list"), "There are no services")
+	s.sh(s.a, "systemctl start scheduler; systemctl is-active scheduler")
+}
+
+const leaderStatus = "systemctl show --value --property=StatusText lock-leader@scheduler"
+
+// awaitLeader waits until one of the machines runs the service, and all others that run stand by.
+func (s *services) awaitLeader(among ...*machines.Machine) (leader *machines.Machine) {
+	s.Helper()
+	var names []string
+	for _, m := range among {
+		names = append(names, m.Name)
+	}
+	out := s.await(among[0], fmt.Sprintf("locksmithctl service list scheduler | grep '^scheduler: [%s] leads since'", strings.Join(names, "")))
+	leader = among[slices.Index(names, regexp.MustCompile(`scheduler: (\w)`).FindStringSubmatch(out)[1])]
+	s.await(leader, "tail -1 /srv/shared/scheduler | grep ' "+leader.Name+" works'")
+	return leader
+}
+
+func (s *services) awaitAllReady() {
+	s.Helper()
+	s.await(s.a, "locksmithctl service list scheduler | grep -cE '  (leader|standby)$' | grep -x 3")
+}
+
+func (s *services) others(m *machines.Machine) []*machines.Machine {
+	return slices.DeleteFunc(slices.Clone(s.Machines), func(other *machines.Machine) bool { return other == m })
+}
+
+func (s *services) awaitLine(log, pattern string) {
+	s.Helper()
+	s.await(s.a, "grep -q '"+pattern+"' /srv/shared/"+log)
+}
+
+var timePattern = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`)
+
+// expectBlock compares an output with a block of the guide, except for times.
+func (s *services) expectBlock(output, beginning string) {
+	s.Helper()
+	s.expect(timePattern.ReplaceAllString(output, "TIME"), strings.TrimSpace(timePattern.ReplaceAllString(s.block(beginning), "TIME")))
+}
+
+func (s *services) followGuide() {
+	s.awaitAllReady()
+	s.await(s.b, leaderStatus+" | grep 'a leads since'")
+	s.expectBlock(s.sh(s.b, "systemctl status lock-leader@scheduler"), "Status")
+	s.expectBlock(s.sh(s.c, s.block("locksmithctl service list")), "scheduler: a")
+	s.sh(s.b, "systemctl start scheduler; systemctl restart scheduler; ! systemctl is-active scheduler")
+
+	since := s.sh(s.a, leaderStatus)
+	s.sh(s.a, "systemctl reload scheduler")
+	s.awaitLine("scheduler", " a reloads")
+	s.sh(s.a, "systemctl restart scheduler; systemctl is-active scheduler; systemctl daemon-reload; dpkg --install /opt/locksmith.deb")
+	s.expect(s.sh(s.a, leaderStatus), since)
+
+	s.expectBlock(s.sh(s.c, s.block("locksmithctl service move")), "Waiting until")
+	s.awaitAllReady()
+	s.sh(s.c, "locksmithctl service move scheduler --to a") // c has waited longer
+	s.awaitLeader(s.a)
+
+	s.Log("A stop that takes longer than the TTL keeps the leadership.")
+	s.sh(s.a, "touch /run/slow; systemctl stop --no-block lock-leader@scheduler; sleep 18; systemctl show scheduler | grep ActiveState=deactivating")
+	s.sh(s.a, "rm /run/slow")
+	s.awaitLeader(s.b, s.c)
+	s.sh(s.a, "systemctl start lock-leader@scheduler")
+}
+
+// failService lets the service crash again and again, and then fail its check.
+func (s *services) failService() {
+	first := s.awaitLeader(s.Machines...)
+	s.sh(first, "touch /run/broken; systemctl kill --signal=KILL scheduler")
+	second := s.awaitLeader(s.others(first)...)
+	s.await(second, "locksmithctl service list scheduler | grep -E '"+first.Name+" +not ready: .*scheduler.service'")
+	s.sh(first, "rm /run/broken; echo 'LOCKSMITHCTL_CHECK=test ! -e /run/hangs' > /etc/locksmith/services/scheduler.env; systemctl restart lock-leader@scheduler")
+	s.awaitAllReady()
+	s.sh(first, "locksmithctl service move scheduler --to "+first.Name+"; touch /run/hangs")
+	s.awaitLeader(s.others(first)...)
+	s.expect(s.sh(first, leaderStatus+"; rm /run/hangs"), "backing off", "the check")
+}
+
+// failHolder takes the leader's process or its network away. The log shows whether its service has outlived the lease.
+func (s *services) failHolder() {
+	const unit = " lock-leader@scheduler"
+	run := func(command string) func(*machines.Machine) { return func(m *machines.Machine) { s.sh(m, command) } }
+	for _, fault := range []struct{ begin, end func(*machines.Machine) }{
+		{run("systemctl kill --signal=KILL" + unit), run("true")},
+		{run("systemctl kill --signal=STOP" + unit), run("systemctl kill --signal=CONT" + unit)},
+		{run("systemctl freeze" + unit), run("systemctl thaw" + unit)},
+		{(*machines.Machine).Part, (*machines.Machine).Join},
+	} {
+		s.awaitAllReady()
+		old := s.awaitLeader(s.Machines...)
+		fault.begin(old)
+		s.awaitLeader(s.others(old)...)
+		s.sh(old, "! systemctl is-active scheduler || exit 1; systemctl start scheduler; ! systemctl is-active scheduler")
+		fault.end(old)
+	}
+	s.awaitAllReady()
+	s.onAll("test -z \"$(systemctl list-units --failed --no-legend 'scheduler*' 'lock-*')\"")
+}
+
+// runTimer freezes the machine that runs the job, so that another one repeats that due time.
+func (s *services) runTimer() {
+	s.onAll(doccode.Find(s.T, "JOBS", "systemctl enable lock-timer") + "systemctl enable --now report.timer")
+	s.await(s.a, "test $(grep -c ends /srv/shared/report) -ge 3")
+	out := s.await(s.a, "touch /srv/shared/busy; tail -1 /srv/shared/report | grep works")
+	fields := strings.Fields(out)
+	due, runner := fields[len(fields)-1], s.Machines[fields[len(fields)-3][0]-'a']
+	s.sh(runner, "systemctl kill --signal=STOP lock-timer@report")
+	s.await(s.a, "tail -1 /srv/shared/report | grep -v ' "+runner.Name+" works' | grep works")
+	s.sh(runner, "rm /srv/shared/busy; systemctl kill --signal=CONT lock-timer@report")
+	s.await(s.a, "grep ends /srv/shared/report | tail -3 | head -1 | awk '$4 > \""+due+"\"' | grep .")
+	s.await(s.b, "systemctl stop report.timer; systemctl start report; grep 'b ends by-hand' /srv/shared/report")
+	s.sh(s.b, "systemctl start report.timer")
+	s.sh(s.a, "test -z \"$(awk '$3 == \"ends\" && $4 != \"by-hand\" {print $4}' /srv/shared/report | sort | uniq -d)\"")
+	s.expect(s.sh(s.a, "journalctl -u lock-timer@report; coordctl jobs report"), "skipped: report has run for 20", "succeeded")
+}
+
+// rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.
+func (s *services) rebootAll() {
+	s.onAll("cp -r /srv/shared/folders/machine /etc/locksmith/credentials; " +
+		"printf 'LOCKSMITHD_POLL=500ms\\nLOCKSMITHD_HEALTH_STABLE_FOR=500ms\\nLOCKSMITHD_HEALTH_UNITS=scheduler\\n' >> /etc/locksmith/locksmith.env; " +
+		"systemctl enable --now locksmithd")
+	leader := s.awaitLeader(s.Machines...)
+	standby := s.others(leader)[0]
+	s.sh(standby, "systemctl start lock-restart@scheduler; ! systemctl is-active scheduler")
+	s.await(s.a, "locksmithctl plan --all | grep -c ' idle ' | grep -x 3")
+	s.sh(s.a, "locksmithctl --secret-file "+secretFile+" rollout start --group default")
+	for _, m := range s.Machines {
+		m.WaitBoots(harness.WithTimeout(s.T, rolloutTime), 2)
+	}
+	s.await(s.a, "locksmithctl rollout status")
+	s.awaitAllReady()
+	s.awaitLeader(s.Machines...)
+	s.sh(leader, "journalctl -u lock-leader@scheduler | grep 'stopping scheduler.service: withdrawn for a reboot'")
+}
+
+// checkOneWriter fails if a line of a log has an older token than the one before it.
+func (s *services) checkOneWriter(log string) {
+	s.Helper()
+	var last string
+	for line := range strings.Lines(string(harness.ReadFile(s.T, filepath.Join(s.shared, log)))) {
+		token, _, _ := strings.Cut(line, " ")
+		lastToken, _, _ := strings.Cut(last, " ")
+		if token < lastToken {
+			s.Fatalf("the log %s has two writers:\n%s%s", log, last, line)
+		}
+		last = line
+	}
+}

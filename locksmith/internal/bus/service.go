@@ -1,0 +1,119 @@
+package bus
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/godbus/dbus/v5"
+)
+
+// Service is the state of a service, for a program that starts and stops it.
+type Service struct {
+	Unit
+	HasJob   bool   // a start, a stop or a restart is queued or runs
+	Restarts uint32 // by Restart=, since the last start by other means
+	MainPID  uint32
+	Starts   uint64         // differs after each start that has passed the unit's conditions
+	Signal   syscall.Signal // that has ended the main process, or 0
+	Cgroup   string         // path below the root of the hierarchy; "" without one
+	Needs    []string       // the paths of ConditionPathExists=
+	Triggers []string       // the sockets, timers and paths that start it
+}
+
+// IsDown reports whether systemd does not run the service, and is not about to.
+func (s *Service) IsDown() bool { return !s.HasJob && (s.Active == "inactive" || s.Active == "failed") }
+
+// Codes of waitid(2) for a process that a signal has ended.
+const killed, dumped = 2, 3
+
+// Service reads the state of a service.
+func (Systemd) Service(ctx context.Context, name string) (s Service, err error) {
+	var job struct {
+		ID   uint32
+		Path dbus.ObjectPath
+	}
+	var conditions []struct {
+		Type              string
+		Triggers, Negates bool
+		Value             string
+		State             int32
+	}
+	var code int32
+	s.Unit, err = readUnit(ctx, name, map[string]any{
+		"Job": &job, "NRestarts": &s.Restarts, "MainPID": &s.MainPID, "InactiveExitTimestampMonotonic": &s.Starts,
+		"ExecMainCode": &code, "ControlGroup": &s.Cgroup, "Conditions": &conditions, "TriggeredBy": &s.Triggers,
+	})
+	s.HasJob = job.ID != 0
+	if slices.Contains([]int32{killed, dumped}, code) {
+		s.Signal = syscall.Signal(s.ExitStatus)
+	}
+	for _, c := range conditions {
+		if c.Type == "ConditionPathExists" && !c.Triggers && !c.Negates {
+			s.Needs = append(s.Needs, c.Value)
+		}
+	}
+	return s, err
+}
+
+// Calendar returns the values of OnCalendar= of a timer.
+func (Systemd) Calendar(ctx context.Context, timer string) (events []string, err error) {
+	var all []struct {
+		Base, Event string
+		Next        uint64
+	}
+	_, err = readUnit(ctx, timer, map[string]any{"TimersCalendar": &all})
+	for _, t := range all {
+		events = append(events, t.Event)
+	}
+	return events, err
+}
+
+// IsEnabled reports whether a unit starts at boot.
+func (Systemd) IsEnabled(ctx context.Context, unit string) (bool, error) {
+	var state string
+	_, err := readUnit(ctx, unit, map[string]any{"UnitFileState": &state})
+	return state == "enabled" || state == "enabled-runtime", err
+}
+
+// Start queues a job that starts a unit, and does not wait for it. It first clears a failure, and with that the limit of starts.
+func (m Systemd) Start(ctx context.Context, unit string) error {
+	if err := m.ResetFailed(ctx, unit); err != nil {
+		return err
+	}
+	return manager.call(ctx, "StartUnit", []any{unit, "replace"})
+}
+
+// Stop queues a job that stops a unit, and does not wait for it.
+func (Systemd) Stop(ctx context.Context, unit string) error {
+	return unlessUnloaded(manager.call(ctx, "StopUnit", []any{unit, "replace"}))
+}
+
+// Kill sends SIGKILL to all processes of a unit at once, without a job.
+func (Systemd) Kill(ctx context.Context, unit string) error {
+	return unlessUnloaded(manager.call(ctx, "KillUnit", []any{unit, "all", int32(syscall.SIGKILL)}))
+}
+
+// ResetFailed makes a failed unit inactive.
+func (Systemd) ResetFailed(ctx context.Context, unit string) error {
+	return unlessUnloaded(manager.call(ctx, "ResetFailedUnit", []any{unit}))
+}
+
+// Processes counts the processes in the cgroup of a unit, also those that a stop has left.
+func (Systemd) Processes(ctx context.Context, unit string) (int, error) {
+	var all []struct {
+		Cgroup  string
+		PID     uint32
+		Command string
+	}
+	err := manager.call(ctx, "GetUnitProcesses", []any{unit}, &all)
+	return len(all), unlessUnloaded(err)
+}
+
+// unlessUnloaded drops the error for a unit that systemd has not loaded. Such a unit has no process.
+func unlessUnloaded(err error) error {
+	if IsRefused(err, systemd1+".NoSuchUnit", systemd1+".NoSuchProcess") {
+		return nil
+	}
+	return err
+}

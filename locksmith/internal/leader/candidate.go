@@ -1,0 +1,284 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/internal/standby"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const (
+	leaderTemplate = "lock-leader"
+	// After a failure, a machine stays out of the election for a time that doubles. A term of healthyTime resets that.
+	minBackOff, maxBackOff = 10 * time.Second, 5 * time.Minute
+	healthyTime            = 10 * time.Minute
+)
+
+// Why a turn ends without a failure.
+var (
+	errStopping  = errors.New("lock-leader@ stops")
+	errWithdrawn = errors.New("withdrawn for a reboot")
+)
+
+// Candidate runs a unit while this machine leads its election. In each session, it takes one turn after the other:
+//
+//	enroll ──► standby ──► leading ──► stop the unit ──► resign ──► back off after a failure, or wait while withdrawn
+type Candidate struct {
+	Holder
+	MachineID string
+	Check     []string      // program and arguments that must exit with 0 on the leader; empty: none
+	Deadline  time.Duration // for a start that waits for other units, and for the first check that passes
+
+	// Run owns these.
+	backOff     time.Duration
+	lastFailure error
+	nextTurn    time.Time
+
+	// enrolling is held while the machine becomes ready or withdraws, so that one of the two comes first.
+	enrolling sync.Mutex
+	mu        sync.Mutex // guards the rest
+	status    standby.Status
+	store     *store                  // nil between two sessions
+	endTurn   context.CancelCauseFunc // nil between two turns
+	withdrawn withdrawals
+}
+
+// store is the connection of one session.
+type store struct {
+	*recipes.Candidacy
+	client  *clientv3.Client
+	session *recipes.Session
+}
+
+// Run takes part in the election until ctx ends, through outages. It returns when the unit has no process.
+func (c *Candidate) Run(ctx context.Context) error {
+	if err := c.checkFit(ctx, leaderTemplate); err != nil {
+		return err
+	}
+	listener, err := c.Dir.Listen(c.Unit.Name)
+	if err != nil {
+		return err
+	}
+	serving, stopServing := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stopServing()
+	c.setStatus(standby.Connecting, "connecting to the store")
+	running.Go(func() { standby.Serve(serving, listener, c) })
+	c.Ready()
+	if !c.takeOver(ctx) {
+		return nil
+	}
+	for {
+		err := c.inSession(ctx, func(client *clientv3.Client, session *recipes.Session) error {
+			return c.takeTurns(ctx, &store{recipes.NewCandidacy(session, c.Name, c.MachineID), client, session})
+		})
+		switch {
+		case errors.Is(err, ErrUnfit):
+			return err
+		case ctx.Err() != nil:
+			return nil
+		}
+		c.setStatus(standby.Connecting, "waiting for the store: %s", c.Explain(err))
+		retry.Sleep(ctx, outagePause)
+	}
+}
+
+// takeOver ends what runs without this process: the term of one that has crashed, or a service from before lock-leader@.
+func (c *Candidate) takeOver(ctx context.Context) bool {
+	if s, err := c.read(ctx); err == nil && !s.IsDown() {
+		c.setStatus(standby.Connecting, "stopping %s, which runs without the leadership", c.Unit.Name)
+	}
+	return c.stopGuard(ctx) == nil && c.stop(ctx)
+}
+
+// takeTurns ends with the session or with ctx.
+func (c *Candidate) takeTurns(ctx context.Context, s *store) error {
+	c.setStore(s)
+	defer c.setStore(nil)
+	inSession, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { cancel(errStopping) })()
+	defer context.AfterFunc(s.session.Context(), func() { cancel(context.Cause(s.session.Context())) })()
+	var err error
+	for err == nil && c.awaitTurn(inSession) {
+		err = c.takeTurn(inSession, s)
+	}
+	if ctx.Err() != nil || errors.Is(err, ErrUnfit) {
+		c.quit(s)
+	}
+	if err != nil {
+		return err
+	}
+	return context.Cause(inSession)
+}
+
+// awaitTurn waits until the back-off and all withdrawals have ended. It returns false if ctx ends first.
+func (c *Candidate) awaitTurn(ctx context.Context) bool {
+	const interval = 100 * time.Millisecond
+	if wait := time.Until(c.nextTurn); wait > 0 && ctx.Err() == nil {
+		c.setStatus(standby.BackingOff, "backing off until %s: %v", clockTime(c.nextTurn), c.lastFailure)
+		if !retry.Sleep(ctx, wait) {
+			return false
+		}
+		c.resetFailed(ctx)
+	}
+	return ctx.Err() == nil && retry.Until(ctx, interval, func() bool {
+		if !c.isWithdrawn() {
+			return true
+		}
+		c.setStatus(standby.Withdrawn, "%v", errWithdrawn)
+		return false
+	})
+}
+
+// takeTurn campaigns once, and leads if it wins. An error ends the session.
+func (c *Candidate) takeTurn(inSession context.Context, s *store) error {
+	ctx, end := context.WithCancelCause(inSession)
+	defer end(nil)
+	if isEnrolled, err := c.enroll(ctx, s, end); !isEnrolled {
+		return err
+	}
+	defer c.setTurn(nil)
+	leadership, err := c.campaign(ctx, s)
+	switch {
+	case err == nil:
+		return c.lead(ctx, s, leadership)
+	case ctx.Err() != nil, errors.Is(err, recipes.ErrKeyDeleted): // the last: a move has sent it to the end of the queue
+		return nil
+	}
+	return err
+}
+
+// campaign shows who leads, until this machine does.
+func (c *Candidate) campaign(ctx context.Context, s *store) (*recipes.Leadership, error) {
+	watching, stop := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() { c.showLeader(watching, s) })
+	host, _ := os.Hostname() // only for display: it may be empty
+	return recipes.NewElection(s.session, c.Name, &recipes.ElectionOptions{Reason: c.Unit.Name}).Campaign(ctx, host)
+}
+
+// lead runs the unit until ctx ends or the machine must hand over. It resigns when the unit has no process.
+func (c *Candidate) lead(ctx context.Context, s *store, leadership *recipes.Leadership) error {
+	began := time.Now()
+	c.setStatus(standby.Leading, "leading since %s; starting %s", clockTime(began), c.Unit.Name)
+	var t *term
+	why := c.checkFit(ctx, leaderTemplate)
+	if why == nil {
+		t, why = c.beginTerm(ctx, leadership.Hold(), c.TTL, "COORDD_LOCK="+c.Name)
+	}
+	if t != nil {
+		defer t.dismissGuard()
+		why = c.watch(ctx, s, t, began)
+		c.setStatus(standby.Leading, "stopping %s: %v", c.Unit.Name, why)
+	} else if ctx.Err() == nil && leadership.Valid() == nil && !errors.Is(why, ErrUnfit) {
+		why = failure{why}
+	}
+	var telling sync.WaitGroup
+	defer telling.Wait()
+	c.handOver(s, t, why, &telling)
+	if _, hasFailed := errors.AsType[failure](why); hasFailed {
+		c.noteFailure(why, time.Since(began))
+	}
+	resigning, cancel := context.WithTimeout(context.Background(), storeTimeout)
+	defer cancel()
+	_ = leadership.Resign(resigning) // the session keeps trying, or has ended
+	if errors.Is(why, ErrUnfit) {
+		return why
+	}
+	return nil
+}
+
+// handOver ends the term, which may be nil. Meanwhile it tells the others that they cannot count on this machine. That call
+// ends with the session at the latest.
+func (c *Candidate) handOver(s *store, t *term, why error, telling *sync.WaitGroup) {
+	telling.Go(func() { _ = s.Leave(context.Background(), line.Of(why.Error(), recipes.MaxReasonBytes)) }) // it fails with the session
+	if t == nil {
+		return
+	}
+	if killed := t.end(); killed != nil {
+		c.setStatus(standby.Leading, "killed %s: %v", c.Unit.Name, killed)
+	}
+}
+
+// watch starts the unit, and returns why it must stop.
+func (c *Candidate) watch(ctx context.Context, s *store, t *term, began time.Time) error {
+	ctx, cancel := t.whileSafe(ctx)
+	defer cancel()
+	state, err := t.look(ctx)
+	if err == nil {
+		err = c.start(ctx, &state)
+	}
+	if err != nil && ctx.Err() == nil {
+		return failure{fmt.Errorf("start %s: %w", c.Unit.Name, err)}
+	}
+	m, isReported := &monitor{unit: c.Unit.Name, check: c.Check, deadline: c.Deadline, invocation: state.Invocation, since: began}, false
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-t.hold.ReleaseAsked():
+			return askedBy(t.hold.Asker())
+		case <-time.After(min(max(time.Since(began)/10, minFeedInterval), maxPoll)):
+		}
+		if state, err = t.look(ctx); err != nil { // the service manager may be reloading
+			continue
+		}
+		if err := m.judge(ctx, &state, time.Now()); err != nil && ctx.Err() == nil {
+			return c.blame(ctx, t, err)
+		}
+		if m.isRunning && !isReported {
+			c.setStatus(standby.Leading, "leading since %s", clockTime(began))
+			isReported = s.SetRunning(ctx, began) == nil
+		}
+	}
+}
+
+// blame returns the failure of a service, unless the guard or a shutdown has ended it.
+func (c *Candidate) blame(ctx context.Context, t *term, failed error) error {
+	if err := t.feed(); err != nil {
+		return err
+	}
+	if c.isShuttingDown(ctx) {
+		return failure{errShutdown}
+	}
+	return failed
+}
+
+var errShutdown = errors.New("the machine shuts down")
+
+func (c *Candidate) noteFailure(why error, led time.Duration) {
+	if led >= healthyTime {
+		c.backOff = 0
+	}
+	c.backOff = min(max(2*c.backOff, minBackOff), maxBackOff)
+	c.lastFailure, c.nextTurn = why, time.Now().Add(c.backOff)
+}
+
+// quit records the end of this candidate. A machine that shuts down is expected back, so the others count it as down.
+func (c *Candidate) quit(s *store) {
+	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
+	defer cancel()
+	if c.isShuttingDown(ctx) && c.checkFit(ctx, leaderTemplate) == nil {
+		_ = s.Leave(ctx, errShutdown.Error()) // the end of the lease says the same
+		return
+	}
+	if err := s.Retire(ctx); err != nil {
+		c.Report(fmt.Sprintf("the store still has this candidate (%v): run 'locksmithctl service forget %s HOST'", err, c.Name))
+	}
+	if isEnabled, _ := c.Systemd.IsEnabled(ctx, c.Unit.Name); isEnabled && c.checkFit(ctx, leaderTemplate) != nil {
+		c.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any leader. To prevent that: systemctl disable %[1]s", c.Unit.Name))
+	}
+}

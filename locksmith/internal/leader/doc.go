@@ -1,0 +1,17 @@
+// Package leader runs an unchanged service of systemd only while this machine holds a leadership or a lock. It is the
+// process of lock-leader@.service and lock-timer@.service, the holder.
+//
+//	holder ── starts and stops ──► the service, which starts only while the holder's permit exists
+//	   └───── feeds the watchdog of ──► lock-guard@.service ── when it stops, kills ──► the service's cgroup
+//
+// systemd starts the service, so it is no descendant of the holder, and a supervisor of processes would not find it. A generator
+// adds the condition for the permit, and the variables with the token. The guard only sleeps. Its watchdog is set to end shortly
+// before the lease, so it needs nothing of a holder that is dead or frozen. It is a separate unit because systemctl freeze would
+// also freeze the holder's own ExecStopPost=.
+//
+//	unit.go       the permit, and how a service is stopped and fenced
+//	term.go       the time in which the service may run; guard.go for the watchdog
+//	candidate.go  lock-leader@: the election; monitor.go when it hands over, withdraw.go for reboots, status.go for people
+//	timer.go      lock-timer@: one run of a job
+//	move.go       moves a service on purpose
+package leader

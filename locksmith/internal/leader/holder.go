@@ -1,0 +1,61 @@
+package leader
+
+import (
+	"context"
+	"os"
+	"strconv"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes"
+)
+
+const (
+	storeTimeout = 5 * time.Second // of an exchange with the store that nothing depends on
+	outagePause  = time.Second     // between two tries to connect
+)
+
+// Holder is what lock-leader@ and lock-timer@ have in common.
+type Holder struct {
+	Unit
+	Name string        // of the election or the lock
+	TTL  time.Duration // whole seconds, at least MinTTL
+
+	// Connect returns a new client. It is called again after each outage, so new credentials take effect.
+	Connect func() (*clientv3.Client, error)
+	// Explain turns an error of the store into a line for operators.
+	Explain func(error) string
+	// Report gets the state of the holder as one line, when it changes.
+	Report func(line string)
+	// Ready tells the service manager that the holder has started.
+	Ready func()
+}
+
+// inSession runs f with a new client and a session. The unit must have no process, before and after.
+func (h *Holder) inSession(ctx context.Context, f func(*clientv3.Client, *recipes.Session) error) error {
+	client, err := h.Connect()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	opening, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	session, err := recipes.NewSession(opening, client, &recipes.SessionOptions{TTLSeconds: int64(h.TTL / time.Second)})
+	if err != nil {
+		return err
+	}
+	defer session.Close() //nolint:errcheck // the lease expires, or the next session revokes it
+	h.replaceLease(opening, client, session.Lease())
+	return f(client, session)
+}
+
+// replaceLease revokes the lease of the last session, also that of a process that has crashed. After an outage it has its
+// whole TTL again, and would keep all others waiting. If a step fails, that lease expires.
+func (h *Holder) replaceLease(ctx context.Context, client *clientv3.Client, next clientv3.LeaseID) {
+	text, _ := os.ReadFile(h.path(leaseFile))
+	if last, err := strconv.ParseInt(string(text), 10, 64); err == nil && last != int64(next) {
+		_, _ = client.Revoke(ctx, clientv3.LeaseID(last))
+	}
+	_ = os.WriteFile(h.path(leaseFile), strconv.AppendInt(nil, int64(next), 10), 0o600)
+}

@@ -1,0 +1,34 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// SetWatchdog sends a notification in the name of another process, as sd_pid_notify(3) does. That needs CAP_SYS_ADMIN. It does
+// not wait for a service manager whose queue is full.
+func (Manager) SetWatchdog(pid uint32, after time.Duration) error {
+	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer syscall.Close(socket)                                                   //nolint:errcheck // the message is sent by then
+	message := fmt.Appendf(nil, "WATCHDOG_USEC=%d", max(after.Microseconds(), 1)) // 0 would turn the watchdog off
+	sender := syscall.UnixCredentials(&syscall.Ucred{Pid: int32(pid), Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())})
+	return syscall.Sendmsg(socket, message, sender, &syscall.SockaddrUnix{Name: cmp.Or(os.Getenv("NOTIFY_SOCKET"), "/run/systemd/notify")}, 0)
+}
+
+// KillCgroup needs the unified hierarchy and Linux 5.14.
+func (Manager) KillCgroup(path string) {
+	if path == "" || path == "/" {
+		return
+	}
+	if file, err := os.OpenFile(filepath.Join("/sys/fs/cgroup", path, "cgroup.kill"), os.O_WRONLY, 0); err == nil {
+		_, _ = file.WriteString("1") // the service manager kills too
+		_ = file.Close()             // nothing is buffered
+	}
+}

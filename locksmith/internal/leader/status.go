@@ -1,0 +1,78 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/standby"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const maxStatusBytes = 1000
+
+// setStatus reports the state of the candidate, unless that is what it has reported last.
+func (c *Candidate) setStatus(state standby.State, format string, args ...any) {
+	status := standby.Status{State: state, Text: line.Of(fmt.Sprintf(format, args...), maxStatusBytes)}
+	c.mu.Lock()
+	isNew := status != c.status
+	c.status = status
+	c.mu.Unlock()
+	if isNew {
+		c.Report(status.Text)
+	}
+}
+
+// showLeader keeps the status of a standby up to date, until ctx ends.
+func (c *Candidate) showLeader(ctx context.Context, s *store) {
+	const startInterval = 500 * time.Millisecond
+	c.setStatus(standby.Ready, "standby")
+	for ctx.Err() == nil {
+		for range recipes.NewElection(s.session, c.Name, nil).Observe(ctx) {
+			if !c.showLeaderOnce(ctx, s) {
+				break // the leader still starts its service
+			}
+		}
+		retry.Sleep(ctx, startInterval)
+	}
+}
+
+// showLeaderOnce reports whether the status lasts as long as the leader does.
+func (c *Candidate) showLeaderOnce(ctx context.Context, s *store) (isSettled bool) {
+	service, err := recipes.ReadService(ctx, s.client, c.Name)
+	if err != nil {
+		return false
+	}
+	if service.Leader != nil && service.Leader.Lease != s.session.Lease() {
+		c.setStatus(standby.Ready, "standby; %s", DescribeLeader(&service))
+	}
+	return service.Leader == nil || isRunning(&service)
+}
+
+// isRunning reports whether a service has a leader that has started it. A leader that is no candidate does not tell.
+func isRunning(s *recipes.Service) bool {
+	leading := s.Leading()
+	return s.Leader != nil && (leading == nil || !leading.RunningSince.IsZero())
+}
+
+// DescribeLeader says who leads a service, and since when.
+func DescribeLeader(s *recipes.Service) string {
+	switch leading := s.Leading(); {
+	case s.Leader == nil:
+		return "nobody leads"
+	case leading == nil:
+		return line.Printable(s.Leader.Holder.Identity) + " leads without lock-leader@"
+	case leading.RunningSince.IsZero():
+		return line.Printable(leading.Host) + " leads, and starts the service"
+	default:
+		return line.Printable(leading.Host) + " leads since " + clockTime(leading.RunningSince)
+	}
+}
+
+func askedBy(asker *recipes.Holder) error {
+	return fmt.Errorf("%s has asked for a handover: %s", asker.Identity, asker.Reason)
+}
+
+func clockTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }

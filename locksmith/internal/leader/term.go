@@ -1,0 +1,146 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const (
+	// killMargin is how long before the end of the lease the service is killed. It covers the 250 ms by which a watchdog may be
+	// late, the start of the fence, and cleanupTime.
+	killMargin = 2 * time.Second
+	// MinTTL leaves time for a renewal beside that.
+	MinTTL = 6 * time.Second
+	// The watchdog is set more often as its end comes closer.
+	minFeedInterval, maxFeedInterval = 20 * time.Millisecond, time.Second
+)
+
+// errInDanger is why a term ends whose lease may end soon.
+var errInDanger = errors.New("the store has not renewed the lease in time")
+
+// term is the time in which a unit may run under a hold.
+type term struct {
+	*Unit
+	hold  *recipes.Hold
+	grace time.Duration // between the stop and the kill of a service whose lease is in danger
+
+	guardPID uint32
+	cgroup   atomic.Pointer[string] // as last read
+	// safe ends when the service must stop, and alive when it must be killed. Their causes say why.
+	safe, alive      context.Context
+	endanger, expire context.CancelCauseFunc
+	stopFeeding      func()
+}
+
+// beginTerm arms the guard, and permits the unit to start. Unless it fails, call end.
+func (u *Unit) beginTerm(ctx context.Context, hold *recipes.Hold, ttl time.Duration, variables ...string) (_ *term, err error) {
+	t := &term{Unit: u, hold: hold, grace: ttl / 10}
+	// At the end of an outage a grant can come before the next renewal.
+	if !retry.Until(ctx, minFeedInterval, func() bool { return hold.Valid() != nil || hold.Remaining() > killMargin+2*t.grace }) {
+		return nil, context.Cause(ctx)
+	}
+	if err := hold.Valid(); err != nil {
+		return nil, err
+	}
+	if t.guardPID, err = u.startGuard(ctx); err != nil {
+		return nil, err
+	}
+	t.alive, t.expire = context.WithCancelCause(context.Background())
+	t.safe, t.endanger = context.WithCancelCause(t.alive)
+	if err = t.feed(); err == nil {
+		err = u.permit(hold, variables...)
+	}
+	if err != nil {
+		t.expire(err)
+		return nil, errors.Join(err, u.stopGuard(ctx))
+	}
+	feeding, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { t.keepFeeding(feeding) })
+	t.stopFeeding = func() { cancel(); running.Wait() }
+	return t, nil
+}
+
+// feed sets the watchdog to what is left of the lease. An error means that the service must be killed.
+func (t *term) feed() error {
+	left := t.hold.Remaining() - killMargin
+	if err := t.hold.Valid(); err != nil {
+		return err
+	}
+	if left <= 0 {
+		return errInDanger
+	}
+	if left <= t.grace {
+		t.endanger(errInDanger)
+	}
+	// If the service manager is busy, the last time stands.
+	if err := t.Systemd.SetWatchdog(t.guardPID, left); err != nil && !errors.Is(err, syscall.EAGAIN) {
+		return fmt.Errorf("feed the watchdog of %s: %w", t.guard(), err)
+	}
+	return nil
+}
+
+// keepFeeding ends with ctx, or when the service must be killed.
+func (t *term) keepFeeding(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(min(max((t.hold.Remaining()-killMargin-t.grace)/4, minFeedInterval), maxFeedInterval)):
+		case <-t.hold.Context().Done():
+		case <-ctx.Done():
+			return
+		}
+		if err := t.feed(); err != nil {
+			_ = t.remove(permitFile) // the fence tries again
+			if cgroup := t.cgroup.Load(); cgroup != nil {
+				t.Systemd.KillCgroup(*cgroup)
+			}
+			t.expire(err)
+			return
+		}
+	}
+}
+
+// look reads the state of the service.
+func (t *term) look(ctx context.Context) (bus.Service, error) {
+	s, err := t.read(ctx)
+	if s.Cgroup != "" {
+		t.cgroup.Store(&s.Cgroup)
+	}
+	return s, err
+}
+
+// whileSafe returns a context that also ends when the service must stop.
+func (t *term) whileSafe(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(t.safe, func() { cancel(context.Cause(t.safe)) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// end stops the service, or kills it if the lease does not last that long. Nothing interrupts it: the caller may release the hold
+// only when the cgroup is empty. It returns why the service was killed, or nil. Call dismissGuard after the release.
+func (t *term) end() (killed error) {
+	if !t.stop(t.alive) {
+		killed = context.Cause(t.alive)
+		t.Fence(context.Background())
+		t.resetFailed(context.Background())
+	}
+	t.stopFeeding()
+	t.expire(nil)
+	return killed
+}
+
+// dismissGuard ends the guard of a term that has ended.
+func (t *term) dismissGuard() {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	defer cancel()
+	_ = errors.Join(t.stopGuard(ctx), t.remove(tokenFile)) // the next term repeats the first, and replaces the second
+}
