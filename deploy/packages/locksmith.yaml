@@ -13,7 +13,8 @@ description: |
   locksmithd reboots a machine when it is its turn: it waits for a slot in a
   coordd or an etcd cluster, and releases it when the machine is healthy again.
   locksmithctl shows and changes the slots; lock-restart@.service restarts a
-  service on one machine after another.
+  service on one machine after another. lock-leader@.service runs a service on
+  exactly one machine, and lock-timer@.service a timer once in the fleet.
 
   The agent is not enabled: no machine reboots until you enable it.
 

@@ -113,6 +113,9 @@ var commands = []command{
 	{"app", "locksmithctl simulate", outcome{fails: "No agent"}},
 	{"app", "locksmithctl start-slot acquire starting --limit 3", outcome{}},
 	{"app", "locksmithctl start-slot release", outcome{}},
+	{"app", "locksmithctl service list", outcome{}},
+	{"app", "locksmithctl service move app/service", outcome{fails: "no machine is a candidate"}},
+	{"app", "locksmithctl service forget app/service", outcome{fails: "no machine is a candidate"}},
 	{"app", "locksmithctl serve --listen 127.0.0.1:0", outcome{runs: "serving"}},
 	{"app", "locksmithd check --machine-id m1", outcome{}},
 	{"app", "locksmithd test-notification --machine-id m1", outcome{fails: "there is no webhook"}},
@@ -171,7 +174,10 @@ var notRun = map[string][]string{
 	"starts its own cluster":                  {"coordctl play"},
 	"needs a secret; see credentials_test.go": {"coordctl console", "coordctl credentials new", "coordctl credentials renew", "coordctl credentials refresh"},
 	"prints nothing; see cmd/coordctl":        {"coordctl make-mirror"},
-	"needs systemd; see e2e/machines":         {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload"},
+	"needs systemd; see e2e/machines": {
+		"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload",
+		"locksmithctl service lead", "locksmithctl service timer", "locksmithctl service fence",
+	},
 }
 
 // TestCommandsWithUsers runs every command after authentication was enabled: as a user with a password, and with a

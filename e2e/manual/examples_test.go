@@ -49,6 +49,12 @@ var elsewhere = map[string]string{
 	"LOCKSMITH Restart a service on one machine after another": "e2e/machines TestRestartLocks",
 	"KUBERNETES Credentials for an application":                "e2e/kubernetes TestKubernetes",
 
+	"JOBS An existing systemd timer": "e2e/machines TestServiceAndTimerRunOnce",
+	"SERVICES Move it":               "e2e/machines TestServiceAndTimerRunOnce",
+	"SERVICES Set it up":             "e2e/machines TestServiceAndTimerRunOnce",
+	"SERVICES Undo it":               "e2e/machines TestServiceAndTimerRunOnce",
+	"SERVICES When it fails":         "e2e/machines TestServiceAndTimerRunOnce",
+
 	"MONITORING yaml":              "e2e/programs TestPrograms",
 	"PROGRAMS Change the secret":   "e2e/programs TestPrograms",
 	"PROGRAMS Go, Python and Node": "e2e/programs TestPrograms",

@@ -24,6 +24,9 @@ var helpElsewhere = map[string]string{
 	"coordctl tls-secrets *":                 "e2e/kubernetes TestKubernetes",
 	"coordd gateway start --discovery-srv *": "cmd/coordd TestGatewayEndpoints",
 	"systemctl enable --now coordd-backup":   "e2e/machines TestGuide",
+	"locksmithctl service *":                 "e2e/machines TestServiceAndTimerRunOnce",
+	"systemctl enable *lock-*@*":             "e2e/machines TestServiceAndTimerRunOnce",
+	"systemctl stop lock-guard@scheduler":    "e2e/machines TestServiceAndTimerRunOnce",
 	"systemctl start lock-restart@nginx":     "e2e/machines TestRestartLocks",
 }
 

@@ -130,7 +130,10 @@ func (s system) checkInstalled(t *testing.T) {
 			}
 		}
 	}
-	for _, unit := range []string{"coordd.service", "coordd.socket", "coordd-backup.service", "locksmithd.service", "lock-restart@.service"} {
+	for _, unit := range []string{
+		"coordd.service", "coordd.socket", "coordd-backup.service", "locksmithd.service",
+		"lock-restart@.service", "lock-leader@.service", "lock-timer@.service", "lock-guard@.service",
+	} {
 		s.wantFile(t, "usr/lib/systemd/system/"+unit, harness.RunInRoot(t, "cat", "deploy/systemd/"+unit))
 	}
 	for name, want := range map[string]os.FileMode{

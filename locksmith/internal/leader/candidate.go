@@ -75,6 +75,11 @@ func (c *Candidate) Run(ctx context.Context) error {
 	c.setStatus(standby.Connecting, "connecting to the store")
 	running.Go(func() { standby.Serve(serving, listener, c) })
 	c.Ready()
+	return c.takePart(ctx)
+}
+
+// takePart opens one session after the other.
+func (c *Candidate) takePart(ctx context.Context) error {
 	if !c.takeOver(ctx) {
 		return nil
 	}

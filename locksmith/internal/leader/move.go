@@ -25,6 +25,8 @@ type Move struct {
 // ErrMoved says that the service runs where it should already.
 var ErrMoved = errors.New("it leads already")
 
+var errNoStandby = errors.New("there is no ready standby")
+
 // Target returns the index in s.Waiting of the standby that is to lead.
 func (m *Move) Target(s *recipes.Service) (int, error) {
 	switch {
@@ -40,7 +42,7 @@ func (m *Move) Target(s *recipes.Service) (int, error) {
 	case m.To != "":
 		return 0, fmt.Errorf("%s is no ready standby", line.Printable(m.To))
 	}
-	return 0, errors.New("there is no ready standby")
+	return 0, errNoStandby
 }
 
 // Run asks the leader of s to hand over, and returns the service when it runs on the standby at an index of s.Waiting.
