@@ -428,7 +428,7 @@ func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	c.put("herb")
 	c.stop()
 	writeAndStop(a, b)
-	c.ForceNewCluster = false
+	c.ForceNewCluster, c.Join = false, slices.Concat(a.ListenPeerURLs, c.ListenPeerURLs) // one listed voter is proof enough
 	c.start()
 	c.awaitKeys("fruit", "herb")
 	a.start()

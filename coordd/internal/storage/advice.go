@@ -42,7 +42,8 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 			"To begin an empty cluster instead, make sure that the old one never runs again, and on each machine that says this, " + s.adviseSetAside(seen)
 	case seen.Kind == identity.Replaced:
 		return advice + "To give up these data and join the restored cluster, on each machine that says this, " + s.adviseSetAside(seen) + ". " +
-			s.compareRevisions(seen) + "To go back to these data and lose the writes since the restore, do that on the voters of the restored cluster instead. " +
+			s.compareRevisions(seen) + "To go back to these data and lose the writes since the restore, you need most of the old voters. " +
+			"First stop all machines of the restored cluster, also its observers, then move their data away, and start them again. " +
 			"If one of them is gone for good, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
 	case !identity.IsOnlyVoter(s.Store.Members(), s.MemberID):
 		return advice + "If these data are the copy, " + s.adviseSetAside(seen) + ". If they are the original, do that with the copy, and start the other voters. " +
@@ -59,7 +60,7 @@ func (s *Storage) compareRevisions(seen identity.Sighting) string {
 	if seen.Revision > 0 {
 		known += fmt.Sprintf(", and the other machine had revision %d then", seen.Revision)
 	}
-	return known + ". Before you keep them, compare with `coordctl endpoint status -w fields` on the others, and with your newest backup. "
+	return known + ". A restore or a forced start adds a revision of its own, so equal numbers prove nothing. Before you keep them, compare with `coordctl endpoint status -w fields` on the others, and with your newest backup. "
 }
 
 // warnOfDataAside is for a machine that begins an empty cluster. Its operator may have missed that a restore has failed.

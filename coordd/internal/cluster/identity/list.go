@@ -34,9 +34,10 @@ func (a Response) forkSentence() string {
 	return a.URL + " of --join serves another cluster with the same ID: one of the two was forced, restored, copied or started alone"
 }
 
-// ListedMajority returns the sightings of another cluster whose machines serve at a majority of the listed addresses, or nil.
-// others counts those addresses, without that of self.
-func (s ProbeResults) ListedMajority(self *coordpb.Machine, others int) Sightings {
+// Stronger returns the sightings of another cluster to which the only voter must yield, or nil. That cluster serves at a majority
+// of the listed addresses, or has a quorum of several voters although self was restored or forced after it began. others counts the
+// listed addresses, without that of self.
+func (s ProbeResults) Stronger(self *coordpb.Machine, others int) Sightings {
 	byCluster := map[uint64]Sightings{}
 	for _, a := range s.Responses {
 		id, other := a.GetClusterId(), a.GetMachine()
@@ -44,7 +45,8 @@ func (s ProbeResults) ListedMajority(self *coordpb.Machine, others int) Sighting
 		if !a.Listed || isOwn || !other.GetHasLeader() {
 			continue
 		}
-		if byCluster[id] = append(byCluster[id], a.Sighting(Serving, s.at)); len(byCluster[id]) > (others+1)/2 {
+		hasSurvived := other.GetEpoch() < self.GetEpoch() && len(votersOf(a.GetMembers())) > 1
+		if byCluster[id] = append(byCluster[id], a.Sighting(Serving, s.at)); hasSurvived || len(byCluster[id]) > (others+1)/2 {
 			return byCluster[id]
 		}
 	}

@@ -106,7 +106,7 @@ func (p *Presence) Announce(ctx context.Context) {
 		self := p.Describe(true)
 		probed := identity.Ask(ctx, p.Network, self, p.Store.Members(), p.dueURLs(), nil)
 		p.reportIfRepeated(probed.OtherClusters(self))
-		p.yieldToMajority(self, probed)
+		p.yieldToStronger(self, probed)
 	}
 	if p.left {
 		return
@@ -116,14 +116,14 @@ func (p *Presence) Announce(ctx context.Context) {
 	}
 }
 
-// yieldToMajority ends the only voter of a second cluster, so that it waits for an operator. It may be a restored or forced
+// yieldToStronger ends the only voter of a second cluster, so that it waits for an operator. It may be a restored or forced
 // machine that reached nobody at its start.
-func (p *Presence) yieldToMajority(self *coordpb.Machine, probed identity.ProbeResults) {
+func (p *Presence) yieldToStronger(self *coordpb.Machine, probed identity.ProbeResults) {
 	if len(p.OtherClusters()) == 0 || p.Observes() || !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
 		return
 	}
-	if saw := probed.ListedMajority(self, len(p.OthersListed())); saw != nil {
-		p.yield(saw, "most addresses of --join serve another cluster; this member stops serving, and keeps its data")
+	if saw := probed.Stronger(self, len(p.OthersListed())); saw != nil {
+		p.yield(saw, "another cluster serves at the addresses of --join; this member stops serving, and keeps its data")
 	}
 }
 
