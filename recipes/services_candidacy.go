@@ -34,7 +34,7 @@ func (c *Candidacy) Others(s *Service) []ServiceCandidate {
 
 // Enroll records the machine as ready, for as long as the session lasts. It forgets an earlier installation of this host.
 func (c *Candidacy) Enroll(ctx context.Context) error {
-	return c.change(ctx, "enroll in", func(s *Service, _ *ServiceCandidate) (transaction, error) {
+	return c.change(coordv1.WithReserve(ctx), "enroll in", func(s *Service, _ *ServiceCandidate) (transaction, error) {
 		t := transaction{then: []clientv3.Op{c.record(c.self), c.session.put(c.readyKey(), "")}}
 		for _, other := range c.Others(s) {
 			if other.Host == c.self.Host && !other.IsReady {

@@ -64,11 +64,13 @@ func (s *session) follow(environ []string) (err error) {
 	if flags.Changed("credentials") && s.client.Credentials == "" {
 		s.warn("-credentials is empty, so the default applies; on a member, that is the secret")
 	}
+	if isOfServices(s.cmd) {
+		if err := s.followServiceFiles(environ); err != nil {
+			return err
+		}
+	}
 	if !s.namesAccess() && !isStartSlot(s.cmd) {
 		s.client.Credentials = folderOf(environ)
-	}
-	if !s.namesAccess() && isOfServices(s.cmd) && flags.NArg() > 0 {
-		s.client.Credentials = app.ServiceCredentials(flags.Arg(0))
 	}
 	hasOwnAccess := s.client.Credentials != "" || s.client.SecretFile != ""
 	if !hasOwnAccess && !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, s.machine.Endpoints) {

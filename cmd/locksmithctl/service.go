@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
@@ -27,7 +28,7 @@ func newServiceCommand(s *session) *cobra.Command {
 		Long: `service runs an unchanged systemd service on exactly one machine, while the others stand by. Run this on each machine:
   systemctl enable --now lock-leader@scheduler
 For the service of a timer, this makes one machine run it for each due time:
-  systemctl enable lock-timer@report
+  systemctl enable --now lock-timer@report
 
 Both use the credentials in /etc/locksmith/services/UNIT, or else those of the agent. To make that folder, run on a member:
   coordctl credentials new scheduler --lock-prefix scheduler/
@@ -44,12 +45,33 @@ func isOfServices(cmd *cobra.Command) bool {
 	return cmd.HasParent() && cmd.Parent().Name() == "service"
 }
 
-// serviceName returns the first argument as the name of an election, or "".
-func serviceName(args []string) string {
-	if len(args) == 0 {
-		return ""
+// followServiceFiles makes a command use the store, the credentials and the name that lock-leader@ has for the unit in its first
+// argument. Flags and variables that choose a store or a login come first.
+func (s *session) followServiceFiles(environ []string) error {
+	flags := s.cmd.Flags()
+	if flags.NArg() == 0 {
+		return nil
 	}
-	return app.ServiceName(args[0])
+	unit := flags.Arg(0)
+	s.serviceName = app.ServiceName(unit)
+	if s.namesAccess() || folderOf(environ) != "" {
+		return nil
+	}
+	if !flags.Changed("endpoint") {
+		variables := app.ServiceVariables(unit)
+		if _, err := environment.Set(flags, variablePrefix, variables); err != nil { // those of lead are unknown to the others
+			return err
+		}
+		for _, v := range variables {
+			if name, ok := strings.CutPrefix(v, variablePrefix+"NAME="); ok {
+				s.serviceName = cmp.Or(name, s.serviceName)
+			}
+		}
+	}
+	if !s.namesAccess() {
+		s.client.Credentials = app.ServiceCredentials(unit)
+	}
+	return nil
 }
 
 func newServiceListCommand(s *session) *cobra.Command {
@@ -60,8 +82,8 @@ func newServiceListCommand(s *session) *cobra.Command {
 Without NAME, it lists the services that the user may read. The role lock-viewer sees all.`,
 		Example: `  locksmithctl service list scheduler`,
 		Args:    cobra.MaximumNArgs(1),
-	}, "listing services", func(ctx context.Context, args []string) error {
-		return s.print(s.fleet().Services(ctx, serviceName(args)))
+	}, "listing services", func(ctx context.Context, _ []string) error {
+		return s.print(s.fleet().Services(ctx, s.serviceName))
 	})
 }
 
@@ -76,14 +98,14 @@ leader becomes a standby. move changes nothing if no standby is ready.`,
 		Example: `  locksmithctl service move scheduler
   locksmithctl service move scheduler --to web-2 --reason 'more memory'`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if wait <= 0 {
 				return fmt.Errorf("--wait %v must be above 0", wait)
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), wait)
 			defer cancel()
-			return s.connected(cmd, "moving "+serviceName(args), func() error {
-				return s.print(s.fleet().MoveService(ctx, serviceName(args), to, reason))
+			return s.connected(cmd, "moving "+s.serviceName, func() error {
+				return s.print(s.fleet().MoveService(ctx, s.serviceName, to, reason))
 			})
 		},
 	}
@@ -103,7 +125,7 @@ A machine on which you stop lock-leader@ removes itself.`,
 		Example: `  locksmithctl service forget scheduler web-3`,
 		Args:    cobra.RangeArgs(1, 2),
 	}, "forgetting", func(ctx context.Context, args []string) error {
-		return s.print(s.fleet().ForgetService(ctx, serviceName(args), strings.Join(args[1:], "")))
+		return s.print(s.fleet().ForgetService(ctx, s.serviceName, strings.Join(args[1:], "")))
 	})
 }
 
@@ -144,7 +166,7 @@ func newServiceTimerCommand(s *session) *cobra.Command {
 		Long: `timer holds back a start of the service UNIT until this machine has the lock. It skips the start if any machine has
 run the job for the latest due time of the timer's OnCalendar=. The rules are those of 'coordctl run --schedule', and
 'coordctl jobs' shows the runs. A start by hand waits for the lock, and always runs.`,
-		Example: `  systemctl enable lock-timer@report`,
+		Example: `  systemctl enable --now lock-timer@report`,
 	}, func(ctx context.Context) error { return s.machine.RunTimer(ctx, &q) })
 }
 
@@ -155,7 +177,7 @@ func (s *session) holderCommand(q *app.ServiceRequest, cmd *cobra.Command, run f
 	cmd.Flags().DurationVar(&q.TTL, "ttl", 15*time.Second, "time until a machine that has died is replaced")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		const maxTTL = recipes.MaxTTLSeconds * time.Second
-		q.Unit, s.serviceName = args[0], cmp.Or(q.Name, serviceName(args))
+		q.Unit, s.serviceName = args[0], cmp.Or(q.Name, s.serviceName)
 		q.Connect = func() (*clientv3.Client, error) { return slots.NewClient(s.client) }
 		q.Explain, q.Report = s.explainInOneLine, s.reportState
 		q.Ready = func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // without a service manager, nobody needs it
@@ -166,11 +188,26 @@ func (s *session) holderCommand(q *app.ServiceRequest, cmd *cobra.Command, run f
 		case q.TTL < app.MinServiceTTL || q.TTL > maxTTL || q.TTL%time.Second != 0:
 			err = &app.Error{Text: fmt.Sprintf("--ttl is %v: give whole seconds from %v to %v", q.TTL, app.MinServiceTTL, maxTTL)}
 		default:
+			defer keepWatchdogFed()()
 			err = run(cmd.Context())
 		}
 		return s.holderFailure(err)
 	}
 	return cmd
+}
+
+// keepWatchdogFed tells systemd that this process is not frozen, until stop is called.
+func keepWatchdogFed() (stop func()) {
+	timeout, _ := daemon.SdWatchdogEnabled(false) // 0 after an error: it is invalid, or for another process
+	if timeout == 0 {
+		return func() {}
+	}
+	var timer *time.Timer
+	timer = time.AfterFunc(timeout/4, func() {
+		_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog) // the next one may succeed
+		timer.Reset(timeout / 4)
+	})
+	return func() { timer.Stop() }
 }
 
 func (s *session) holderFailure(err error) error {
@@ -220,7 +257,7 @@ nor any settings. To move a service without harm, use 'service move'.`,
 
 // adviseOnServiceAccess is adviseOnAccess for the election of a service.
 func (s *session) adviseOnServiceAccess() string {
-	name := cmp.Or(s.serviceName, serviceName(s.cmd.Flags().Args()))
+	name := s.serviceName
 	if name == "" {
 		return "Name a service that this machine has credentials for, or give -credentials with the role lock-viewer."
 	}

@@ -92,6 +92,7 @@ func TestServiceAndTimerRunOnce(t *testing.T) {
 	s.checkOneWriter("scheduler")
 	s.checkOneWriter("report")
 
+	s.expect(s.sh(s.a, "! dpkg --remove locksmith"), "systemctl disable --now lock-")
 	s.onAll(s.block("systemctl disable"))
 	s.expect(s.await(s.a, "locksmithctl --secret-file "+secretFile+" service list"), "There are no services")
 	s.sh(s.a, "systemctl start scheduler; systemctl is-active scheduler")
@@ -140,6 +141,8 @@ func (s *services) followGuide() {
 	s.expectBlock(s.sh(s.b, "systemctl status lock-leader@scheduler"), "Status")
 	s.expectBlock(s.sh(s.c, s.block("locksmithctl service list")), "scheduler: a")
 	s.sh(s.b, "systemctl start scheduler; systemctl restart scheduler; ! systemctl is-active scheduler")
+
+	s.sh(s.b, "systemctl disable lock-leader@scheduler; systemctl start scheduler; systemctl enable lock-leader@scheduler; ! systemctl is-active scheduler")
 
 	since := s.sh(s.a, leaderStatus)
 	s.sh(s.a, "systemctl reload scheduler")
@@ -195,7 +198,7 @@ func (s *services) failHolder() {
 
 // runTimer freezes the machine that runs the job, so that another one repeats that due time.
 func (s *services) runTimer() {
-	s.onAll(doccode.Find(s.T, "JOBS", "systemctl enable lock-timer") + "systemctl enable --now report.timer")
+	s.onAll(doccode.Find(s.T, "JOBS", "systemctl enable --now lock-timer") + "systemctl enable --now report.timer")
 	s.await(s.a, "test $(grep -c ends /srv/shared/report) -ge 3")
 	out := s.await(s.a, "touch /srv/shared/busy; tail -1 /srv/shared/report | grep works")
 	fields := strings.Fields(out)
@@ -220,10 +223,10 @@ func (s *services) rebootAll() {
 	s.sh(standby, "systemctl start lock-restart@scheduler; ! systemctl is-active scheduler")
 	s.await(s.a, "locksmithctl plan --all | grep -c ' idle ' | grep -x 3")
 	s.sh(s.a, "locksmithctl --secret-file "+secretFile+" rollout start --group default")
+	s.await(s.a, "locksmithctl plan; locksmithctl rollout status")
 	for _, m := range s.Machines {
 		m.WaitBoots(harness.WithTimeout(s.T, rolloutTime), 2)
 	}
-	s.await(s.a, "locksmithctl rollout status")
 	s.awaitAllReady()
 	s.awaitLeader(s.Machines...)
 	s.sh(leader, "journalctl -u lock-leader@scheduler | grep 'stopping scheduler.service: withdrawn for a reboot'")

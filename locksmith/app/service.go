@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/leader"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
@@ -200,4 +201,12 @@ func ServiceCredentials(unit string) string {
 		return ""
 	}
 	return folder
+}
+
+// ServiceVariables returns what the file of lock-leader@ and lock-timer@ sets for a unit, as NAME=value.
+func ServiceVariables(unit string) []string {
+	if !unitname.IsFull(unitname.Full(unit)) {
+		return nil
+	}
+	return config.ControlVariables(serviceFolders + ServiceName(unit) + ".env")
 }

@@ -19,6 +19,9 @@ type Service struct {
 	Cgroup   string         // path below the root of the hierarchy; "" without one
 	Needs    []string       // the paths of ConditionPathExists=
 	Triggers []string       // the sockets, timers and paths that start it
+
+	PAMName                   string // its processes move into the cgroup of a session
+	RefusesStart, RefusesStop bool   // RefuseManualStart= and RefuseManualStop=
 }
 
 // IsDown reports whether systemd does not run the service, and is not about to.
@@ -43,6 +46,7 @@ func (Systemd) Service(ctx context.Context, name string) (s Service, err error) 
 	s.Unit, err = readUnit(ctx, name, map[string]any{
 		"Job": &job, "NRestarts": &s.Restarts, "MainPID": &s.MainPID, "InactiveExitTimestampMonotonic": &s.Starts,
 		"ExecMainCode": &code, "ControlGroup": &s.Cgroup, "Conditions": &conditions, "TriggeredBy": &s.Triggers,
+		"PAMName": &s.PAMName, "RefuseManualStart": &s.RefusesStart, "RefuseManualStop": &s.RefusesStop,
 	})
 	s.HasJob = job.ID != 0
 	if slices.Contains([]int32{killed, dumped}, code) {
@@ -56,18 +60,28 @@ func (Systemd) Service(ctx context.Context, name string) (s Service, err error) 
 	return s, err
 }
 
-// Calendar returns the values of OnCalendar= of a timer.
-func (Systemd) Calendar(ctx context.Context, timer string) (events []string, err error) {
-	var all []struct {
+// Timer is the state of a timer.
+type Timer struct {
+	Unit
+	Calendar []string // the values of OnCalendar=
+	Fired    uint64   // differs after each time that it has fired
+}
+
+// Timer reads the state of a timer.
+func (Systemd) Timer(ctx context.Context, name string) (t Timer, err error) {
+	var events []struct {
 		Base, Event string
 		Next        uint64
 	}
-	_, err = readUnit(ctx, timer, map[string]any{"TimersCalendar": &all})
-	for _, t := range all {
-		events = append(events, t.Event)
+	t.Unit, err = readUnit(ctx, name, map[string]any{"TimersCalendar": &events, "LastTriggerUSecMonotonic": &t.Fired})
+	for _, e := range events {
+		t.Calendar = append(t.Calendar, e.Event)
 	}
-	return events, err
+	return t, err
 }
+
+// Reload runs the generators, and reads all units again.
+func (Systemd) Reload(ctx context.Context) error { return manager.call(ctx, "Reload", nil) }
 
 // IsEnabled reports whether a unit starts at boot.
 func (Systemd) IsEnabled(ctx context.Context, unit string) (bool, error) {

@@ -74,6 +74,14 @@ func RestartVariables(root, unit string) (variables, warnings []string, err erro
 	return variables, d.Warnings, errors.Join(d.errs...)
 }
 
+// ControlVariables returns the variables of locksmithctl in one file of a unit, as NAME=value. A file that cannot be read has none.
+func ControlVariables(path string) (variables []string) {
+	for _, v := range new(decoder).restartFile(path) {
+		variables = append(variables, v.name+"="+v.value)
+	}
+	return variables
+}
+
 // restartVariables reads the files for both spellings of a service; that of unit wins.
 func (d *decoder) restartVariables(root, unit string) []variable {
 	last := map[string]variable{}

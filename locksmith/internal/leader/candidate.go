@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/standby"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -21,6 +22,7 @@ const (
 	// After a failure, a machine stays out of the election for a time that doubles. A term of healthyTime resets that.
 	minBackOff, maxBackOff = 10 * time.Second, 5 * time.Minute
 	healthyTime            = 10 * time.Minute
+	reloadTimeout          = time.Minute
 )
 
 // Why a turn ends without a failure.
@@ -68,6 +70,7 @@ func (c *Candidate) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer c.releaseUnit()
 	serving, stopServing := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -78,24 +81,49 @@ func (c *Candidate) Run(ctx context.Context) error {
 	return c.takePart(ctx)
 }
 
+// releaseUnit ends the condition of a unit whose lock-leader@ was disabled. The generator keeps it while the socket exists.
+func (c *Candidate) releaseUnit() {
+	ctx, cancel := context.WithTimeout(context.Background(), reloadTimeout)
+	defer cancel()
+	if !c.isDisabled(ctx) || c.isShuttingDown(ctx) {
+		return
+	}
+	if err := c.Systemd.Reload(ctx); err != nil {
+		c.Report(fmt.Sprintf("%s cannot start until you run 'systemctl daemon-reload': %v", c.Unit.Name, err))
+	}
+	if isEnabled, _ := c.Systemd.IsEnabled(ctx, c.Unit.Name); isEnabled { // without an answer, there is no warning
+		c.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any leader. To prevent that: systemctl disable %[1]s", c.Unit.Name))
+	}
+}
+
+func (c *Candidate) isDisabled(ctx context.Context) bool {
+	isEnabled, err := c.Systemd.IsEnabled(ctx, leaderTemplate+"@"+c.Unit.Name)
+	return err == nil && !isEnabled
+}
+
 // takePart opens one session after the other.
 func (c *Candidate) takePart(ctx context.Context) error {
 	if !c.takeOver(ctx) {
 		return nil
 	}
+	defer c.quit()
 	for {
-		err := c.inSession(ctx, func(client *clientv3.Client, session *recipes.Session) error {
-			return c.takeTurns(ctx, &store{recipes.NewCandidacy(session, c.Name, c.MachineID), client, session})
-		})
+		err := c.withStore(ctx, func(s *store) error { return c.takeTurns(ctx, s) })
 		switch {
 		case errors.Is(err, ErrUnfit):
 			return err
 		case ctx.Err() != nil:
 			return nil
 		}
-		c.setStatus(standby.Connecting, "waiting for the store: %s", c.Explain(err))
+		c.setStatus(standby.Connecting, "%s", c.outageText(err))
 		retry.Sleep(ctx, outagePause)
 	}
+}
+
+func (c *Candidate) withStore(ctx context.Context, f func(*store) error) error {
+	return c.inSession(ctx, func(client *clientv3.Client, session *recipes.Session) error {
+		return f(&store{recipes.NewCandidacy(session, c.Name, c.MachineID), client, session})
+	})
 }
 
 // takeOver ends what runs without this process: the term of one that has crashed, or a service from before lock-leader@.
@@ -117,9 +145,6 @@ func (c *Candidate) takeTurns(ctx context.Context, s *store) error {
 	var err error
 	for err == nil && c.awaitTurn(inSession) {
 		err = c.takeTurn(inSession, s)
-	}
-	if ctx.Err() != nil || errors.Is(err, ErrUnfit) {
-		c.quit(s)
 	}
 	if err != nil {
 		return err
@@ -164,7 +189,7 @@ func (c *Candidate) takeTurn(inSession context.Context, s *store) error {
 	return err
 }
 
-// campaign shows who leads, until this machine does.
+// campaign shows who leads, until this machine does. It may use the reserve: a full store must not end a service.
 func (c *Candidate) campaign(ctx context.Context, s *store) (*recipes.Leadership, error) {
 	watching, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -172,7 +197,7 @@ func (c *Candidate) campaign(ctx context.Context, s *store) (*recipes.Leadership
 	defer stop()
 	running.Go(func() { c.showLeader(watching, s) })
 	host, _ := os.Hostname() // only for display: it may be empty
-	return recipes.NewElection(s.session, c.Name, &recipes.ElectionOptions{Reason: c.Unit.Name}).Campaign(ctx, host)
+	return recipes.NewElection(s.session, c.Name, &recipes.ElectionOptions{Reason: c.Unit.Name}).Campaign(coordv1.WithReserve(ctx), host)
 }
 
 // lead runs the unit until ctx ends or the machine must hand over. It resigns when the unit has no process.
@@ -272,18 +297,14 @@ func (c *Candidate) noteFailure(why error, led time.Duration) {
 	c.lastFailure, c.nextTurn = why, time.Now().Add(c.backOff)
 }
 
-// quit records the end of this candidate. A machine that shuts down is expected back, so the others count it as down.
-func (c *Candidate) quit(s *store) {
+// quit removes this candidate from the store. A machine that shuts down is expected back, so it stays, and counts as down.
+func (c *Candidate) quit() {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
-	if c.isShuttingDown(ctx) && c.checkFit(ctx, leaderTemplate) == nil {
-		_ = s.Leave(ctx, errShutdown.Error()) // the end of the lease says the same
+	if c.isShuttingDown(ctx) && !c.isDisabled(ctx) {
 		return
 	}
-	if err := s.Retire(ctx); err != nil {
-		c.Report(fmt.Sprintf("the store still has this candidate (%v): run 'locksmithctl service forget %s HOST'", err, c.Name))
-	}
-	if isEnabled, _ := c.Systemd.IsEnabled(ctx, c.Unit.Name); isEnabled && c.checkFit(ctx, leaderTemplate) != nil {
-		c.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any leader. To prevent that: systemctl disable %[1]s", c.Unit.Name))
+	if err := c.withStore(ctx, func(s *store) error { return s.Retire(ctx) }); err != nil {
+		c.Report(fmt.Sprintf("the store may still have this candidate (%v); to remove it: locksmithctl service forget %s HOST", err, c.Name))
 	}
 }

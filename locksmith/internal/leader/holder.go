@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strconv"
 	"time"
@@ -12,8 +13,9 @@ import (
 )
 
 const (
-	storeTimeout = 5 * time.Second // of an exchange with the store that nothing depends on
-	outagePause  = time.Second     // between two tries to connect
+	storeTimeout = 5 * time.Second  // of an exchange with the store that nothing depends on
+	outagePause  = time.Second      // between two tries to connect
+	fullPause    = 30 * time.Second // between two tries of a job in a full store
 )
 
 // Holder is what lock-leader@ and lock-timer@ have in common.
@@ -45,9 +47,17 @@ func (h *Holder) inSession(ctx context.Context, f func(*clientv3.Client, *recipe
 	if err != nil {
 		return err
 	}
-	defer session.Close() //nolint:errcheck // the lease expires, or the next session revokes it
+	defer session.Close() // if that fails, the lease expires, or the next session revokes it
 	h.replaceLease(opening, client, session.Lease())
 	return f(client, session)
+}
+
+// outageText says why the holder waits.
+func (h *Holder) outageText(err error) string {
+	if errors.Is(err, recipes.ErrSessionExpired) || errors.Is(err, errInDanger) {
+		return "waiting for the store, which has not renewed the lease"
+	}
+	return "waiting for the store: " + h.Explain(err)
 }
 
 // replaceLease revokes the lease of the last session, also that of a process that has crashed. After an outage it has its

@@ -87,7 +87,7 @@ func (f *fleet) candidates(n int) (all []*host) {
 				f.Errorf("the candidate ends: %v", err)
 			}
 		})
-		h.stop = func() { cancel(); running.Wait() }
+		h.stop = func() { h.Heal(); h.with(func() { h.isFrozen = false }); cancel(); running.Wait() }
 		f.Cleanup(h.stop)
 		all = append(all, h)
 		time.Sleep(3 * time.Second)
@@ -327,6 +327,23 @@ func TestEachDueTimeIsFinishedOnce(t *testing.T) {
 		late.fire(true)
 		if late.starts() != 1 {
 			t.Errorf("a start by hand does not run: %q", late.reports)
+		}
+	})
+}
+
+// After the only host of a job has rebooted, no timer fires for the run that it has interrupted.
+func TestBootRepeatsAnInterruptedRun(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = time.Minute
+		boot := func() { must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(f.Context())) }
+		boot()
+		time.AfterFunc(time.Second, func() { h.with(h.killService) })
+		h.fire(false)
+		for range 2 {
+			if boot(); h.starts() != 2 {
+				t.Fatalf("%d starts, want the interrupted one and its repetition: %q", h.starts(), h.reports)
+			}
 		}
 	})
 }

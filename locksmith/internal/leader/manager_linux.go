@@ -16,7 +16,7 @@ func (Manager) SetWatchdog(pid uint32, after time.Duration) error {
 	if err != nil {
 		return err
 	}
-	defer syscall.Close(socket)                                                   //nolint:errcheck // the message is sent by then
+	defer syscall.Close(socket)
 	message := fmt.Appendf(nil, "WATCHDOG_USEC=%d", max(after.Microseconds(), 1)) // 0 would turn the watchdog off
 	sender := syscall.UnixCredentials(&syscall.Ucred{Pid: int32(pid), Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())})
 	return syscall.Sendmsg(socket, message, sender, &syscall.SockaddrUnix{Name: cmp.Or(os.Getenv("NOTIFY_SOCKET"), "/run/systemd/notify")}, 0)

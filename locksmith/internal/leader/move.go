@@ -79,7 +79,7 @@ func (m *Move) ask(ctx context.Context, leader recipes.Place, ahead []recipes.Pl
 	if err != nil {
 		return err
 	}
-	defer session.Close() //nolint:errcheck // its lease holds nothing
+	defer session.Close() // its lease holds nothing
 	for _, p := range ahead {
 		if err := session.Break(ctx, p, m.Reason); err != nil && !errors.Is(err, recipes.ErrKeyDeleted) {
 			return err

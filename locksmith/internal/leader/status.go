@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/standby"
@@ -51,17 +52,24 @@ func (c *Candidate) showLeaderOnce(ctx context.Context, s *store) (isSettled boo
 	return service.Leader == nil || isRunning(&service)
 }
 
-// isRunning reports whether a service has a leader that has started it. A leader that is no candidate does not tell.
+// isRunning reports whether a service has a leader that has started it. Another program that leads does not tell.
 func isRunning(s *recipes.Service) bool {
-	leading := s.Leading()
-	return s.Leader != nil && (leading == nil || !leading.RunningSince.IsZero())
+	if leading := s.Leading(); leading != nil {
+		return !leading.RunningSince.IsZero()
+	}
+	return s.Leader != nil && !isOfUnit(s.Leader)
 }
+
+// isOfUnit reports whether a place is that of lock-leader@, which gives the unit as its reason.
+func isOfUnit(p *recipes.Place) bool { return strings.HasSuffix(p.Holder.Reason, ".service") }
 
 // DescribeLeader says who leads a service, and since when.
 func DescribeLeader(s *recipes.Service) string {
 	switch leading := s.Leading(); {
 	case s.Leader == nil:
 		return "nobody leads"
+	case leading == nil && isOfUnit(s.Leader):
+		return "nobody runs it until an old lease of " + line.Printable(s.Leader.Holder.Host) + " has ended"
 	case leading == nil:
 		return line.Printable(s.Leader.Holder.Identity) + " leads without lock-leader@"
 	case leading.RunningSince.IsZero():

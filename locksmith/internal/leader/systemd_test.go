@@ -190,8 +190,10 @@ func (f *fakeSystemd) Processes(context.Context, string) (n int, _ error) {
 	return n, nil
 }
 
-func (f *fakeSystemd) Unit(context.Context, string) (timer bus.Unit, _ error) {
-	f.call(func() { timer = bus.Unit{Active: "active", Sub: f.timerState} })
+func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) {
+	f.call(func() {
+		timer = bus.Timer{Unit: bus.Unit{Active: "active", Sub: f.timerState}, Calendar: []string{"*-*-* *:00/10:00"}}
+	})
 	return timer, nil
 }
 
@@ -200,8 +202,5 @@ func (f *fakeSystemd) State(context.Context) (state string, _ error) {
 	return state, nil
 }
 
-func (f *fakeSystemd) Calendar(context.Context, string) ([]string, error) {
-	return []string{"*-*-* *:00/10:00"}, nil
-}
-
-func (f *fakeSystemd) IsEnabled(context.Context, string) (bool, error) { return false, nil }
+func (f *fakeSystemd) IsEnabled(context.Context, string) (bool, error) { return true, nil }
+func (f *fakeSystemd) Reload(context.Context) error                    { return nil }

@@ -73,7 +73,7 @@ func (u *Unit) beginTerm(ctx context.Context, hold *recipes.Hold, ttl time.Durat
 // feed sets the watchdog to what is left of the lease. An error means that the service must be killed.
 func (t *term) feed() error {
 	left := t.hold.Remaining() - killMargin
-	if err := t.hold.Valid(); err != nil {
+	if err := t.hold.Valid(); err != nil && !errors.Is(err, recipes.ErrSessionExpired) {
 		return err
 	}
 	if left <= 0 {

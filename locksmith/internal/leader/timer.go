@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
@@ -33,10 +34,12 @@ type Job struct {
 	Holder
 	Zone *time.Location // of a timer that names none
 
-	isReady bool
+	isReady  bool
+	lastLine string
 }
 
 // Run serves the start that is queued, and those that become due meanwhile. It waits for the lock through outages.
+// Without a queued start, as at a boot, it repeats a run that was interrupted.
 func (j *Job) Run(ctx context.Context) error {
 	if err := j.checkFit(ctx, timerTemplate); err != nil {
 		return err
@@ -45,15 +48,21 @@ func (j *Job) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	timer, times, err := j.firedTimer(ctx, &s)
+	t, err := j.readTimers(ctx, &s)
+	if err == nil && !s.HasJob { // a timer may have fired between the two reads
+		s, err = j.read(ctx)
+	}
 	switch {
 	case err != nil:
-	case !s.HasJob || s.Active != "inactive" && s.Active != "failed":
-		j.Report("nothing to do until " + j.Unit.Name + " starts again")
-	case timer == "":
+	case s.Active != "inactive" && s.Active != "failed":
+		j.report(j.Unit.Name + " runs already, without the lock")
+	case !s.HasJob:
+		j.ready()
+		err = j.catchUp(ctx, &s, t)
+	case !t.isRunning:
 		err = j.underLock(ctx, "a start by hand", func(hold *recipes.Hold) error { return j.runByHand(ctx, hold) })
 	default:
-		err = j.runDueTimes(ctx, timer, times)
+		err = j.runDueTimes(ctx, &s, t.times)
 	}
 	if errors.Is(err, errNotRun) || ctx.Err() != nil {
 		err = nil
@@ -71,36 +80,63 @@ func (j *Job) ready() {
 	}
 }
 
-// firedTimer returns the timer that has started the service, or "", and the schedule of all its timers.
-func (j *Job) firedTimer(ctx context.Context, s *bus.Service) (fired string, _ *schedule.Schedule, err error) {
+// timers is the state of the active timers of a service.
+type timers struct {
+	times     *schedule.Schedule // nil if there is no such timer
+	isRunning bool               // one has queued the start of the service
+	fired     uint64             // changes when one fires
+}
+
+func (j *Job) readTimers(ctx context.Context, s *bus.Service) (all timers, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var events []string
-	for _, timer := range slices.Sorted(slices.Values(s.Triggers)) {
-		if !strings.HasSuffix(timer, ".timer") {
+	for _, name := range slices.Sorted(slices.Values(s.Triggers)) {
+		if !strings.HasSuffix(name, ".timer") {
 			continue
 		}
-		u, err := j.Systemd.Unit(ctx, timer)
-		own, failed := j.Systemd.Calendar(ctx, timer)
-		if err := errors.Join(err, failed); err != nil {
-			return "", nil, fmt.Errorf("status of %s: %w", timer, err)
-		}
-		if u.Active == "active" && len(own) == 0 {
-			return "", nil, fmt.Errorf("%w %s: %s has no OnCalendar=, so the machines share no due times", ErrUnfit, j.Unit.Name, timer)
-		}
-		if events = append(events, own...); u.Sub == "running" {
-			fired = timer
+		switch t, err := j.Systemd.Timer(ctx, name); {
+		case err != nil:
+			return all, fmt.Errorf("status of %s: %w", name, err)
+		case t.Active != "active":
+		case len(t.Calendar) == 0:
+			return all, fmt.Errorf("%w %s: %s has no OnCalendar=, so the machines share no due times", ErrUnfit, j.Unit.Name, name)
+		default:
+			events, all.fired, all.isRunning = append(events, t.Calendar...), all.fired+t.Fired, all.isRunning || t.Sub == "running"
 		}
 	}
-	if fired == "" {
-		return "", nil, nil
+	if len(events) > 0 {
+		all.times, err = schedule.Parse(strings.Join(events, ";"), j.Zone)
 	}
-	times, err := schedule.Parse(strings.Join(events, ";"), j.Zone)
-	return fired, times, err
+	return all, err
+}
+
+// catchUp runs the job if its run for the latest due time has not come to its end. The machines that waited for it may have rebooted
+// too. It also serves a timer that fires meanwhile: that start finds this process active, and is skipped.
+func (j *Job) catchUp(ctx context.Context, s *bus.Service, before timers) error {
+	if before.times == nil {
+		j.report("no timer of " + j.Unit.Name + " is active")
+		return nil
+	}
+	var job recipes.Job
+	err := j.throughOutages(ctx, func(client *clientv3.Client, _ *recipes.Session) (err error) {
+		job, err = recipes.ReadJob(ctx, client, j.Name)
+		return err
+	})
+	if err != nil && !errors.Is(err, recipes.ErrNoJob) {
+		return err
+	}
+	isUnfinished := len(job.Runs) > 0 && job.Runs[0].Due.Equal(before.times.Due(time.Now())) &&
+		slices.Contains([]recipes.RunResult{recipes.RunRunning, recipes.RunInterrupted, recipes.RunLost}, job.Runs[0].Result)
+	if now, err := j.readTimers(ctx, s); err != nil || !isUnfinished && now.fired == before.fired {
+		j.report("nothing to do until the timer fires")
+		return err
+	}
+	return j.runDueTimes(ctx, s, before.times)
 }
 
 // runDueTimes also serves the due times that pass before this process ends: the timer's starts find it active, and are skipped.
-func (j *Job) runDueTimes(ctx context.Context, timer string, times *schedule.Schedule) error {
+func (j *Job) runDueTimes(ctx context.Context, s *bus.Service, times *schedule.Schedule) error {
 	for due := times.Due(time.Now()); !due.IsZero(); due = times.Due(time.Now()) {
 		if err := j.underLock(ctx, "the run of "+clockTime(due), func(hold *recipes.Hold) error { return j.runIfDue(ctx, hold, times, due) }); err != nil {
 			return err
@@ -109,42 +145,58 @@ func (j *Job) runDueTimes(ctx context.Context, timer string, times *schedule.Sch
 		if next.IsZero() || time.Until(next) > exitTime || !retry.Sleep(ctx, time.Until(next)) {
 			return nil
 		}
-		if u, err := j.Systemd.Unit(ctx, timer); err != nil || u.Active != "active" {
+		if now, err := j.readTimers(ctx, s); err != nil || now.times == nil {
 			return err
 		}
 	}
-	j.Report("skipped: no time of " + timer + " is due yet")
+	j.report("skipped: no time of the timer is due yet")
 	return nil
 }
 
 // underLock calls f with the lock. After an outage it waits for the lock again, also if f has begun.
 func (j *Job) underLock(ctx context.Context, what string, f func(*recipes.Hold) error) error {
-	for {
-		j.Report(fmt.Sprintf("waiting for the lock %s, for %s", j.Name, what))
-		err := j.inSession(ctx, func(_ *clientv3.Client, session *recipes.Session) error {
-			hold, err := recipes.NewMutex(session, j.Name, &recipes.MutexOptions{Reason: j.Unit.Name}).Lock(ctx)
-			if err != nil {
-				return err
-			}
-			return f(hold) // the end of the session releases the lock
-		})
-		isOutage := recipes.IsOutage(err) || errors.Is(err, errInDanger)
-		if err == nil || ctx.Err() != nil || !isOutage {
-			if storeerr.IsPermanent(err) {
-				return errors.New(j.Explain(err))
-			}
+	return j.throughOutages(ctx, func(_ *clientv3.Client, session *recipes.Session) error {
+		j.report(fmt.Sprintf("waiting for the lock %s, for %s", j.Name, what))
+		hold, err := recipes.NewMutex(session, j.Name, &recipes.MutexOptions{Reason: j.Unit.Name}).Lock(ctx)
+		if err != nil {
 			return err
 		}
-		j.Report("waiting for the store: " + j.Explain(err))
-		retry.Sleep(ctx, outagePause)
+		return f(hold) // the end of the session releases the lock
+	})
+}
+
+// throughOutages calls f in one session after the other, for as long as the store is away or full.
+func (j *Job) throughOutages(ctx context.Context, f func(*clientv3.Client, *recipes.Session) error) error {
+	for {
+		err, pause := j.inSession(ctx, f), outagePause
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return err
+		case coordv1.LacksSpace(err):
+			pause = fullPause
+		case storeerr.IsPermanent(err):
+			return errors.New(j.Explain(err))
+		case !recipes.IsOutage(err) && !errors.Is(err, errInDanger):
+			return err
+		}
+		j.report(j.outageText(err))
+		retry.Sleep(ctx, pause)
+	}
+}
+
+// report leaves out a line that repeats the last one.
+func (j *Job) report(line string) {
+	if line != j.lastLine {
+		j.lastLine = line
+		j.Report(line)
 	}
 }
 
 func (j *Job) runByHand(ctx context.Context, hold *recipes.Hold) error {
-	j.Report("running " + j.Unit.Name + " under the lock; a start by hand belongs to no due time")
+	j.report("running " + j.Unit.Name + " under the lock; a start by hand belongs to no due time")
 	_, err := j.runUnit(ctx, hold)
 	if err != nil {
-		j.Report(err.Error())
+		j.report(err.Error())
 		return errNotRun // nobody repeats it
 	}
 	return nil
@@ -156,7 +208,7 @@ func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, times *schedule.
 	defer interrupt()
 	var result, interrupted error
 	ran, err := hold.RunScheduled(running, times, due, func(context.Context) error {
-		j.Report(fmt.Sprintf("running %s for %s", j.Unit.Name, clockTime(due)))
+		j.report(fmt.Sprintf("running %s for %s", j.Unit.Name, clockTime(due)))
 		if result, interrupted = j.runUnit(ctx, hold, "COORDD_DUE="+due.Format(time.RFC3339)); interrupted != nil {
 			interrupt()
 		}
@@ -164,16 +216,16 @@ func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, times *schedule.
 	})
 	switch {
 	case interrupted != nil:
-		j.Report(fmt.Sprintf("the run of %s was interrupted, so the next machine repeats it: %v", clockTime(due), interrupted))
+		j.report(fmt.Sprintf("the run of %s was interrupted, so the next machine repeats it: %v", clockTime(due), interrupted))
 		return interrupted
 	case err != nil && (!ran || result == nil):
 		return err
 	case !ran:
-		j.Report(fmt.Sprintf("skipped: %s has run for %s already; see 'coordctl jobs %[1]s'", j.Name, clockTime(due)))
+		j.report(fmt.Sprintf("skipped: %s has run for %s already; see 'coordctl jobs %[1]s'", j.Name, clockTime(due)))
 	case result != nil:
-		j.Report(fmt.Sprintf("the run of %s has failed: %v", clockTime(due), result))
+		j.report(fmt.Sprintf("the run of %s has failed: %v", clockTime(due), result))
 	default:
-		j.Report(fmt.Sprintf("the run of %s has succeeded", clockTime(due)))
+		j.report(fmt.Sprintf("the run of %s has succeeded", clockTime(due)))
 	}
 	return nil
 }
@@ -200,7 +252,10 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	}
 	j.ready()
 	var s bus.Service
-	if !poll(ctx, func() bool { s, err = t.look(ctx); return err == nil && s.IsDown() }) {
+	if !poll(ctx, func() bool {
+		s, err = t.look(ctx)
+		return err == nil && (s.IsDown() || s.Sub == "exited") // the second with RemainAfterExit=
+	}) {
 		return nil, context.Cause(ctx)
 	}
 	if err := t.feed(); err != nil { // the guard may have ended it
@@ -213,7 +268,7 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 func (j *Job) outcome(ctx context.Context, before, s *bus.Service) (result, interrupted error) {
 	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
 	switch {
-	case s.Starts == before.Starts:
+	case s.Starts == before.Starts, s.Result == "exec-condition":
 		return nil, fmt.Errorf("%w: systemd has not started %s; see its conditions and dependencies", errNotRun, j.Unit.Name)
 	case slices.Contains(asksToEnd, s.Signal) && (s.Result == "success" || s.Result == "signal"): // and no timeout, for example
 		return nil, fmt.Errorf("%w: %s was %v", errNotRun, j.Unit.Name, s.Signal)

@@ -20,8 +20,7 @@ import (
 // Systemd is what a holder needs from the service manager: a [Manager], or a simulation.
 type Systemd interface {
 	Service(ctx context.Context, name string) (bus.Service, error)
-	Unit(ctx context.Context, name string) (bus.Unit, error)
-	Calendar(ctx context.Context, timer string) ([]string, error)
+	Timer(ctx context.Context, name string) (bus.Timer, error)
 	IsEnabled(ctx context.Context, unit string) (bool, error)
 	Processes(ctx context.Context, unit string) (int, error)
 	State(context.Context) (string, error)
@@ -29,6 +28,7 @@ type Systemd interface {
 	Stop(ctx context.Context, unit string) error
 	Kill(ctx context.Context, unit string) error
 	ResetFailed(ctx context.Context, unit string) error
+	Reload(context.Context) error
 	// SetWatchdog makes the watchdog of the service with this main process end after a time above 0.
 	SetWatchdog(pid uint32, after time.Duration) error
 	// KillCgroup kills without the service manager, which may be busy. It does nothing where the kernel cannot.
@@ -77,7 +77,7 @@ func (u *Unit) readOf(ctx context.Context, name string) (bus.Service, error) {
 	return u.Systemd.Service(ctx, name)
 }
 
-// checkFit returns [ErrUnfit] unless the unit exists and starts only with the permit. template names the holder's unit.
+// checkFit returns [ErrUnfit] unless the unit exists, can be fenced, and starts only with the permit. template names the holder's unit.
 func (u *Unit) checkFit(ctx context.Context, template string) error {
 	s, err := u.read(ctx)
 	switch {
@@ -87,6 +87,10 @@ func (u *Unit) checkFit(ctx context.Context, template string) error {
 		return fmt.Errorf("%w %s: systemd reports %s", ErrUnfit, u.Name, s.Load)
 	case s.ID != u.Name:
 		return fmt.Errorf("%w %s: it is an alias; use %s@%s", ErrUnfit, u.Name, template, strings.TrimSuffix(s.ID, ".service"))
+	case s.PAMName != "":
+		return fmt.Errorf("%w %s: with PAMName=, its processes leave its cgroup, and would outlive the lease. Reset that setting in a drop-in", ErrUnfit, u.Name)
+	case s.RefusesStart || s.RefusesStop:
+		return fmt.Errorf("%w %s: it has RefuseManualStart= or RefuseManualStop=. Set them to no in a drop-in", ErrUnfit, u.Name)
 	case !slices.Contains(s.Needs, u.path(permitFile)):
 		return fmt.Errorf("%w %s: nothing keeps it from starting by itself, because %s@%s is not enabled, or a drop-in resets the "+
 			"conditions. Run: systemctl enable %[3]s@%[4]s", ErrUnfit, u.Name, template, u.short())

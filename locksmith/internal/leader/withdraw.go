@@ -101,7 +101,7 @@ func describeAbsent(all []recipes.ServiceCandidate) string {
 
 // WhyNotReady says what is known about a candidate that is not ready.
 func WhyNotReady(c recipes.ServiceCandidate) string {
-	return cmp.Or(line.Printable(c.Note), "does not answer")
+	return cmp.Or(line.Printable(c.Note), "down, or cut off")
 }
 
 // Withdraw implements [standby.Candidate]. It returns when another machine runs the service.
