@@ -216,7 +216,7 @@ func (s *services) runTimer() {
 // rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.
 func (s *services) rebootAll() {
 	s.onAll("cp -r /srv/shared/folders/machine /etc/locksmith/credentials; " +
-		"printf 'LOCKSMITHD_POLL=500ms\\nLOCKSMITHD_HEALTH_STABLE_FOR=500ms\\nLOCKSMITHD_HEALTH_UNITS=scheduler\\n' >> /etc/locksmith/locksmith.env; " +
+		"printf 'LOCKSMITHD_POLL=500ms\\nLOCKSMITHD_HEALTH_STABLE_FOR=500ms\\nLOCKSMITHD_HEALTH_UNITS=scheduler\\nLOCKSMITHD_ROLLOUTS_REBOOT=true\\n' >> /etc/locksmith/locksmith.env; " +
 		"systemctl enable --now locksmithd")
 	leader := s.awaitLeader(s.Machines...)
 	standby := s.others(leader)[0]
