@@ -96,19 +96,16 @@ func FenceService(ctx context.Context, name string) error {
 
 // Services lists the services that the user may read or, with a name, that one.
 func (c *Client) Services(ctx context.Context, name string) (*Result, error) {
-	all := []recipes.Service{}
-	if name != "" {
-		s, err := c.service(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, s)
-	} else if found, err := recipes.ListServices(ctx, c.Store); err != nil {
-		return nil, err
-	} else {
-		all = append(all, found...)
+	if name == "" {
+		all, err := recipes.ListServices(ctx, c.Store)
+		return showServices(all...), err
 	}
-	return show(all, func(w io.Writer) { writeServices(w, all) }), nil
+	s, err := c.service(ctx, name)
+	return showServices(s), err
+}
+
+func showServices(all ...recipes.Service) *Result {
+	return show(append([]recipes.Service{}, all...), func(w io.Writer) { writeServices(w, all) }) // JSON never has null
 }
 
 func (c *Client) service(ctx context.Context, name string) (recipes.Service, error) {
@@ -149,7 +146,7 @@ func (c *Client) MoveService(ctx context.Context, name, to, reason string) (*Res
 	move := &leader.Move{Store: c.Store, Name: name, To: to, Reason: cmp.Or(reason, "moved by "+c.By), Report: func(text string) { fmt.Fprintln(c.Notes, text) }}
 	target, err := move.Target(&s)
 	switch {
-	case errors.Is(err, leader.ErrMoved):
+	case errors.Is(err, leader.ErrLeadsAlready):
 	case err != nil:
 		return nil, &Error{Text: err.Error(), Hint: hint, cause: err}
 	case c.DryRun:

@@ -11,7 +11,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/standby"
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
@@ -19,10 +18,7 @@ import (
 
 const (
 	leaderTemplate = "lock-leader"
-	// After a failure, a machine stays out of the election for a time that doubles. A term of healthyTime resets that.
-	minBackOff, maxBackOff = 10 * time.Second, 5 * time.Minute
-	healthyTime            = 10 * time.Minute
-	reloadTimeout          = time.Minute
+	reloadTimeout  = time.Minute
 )
 
 // Why a turn ends without a failure.
@@ -198,103 +194,6 @@ func (c *Candidate) campaign(ctx context.Context, s *store) (*recipes.Leadership
 	running.Go(func() { c.showLeader(watching, s) })
 	host, _ := os.Hostname() // only for display: it may be empty
 	return recipes.NewElection(s.session, c.Name, &recipes.ElectionOptions{Reason: c.Unit.Name}).Campaign(coordv1.WithReserve(ctx), host)
-}
-
-// lead runs the unit until ctx ends or the machine must hand over. It resigns when the unit has no process.
-func (c *Candidate) lead(ctx context.Context, s *store, leadership *recipes.Leadership) error {
-	began := time.Now()
-	c.setStatus(standby.Leading, "leading since %s; starting %s", clockTime(began), c.Unit.Name)
-	var t *term
-	why := c.checkFit(ctx, leaderTemplate)
-	if why == nil {
-		t, why = c.beginTerm(ctx, leadership.Hold(), c.TTL, "COORDD_LOCK="+c.Name)
-	}
-	if t != nil {
-		defer t.dismissGuard()
-		why = c.watch(ctx, s, t, began)
-		c.setStatus(standby.Leading, "stopping %s: %v", c.Unit.Name, why)
-	} else if ctx.Err() == nil && leadership.Valid() == nil && !errors.Is(why, ErrUnfit) {
-		why = failure{why}
-	}
-	var telling sync.WaitGroup
-	defer telling.Wait()
-	c.handOver(s, t, why, &telling)
-	if _, hasFailed := errors.AsType[failure](why); hasFailed {
-		c.noteFailure(why, time.Since(began))
-	}
-	resigning, cancel := context.WithTimeout(context.Background(), storeTimeout)
-	defer cancel()
-	_ = leadership.Resign(resigning) // the session keeps trying, or has ended
-	if errors.Is(why, ErrUnfit) {
-		return why
-	}
-	return nil
-}
-
-// handOver ends the term, which may be nil. Meanwhile it tells the others that they cannot count on this machine. That call
-// ends with the session at the latest.
-func (c *Candidate) handOver(s *store, t *term, why error, telling *sync.WaitGroup) {
-	telling.Go(func() { _ = s.Leave(context.Background(), line.Of(why.Error(), recipes.MaxReasonBytes)) }) // it fails with the session
-	if t == nil {
-		return
-	}
-	if killed := t.end(); killed != nil {
-		c.setStatus(standby.Leading, "killed %s: %v", c.Unit.Name, killed)
-	}
-}
-
-// watch starts the unit, and returns why it must stop.
-func (c *Candidate) watch(ctx context.Context, s *store, t *term, began time.Time) error {
-	ctx, cancel := t.whileSafe(ctx)
-	defer cancel()
-	state, err := t.look(ctx)
-	if err == nil {
-		err = c.start(ctx, &state)
-	}
-	if err != nil && ctx.Err() == nil {
-		return failure{fmt.Errorf("start %s: %w", c.Unit.Name, err)}
-	}
-	m, isReported := &monitor{unit: c.Unit.Name, check: c.Check, deadline: c.Deadline, invocation: state.Invocation, since: began}, false
-	for {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-t.hold.ReleaseAsked():
-			return askedBy(t.hold.Asker())
-		case <-time.After(min(max(time.Since(began)/10, minFeedInterval), maxPoll)):
-		}
-		if state, err = t.look(ctx); err != nil { // the service manager may be reloading
-			continue
-		}
-		if err := m.judge(ctx, &state, time.Now()); err != nil && ctx.Err() == nil {
-			return c.blame(ctx, t, err)
-		}
-		if m.isRunning && !isReported {
-			c.setStatus(standby.Leading, "leading since %s", clockTime(began))
-			isReported = s.SetRunning(ctx, began) == nil
-		}
-	}
-}
-
-// blame returns the failure of a service, unless the guard or a shutdown has ended it.
-func (c *Candidate) blame(ctx context.Context, t *term, failed error) error {
-	if err := t.feed(); err != nil {
-		return err
-	}
-	if c.isShuttingDown(ctx) {
-		return failure{errShutdown}
-	}
-	return failed
-}
-
-var errShutdown = errors.New("the machine shuts down")
-
-func (c *Candidate) noteFailure(why error, led time.Duration) {
-	if led >= healthyTime {
-		c.backOff = 0
-	}
-	c.backOff = min(max(2*c.backOff, minBackOff), maxBackOff)
-	c.lastFailure, c.nextTurn = why, time.Now().Add(c.backOff)
 }
 
 // quit removes this candidate from the store. A machine that shuts down is expected back, so it stays, and counts as down.

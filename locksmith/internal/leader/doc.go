@@ -11,7 +11,9 @@
 //
 //	unit.go       the permit, and how a service is stopped and fenced
 //	term.go       the time in which the service may run; guard.go for the watchdog
-//	candidate.go  lock-leader@: the election; monitor.go when it hands over, withdraw.go for reboots, status.go for people
+//	holder.go     the connection to the store
+//	candidate.go  lock-leader@: the election; lead.go for the winner, monitor.go when it hands over
+//	withdraw.go   its answers to reboots; status.go those to people
 //	timer.go      lock-timer@: one run of a job
 //	move.go       moves a service on purpose
 package leader

@@ -22,8 +22,8 @@ type Move struct {
 	Report func(line string) // gets the progress
 }
 
-// ErrMoved says that the service runs where it should already.
-var ErrMoved = errors.New("it leads already")
+// ErrLeadsAlready says that the service runs where it should.
+var ErrLeadsAlready = errors.New("it leads already")
 
 var errNoStandby = errors.New("there is no ready standby")
 
@@ -33,7 +33,7 @@ func (m *Move) Target(s *recipes.Service) (int, error) {
 	case s.Leader == nil:
 		return 0, errors.New("nobody leads")
 	case m.To != "" && machine.SameHost(s.Leader.Holder.Host, m.To):
-		return 0, ErrMoved
+		return 0, ErrLeadsAlready
 	}
 	at := slices.IndexFunc(s.Waiting, func(p recipes.Place) bool { return m.To == "" || machine.SameHost(p.Holder.Host, m.To) })
 	switch {

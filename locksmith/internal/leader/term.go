@@ -84,7 +84,7 @@ func (t *term) feed() error {
 	}
 	// If the service manager is busy, the last time stands.
 	if err := t.Systemd.SetWatchdog(t.guardPID, left); err != nil && !errors.Is(err, syscall.EAGAIN) {
-		return fmt.Errorf("feed the watchdog of %s: %w", t.guard(), err)
+		return failure{fmt.Errorf("feed the watchdog of %s: %w", t.guard(), err)}
 	}
 	return nil
 }
