@@ -88,6 +88,7 @@ func TestServiceAndTimerRunOnce(t *testing.T) {
 	s.failService()
 	s.failHolder()
 	s.runTimer()
+	s.skipTime()
 	s.rebootAll()
 	s.checkOneWriter("scheduler")
 	s.checkOneWriter("report")
@@ -211,6 +212,15 @@ func (s *services) runTimer() {
 	s.sh(s.b, "systemctl start report.timer")
 	s.sh(s.a, "test -z \"$(awk '$3 == \"ends\" && $4 != \"by-hand\" {print $4}' /srv/shared/report | sort | uniq -d)\"")
 	s.expect(s.sh(s.a, "journalctl -u lock-timer@report; coordctl jobs report"), "skipped: report has run for 20", "succeeded")
+}
+
+// skipTime has a timer for a time that the clocks always skip, so systemd would never fire it.
+func (s *services) skipTime() {
+	s.a.WriteFile("/etc/systemd/system/spring.service", "[Service]\nType=oneshot\nExecStart=/bin/true\n")
+	s.a.WriteFile("/etc/systemd/system/spring.timer", "[Timer]\nOnCalendar=Sun *-03-25..31 02:30 Europe/Berlin\n")
+	s.sh(s.a, "systemctl enable lock-timer@spring; systemctl start spring.timer")
+	s.await(s.a, "systemctl list-timers 'lock-*' | grep -E '^Sun [0-9]+-03-[0-9]+ 01:00:00 UTC .* lock-clock-change-spring'")
+	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer lock-clock-change-spring.timer")
 }
 
 // rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 	"syscall"
+	"time"
 
+	systemd "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
 )
 
@@ -96,6 +98,24 @@ func (m Systemd) Start(ctx context.Context, unit string) error {
 		return err
 	}
 	return manager.call(ctx, "StartUnit", []any{unit, "replace"})
+}
+
+// StartAt makes a transient timer and its service, which start a unit once. name has no type. A timer of that name stays as it is.
+func (Systemd) StartAt(ctx context.Context, name, unit string, at time.Time) error {
+	description := systemd.PropDescription("Start of " + unit + " at a time that its timer skips")
+	timer := []systemd.Property{
+		description,
+		{Name: "OnCalendar", Value: dbus.MakeVariant(at.UTC().Format(time.DateTime) + " UTC")},
+		{Name: "RemainAfterElapse", Value: dbus.MakeVariant(false)},
+	}
+	service := systemd.PropertyCollection{
+		Name: name + ".service", Properties: []systemd.Property{description, systemd.PropWants(unit), systemd.PropExecStart([]string{"/bin/true"}, true)},
+	}
+	err := manager.call(ctx, "StartTransientUnit", []any{name + ".timer", "fail", timer, []systemd.PropertyCollection{service}})
+	if IsRefused(err, systemd1+".UnitExists") {
+		return nil
+	}
+	return err
 }
 
 // Stop queues a job that stops a unit, and does not wait for it.

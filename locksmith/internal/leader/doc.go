@@ -14,6 +14,6 @@
 //	holder.go     the connection to the store
 //	candidate.go  lock-leader@: the election; lead.go for the winner, monitor.go when it hands over
 //	withdraw.go   its answers to reboots; status.go those to people
-//	timer.go      lock-timer@: one run of a job
+//	job.go        lock-timer@: the runs of a job; timer.go for its schedule
 //	move.go       moves a service on purpose
 package leader

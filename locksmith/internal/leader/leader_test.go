@@ -348,6 +348,21 @@ func TestBootRepeatsAnInterruptedRun(t *testing.T) {
 	})
 }
 
+func TestSkippedTimeIsRun(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime, h.calendar = time.Second, "Sun *-03-25..31 02:30 Europe/Berlin"
+		spring := time.Date(2000, 3, 26, 1, 0, 0, 0, time.UTC)
+		must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(f.Context()))
+		if !h.startsAt.Equal(spring) {
+			f.Errorf("the additional start is at %v, want %v", h.startsAt, spring)
+		}
+		if h.starts() != 1 || !strings.Contains(h.token, "1999-03-28T03:00:00+02:00") {
+			f.Errorf("%d starts, the last with %s", h.starts(), h.token)
+		}
+	})
+}
+
 // The timer's start for the next due time finds lock-timer@ active, and does not start another one.
 func TestDueTimeDuringARunIsServed(t *testing.T) {
 	inFleet(t, func(f *fleet) {

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"strings"
@@ -26,6 +27,7 @@ type fakeSystemd struct {
 	token    string // of the last start
 	leftover bool   // a process outlives a stop
 	hasGuard bool
+	startsAt time.Time
 	watchdog *time.Timer
 	next     *time.Timer // the end of a stop or of a job
 
@@ -33,6 +35,7 @@ type fakeSystemd struct {
 	stopTime, runTime time.Duration // 0: the service runs for ever
 	isBroken          bool
 	isFrozen          bool // the holder's calls block
+	calendar          string
 	timerState        string
 	state             string
 }
@@ -192,7 +195,7 @@ func (f *fakeSystemd) Processes(context.Context, string) (n int, _ error) {
 
 func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) {
 	f.call(func() {
-		timer = bus.Timer{Unit: bus.Unit{Active: "active", Sub: f.timerState}, Calendar: []string{"*-*-* *:00/10:00"}}
+		timer = bus.Timer{Unit: bus.Unit{Active: "active", Sub: f.timerState}, Calendar: []string{cmp.Or(f.calendar, "*-*-* *:00/10:00")}}
 	})
 	return timer, nil
 }
@@ -204,3 +207,8 @@ func (f *fakeSystemd) State(context.Context) (state string, _ error) {
 
 func (f *fakeSystemd) IsEnabled(context.Context, string) (bool, error) { return true, nil }
 func (f *fakeSystemd) Reload(context.Context) error                    { return nil }
+
+func (f *fakeSystemd) StartAt(_ context.Context, _, _ string, at time.Time) error {
+	f.call(func() { f.startsAt = at })
+	return nil
+}

@@ -25,6 +25,7 @@ type Systemd interface {
 	Processes(ctx context.Context, unit string) (int, error)
 	State(context.Context) (string, error)
 	Start(ctx context.Context, unit string) error
+	StartAt(ctx context.Context, name, unit string, at time.Time) error
 	Stop(ctx context.Context, unit string) error
 	Kill(ctx context.Context, unit string) error
 	ResetFailed(ctx context.Context, unit string) error
