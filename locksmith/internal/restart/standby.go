@@ -21,13 +21,17 @@ func StandsBy(unit string) reason.Reason {
 	return reason.Reason{Code: reason.NotLeading, Subject: unit, Detail: "the machine stands by for " + unit + ", so there is nothing to restart"}
 }
 
-// CheckLeadership returns [ErrStandby] if the unit must not start here, and another error if that is unknown.
+// CheckLeadership returns [ErrStandby] if the unit must not start here, and another error if that is unknown. A machine on which
+// the service has failed is no standby while no other one runs it.
 func (c *Config) CheckLeadership(ctx context.Context) error {
 	switch status, err := c.Admission.Candidates.Status(ctx, c.Unit); {
 	case errors.Is(err, standby.ErrNoCandidate):
 		return nil
 	case err != nil:
 		return err
+	case status.State == standby.BackingOff && status.IsDown:
+		return fmt.Errorf("%w %s: no machine runs it, and this one is %s. After a repair, run: systemctl restart lock-leader@%[2]s",
+			ErrNoUnit, c.Unit, status.Text)
 	case status.State != standby.Leading:
 		return ErrStandby
 	}

@@ -38,6 +38,16 @@ func (f *fleet) standsBy(c Config, err error) {
 	}
 }
 
+func TestRestartFailsWhileNoMachineRunsTheService(t *testing.T) {
+	f, dir := &fleet{t, coordtest.Start(t)}, standbytest.NewDir(t)
+	c := f.config("a")
+	c.Admission.Candidates = handover.In(dir)
+	standbytest.Start(t, dir, unit, standby.Status{State: standby.BackingOff, IsDown: true})
+	if err := Run(t.Context(), c, &fake{}); !errors.Is(err, ErrNoUnit) {
+		t.Errorf("the error is %v, want ErrNoUnit", err)
+	}
+}
+
 func TestOnlyTheLeaderRestarts(t *testing.T) {
 	f, c, become := newCandidate(t, standby.Ready)
 	systemd := &fake{}

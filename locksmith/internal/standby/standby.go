@@ -55,6 +55,8 @@ type Status struct {
 	Needed string `json:"needed,omitempty"`
 	// IsSole says that no other machine is a candidate. So the service is down while this one is.
 	IsSole bool `json:"sole,omitempty"`
+	// IsDown says that no machine runs the service.
+	IsDown bool `json:"down,omitempty"`
 }
 
 // IsStandby reports whether the service is meant not to run here, and nothing is wrong with that.
@@ -100,7 +102,7 @@ func (d Dir) Units() (units []string, err error) {
 	return units, err
 }
 
-// Ask returns the status of the candidate for a unit, or [ErrNoCandidate]. Needed and IsSole come from a linearizable read.
+// Ask returns the status of the candidate for a unit, or [ErrNoCandidate]. Needed, IsSole and IsDown come from a linearizable read.
 func (d Dir) Ask(ctx context.Context, unit string) (Status, error) {
 	c, err := d.dial(ctx, unit)
 	if err != nil {
