@@ -113,7 +113,7 @@ func newServiceForgetCommand(s *session) *cobra.Command {
 		Short: "Remove a candidate that is gone for good, or a whole service",
 		Long: `forget removes a candidate whose machine is gone for good. Until then, the last other candidate does not reboot.
 Without HOST, it removes all candidates, which ends the alert for a service without a leader. It removes none that is ready.
-A machine on which you stop lock-leader@ removes itself.`,
+'systemctl disable --now lock-leader@UNIT' removes a machine that still runs.`,
 		Example: `  locksmithctl service forget scheduler web-3`,
 		Args:    cobra.RangeArgs(1, 2),
 	}, "forgetting", func(ctx context.Context, args []string) error {

@@ -89,6 +89,7 @@ func TestServiceAndTimerRunOnce(t *testing.T) {
 	s.failHolder()
 	s.runTimer()
 	s.skipTime()
+	s.cleanUpAfterACrash()
 	s.rebootAll()
 	s.checkOneWriter("scheduler")
 	s.checkOneWriter("report")
@@ -206,6 +207,11 @@ func (s *services) runTimer() {
 	due, runner := fields[len(fields)-1], s.Machines[fields[len(fields)-3][0]-'a']
 	s.sh(runner, "systemctl kill --signal=STOP lock-timer@report")
 	s.await(s.a, "tail -1 /srv/shared/report | grep -v ' "+runner.Name+" works' | grep works")
+	waiter := s.await(s.a, "tail -1 /srv/shared/report")
+	idle := slices.DeleteFunc(s.others(runner), func(m *machines.Machine) bool { return strings.Contains(waiter, " "+m.Name+" works") })[0]
+	s.await(idle, "systemctl list-jobs | grep ' report.service'")
+	s.sh(idle, "systemctl stop report.timer; systemctl disable --now lock-timer@report; sleep 1; ! grep '^ ' /srv/shared/report") // a line without a token
+	s.sh(idle, "systemctl enable lock-timer@report; systemctl start report.timer")
 	s.sh(runner, "rm /srv/shared/busy; systemctl kill --signal=CONT lock-timer@report")
 	s.await(s.a, "grep ends /srv/shared/report | tail -3 | head -1 | awk '$4 > \""+due+"\"' | grep .")
 	s.await(s.b, "systemctl stop report.timer; systemctl start report; grep 'b ends by-hand' /srv/shared/report")
@@ -221,6 +227,18 @@ func (s *services) skipTime() {
 	s.sh(s.a, "systemctl enable lock-timer@spring; systemctl start spring.timer")
 	s.await(s.a, "systemctl list-timers 'lock-*' | grep -E '^Sun [0-9]+-03-[0-9]+ 01:00:00 UTC .* lock-clock-change-spring'")
 	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer lock-clock-change-spring.timer")
+}
+
+// cleanUpAfterACrash has a unit without a process, such as one that adds an address. Only its ExecStop= ends its work.
+func (s *services) cleanUpAfterACrash() {
+	s.a.WriteFile("/etc/systemd/system/address.service", "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/touch /run/added\n"+
+		"ExecStop=/bin/sh -c 'sleep 1; touch /run/removed'\n")
+	s.sh(s.a, "echo LOCKSMITHCTL_SECRET_FILE="+secretFile+" > /etc/locksmith/services/address.env; systemctl enable --now lock-leader@address")
+	s.await(s.a, "test -e /run/added")
+	s.sh(s.a, "systemctl kill --signal=KILL lock-leader@address")
+	s.await(s.a, "test -e /run/removed")
+	s.await(s.a, "systemctl is-active address")
+	s.sh(s.a, "systemctl disable --now lock-leader@address")
 }
 
 // rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.

@@ -26,8 +26,8 @@ const MinServiceTTL = leader.MinTTL
 
 // ServiceRequest asks to run a unit of this machine under a leadership or a lock.
 type ServiceRequest struct {
-	Unit     string        // such as scheduler or scheduler.service
-	Name     string        // of the election or the lock; "": that of the unit, without .service
+	Unit     string        // such as scheduler, without .service
+	Name     string        // of the election or the lock; "": that of the unit
 	TTL      time.Duration // whole seconds, at least MinServiceTTL
 	Check    []string      // for Lead: a program that must exit with 0 on the leader
 	Deadline time.Duration // for Lead: until a start has stopped waiting for other units, and until the first check has passed
@@ -51,6 +51,9 @@ func serviceUnit(name string) (leader.Unit, error) {
 
 func (q *ServiceRequest) holder() (leader.Holder, error) {
 	unit, err := serviceUnit(q.Unit)
+	if name := ServiceName(q.Unit); name != q.Unit { // as the instance of a template, it would name another unit
+		err = &Error{Text: fmt.Sprintf("name the service %s, without .service", name)}
+	}
 	return leader.Holder{
 		Unit: unit, Name: cmp.Or(q.Name, ServiceName(q.Unit)), TTL: q.TTL, Connect: q.Connect, Explain: q.Explain, Report: q.Report, Ready: q.Ready,
 	}, err

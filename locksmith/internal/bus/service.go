@@ -65,8 +65,9 @@ func (Systemd) Service(ctx context.Context, name string) (s Service, err error) 
 // Timer is the state of a timer.
 type Timer struct {
 	Unit
-	Calendar []string // the values of OnCalendar=
-	Fired    uint64   // differs after each time that it has fired
+	Calendar     []string // the values of OnCalendar=
+	Fired        uint64   // differs after each time that it has fired
+	IsPersistent bool
 }
 
 // Timer reads the state of a timer.
@@ -75,7 +76,7 @@ func (Systemd) Timer(ctx context.Context, name string) (t Timer, err error) {
 		Base, Event string
 		Next        uint64
 	}
-	t.Unit, err = readUnit(ctx, name, map[string]any{"TimersCalendar": &events, "LastTriggerUSecMonotonic": &t.Fired})
+	t.Unit, err = readUnit(ctx, name, map[string]any{"TimersCalendar": &events, "LastTriggerUSecMonotonic": &t.Fired, "Persistent": &t.IsPersistent})
 	for _, e := range events {
 		t.Calendar = append(t.Calendar, e.Event)
 	}

@@ -16,14 +16,11 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-const (
-	leaderTemplate = "lock-leader"
-	reloadTimeout  = time.Minute
-)
+const leaderTemplate = "lock-leader"
 
 // Why a turn ends without a failure.
 var (
-	errStopping  = errors.New("lock-leader@ stops")
+	errStopping  = errors.New("lock-leader@ was stopped")
 	errWithdrawn = errors.New("withdrawn for a reboot")
 )
 
@@ -48,6 +45,7 @@ type Candidate struct {
 	store     *store                  // nil between two sessions
 	endTurn   context.CancelCauseFunc // nil between two turns
 	withdrawn withdrawals
+	refusal   refusal
 }
 
 // store is the connection of one session.
@@ -59,14 +57,15 @@ type store struct {
 
 // Run takes part in the election until ctx ends, through outages. It returns when the unit has no process.
 func (c *Candidate) Run(ctx context.Context) error {
-	if err := c.checkFit(ctx, leaderTemplate); err != nil {
+	release, err := c.claim(ctx, leaderTemplate)
+	if err != nil {
 		return err
 	}
+	defer release()
 	listener, err := c.Dir.Listen(c.Unit.Name)
 	if err != nil {
 		return err
 	}
-	defer c.releaseUnit()
 	serving, stopServing := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -75,26 +74,6 @@ func (c *Candidate) Run(ctx context.Context) error {
 	running.Go(func() { standby.Serve(serving, listener, c) })
 	c.Ready()
 	return c.takePart(ctx)
-}
-
-// releaseUnit ends the condition of a unit whose lock-leader@ was disabled. The generator keeps it while the socket exists.
-func (c *Candidate) releaseUnit() {
-	ctx, cancel := context.WithTimeout(context.Background(), reloadTimeout)
-	defer cancel()
-	if !c.isDisabled(ctx) || c.isShuttingDown(ctx) {
-		return
-	}
-	if err := c.Systemd.Reload(ctx); err != nil {
-		c.Report(fmt.Sprintf("%s cannot start until you run 'systemctl daemon-reload': %v", c.Unit.Name, err))
-	}
-	if isEnabled, _ := c.Systemd.IsEnabled(ctx, c.Unit.Name); isEnabled { // without an answer, there is no warning
-		c.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any leader. To prevent that: systemctl disable %[1]s", c.Unit.Name))
-	}
-}
-
-func (c *Candidate) isDisabled(ctx context.Context) bool {
-	isEnabled, err := c.Systemd.IsEnabled(ctx, leaderTemplate+"@"+c.Unit.Name)
-	return err == nil && !isEnabled
 }
 
 // takePart opens one session after the other.
@@ -196,11 +175,11 @@ func (c *Candidate) campaign(ctx context.Context, s *store) (*recipes.Leadership
 	return recipes.NewElection(s.session, c.Name, &recipes.ElectionOptions{Reason: c.Unit.Name}).Campaign(coordv1.WithReserve(ctx), host)
 }
 
-// quit removes this candidate from the store. A machine that shuts down is expected back, so it stays, and counts as down.
+// quit removes a disabled candidate from the store. Any other one is expected back, so it stays, and counts as down.
 func (c *Candidate) quit() {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
-	if c.isShuttingDown(ctx) && !c.isDisabled(ctx) {
+	if !c.isDisabled(ctx, leaderTemplate) {
 		return
 	}
 	if err := c.withStore(ctx, func(s *store) error { return s.Retire(ctx) }); err != nil {

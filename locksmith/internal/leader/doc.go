@@ -11,7 +11,7 @@
 //
 //	unit.go       the permit, and how a service is stopped and fenced
 //	term.go       the time in which the service may run; guard.go for the watchdog
-//	holder.go     the connection to the store
+//	holder.go     what both holders do: claim the unit, and connect to the store
 //	candidate.go  lock-leader@: the election; lead.go for the winner, monitor.go when it hands over
 //	withdraw.go   its answers to reboots; status.go those to people
 //	job.go        lock-timer@: the runs of a job; timer.go for its schedule

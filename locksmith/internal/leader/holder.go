@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strconv"
 	"time"
@@ -13,9 +14,10 @@ import (
 )
 
 const (
-	storeTimeout = 5 * time.Second  // of an exchange with the store that nothing depends on
-	outagePause  = time.Second      // between two tries to connect
-	fullPause    = 30 * time.Second // between two tries of a job in a full store
+	storeTimeout  = 5 * time.Second  // of an exchange with the store that nothing depends on
+	outagePause   = time.Second      // between two tries to connect
+	fullPause     = 30 * time.Second // between two tries of a job in a full store
+	reloadTimeout = time.Minute
 )
 
 // Holder is what lock-leader@ and lock-timer@ have in common.
@@ -32,6 +34,34 @@ type Holder struct {
 	Report func(line string)
 	// Ready tells the service manager that the holder has started.
 	Ready func()
+}
+
+// claim checks the unit, and makes the generator keep its condition until release, even if the holder is disabled meanwhile.
+func (h *Holder) claim(ctx context.Context, template string) (release func(), err error) {
+	if err := h.checkFit(ctx, template); err != nil {
+		return nil, err
+	}
+	return func() { h.release(template) }, os.WriteFile(h.path(template), nil, 0o600)
+}
+
+func (h *Holder) release(template string) {
+	ctx, cancel := context.WithTimeout(context.Background(), reloadTimeout)
+	defer cancel()
+	err := h.remove(template)
+	if !h.isDisabled(ctx, template) || h.isShuttingDown(ctx) {
+		return
+	}
+	if err = errors.Join(err, h.Systemd.Reload(ctx)); err != nil {
+		h.Report(fmt.Sprintf("%s cannot start until you run 'systemctl daemon-reload': %v", h.Unit.Name, err))
+	}
+	if isEnabled, _ := h.Systemd.IsEnabled(ctx, h.Unit.Name); isEnabled { // without an answer, there is no warning
+		h.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any other machine. To prevent that: systemctl disable %[1]s", h.Unit.Name))
+	}
+}
+
+func (h *Holder) isDisabled(ctx context.Context, template string) bool {
+	isEnabled, err := h.Systemd.IsEnabled(ctx, template+"@"+h.Unit.Name)
+	return err == nil && !isEnabled
 }
 
 // inSession runs f with a new client and a session. The unit must have no process, before and after.

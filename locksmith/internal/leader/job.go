@@ -40,9 +40,23 @@ type Job struct {
 // Run serves the start that is queued, and those that become due meanwhile. It waits for the lock through outages.
 // Without a queued start, as at a boot, it repeats a run that was interrupted.
 func (j *Job) Run(ctx context.Context) error {
-	if err := j.checkFit(ctx, timerTemplate); err != nil {
+	release, err := j.claim(ctx, timerTemplate)
+	if err != nil {
 		return err
 	}
+	defer release()
+	err = j.serve(ctx)
+	if ctx.Err() != nil && !j.isReady { // the queued start must not outlive the condition
+		return j.beginStop(context.WithoutCancel(ctx))
+	}
+	if err != nil && !errors.Is(err, errNotRun) && ctx.Err() == nil {
+		return err
+	}
+	j.ready()
+	return nil
+}
+
+func (j *Job) serve(ctx context.Context) error {
 	s, err := j.read(ctx)
 	if err != nil {
 		return err
@@ -51,28 +65,23 @@ func (j *Job) Run(ctx context.Context) error {
 	if err == nil && !s.HasJob { // a timer may have fired between the two reads
 		s, err = j.read(ctx)
 	}
-	if err == nil && t.times != nil {
+	if err != nil {
+		return err
+	}
+	if t.times != nil {
 		j.coverClockChange(ctx, t.times)
 	}
 	switch {
-	case err != nil:
 	case s.Active != "inactive" && s.Active != "failed":
 		j.report(j.Unit.Name + " runs already, without the lock")
+		return nil
 	case !s.HasJob:
 		j.ready()
-		err = j.catchUp(ctx, &s, t)
+		return j.catchUp(ctx, &s, t)
 	case !t.isRunning:
-		err = j.underLock(ctx, "a start by hand", func(hold *recipes.Hold) error { return j.runByHand(ctx, hold) })
-	default:
-		err = j.runDueTimes(ctx, &s, t.times)
+		return j.underLock(ctx, "a start by hand", func(hold *recipes.Hold) error { return j.runByHand(ctx, hold) })
 	}
-	if errors.Is(err, errNotRun) || ctx.Err() != nil {
-		err = nil
-	}
-	if err == nil {
-		j.ready()
-	}
-	return err
+	return j.runDueTimes(ctx, &s, t.times)
 }
 
 func (j *Job) ready() {
@@ -82,9 +91,8 @@ func (j *Job) ready() {
 	}
 }
 
-// catchUp runs the job if its run for the latest due time has not come to its end. The machines that waited for it may have rebooted
-// too. It also serves a due time that the clocks have skipped, and a timer that fires meanwhile: that start finds this process
-// active, and is skipped.
+// catchUp runs the job if no timer will fire for a run that it needs. It also serves a timer that fires meanwhile: that start finds
+// this process active, and is skipped.
 func (j *Job) catchUp(ctx context.Context, s *bus.Service, before timers) error {
 	if before.times == nil {
 		j.report("no timer of " + j.Unit.Name + " is active")
@@ -98,10 +106,7 @@ func (j *Job) catchUp(ctx context.Context, s *bus.Service, before timers) error 
 	if err != nil && !errors.Is(err, recipes.ErrNoJob) {
 		return err
 	}
-	due := before.times.Due(time.Now())
-	isUnfinished := len(job.Runs) > 0 && job.Runs[0].Due.Equal(due) &&
-		slices.Contains([]recipes.RunResult{recipes.RunRunning, recipes.RunInterrupted, recipes.RunLost}, job.Runs[0].Result)
-	if now, err := j.readTimers(ctx, s); err != nil || !isUnfinished && !mayBeSkipped(due) && now.fired == before.fired {
+	if now, err := j.readTimers(ctx, s); err != nil || now.fired == before.fired && !before.owe(&job, time.Now()) {
 		j.report("nothing to do until the timer fires")
 		return err
 	}

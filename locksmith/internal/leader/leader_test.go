@@ -115,7 +115,7 @@ func TestSlowStopKeepsTheLeadership(t *testing.T) {
 		if !all[1].hasReported("leads since") || !strings.Contains(all[0].token, "COORDD_TOKEN=") {
 			t.Errorf("the standby reports %q, and the service gets %q", all[1].reports, all[0].token)
 		}
-		all[0].with(func() { all[0].stopTime = 10 * ttl })
+		all[0].with(func() { all[0].stopTime, all[0].isDisabled = 10*ttl, true })
 		began := time.Now()
 		all[0].stop()
 		if took := time.Since(began); took < 10*ttl {
@@ -123,7 +123,7 @@ func TestSlowStopKeepsTheLeadership(t *testing.T) {
 		}
 		f.wantLeader(time.Second, all[1])
 		if s := f.service(); len(s.Candidates) != 1 {
-			t.Errorf("a candidate that was stopped is still enrolled: %+v", s.Candidates)
+			t.Errorf("a candidate that was disabled is still enrolled: %+v", s.Candidates)
 		}
 	})
 }
@@ -179,7 +179,7 @@ func TestBrokenReleaseDoesNotCircle(t *testing.T) {
 			if n := h.starts(); n < 5 || n > 12 {
 				t.Errorf("a machine has started the service %d times in half an hour", n)
 			}
-			if status := h.candidate.Status(f.Context()); status.State != standby.BackingOff || status.Needed != "" {
+			if status := h.candidate.Status(f.Context()); status.State != standby.BackingOff || status.Needed != "" || !status.IsDown {
 				t.Errorf("a machine with a broken service is %+v; it must be free to reboot", status)
 			}
 		}
@@ -235,7 +235,6 @@ func TestOnlyOneOfTwoWithdraws(t *testing.T) {
 
 		leaves := all[1-stays]
 		ends[1-stays](false)
-		leaves.with(func() { leaves.state = "stopping" })
 		leaves.stop()
 		time.Sleep(time.Hour)
 		if status := all[stays].candidate.Status(f.Context()); !strings.Contains(status.Needed, "service forget") {
@@ -256,7 +255,13 @@ func TestWithdrawalNeedsAWorkingSuccessor(t *testing.T) {
 		if status, end, _ := all[0].candidate.Withdraw(f.Context()); end != nil || !strings.Contains(status.Needed, "app.service is failed") {
 			t.Errorf("the leader withdraws although the service fails on its standby: %+v", status)
 		}
-		f.wantLeader(time.Second, all[0])
+		f.wantLeader(time.Minute, all[0])
+		for !f.service().Candidates[1].IsReady {
+			time.Sleep(time.Second)
+		}
+		if _, end, _ := all[0].candidate.Withdraw(f.Context()); end != nil || all[0].starts() != 2 {
+			t.Errorf("the leader interrupts its service again at once: %q", all[0].reports)
+		}
 	})
 }
 
@@ -343,6 +348,22 @@ func TestBootRepeatsAnInterruptedRun(t *testing.T) {
 		for range 2 {
 			if boot(); h.starts() != 2 {
 				t.Fatalf("%d starts, want the interrupted one and its repetition: %q", h.starts(), h.reports)
+			}
+		}
+	})
+}
+
+// A persistent timer counts as fired although its job has only waited for the store when the machine went down.
+func TestBootMakesUpForARunOfAPersistentTimer(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = time.Second
+		h.fire(false)
+		time.Sleep(15 * time.Minute)
+		for i, isPersistent := range []bool{false, true} {
+			h.isPersistent = isPersistent
+			if must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(f.Context())); h.starts() != i+1 {
+				f.Errorf("persistent: %t; %d starts: %q", isPersistent, h.starts(), h.reports)
 			}
 		}
 	})

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // SetWatchdog sends a notification in the name of another process, as sd_pid_notify(3) does. That needs CAP_SYS_ADMIN. It does
@@ -20,6 +22,13 @@ func (Manager) SetWatchdog(pid uint32, after time.Duration) error {
 	message := fmt.Appendf(nil, "WATCHDOG_USEC=%d", max(after.Microseconds(), 1)) // 0 would turn the watchdog off
 	sender := syscall.UnixCredentials(&syscall.Ucred{Pid: int32(pid), Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())})
 	return syscall.Sendmsg(socket, message, sender, &syscall.SockaddrUnix{Name: cmp.Or(os.Getenv("NOTIFY_SOCKET"), "/run/systemd/notify")}, 0)
+}
+
+// Uptime includes the time in which the machine was suspended.
+func (Manager) Uptime() time.Duration {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // every supported kernel has this clock
+	return time.Duration(now.Nano())
 }
 
 // KillCgroup needs the unified hierarchy and Linux 5.14.

@@ -33,6 +33,8 @@ type fakeSystemd struct {
 
 	// Tests set these.
 	stopTime, runTime time.Duration // 0: the service runs for ever
+	isPersistent      bool
+	isDisabled        bool
 	isBroken          bool
 	isFrozen          bool // the holder's calls block
 	calendar          string
@@ -175,6 +177,8 @@ func (f *fakeSystemd) SetWatchdog(pid uint32, after time.Duration) (err error) {
 func (f *fakeSystemd) Kill(context.Context, string) error { f.call(f.killService); return nil }
 func (f *fakeSystemd) KillCgroup(string)                  {}
 
+func (f *fakeSystemd) Uptime() time.Duration { return time.Since(time.Unix(0, 0)) }
+
 func (f *fakeSystemd) ResetFailed(_ context.Context, name string) error {
 	f.call(func() {
 		if !isGuard(name) && f.service.Active == "failed" {
@@ -196,6 +200,7 @@ func (f *fakeSystemd) Processes(context.Context, string) (n int, _ error) {
 func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) {
 	f.call(func() {
 		timer = bus.Timer{Unit: bus.Unit{Active: "active", Sub: f.timerState}, Calendar: []string{cmp.Or(f.calendar, "*-*-* *:00/10:00")}}
+		timer.IsPersistent = f.isPersistent
 	})
 	return timer, nil
 }
@@ -205,8 +210,12 @@ func (f *fakeSystemd) State(context.Context) (state string, _ error) {
 	return state, nil
 }
 
-func (f *fakeSystemd) IsEnabled(context.Context, string) (bool, error) { return true, nil }
-func (f *fakeSystemd) Reload(context.Context) error                    { return nil }
+func (f *fakeSystemd) IsEnabled(context.Context, string) (is bool, _ error) {
+	f.call(func() { is = !f.isDisabled })
+	return is, nil
+}
+
+func (f *fakeSystemd) Reload(context.Context) error { return nil }
 
 func (f *fakeSystemd) StartAt(_ context.Context, _, _ string, at time.Time) error {
 	f.call(func() { f.startsAt = at })

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,7 +18,7 @@ import (
 
 const (
 	// killMargin is how long before the end of the lease the service is killed. It covers the 250 ms by which a watchdog may be
-	// late, the start of the fence, and cleanupTime.
+	// late, the start of the fence, and minCleanupTime.
 	killMargin = 2 * time.Second
 	// MinTTL leaves time for a renewal beside that.
 	MinTTL = 6 * time.Second
@@ -72,7 +74,9 @@ func (u *Unit) beginTerm(ctx context.Context, hold *recipes.Hold, ttl time.Durat
 
 // feed sets the watchdog to what is left of the lease. An error means that the service must be killed.
 func (t *term) feed() error {
+	now := t.Systemd.Uptime() // first, so that a delay makes the expiry earlier
 	left := t.hold.Remaining() - killMargin
+	_ = os.WriteFile(t.path(expiryFile), strconv.AppendInt(nil, int64(now+left+killMargin), 10), 0o600) // see cleanupTime
 	if err := t.hold.Valid(); err != nil && !errors.Is(err, recipes.ErrSessionExpired) {
 		return err
 	}
@@ -134,6 +138,7 @@ func (t *term) end() (killed error) {
 		t.resetFailed(context.Background())
 	}
 	t.stopFeeding()
+	_ = t.remove(expiryFile) // the next term replaces it
 	t.expire(nil)
 	return killed
 }

@@ -8,14 +8,16 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
 // timers is the state of the active timers of a service.
 type timers struct {
-	times     *schedule.Schedule // nil if there is no such timer
-	isRunning bool               // one has queued the start of the service
-	fired     uint64             // changes when one fires
+	times        *schedule.Schedule // nil if there is no such timer
+	isRunning    bool               // one has queued the start of the service
+	isPersistent bool               // one makes up for a start that was missed
+	fired        uint64             // changes when one fires
 }
 
 func (j *Job) readTimers(ctx context.Context, s *bus.Service) (all timers, err error) {
@@ -34,13 +36,24 @@ func (j *Job) readTimers(ctx context.Context, s *bus.Service) (all timers, err e
 		case len(t.Calendar) == 0:
 			return all, fmt.Errorf("%w %s: %s has no OnCalendar=, so the machines share no due times", ErrUnfit, j.Unit.Name, name)
 		default:
-			events, all.fired, all.isRunning = append(events, t.Calendar...), all.fired+t.Fired, all.isRunning || t.Sub == "running"
+			events, all.fired = append(events, t.Calendar...), all.fired+t.Fired
+			all.isRunning, all.isPersistent = all.isRunning || t.Sub == "running", all.isPersistent || t.IsPersistent
 		}
 	}
 	if len(events) > 0 {
 		all.times, err = schedule.Parse(strings.Join(events, ";"), j.Zone)
 	}
 	return all, err
+}
+
+// owe reports whether the job must run for its latest due time without a start by the timers. All machines that ran it or waited
+// for it may have rebooted since they fired.
+func (t timers) owe(job *recipes.Job, now time.Time) bool {
+	due := t.times.Due(now)
+	unfinished := []recipes.RunResult{recipes.RunRunning, recipes.RunInterrupted, recipes.RunLost}
+	isBegun := len(job.Runs) > 0 && job.Runs[0].Due.Equal(due) && slices.Contains(unfinished, job.Runs[0].Result)
+	isOverdue := !job.Next.IsZero() && !job.Next.After(due) && !due.After(now)
+	return isBegun || isOverdue && t.isPersistent || mayBeSkipped(due)
 }
 
 // mayBeSkipped reports whether the clocks go forward at a due time. It may then stand for a time that they skip, and systemd does

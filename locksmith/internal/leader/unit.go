@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -32,6 +33,8 @@ type Systemd interface {
 	Reload(context.Context) error
 	// SetWatchdog makes the watchdog of the service with this main process end after a time above 0.
 	SetWatchdog(pid uint32, after time.Duration) error
+	// Uptime is a clock that all processes of the machine share, and that nobody can set.
+	Uptime() time.Duration
 	// KillCgroup kills without the service manager, which may be busy. It does nothing where the kernel cannot.
 	KillCgroup(path string)
 }
@@ -39,18 +42,19 @@ type Systemd interface {
 // Manager is the real service manager.
 type Manager struct{ bus.Systemd }
 
-// The files in the directory of a unit. The generator names the first two.
+// The files in the directory of a unit. The generator names the first two, and one that is named after the holder's template.
 const (
 	permitFile = "leading"
 	tokenFile  = "token"
 	leaseFile  = "lease"
+	expiryFile = "expiry" // the uptime in nanoseconds until which the lease lasts at least
 )
 
 const (
 	callTimeout = 5 * time.Second // of one call of the service manager
-	// cleanupTime is how long ExecStop= and ExecStopPost= may run after an emergency has killed a service. They may be what ends
-	// its work, as with a container or an address.
-	cleanupTime = 500 * time.Millisecond
+	// ExecStop= and ExecStopPost= may run after an emergency has killed a service, for as long as the lease allows. They may be
+	// what ends its work, as with a container or an address.
+	minCleanupTime, maxCleanupTime = 500 * time.Millisecond, time.Minute
 	// A wait for a unit looks often at first, because most steps take milliseconds.
 	minPoll, maxPoll = 5 * time.Millisecond, time.Second
 )
@@ -166,7 +170,7 @@ func (u *Unit) Fence(ctx context.Context) (isEmpty bool) {
 	if u.killRest(ctx) && u.beginStop(ctx) == nil {
 		return true
 	}
-	cleanupEnds, isStopping := time.Now().Add(cleanupTime), false
+	cleanupEnds, isStopping := time.Now().Add(u.cleanupTime()), false
 	isEmpty = poll(ctx, func() bool {
 		isStopping = isStopping || u.beginStop(ctx) == nil
 		if s, err := u.read(ctx); err == nil && !s.IsDown() && s.MainPID == 0 && time.Now().Before(cleanupEnds) {
@@ -176,6 +180,13 @@ func (u *Unit) Fence(ctx context.Context) (isEmpty bool) {
 	})
 	u.resetFailed(ctx) // the service has done nothing wrong
 	return isEmpty
+}
+
+// cleanupTime is longer than the minimum if the holder has died while its lease was young.
+func (u *Unit) cleanupTime() time.Duration {
+	text, _ := os.ReadFile(u.path(expiryFile))
+	expiry, _ := strconv.ParseInt(string(text), 10, 64) // 0 without the file; less than it was if the holder died while it wrote
+	return min(max(time.Duration(expiry)-killMargin-u.Systemd.Uptime(), minCleanupTime), maxCleanupTime)
 }
 
 // killRest reports whether the service is down and has no process. Otherwise it kills them.

@@ -16,6 +16,8 @@ import (
 const (
 	// lingerTime is how long a withdrawal outlasts a caller that has left without a word: see [standby.Withdrawal].
 	lingerTime = time.Minute
+	// refusalTime is how long a leader keeps its service after a handover that has failed. Each try interrupts the service.
+	refusalTime = time.Hour
 	// maxNamed bounds the machines that a reason names.
 	maxNamed = 3
 )
@@ -23,6 +25,12 @@ const (
 // withdrawals keep the machine out of the election.
 type withdrawals struct {
 	open  int
+	until time.Time
+}
+
+// refusal is a handover that has failed.
+type refusal struct {
+	why   string
 	until time.Time
 }
 
@@ -67,7 +75,7 @@ func (c *Candidate) Status(ctx context.Context) standby.Status {
 // readStatus also returns the service, unless the store does not answer.
 func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Service) {
 	c.mu.Lock()
-	status, s := c.status, c.store
+	status, s, refusal := c.status, c.store, c.refusal
 	c.mu.Unlock()
 	if s == nil {
 		status.Needed = fmt.Sprintf("%s may have no other candidate: %s", c.Unit.Name, status.Text)
@@ -81,8 +89,13 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 		return status, nil
 	}
 	others := s.Others(&service)
-	status.IsSole = len(others) == 0
-	if !status.IsSole && status.State != standby.BackingOff && !slices.ContainsFunc(others, isReady) {
+	status.IsSole, status.IsDown = len(others) == 0, !isRunning(&service)
+	switch {
+	case status.IsSole, status.State == standby.BackingOff:
+	case status.State == standby.Leading && time.Now().Before(refusal.until):
+		status.Needed = fmt.Sprintf("its last handover has failed, so the next one waits until %s, or for 'locksmithctl service move %s': %s",
+			clockTime(refusal.until), c.Name, refusal.why)
+	case !slices.ContainsFunc(others, isReady):
 		status.Needed = fmt.Sprintf("%s has no other ready candidate: %s. If a machine is gone for good, run: locksmithctl service forget %s HOST",
 			c.Unit.Name, describeAbsent(others), c.Name)
 	}
@@ -101,7 +114,7 @@ func describeAbsent(all []recipes.ServiceCandidate) string {
 
 // WhyNotReady says what is known about a candidate that is not ready.
 func WhyNotReady(c recipes.ServiceCandidate) string {
-	return cmp.Or(line.Printable(c.Note), "down, or cut off")
+	return cmp.Or(line.Printable(c.Note), "down, cut off, or lock-leader@ is stopped")
 }
 
 // Withdraw implements [standby.Candidate]. It returns when another machine runs the service.
@@ -112,11 +125,17 @@ func (c *Candidate) Withdraw(ctx context.Context) (status standby.Status, end fu
 	if status.IsSole {
 		return status, func(bool) {}, nil
 	}
+	hasLed := status.State == standby.Leading
 	poll(ctx, func() bool {
 		var service *recipes.Service
 		status, service = c.readStatus(ctx)
 		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || status.State == standby.Withdrawn && isRunning(service)
 	})
+	if hasLed && status.Needed != "" {
+		c.mu.Lock()
+		c.refusal = refusal{status.Needed, time.Now().Add(refusalTime)}
+		c.mu.Unlock()
+	}
 	if ctx.Err() != nil || status.Needed != "" {
 		c.endWithdrawal(true)
 		return status, nil, ctx.Err()
