@@ -49,6 +49,8 @@ var elsewhere = map[string]string{
 	"LOCKSMITH Restart a service on one machine after another": "e2e/machines TestRestartLocks",
 	"KUBERNETES Credentials for an application":                "e2e/kubernetes TestKubernetes",
 
+	"README A service on one machine, a job once in the fleet": "e2e/machines TestServiceAndTimerRunOnce",
+
 	"JOBS An existing systemd timer": "e2e/machines TestServiceAndTimerRunOnce",
 	"SERVICES Move it":               "e2e/machines TestServiceAndTimerRunOnce",
 	"SERVICES Set it up":             "e2e/machines TestServiceAndTimerRunOnce",

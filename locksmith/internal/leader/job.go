@@ -33,8 +33,9 @@ type Job struct {
 	Holder
 	Zone *time.Location // of a timer that names none
 
-	isReady  bool
-	lastLine string
+	isReady   bool
+	lastLine  string
+	succeeded time.Time // the due time of the last successful run
 }
 
 // Run serves the start that is queued, and those that become due meanwhile. It waits for the lock through outages.
@@ -186,9 +187,14 @@ func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, times *schedule.
 	defer interrupt()
 	var result, interrupted error
 	ran, err := hold.RunScheduled(running, times, due, func(context.Context) error {
+		if j.succeeded.Equal(due) { // only the record was lost
+			return nil
+		}
 		j.report(fmt.Sprintf("running %s for %s", j.Unit.Name, clockTime(due)))
 		if result, interrupted = j.runUnit(ctx, hold, "COORDD_DUE="+due.Format(time.RFC3339)); interrupted != nil {
 			interrupt()
+		} else if result == nil {
+			j.succeeded = due
 		}
 		return result
 	})

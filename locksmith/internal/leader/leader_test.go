@@ -336,6 +336,19 @@ func TestEachDueTimeIsFinishedOnce(t *testing.T) {
 	})
 }
 
+func TestRunThatEndsInAnOutageIsRecordedAfterwards(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = 3 * time.Second
+		time.AfterFunc(time.Second, h.Partition)
+		time.AfterFunc(time.Minute, h.Heal)
+		h.fire(false)
+		if job := must.Get(recipes.ReadJob(f.Context(), f.client, "app")); h.starts() != 1 || job.Runs[0].Result != recipes.RunSucceeded {
+			f.Errorf("%d starts, and the runs %+v", h.starts(), job.Runs)
+		}
+	})
+}
+
 // After the only host of a job has rebooted, no timer fires for the run that it has interrupted.
 func TestBootRepeatsAnInterruptedRun(t *testing.T) {
 	inFleet(t, func(f *fleet) {
