@@ -93,7 +93,12 @@ type KeptSlot struct {
 	Machine string `json:"machine"`
 	Command string `json:"command"` // that releases it
 
-	isUndone bool
+	servesRetry bool
+}
+
+// servesRetry reports whether a retry goes on with a slot that an earlier attempt has kept. That holds for a restart and for a drain.
+func servesRetry(r *rollout.Rollout, kept *slots.Record) bool {
+	return kept.Group == slotGroup(r) && (r.Unit != "" || plan.IsUndone(kept))
 }
 
 // keptSlots returns those slots of some machines of a rollout.
@@ -106,7 +111,7 @@ func keptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snap
 	}
 	for _, m := range machines {
 		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || plan.IsUndone(h) || m.Progress.State == rollout.Down) {
-			kept = append(kept, KeptSlot{m.Name(), unlock(h), plan.IsUndone(h)})
+			kept = append(kept, KeptSlot{m.Name(), unlock(h), servesRetry(r, h)})
 		}
 	}
 	return kept
@@ -123,9 +128,7 @@ func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 		return nil, err
 	}
 	c := changeOf(r, machines)
-	if r.Unit == "" { // a restart or a drain is repeated with the slot that it has kept
-		c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.isUndone })
-	}
+	c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.servesRetry })
 	if v.Pending == 0 {
 		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
 	}

@@ -353,15 +353,15 @@ func (j *judge) diagnoseDown(r *slots.Record) *Problem {
 	}
 	seen := j.planned.Get(r.Identity())
 	hasAgent := seen == nil || seen.State != ""
-	if hasAgent && plan.IsUndone(r) && j.isRetrying(j.pending.Get(r.Identity())) {
+	if hasAgent && servesRetry(&j.view.Rollout, r) && j.isRetrying(j.pending.Get(r.Identity())) {
 		return nil
 	}
 	return diagnoseSlot(r, hasAgent, j.stuckAfter, j.Now)
 }
 
-// isRetrying reports whether an operator has just let a machine drain again. m may be nil.
+// isRetrying reports whether an operator has just let a machine act again. m may be nil.
 func (j *judge) isRetrying(m *Machine) bool {
-	return m != nil && j.Unit == "" && m.Attempt > 1 && m.State == rollout.Waiting && (m.noticed.IsZero() || j.Now.Sub(m.noticed) <= j.stuckAfter)
+	return m != nil && m.Attempt > 1 && m.State == rollout.Waiting && (m.noticed.IsZero() || j.Now.Sub(m.noticed) <= j.stuckAfter)
 }
 
 // awaited is a machine outside the rollout for which later stages wait.

@@ -183,6 +183,10 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.slot("unit-nginx.service", "a", slots.Verifying, "exit 1")
 			f.progress("a", rollout.Failed, "exit 1")
 			f.want(f.after(0), report.Failed, "a failed|--group unit-nginx.service unlock a")
+			if c, err := f.reader.Retry(f.Context(), f.rollout, nil); err != nil || len(c.Slots) > 0 {
+				f.Errorf("the retry returns %+v, %v; it needs no unlock", c, err)
+			}
+			f.want(f.after(0), report.Running) // the slot still tells of the first attempt
 		},
 		"a canary that refuses": func(f *fleet) {
 			f.agent("canary", func(s *slots.Status) { s.Rollouts.Reboot = false })
