@@ -46,11 +46,13 @@ func (d Dir) Listen(unit string) (net.Listener, error) {
 	return l, nil
 }
 
-// Serve answers until ctx ends, and closes the listener.
+// Serve answers until ctx ends. It removes the socket before it ends the open requests, so that their callers can tell it from a crash.
 func Serve(ctx context.Context, l net.Listener, c Candidate) {
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var serving sync.WaitGroup
 	defer serving.Wait()
+	ctx, endRequests := context.WithCancel(context.WithoutCancel(ctx))
+	defer endRequests()
 	strangers := make(chan struct{}, maxStrangers)
 	for {
 		conn, err := l.Accept()

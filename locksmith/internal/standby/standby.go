@@ -153,18 +153,20 @@ func (w *Withdrawal) Resume(ctx context.Context) error {
 type client struct {
 	net.Conn
 	unit      string
+	socket    string
 	responses *json.Decoder
 }
 
 func (d Dir) dial(ctx context.Context, unit string) (*client, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(d.Of(unit), socketName))
+	socket := filepath.Join(d.Of(unit), socketName)
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EINVAL) { // no candidate can listen at too long a path
 		return nil, ErrNoCandidate
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ask lock-leader@%s: %w", unit, err)
 	}
-	return &client{Conn: conn, unit: unit, responses: json.NewDecoder(io.LimitReader(conn, maxBytes))}, nil
+	return &client{Conn: conn, unit: unit, socket: socket, responses: json.NewDecoder(io.LimitReader(conn, maxBytes))}, nil
 }
 
 func (c *client) call(ctx context.Context, do verb) (Status, error) {
@@ -178,10 +180,17 @@ func (c *client) call(ctx context.Context, do verb) (Status, error) {
 		err = ctx.Err()
 	}
 	switch {
+	case (err != nil || answer.Error != "") && c.hasStopped():
+		return Status{}, ErrNoCandidate
 	case err != nil:
 		return Status{}, fmt.Errorf("ask lock-leader@%s: %w", c.unit, err)
 	case answer.Error != "":
 		return Status{}, fmt.Errorf("lock-leader@%s: %s", c.unit, answer.Error)
 	}
 	return answer.Status, nil
+}
+
+func (c *client) hasStopped() bool {
+	_, err := os.Stat(c.socket)
+	return errors.Is(err, fs.ErrNotExist)
 }

@@ -77,6 +77,27 @@ func TestCrashedCandidate(t *testing.T) {
 	}
 }
 
+// stopping is a candidate that is stopped while it hands over.
+type stopping struct {
+	standby.Candidate
+	stop func()
+}
+
+func (c stopping) Withdraw(ctx context.Context) (standby.Status, func(bool), error) {
+	c.stop()
+	<-ctx.Done()
+	return standby.Status{}, nil, ctx.Err()
+}
+
+func TestStopDuringAWithdrawal(t *testing.T) {
+	dir := standbytest.NewDir(t)
+	ctx, stop := context.WithCancel(t.Context())
+	go standby.Serve(ctx, listen(t, dir), stopping{stop: stop})
+	if _, err := dir.Withdraw(t.Context(), unit); !errors.Is(err, standby.ErrNoCandidate) {
+		t.Errorf("the error is %v; a reboot must not wait for a candidate that has stopped", err)
+	}
+}
+
 func TestEndOfWithdrawal(t *testing.T) {
 	dir := standbytest.NewDir(t)
 	c := standbytest.Start(t, dir, unit, standby.Status{State: standby.Leading})
