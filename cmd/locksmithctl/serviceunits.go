@@ -11,10 +11,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/app"
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -73,7 +71,7 @@ func (s *session) holderCommand(q *app.ServiceRequest, cmd *cobra.Command, run f
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		const maxTTL = recipes.MaxTTLSeconds * time.Second
 		q.Unit, s.serviceName = args[0], cmp.Or(q.Name, s.serviceName)
-		q.Connect = func() (*clientv3.Client, error) { return slots.NewClient(s.client) }
+		q.Connect = app.Connector(s.client)
 		q.Explain, q.Report = s.explainInOneLine, s.reportState
 		q.Ready = func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // without a service manager, nobody needs it
 		var err error
