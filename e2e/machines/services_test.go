@@ -229,16 +229,21 @@ func (s *services) skipTime() {
 	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer lock-clock-change-spring.timer")
 }
 
-// cleanUpAfterACrash has a unit without a process, such as one that adds an address. Only its ExecStop= ends its work.
+// cleanUpAfterACrash has units whose work is outside their cgroup. Only their own command for the stop ends it.
 func (s *services) cleanUpAfterACrash() {
-	s.a.WriteFile("/etc/systemd/system/address.service", "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/touch /run/added\n"+
-		"ExecStop=/bin/sh -c 'sleep 1; touch /run/removed'\n")
-	s.sh(s.a, "echo LOCKSMITHCTL_SECRET_FILE="+secretFile+" > /etc/locksmith/services/address.env; systemctl enable --now lock-leader@address")
-	s.await(s.a, "test -e /run/added")
-	s.sh(s.a, "systemctl kill --signal=KILL lock-leader@address")
-	s.await(s.a, "test -e /run/removed")
-	s.await(s.a, "systemctl is-active address")
-	s.sh(s.a, "systemctl disable --now lock-leader@address")
+	for name, unit := range map[string]string{
+		"address":   "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/touch /run/added\nExecStop=",
+		"container": "ExecStart=/bin/sh -c 'touch /run/added; exec sleep infinity'\nExecStopPost=",
+	} {
+		s.a.WriteFile("/etc/systemd/system/"+name+".service", "[Service]\n"+unit+"/bin/sh -c 'sleep 1; touch /run/removed'\n")
+		s.sh(s.a, "rm -f /run/added /run/removed; echo LOCKSMITHCTL_SECRET_FILE="+secretFile+" > /etc/locksmith/services/"+name+".env; "+
+			"systemctl enable --now lock-leader@"+name)
+		s.await(s.a, "test -e /run/added")
+		s.sh(s.a, "systemctl kill --signal=KILL lock-leader@"+name)
+		s.await(s.a, "test -e /run/removed")
+		s.await(s.a, "systemctl is-active "+name)
+		s.sh(s.a, "systemctl disable --now lock-leader@"+name)
+	}
 }
 
 // rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.

@@ -166,8 +166,10 @@ func (u *Unit) stop(ctx context.Context) (isEmpty bool) {
 
 // Fence kills the service, and keeps it from starting. It returns when its cgroup is empty, or false if ctx ends first.
 func (u *Unit) Fence(ctx context.Context) (isEmpty bool) {
-	_ = u.remove(permitFile) // beginStop tries again
-	if u.killRest(ctx) && u.beginStop(ctx) == nil {
+	_ = u.remove(permitFile)             // beginStop tries again
+	s, _ := u.read(ctx)                  // without an answer, it kills
+	isCleaningUp := s.Sub == "stop-post" // the guard's kill has started ExecStopPost=
+	if !isCleaningUp && u.killRest(ctx) && u.beginStop(ctx) == nil {
 		return true
 	}
 	cleanupEnds, isStopping := time.Now().Add(u.cleanupTime()), false
