@@ -52,6 +52,8 @@ type jobHistory struct {
 	Schedule string   `json:"schedule,omitempty"` // of the last run that had one
 	Attempt  string   `json:"attempt,omitempty"`  // that held the lock for Runs[0]
 	Runs     []JobRun `json:"runs"`               // the newest first
+
+	First time.Time `json:"first,omitzero"` // the due time of ExpectJob; it counts until there is a run
 }
 
 func (e *entry) putHistory(h jobHistory) clientv3.Op {

@@ -15,10 +15,10 @@ import (
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
-// ErrNoJob is the error for a name under which no job has run.
+// ErrNoJob is the error for a name under which no job has run or is expected.
 var ErrNoJob = errors.New("recipes: no such job")
 
-// Job is a lock under which RunOnce or RunScheduled has run something.
+// Job is a lock under which RunOnce or RunScheduled has run something, or one that ExpectJob has named.
 type Job struct {
 	Name     string `json:"name"`
 	Path     string `json:"-"`                  // what its keys begin with, without the slash
@@ -64,6 +64,20 @@ func ReadJob(ctx context.Context, kv clientv3.KV, name string) (Job, error) {
 		return Job{}, fmt.Errorf("%w: %q", ErrNoJob, name)
 	}
 	return jobs[0], nil
+}
+
+// ExpectJob stores the schedule of a job that has never run, so that it is overdue if it misses its first due time after now. It
+// changes nothing if anything is stored about the job.
+func ExpectJob(ctx context.Context, kv clientv3.KV, name string, s *schedule.Schedule, now time.Time) error {
+	path, err := pathOf(DefaultLockPrefix, name)
+	if err != nil {
+		return err
+	}
+	put := clientv3.OpPut(path+historyKey, toJSON(jobHistory{Schedule: s.String(), First: s.Next(now).UTC()}))
+	if _, err := kv.Txn(ctx).If(absent(path + ranKey).WithPrefix()).Then(put).Commit(); err != nil {
+		return fmt.Errorf("recipes: expect the job %q: %w", name, err)
+	}
+	return nil
 }
 
 // ForgetJob deletes all that is stored about a job, so its next caller runs it for any time. The error is ErrLocked while
@@ -112,8 +126,11 @@ func jobsOf(kvs []*mvccpb.KeyValue) []Job {
 // next returns Job.Next, given the due time of the last recorded run.
 func (h jobHistory) next(last time.Time) time.Time {
 	s, err := schedule.Parse(h.Schedule, time.UTC)
-	if err != nil || len(h.Runs) == 0 {
+	if err != nil {
 		return time.Time{}
+	}
+	if len(h.Runs) == 0 {
+		return h.First
 	}
 	switch newest := h.Runs[0].Due; {
 	case !s.Due(newest).Equal(newest):

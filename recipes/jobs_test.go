@@ -157,3 +157,24 @@ func TestHistoryOfAClaim(t *testing.T) {
 		t.Errorf("the run has the host %q, want the holder's", runs[0].Host)
 	}
 }
+
+func TestExpectedJobIsDueBeforeItsFirstRun(t *testing.T) {
+	onEachStore(t, func(f *fixture) {
+		j := newNightly(f)
+		expect := func(now time.Time) {
+			daily, err := schedule.Parse("daily", time.UTC)
+			if err == nil {
+				err = ExpectJob(f.Context(), f.client, j.name, daily, now)
+			}
+			if err != nil {
+				f.Fatal(err)
+			}
+		}
+		expect(night(1).Add(time.Hour))
+		expect(night(5)) // another host must not hide that it is overdue
+		j.shows("; next 2")
+		j.succeed(5)
+		expect(night(9))
+		j.shows("5 succeeded; next 6")
+	})
+}

@@ -101,10 +101,12 @@ func (j *Job) catchUp(ctx context.Context, s *bus.Service, before timers) error 
 	}
 	var job recipes.Job
 	err := j.throughOutages(ctx, func(client *clientv3.Client, _ *recipes.Session) (err error) {
-		job, err = recipes.ReadJob(ctx, client, j.Name)
+		if job, err = recipes.ReadJob(ctx, client, j.Name); errors.Is(err, recipes.ErrNoJob) {
+			return recipes.ExpectJob(ctx, client, j.Name, before.times, time.Now())
+		}
 		return err
 	})
-	if err != nil && !errors.Is(err, recipes.ErrNoJob) {
+	if err != nil {
 		return err
 	}
 	if now, err := j.readTimers(ctx, s); err != nil || now.fired == before.fired && !before.owe(&job, time.Now()) {

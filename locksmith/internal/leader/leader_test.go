@@ -382,6 +382,26 @@ func TestBootMakesUpForARunOfAPersistentTimer(t *testing.T) {
 	})
 }
 
+// The machine has gone down while it waited for the store at the first due time.
+func TestBootMakesUpForTheFirstRun(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime, h.isPersistent = time.Second, true
+		boot := func() { must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(f.Context())) }
+		boot()
+		job := must.Get(recipes.ReadJob(f.Context(), f.client, "app"))
+		if first := time.Date(2000, 1, 1, 0, 10, 0, 0, time.UTC); h.starts() != 0 || !job.Next.Equal(first) {
+			f.Fatalf("%d starts, and the job is expected at %v; want none, and %v", h.starts(), job.Next, first)
+		}
+		time.Sleep(15 * time.Minute)
+		for range 2 {
+			if boot(); h.starts() != 1 {
+				f.Fatalf("%d starts, want 1: %q", h.starts(), h.reports)
+			}
+		}
+	})
+}
+
 func TestSkippedTimeIsRun(t *testing.T) {
 	inFleet(t, func(f *fleet) {
 		h := f.newHost()

@@ -1,4 +1,4 @@
-on_client JOBS --lock-prefix report
+on_client JOBS --lock-prefix report/
 mkdir -p jobs-bin
 printf '#!/bin/sh\necho "due $COORDD_DUE"\n' >jobs-bin/report
 chmod +x jobs-bin/report
