@@ -22,13 +22,13 @@ func isWaitsError(err error) bool {
 }
 
 // failIfAllWait returns a dial option with which a request fails at once if all endpoints wait for their cluster. etcd's
-// client would repeat a read until its deadline, and lose the reason.
+// client would repeat a read until its deadline, and lose the reason. That is right only for a member that is catching up.
 func failIfAllWait() grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
 		invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 	) error {
 		err := invoke(ctx, method, request, reply, conn, options...)
-		if storeerr.KindOf(err) == storeerr.Joining {
+		if storeerr.KindOf(err) == storeerr.Joining && !storeerr.IsCatchingUp(err) {
 			return waitsError(storeerr.Status(err).Message())
 		}
 		return err

@@ -12,6 +12,12 @@ import (
 // JoiningText begins every answer of a machine that waits for its cluster. Like etcd's texts, it is part of the protocol.
 const JoiningText = "this machine waits for its cluster"
 
+// CatchingUpText is the answer of such a machine that needs only time.
+const CatchingUpText = JoiningText + ": it has not caught up yet"
+
+// IsCatchingUp reports whether an error of the kind [Joining] ends by itself.
+func IsCatchingUp(err error) bool { return Status(err).Message() == CatchingUpText }
+
 // repeatText is the only text after which etcd's Go client repeats a write or a login, at its next endpoint.
 const repeatText = "there is no connection available"
 

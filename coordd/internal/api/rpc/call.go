@@ -180,7 +180,7 @@ func needsNewestUsers(request proto.Message) bool {
 // These errors refuse a call before it has begun, so clients give it to another member. They have no details, because the
 // caller is not authenticated.
 var (
-	errNotCaughtUp = status.Error(codes.Unavailable, storeerr.JoiningText+": it has not caught up yet")
+	errNotCaughtUp = status.Error(codes.Unavailable, storeerr.CatchingUpText)
 	errLacksRoom   = status.Error(codes.Unavailable,
 		storeerr.JoiningText+": it cannot catch up, because the disk has no room for a snapshot; its log names the next steps")
 )
