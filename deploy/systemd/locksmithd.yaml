@@ -128,7 +128,6 @@ health:
   # 'systemctl is-system-running' says running: no unit has failed.
   #system_running: false
   # Full names of units that must be active. Oneshot services need RemainAfterExit=yes.
-  # A standby of lock-leader@ passes for its service.
   #units: []
   # URLs that must answer with this status; 0 allows 200 to 299.
   # As: http: [{url: "http://127.0.0.1:8080/health", status: 200, contains: ok, ca_file: ""}]
