@@ -109,13 +109,16 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 	}
 	checkUnits(t, arguments...)
-	if len(services) != 4 {
-		t.Errorf("the services are %q, want four", services)
+	if len(services) != 7 {
+		t.Errorf("the services are %q, want seven", services)
 	}
 	for _, service := range services {
 		threshold := "25"
 		if !strings.HasPrefix(filepath.Base(service), "coordd") {
 			threshold = "30" // these services run the operator's programs, which must see the whole machine
+		}
+		if strings.HasPrefix(filepath.Base(service), "lock-leader@") {
+			threshold = "32" // it also kills a cgroup, and sets the watchdog of another unit
 		}
 		ctx := harness.Context(t)
 		out, err := exec.CommandContext(ctx, "systemd-analyze", "security", "--offline=true", "--threshold="+threshold, "--no-pager", service).CombinedOutput()
