@@ -19,6 +19,7 @@ var screens = map[string]struct{ empty, needs string }{
 	"#/keys/?revision=1&view=changes": {"Nothing here differs", "permission to read all keys"},
 	"#/space/":                        {"nothing takes room", "permission to read all keys"},
 	"#/locks/":                        {"Nobody holds anything.", "coordctl credentials grant anna --role lock-viewer"},
+	"#/jobs/":                         {"No job has run.", "coordctl credentials grant anna --role lock-viewer"},
 	"#/reboots/":                      {"No machine takes part yet.", "permission to read the keys that begin with locksmith/"},
 	"#/rollouts/":                     {"This group has had no rollout.", "permission to read the keys that begin with locksmith-rollouts/"},
 	"#/live/":                         {"Waiting for changes", "permission to read all keys"},

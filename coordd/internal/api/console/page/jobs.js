@@ -4,8 +4,9 @@ import {call} from "./api.js";
 import {fromText, label} from "./bytes.js";
 import {cell, el, render, table} from "./dom.js";
 import {duration, moment, since, when} from "./format.js";
+import {viewerRole} from "./reserved.js";
 import {link} from "./route.js";
-import {begin, empty, followChanges, load} from "./state.js";
+import {begin, empty, followChanges, grant, hint, load, refused} from "./state.js";
 
 export const title = "Jobs";
 export const letter = "j";
@@ -34,6 +35,9 @@ export function show(main, {place}) {
 }
 
 function overview({jobs = [], more, partial}) {
+  if (partial && jobs.length === 0) {
+    return refused(hint("It sees only the jobs whose locks it may read. To see all, it needs this role:", grant(viewerRole)), "all jobs");
+  }
   return [
     jobs.length > 0 ? lastRuns(jobs) : empty("No job has run.", "coordctl run --lock report --schedule '02:00 UTC' -- report"),
     more && el("p", {class: "note"}, "There are more jobs. coordctl jobs lists them all."),
