@@ -339,8 +339,17 @@ func TestD8ValidityCountsFromTheSending(t *testing.T) {
 	t.Parallel()
 	var clock, answers atomic.Int64
 	var once sync.Once
-	second := make(chan struct{})
-	// The first keepalive is answered a second after it was sent, by the clock below; the others never.
+	checked, second := make(chan struct{}), make(chan struct{})
+	// The grant and the first keepalive are answered a second after they were sent, by the clock below; other keepalives never.
+	slowGrant := grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		switch {
+		case strings.HasSuffix(method, "/LeaseKeepAlive"):
+			return lostReply()
+		case strings.HasSuffix(method, "/LeaseGrant"):
+			defer clock.Store(int64(time.Second))
+		}
+		return invoke(ctx, method, request, reply, cc, opts...)
+	})
 	slow := grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		stream, err := streamer(ctx, desc, cc, method, opts...)
 		if err != nil || !strings.HasSuffix(method, "/LeaseKeepAlive") {
@@ -348,6 +357,7 @@ func TestD8ValidityCountsFromTheSending(t *testing.T) {
 		}
 		return &alteredStream{stream, func(_ any, err error) error {
 			if answers.Add(1) == 1 {
+				<-checked
 				clock.Add(int64(time.Second))
 				return err
 			}
@@ -355,7 +365,7 @@ func TestD8ValidityCountsFromTheSending(t *testing.T) {
 			return lostReply()
 		}}, nil
 	})
-	c := dial(t, startServer(t), slow)
+	c := dial(t, startServer(t), slow, slowGrant)
 	s, err := newSession(t.Context(), c, &SessionOptions{TTLSeconds: 3, MaxDrift: 0.1}, func() time.Duration { return time.Duration(clock.Load()) })
 	if err != nil {
 		t.Fatal(err)
@@ -363,9 +373,9 @@ func TestD8ValidityCountsFromTheSending(t *testing.T) {
 	defer s.Close()
 	ttl := float64(s.ttl)
 	if got, want := s.deadline.Load(), int64(ttl*0.9); got != want {
-		t.Fatalf("validity after the grant ends at %d, want %d", got, want)
+		t.Errorf("validity after the grant ends at %d, want %d", got, want)
 	}
-	clock.Store(int64(time.Second))
+	close(checked)
 	<-second // the session has processed the first answer, at 2 s
 	if got, want := s.deadline.Load(), int64(time.Second)+int64(ttl*0.9); got != want {
 		t.Fatalf("validity after a keepalive sent at 1 s ends at %d, want %d", got, want)
