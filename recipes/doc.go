@@ -60,7 +60,7 @@
 //	…/q/r/<attempt>  a reader that holds or waits; also the position that a writer of an RWMutex keeps as a reader (*)
 //	…/ran            the time for which Mutex.RunOnce has run its job
 //	…/ran/begun      the time of a run that has begun; it counts as run once there is no …/ran/unfinished
-//	…/ran-history    the job's schedule and last runs, as JSON; it never decides whether the job runs
+//	…/ran-history    the job's schedule and last runs, as JSON; only the keys above decide whether a run is skipped
 //
 // Semaphores, elections and queues. The first live waiter in the queue is granted its request; the token has the create
 // revision of the holder's key:

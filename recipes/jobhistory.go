@@ -49,7 +49,7 @@ const maxRuns = 10
 
 // jobHistory is the value of historyKey. It is written in the transactions that begin and record a run.
 type jobHistory struct {
-	Schedule string   `json:"schedule,omitempty"` // of the last run that had one
+	Schedule string   `json:"schedule,omitempty"` // of the last run that had one, or of ExpectJob
 	Attempt  string   `json:"attempt,omitempty"`  // that held the lock for Runs[0]
 	Runs     []JobRun `json:"runs"`               // the newest first
 

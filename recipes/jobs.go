@@ -22,7 +22,7 @@ var ErrNoJob = errors.New("recipes: no such job")
 type Job struct {
 	Name     string `json:"name"`
 	Path     string `json:"-"`                  // what its keys begin with, without the slash
-	Schedule string `json:"schedule,omitempty"` // as Hold.RunScheduled has last stored it
+	Schedule string `json:"schedule,omitempty"` // as Hold.RunScheduled or ExpectJob has last stored it
 	// Next is the first due time for which the job has not run and is not running. If it has passed, the job is overdue. It
 	// is zero without a schedule, after the schedule's end, and if the newest run did not follow the schedule.
 	Next time.Time `json:"next,omitzero"`

@@ -15,7 +15,8 @@ var jobsCommand = command{
 	use:   "jobs [NAME]",
 	short: "Show the last runs of jobs, and when each is due next",
 	long: `Show the last run of each job, and when the job is due next. With a name, show its last ten runs. Jobs come from
-coordctl run with --schedule or --once-per, and from the libraries. Only --schedule tells when a job is due next.
+coordctl run with --schedule or --once-per, from lock-timer@, and from the libraries. Only a job with a schedule has a next
+due time.
 
   running      a host runs it now
   succeeded    it has ended with exit code 0, or without an error

@@ -22,7 +22,8 @@ func isWaitsError(err error) bool {
 }
 
 // failIfAllWait returns a dial option with which a request fails at once if all endpoints wait for their cluster. etcd's
-// client would repeat a read until its deadline, and lose the reason. That is right only for a member that is catching up.
+// client would repeat a read until its deadline, and lose the reason. A member that is catching up needs only time, so the client
+// still repeats reads there.
 func failIfAllWait() grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
 		invoke grpc.UnaryInvoker, options ...grpc.CallOption,

@@ -57,9 +57,9 @@ type Config struct {
 	ReportUnreachable func(id uint64)
 	ReportSnapshot    func(id uint64, ok bool)
 	// Removed is called, perhaps often, when another member reports that this one was removed from the
-	// cluster. It must not block.
+	// cluster. The link to that member waits until it returns.
 	Removed func(by uint64)
-	// Displaced is the same for [ErrDisplaced].
+	// Displaced is the same for [ErrDisplaced]. It must not block.
 	Displaced func()
 }
 
