@@ -53,9 +53,18 @@ func (v volume) leave(t *testing.T, bytes int64) {
 	f, err := os.Create(v.otherFile())
 	testenv.Must(t, err)
 	defer f.Close()
-	var s unix.Statfs_t
-	testenv.Must(t, unix.Statfs(string(v), &s))
-	testenv.Must(t, unix.Fallocate(int(f.Fd()), 0, 0, int64(s.Bavail)*s.Bsize-bytes))
+	for size := int64(0); ; { // a member may take space between the two calls
+		var s unix.Statfs_t
+		testenv.Must(t, unix.Statfs(string(v), &s))
+		excess := int64(s.Bavail)*s.Bsize - bytes
+		if excess <= 0 {
+			return
+		}
+		if err := unix.Fallocate(int(f.Fd()), 0, size, excess); !errors.Is(err, unix.ENOSPC) {
+			testenv.Must(t, err)
+			size += excess
+		}
+	}
 }
 
 // smallCluster is a cluster on small volumes, in which a client holds a lock.
