@@ -1,4 +1,4 @@
-// Package fetch gets one document over HTTP or from a file, with limits for time and size.
+// Package fetch gets one document over HTTP or from a file, with limits for time and size. It can also send one.
 //
 // It follows no redirects. It reads the files with certificates and tokens for each
 // request, because they are renewed while an agent runs.
@@ -7,6 +7,7 @@
 package fetch
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -35,28 +36,45 @@ type Request struct {
 // Get gets a document from the requested server, with any status. It may be a redirect. Get
 // uses no proxy and keeps no connection.
 func Get(ctx context.Context, r Request) (status int, body []byte, err error) {
-	resp, err := r.send(ctx)
-	if err != nil {
-		return 0, nil, fmt.Errorf("fetch: %w", err)
-	}
-	defer resp.Body.Close()
-	if r.MaxBody == 0 {
-		return resp.StatusCode, nil, nil
-	}
-	body, err = io.ReadAll(io.LimitReader(resp.Body, r.MaxBody+1))
-	if err != nil {
-		return 0, nil, fmt.Errorf("fetch: read the answer: %w", err)
-	}
-	if int64(len(body)) > r.MaxBody {
-		return 0, nil, fmt.Errorf("fetch: the answer is too long: more than %d bytes", r.MaxBody)
-	}
-	return resp.StatusCode, body, nil
+	resp, err := Do(ctx, http.MethodGet, r, nil)
+	return resp.Status, resp.Body, err
 }
 
-func (r *Request) send(ctx context.Context) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL, nil)
+// Response is the answer of a server.
+type Response struct {
+	Status int
+	Body   []byte
+	Date   time.Time // the server's clock, rounded down to a second; zero: it did not say
+}
+
+// Do is [Get] with any method. It sends jsonBody, unless that is nil.
+func Do(ctx context.Context, method string, r Request, jsonBody []byte) (Response, error) {
+	resp, err := r.send(ctx, method, jsonBody)
+	if err != nil {
+		return Response{}, fmt.Errorf("fetch: %w", err)
+	}
+	defer resp.Body.Close()
+	date, _ := http.ParseTime(resp.Header.Get("Date")) // the header is optional
+	if r.MaxBody == 0 {
+		return Response{Status: resp.StatusCode, Date: date}, nil
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, r.MaxBody+1))
+	if err != nil {
+		return Response{}, fmt.Errorf("fetch: read the answer: %w", err)
+	}
+	if int64(len(body)) > r.MaxBody {
+		return Response{}, fmt.Errorf("fetch: the answer is too long: more than %d bytes", r.MaxBody)
+	}
+	return Response{Status: resp.StatusCode, Body: body, Date: date}, nil
+}
+
+func (r *Request) send(ctx context.Context, method string, jsonBody []byte) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, r.URL, bytes.NewReader(jsonBody))
 	if err != nil {
 		return nil, err
+	}
+	if jsonBody != nil {
+		req.Header.Set("Content-Type", "application/json")
 	}
 	req.Header.Set("User-Agent", "locksmithd")
 	if u := req.URL.User; u != nil {

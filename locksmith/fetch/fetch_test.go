@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
@@ -154,5 +155,19 @@ func TestParseURL(t *testing.T) {
 		if _, err := ParseURL(s); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("ParseURL(%s) returned %v, want %q and no password", s, err, want)
 		}
+	}
+}
+
+func TestDo(t *testing.T) {
+	date := time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		w.Header().Set("Date", date.Format(http.TimeFormat))
+		fmt.Fprintf(w, "%s %s %s", r.Method, r.Header.Get("Content-Type"), body)
+	}))
+	t.Cleanup(server.Close)
+	got, err := Do(t.Context(), http.MethodPost, Request{URL: server.URL, MaxBody: 99}, []byte("{}"))
+	if err != nil || got.Status != http.StatusOK || string(got.Body) != "POST application/json {}" || !got.Date.Equal(date) {
+		t.Errorf("Do returned %d %q of %v, %v", got.Status, got.Body, got.Date, err)
 	}
 }
