@@ -48,6 +48,7 @@ type Config struct {
 	Rollouts   Rollouts   `yaml:"rollouts"`
 	Commands   Commands   `yaml:"commands"`
 	Notify     Notify     `yaml:"notify"`
+	Silence    Silence    `yaml:"silence"`
 }
 
 // Window has the settings windows, blackouts, expected_duration and jitter.
@@ -110,7 +111,7 @@ type Blockers struct {
 	Prometheus Prometheus `yaml:"prometheus"`
 	Quorum     bool       `yaml:"quorum"` // the store must keep a quorum without this machine
 
-	Alertmanager Prometheus `yaml:"alertmanager"` // like Prometheus, but silenced and inhibited alerts do not count
+	Alertmanager Prometheus `yaml:"alertmanager"` // like Prometheus, but alerts that are inhibited, or that a person has silenced, do not count
 
 	MinUptime time.Duration `yaml:"min_uptime"` // time since the last boot before which no reboot starts; 0: none
 	Timeout   time.Duration `yaml:"timeout"`    // of each blocker, at most 2m
@@ -203,6 +204,7 @@ func (c *Config) Defaults() {
 		Health:   Health{BootComplete: true, Timeout: 10 * time.Second, StableFor: 10 * time.Second, Deadline: 15 * time.Minute},
 		Poll:     5 * time.Second,
 		Notify:   Notify{StuckAfter: rollout.DefaultStuckAfter},
+		Silence:  Silence{Duration: defaultSilence},
 	}
 }
 

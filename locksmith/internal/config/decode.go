@@ -233,12 +233,12 @@ func (d *decoder) forgetElements(list string) {
 }
 
 // wordLists matches the lists that may be written as one text in a file too.
-var wordLists = regexp.MustCompile(`^(store\.endpoints|health\.(units|tcp)|rollouts\.restart)$|\.days$`)
+var wordLists = regexp.MustCompile(`^(store\.endpoints|health\.(units|tcp)|rollouts\.restart|silence\.matchers)$|\.days$`)
 
 // splitList returns the items of a list that is written as one text.
 func splitList(name, text string) []string {
 	switch {
-	case strings.HasSuffix(name, ".days"), name == "kubernetes.blocking_pods": // an item has commas and spaces of its own
+	case strings.HasSuffix(name, ".days"), name == "kubernetes.blocking_pods", name == "silence.matchers": // an item has commas and spaces of its own
 		return []string{text}
 	case wordLists.MatchString(name):
 		return input.Words(text)

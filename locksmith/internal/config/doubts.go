@@ -38,6 +38,8 @@ func (d *decoder) warnOfDoubts() {
 			doubt = checkItems(values[i].Interface().([]string), "units, such as [nginx.service]")
 		case name == "kubernetes.blocking_pods":
 			doubt = checkItems(d.Config.Kubernetes.BlockingPods, "label selectors, such as [app=backup]")
+		case name == "silence.matchers":
+			doubt = d.Config.Silence.checkScope()
 		case strings.HasSuffix(name, ".url") && name != "notify.url", name == "notify.proxy":
 			doubt = checkURL(text)
 		case strings.HasSuffix(name, ".token_file") && !isMissing(text):
@@ -136,6 +138,7 @@ func (d *decoder) warnOfIgnored() {
 	}
 	unusedCA("blockers.prometheus", c.Blockers.Prometheus.CAFile, c.Blockers.Prometheus.URL)
 	unusedCA("blockers.alertmanager", c.Blockers.Alertmanager.CAFile, c.Blockers.Alertmanager.URL)
+	unusedCA("silence", c.Silence.CAFile, c.Silence.URL)
 	for i, h := range c.Health.HTTP {
 		unusedCA(fmt.Sprintf("health.http[%d]", i), h.CAFile, h.URL)
 	}

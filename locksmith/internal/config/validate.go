@@ -36,6 +36,7 @@ func (c *Config) Validate() error {
 	c.Health.validate(&f)
 	c.Commands.validate(&f)
 	c.Notify.validate(&f)
+	c.Silence.validate(&f)
 	c.Kubernetes.validate(&f, c.Hooks.Timeout)
 	for name, argv := range c.Programs {
 		f.Add(name, validateProgram(name, argv))
