@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const alertmanagerSettings = `
@@ -23,14 +24,14 @@ inhibit_rules: [{source_matchers: [alertname=RackDown], target_matchers: [alertn
 `
 
 // startAlertmanager returns the URL of a real one, and a function that posts to its API.
-func startAlertmanager(t *testing.T) (url string, post func(path, body string)) {
+func startAlertmanager(t *testing.T, yaml string) (url string, post func(path, body string)) {
 	program, dir := testenv.NeedProgram(t, "prometheus-alertmanager"), t.TempDir()
 	ports, err := local.TakePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	address, settings := fmt.Sprint("127.0.0.1:", ports[0]), filepath.Join(dir, "alertmanager.yml")
-	if err := os.WriteFile(settings, []byte(alertmanagerSettings), 0o600); err != nil {
+	if err := os.WriteFile(settings, []byte(yaml), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), program, "--config.file="+settings, "--storage.path="+dir,
@@ -40,6 +41,10 @@ func startAlertmanager(t *testing.T) (url string, post func(path, body string)) 
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
 	url = "http://" + address + "/alerts"
+	until(t, "Alertmanager answers", func() bool {
+		_, err := alertmanager{url: url}.alerts(t.Context(), nil)
+		return err == nil
+	})
 	return url, func(path, body string) {
 		t.Helper()
 		response, err := http.Post(url+"/api/v2/"+path, "application/json", strings.NewReader(body))
@@ -53,7 +58,7 @@ func startAlertmanager(t *testing.T) (url string, post func(path, body string)) 
 }
 
 func TestAlertmanager(t *testing.T) {
-	url, post := startAlertmanager(t)
+	url, post := startAlertmanager(t, alertmanagerSettings)
 	await := func(c config.Prometheus, want string) {
 		t.Helper()
 		for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
@@ -94,5 +99,54 @@ func TestAlertmanagerStrangeAnswers(t *testing.T) {
 		got := blocks(t, config.Blockers{Alertmanager: config.Prometheus{URL: server.URL}}, sources{})
 		server.Close()
 		expect(t, got, "alertmanager: no answer, so it blocks: not an answer of Alertmanager: it is no list of alerts")
+	}
+}
+
+// TestBlockerSeesThroughSilencesOfAgents: the machine that asks has no silence settings.
+func TestBlockerSeesThroughSilencesOfAgents(t *testing.T) {
+	url, post := startAlertmanager(t, alertmanagerSettings)
+	ask := func() []string {
+		return blocks(t, config.Blockers{Alertmanager: config.Prometheus{URL: url + "?filter=site=a", Ignore: "RackDown"}}, sources{})
+	}
+	down := func(self slots.Record, name string) {
+		post("alerts", fmt.Sprintf(`[{"labels":{"alertname":%q,"instance":%q,"site":"a"}}]`, name, self.Hostname))
+		testenv.Must(t, silencing(url).Silence(t.Context(), self, "a test"))
+	}
+	const hostDown, diskFull = `alertmanager: alert "HostDown" is firing`, `alertmanager: alert "DiskFull" is firing`
+	down(web1, "HostDown")
+	expect(t, ask(), hostDown)
+	down(slots.Record{ID: "other", Hostname: web1.Hostname}, "DiskFull") // two agents have silenced both alerts
+	expect(t, ask(), diskFull, hostDown)
+
+	post("silences", fmt.Sprintf(`{"matchers":[{"name":"alertname","value":"DiskFull","isRegex":false}], "createdBy":"locksmith", "comment":"known",
+		"startsAt":"2020-01-01T00:00:00Z", "endsAt":%q}`, time.Now().Add(time.Hour).Format(time.RFC3339)))
+	expect(t, ask(), hostDown)
+	for i := range maxLookups {
+		down(slots.Record{ID: "id", Hostname: fmt.Sprint("db", i)}, "HostDown")
+	}
+	expect(t, ask(), fmt.Sprintf("%s %d times", hostDown, maxLookups+1))
+
+	post("alerts", `[{"labels":{"alertname":"RackDown"}}]`)
+	until(t, "the inhibition exempts the silenced alerts", func() bool { return len(ask()) == 0 })
+}
+
+// TestBlockerWithUnreadableSilence: only a silence that is known to be a person's exempts an alert.
+func TestBlockerWithUnreadableSilence(t *testing.T) {
+	for status, want := range map[int]string{
+		http.StatusNotFound:  `alertmanager: alert "A" is firing`,
+		http.StatusForbidden: "alertmanager: no answer, so it blocks: read the silences: status 403",
+		http.StatusOK:        "alertmanager: no answer, so it blocks: read the silences: not an answer of Alertmanager: it is no silence",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/api/v2/alerts" {
+				fmt.Fprint(w, `[{"labels":{"alertname":"A"},"status":{"silencedBy":["1"]}}]`)
+				return
+			}
+			w.WriteHeader(status)
+			fmt.Fprint(w, "{}")
+		}))
+		expect(t, blocks(t, config.Blockers{Alertmanager: config.Prometheus{URL: server.URL}}, sources{}), want)
+		expect(t, blocks(t, config.Blockers{Alertmanager: config.Prometheus{URL: server.URL, Ignore: "A"}}, sources{}))
+		server.Close()
 	}
 }

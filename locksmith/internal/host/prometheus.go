@@ -41,14 +41,19 @@ func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
 	return describeAlerts(c, names), err
 }
 
-// getAlerts gets a path below the URL of a server. The parameters replace those of the URL that have their names.
+// getAlerts gets a path below the URL of a server.
 func getAlerts(ctx context.Context, c *config.Prometheus, path string, parameters url.Values) (status int, body []byte, err error) {
-	server, _ := url.Parse(c.URL) // Validate has checked it
+	return fetch.Get(ctx, fetch.Request{URL: below(c.URL, path, parameters), CAFile: c.CAFile, TokenFile: c.TokenFile, MaxBody: maxAlerts})
+}
+
+// below returns the URL of a path on a server. The parameters replace those of the server's URL that have their names.
+func below(serverURL, path string, parameters url.Values) string {
+	server, _ := url.Parse(serverURL) // Validate has checked it
 	u := server.JoinPath(path)
 	query := u.Query()
 	maps.Copy(query, parameters)
 	u.RawQuery = query.Encode()
-	return fetch.Get(ctx, fetch.Request{URL: u.String(), CAFile: c.CAFile, TokenFile: c.TokenFile, MaxBody: maxAlerts})
+	return u.String()
 }
 
 // ownAlerts are those of docs/prometheus-rules.yaml. Slots, pauses and the policy act on their causes already, and many end only
@@ -65,13 +70,22 @@ func isExempt(c *config.Prometheus, name string) bool {
 	return slices.Contains(ownAlerts, name) && !strings.Contains(strings.ToLower(c.Only), strings.ToLower(name))
 }
 
-// describeAlerts returns one reason for each name of a firing alert that the settings do not leave out.
-func describeAlerts(c *config.Prometheus, names []string) (why []string) {
+// alertFilter returns a function that reports whether the settings let alerts of a name block.
+func alertFilter(c *config.Prometheus) func(name string) bool {
 	ignore, _ := input.Pattern(c.Ignore) // Validate has checked both
 	only, _ := input.WidePattern(cmp.Or(c.Only, ".*"))
+	return func(name string) bool {
+		isIgnored := c.Ignore != "" && ignore.MatchString(name)
+		return !isIgnored && !isExempt(c, name) && only.MatchString(name)
+	}
+}
+
+// describeAlerts returns one reason for each name of a firing alert that the settings do not leave out.
+func describeAlerts(c *config.Prometheus, names []string) (why []string) {
+	canBlock := alertFilter(c)
 	count := map[string]int{}
 	for _, name := range names {
-		if isIgnored := c.Ignore != "" && ignore.MatchString(name); !isIgnored && !isExempt(c, name) && only.MatchString(name) {
+		if canBlock(name) {
 			count[name]++
 		}
 	}
