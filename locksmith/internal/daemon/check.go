@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -133,6 +134,13 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 		say("health", "%v", err)
 	} else {
 		say("health", "all checks pass")
+	}
+	if c.Silence.IsSet() {
+		if matchers, err := host.CheckSilence(ctx, &c.Silence, p.Self); err != nil {
+			say("silence", "does not work, so a reboot may page: %v", err)
+		} else {
+			say("silence", "Alertmanager answers; a reboot silences %s for %v", matchers, c.Silence.Duration)
+		}
 	}
 	for _, missing := range missingPrograms(c) {
 		say("missing", "%s", missing)
