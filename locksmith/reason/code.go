@@ -54,6 +54,16 @@ const (
 	RolloutRefused   Code = "rollout-refused"   // the agent does not follow it
 )
 
+// AwaitsRollout says that machines of the group in the subject reboot only in rollouts. It is also a label of locksmithd_blocked.
+const AwaitsRollout Code = "awaits-rollout"
+
+// Updates. The subject is the unit that updates the machine.
+const (
+	Updating     Code = "updating"      // it runs
+	UpdateFailed Code = "update-failed" // it has failed or was interrupted; the machine keeps its slot
+	UpdateUnfit  Code = "update-unfit"  // the agent cannot start it; also a label of locksmithd_blocked
+)
+
 // What plans and reports conclude about a machine. No agent reports these.
 const (
 	NoAgent  Code = "no-agent"  // its agent does not respond

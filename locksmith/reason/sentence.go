@@ -31,6 +31,11 @@ var sentences = map[Code]string{
 	RolloutScheduled: "rollout {subject} begins at {until}",
 	RolloutPaused:    "rollout {subject} is paused",
 	RolloutExpired:   "rollout {subject} has expired while it was paused; to let its machines reboot, run: locksmithctl rollout cancel {subject}",
+	AwaitsRollout:    "the group reboots only in rollouts; to start one, run: locksmithctl rollout start --group '{subject}' --needed",
+
+	Updating:     "{subject} runs; to see how far it is, run there: journalctl -fu {subject}",
+	UpdateFailed: "the update has failed: {detail}; to see its log, run there: journalctl -u {subject}",
+	UpdateUnfit:  "rollouts.update: {detail}",
 
 	NotRequested:  "the reboot is no longer requested",
 	TriggerFailed: "cannot find out whether the reboot is still requested: {detail}",

@@ -59,6 +59,12 @@ type Status struct {
 	Reasons reason.List `json:"reasons,omitempty"`
 	// OnlyRollouts says that only rollouts request the reboot of Wanted, so that it ends when they are canceled.
 	OnlyRollouts bool `json:"only_rollouts,omitempty"`
+	// WantedSince is since when the machine's own triggers have been asking for a reboot. Earlier releases report none.
+	WantedSince time.Time `json:"wanted_since,omitzero"`
+	// Updated is when its last update has ended. For the soak time, it counts like a reboot.
+	Updated time.Time `json:"updated,omitzero"`
+	// OthersReboot says that another program is set to reboot the machine without a slot. The notes name it.
+	OthersReboot bool `json:"others_reboot,omitempty"`
 	// Rollouts is nil if the agent is of a release without rollouts.
 	Rollouts *Consent `json:"rollouts,omitempty"`
 }
@@ -67,13 +73,20 @@ type Status struct {
 type Consent struct {
 	Reboot       bool     `json:"reboot,omitempty"`
 	Restart      []string `json:"restart,omitempty"`       // full names of units
+	Update       string   `json:"update,omitempty"`        // the unit that updates the machine; "": none
 	WithoutUsers bool     `json:"without_users,omitempty"` // also if the store has no users
 	Obstacle     string   `json:"obstacle,omitempty"`      // why the agent cannot follow any, whatever it allows
+
+	// KnowsUpdates is false if the agent is of a release without updates, and without Policy.RolloutsOnly.
+	KnowsUpdates bool `json:"knows_updates,omitempty"`
 
 	// Schedule has the machine's own windows, blackouts and expected duration. Those without a zone are at UTCOffsetSeconds.
 	Schedule         *window.Config `json:"schedule,omitempty"`
 	UTCOffsetSeconds int            `json:"utc_offset_seconds,omitempty"`
 }
+
+// NeedsReboot reports whether a trigger of the machine asks for a reboot that the machine has not had.
+func (s *Status) NeedsReboot() bool { return s.Wanted != "" && !s.Spent && !s.OnlyRollouts }
 
 // Record returns the machine as the rules see it.
 func (s *Status) Record() Record {

@@ -94,6 +94,7 @@ const (
 	histories      = "/history/"
 
 	missingPolicies = reserved.MissingPolicies
+	rolloutsOnly    = reserved.RolloutsOnly
 	schedules       = reserved.Schedules
 	entries         = "/machines/"
 	missingMarks    = "/missing/"
@@ -103,7 +104,8 @@ const snapshotPage = 1000 // keys
 
 // Snapshot reads the whole fleet, whichever scope s is. It reads in pages, all at one revision.
 func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
-	return s.begin(ctx, "read fleet").readParts(memberClaims, termsOfGroups, missingPolicies, schedules, holders, queues, agents, entries, missingMarks)
+	return s.begin(ctx, "read fleet").readParts(
+		memberClaims, termsOfGroups, missingPolicies, rolloutsOnly, schedules, holders, queues, agents, entries, missingMarks)
 }
 
 // readParts reads the terms of the cluster and some parts of the key space.
@@ -195,14 +197,15 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	if strings.HasPrefix(path, memberClaims) {
 		return s.addClaim(path, kv)
 	}
-	parts := []string{termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, schedules, entries, missingMarks}
+	parts := []string{rolloutsOnly, termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, schedules, entries, missingMarks}
 	part := parts[slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(path, part) })]
 	escaped, _, _ := strings.Cut(path[len(part):], "/")
 	group, err := url.QueryUnescape(escaped)
 	if err != nil {
 		return damaged(kv, err)
 	}
-	isTerms := part == termsOfCluster || part == termsOfGroups || part == missingPolicies || part == schedules
+	isPartOfPolicy := part == missingPolicies || part == rolloutsOnly
+	isTerms := part == termsOfCluster || part == termsOfGroups || isPartOfPolicy || part == schedules
 	if part == termsOfCluster {
 		group = ""
 	} else if group == "" && isTerms { // it would pass for the cluster, whose terms machines may not write
@@ -212,7 +215,7 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	case part == schedules:
 		s.terms(group).Schedule = Schedule{}
 		err = decodeStrictly(kv, &s.terms(group).Schedule)
-	case part == missingPolicies, isTerms && strings.HasSuffix(path, "/policy"):
+	case isPartOfPolicy, isTerms && strings.HasSuffix(path, "/policy"):
 		err = decodePolicy(kv, &s.terms(group).Policy, group != "")
 	case isTerms:
 		err = decodeJSON(kv, &s.terms(group).Standing)

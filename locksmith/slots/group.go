@@ -31,18 +31,26 @@ func (s *Scope) missingPolicyKey() string {
 	return s.prefix + missingPolicies + url.QueryEscape(s.group)
 }
 
+// rolloutsOnlyKey exists while the group's policy has RolloutsOnly. Earlier releases neither read it, nor reset it with the policy.
+func (s *Scope) rolloutsOnlyKey() string { return s.prefix + rolloutsOnly + url.QueryEscape(s.group) }
+
 // putPolicy returns the writes of a policy.
 func (s *Scope) putPolicy(p Policy) []clientv3.Op {
-	missing := p.forMissing()
-	p.CountMissing, p.ForgetAfterSeconds = false, 0
+	missing, only := p.forMissing(), Policy{RolloutsOnly: p.RolloutsOnly}
+	p.CountMissing, p.ForgetAfterSeconds, p.RolloutsOnly = false, 0, false
 	ops := []clientv3.Op{putJSON(s.policyKey(), p)}
-	switch {
-	case s.group == "":
+	if s.group == "" {
 		return ops
-	case missing == Policy{}:
-		return append(ops, clientv3.OpDelete(s.missingPolicyKey()))
 	}
-	return append(ops, putJSON(s.missingPolicyKey(), missing))
+	return append(ops, putPart(s.missingPolicyKey(), missing), putPart(s.rolloutsOnlyKey(), only))
+}
+
+// putPart returns the write of a part of a policy that has a key of its own. An empty part has none.
+func putPart(key string, part Policy) clientv3.Op {
+	if part == (Policy{}) {
+		return clientv3.OpDelete(key)
+	}
+	return putJSON(key, part)
 }
 
 // Terms are the configuration and the status, that is the [Policy] and the [Standing], of a group, or of all groups together.
@@ -56,7 +64,7 @@ type Terms struct {
 func (s *Scope) gets() []clientv3.Op {
 	ops := []clientv3.Op{clientv3.OpGet(s.policyKey()), clientv3.OpGet(s.standingKey())}
 	if s.group != "" {
-		ops = append(ops, clientv3.OpGet(s.missingPolicyKey()), clientv3.OpGet(s.scheduleKey()))
+		ops = append(ops, clientv3.OpGet(s.missingPolicyKey()), clientv3.OpGet(s.rolloutsOnlyKey()), clientv3.OpGet(s.scheduleKey()))
 	}
 	return ops
 }

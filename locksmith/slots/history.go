@@ -45,6 +45,7 @@ type Event struct {
 	Reason   string    `json:"reason,omitempty"`
 	Fence    int64     `json:"fence,omitempty"`     // 0 for a grant: there Revision is the fence
 	StayedUp bool      `json:"stayed_up,omitempty"` // as in the record of the slot
+	Updated  bool      `json:"updated,omitempty"`   // likewise
 
 	Revision int64 `json:"revision"` // of the transaction; 0 in the stored value
 }
@@ -69,7 +70,8 @@ func (s *Scope) putEvent(e Event) clientv3.Op {
 
 func (s *Scope) putRecordEvent(r Record, kind Kind, by, reason string, now time.Time) clientv3.Op {
 	return s.putEvent(Event{
-		Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence, StayedUp: r.StayedUp,
+		Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence,
+		StayedUp: r.StayedUp, Updated: r.Updated,
 	})
 }
 

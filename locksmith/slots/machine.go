@@ -38,6 +38,7 @@ type Machine struct {
 	OSBefore     string `json:"os_before,omitempty"`
 
 	Rebooted time.Time `json:"rebooted,omitzero"` // when it was first seen under this boot id; zero if none came before
+	Updated  time.Time `json:"updated,omitzero"`  // as in its last status
 	// Seen is when the entry last changed or, for a missing machine, when its agent was last known to be alive.
 	Seen     time.Time `json:"seen"`
 	modified int64     // mod revision of the key
@@ -50,6 +51,14 @@ func (m *Machine) Name() string { return cmp.Or(m.Hostname, m.ID) }
 // entries for a while: to compare machines, use [Machine.Identity].
 func (m *Machine) Is(s *Status) bool {
 	return m.ID == s.ID && strings.EqualFold(m.Hostname, s.Hostname)
+}
+
+// Changed returns when the machine last rebooted or updated. That began its soak.
+func (m *Machine) Changed() time.Time {
+	if m.Updated.After(m.Rebooted) {
+		return m.Updated
+	}
+	return m.Rebooted
 }
 
 func (m *Machine) record() Record {
@@ -67,7 +76,7 @@ const (
 	failedState    = "failed"    // it was not healthy in time
 )
 
-// after returns the entry as a status leaves it. Its times do not change.
+// after returns the entry as a status leaves it. Rebooted and Seen do not change.
 func (m Machine) after(s *Status) Machine {
 	if m.rebootedBy(s) {
 		m.KernelBefore, m.OSBefore = m.Kernel, m.OS
@@ -75,6 +84,7 @@ func (m Machine) after(s *Status) Machine {
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
 	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == failedState
 	m.Distribution, m.Unhealthy = cmp.Or(s.Distribution, m.Distribution), s.Unhealthy
+	m.Updated = s.Updated
 	if s.Spent {
 		m.Wanted = ""
 	}

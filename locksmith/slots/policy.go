@@ -34,6 +34,9 @@ type Policy struct {
 
 	CountMissing       bool  `json:"count_missing,omitempty"`        // absent machines are down: see [Snapshot.Down]
 	ForgetAfterSeconds int64 `json:"forget_after_seconds,omitempty"` // when a missing machine leaves the list; 0: never
+
+	// RolloutsOnly makes agents report that their machine needs a reboot, and wait for a rollout. Grants do not check it.
+	RolloutsOnly bool `json:"rollouts_only,omitempty"`
 }
 
 // forMissing returns the settings about missing machines.
@@ -98,7 +101,7 @@ func (p *Policy) MaxOr(none int) int { return *cmp.Or(p.Max, &none) }
 func (p *Policy) BreakerOr(none int) int { return *cmp.Or(p.Breaker, &none) }
 
 // strictness has one number for each setting of a policy. A higher one allows fewer reboots.
-type strictness [9]int64
+type strictness [10]int64
 
 func (p *Policy) strictness(ofGroup bool) strictness {
 	const unlimited = math.MaxInt32 // above every setting
@@ -108,10 +111,11 @@ func (p *Policy) strictness(ofGroup bool) strictness {
 	}
 	limit := func(n int) int64 { return -int64(cmp.Or(n, unlimited)) }
 	keeps := map[DeadHolder]int64{ReleaseAfter: -2, ReleaseIfAbsent: -1}[p.DeadHolder]
-	counts := map[bool]int64{true: 1}[p.CountMissing]
+	isSet := map[bool]int64{true: 1}
 	return strictness{
 		-int64(slots), limit(p.PerZone), limit(p.Zones), limit(p.BreakerOr(DefaultBreaker)),
-		p.SoakSeconds, keeps, cmp.Or(p.DeadAfterSeconds, unlimited), counts, cmp.Or(p.ForgetAfterSeconds, unlimited),
+		p.SoakSeconds, keeps, cmp.Or(p.DeadAfterSeconds, unlimited), isSet[p.CountMissing], cmp.Or(p.ForgetAfterSeconds, unlimited),
+		isSet[p.RolloutsOnly],
 	}
 }
 
@@ -126,8 +130,8 @@ func (s strictness) exceeds(other strictness) bool {
 }
 
 // isDead reports whether the machine of r counts as dead. Slots that an operator took are
-// kept, and those of failed machines, so that somebody examines them. Only a machine with
-// our agent can be absent.
+// kept, those of updates, and those of failed machines, so that somebody examines them. Only a
+// machine with our agent can be absent.
 func (p *Policy) isDead(r Record, now time.Time) bool {
 	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent && r.TakenBy == TakenByAgent
 	since := r.PhaseSince
@@ -135,7 +139,7 @@ func (p *Policy) isDead(r Record, now time.Time) bool {
 		since = cmp.Or(r.Undone, since)
 	}
 	deadAt := since.Add(time.Duration(p.DeadAfterSeconds) * time.Second)
-	return releases && r.Failed == "" && r.TakenBy != TakenByOperator && !now.Before(deadAt)
+	return releases && r.Failed == "" && r.Phase != Updating && r.TakenBy != TakenByOperator && !now.Before(deadAt)
 }
 
 // Standing is the status of a group, or of all groups together.

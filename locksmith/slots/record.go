@@ -69,6 +69,9 @@ type Record struct {
 	StayedUp bool      `json:"stayed_up,omitempty" yaml:"-"`
 	Undone   time.Time `json:"undone,omitzero" yaml:"-"` // since when StayedUp is set
 
+	// Updated says that the machine has entered the phase Updating with this slot.
+	Updated bool `json:"updated,omitempty" yaml:"-"`
+
 	// PassesCanaries lets a machine in the queue go before earlier stages. Later stages still wait for it.
 	PassesCanaries bool `json:"passes_canaries,omitempty" yaml:"-"`
 	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.
@@ -202,6 +205,7 @@ const (
 	Waiting   Phase = "waiting"   // waits for a slot; has no holder record
 	Held      Phase = "held"      // has a slot, runs as usual
 	Draining  Phase = "draining"  // moves its work elsewhere
+	Updating  Phase = "updating"  // installs packages; no policy releases its slot
 	Rebooting Phase = "rebooting" // has asked for the reboot, or is down
 	Back      Phase = "back"      // runs under another boot id
 	Verifying Phase = "verifying" // checks its health before it releases the slot
@@ -218,8 +222,9 @@ const (
 // holds a slot. [Slot.Undo] and [Slot.Redo] make the only other changes.
 var phases = map[Phase][]Phase{
 	Waiting:   {Held},
-	Held:      {Draining, Rebooting, Back},
-	Draining:  {Held, Rebooting, Back},
+	Held:      {Draining, Updating, Rebooting, Back},
+	Draining:  {Held, Updating, Rebooting, Back},
+	Updating:  {Held, Rebooting, Back, Verifying},
 	Rebooting: {Held, Back},
 	Back:      {Verifying},
 	Verifying: {Back},

@@ -8,8 +8,8 @@ import (
 )
 
 // IsRepair reports whether want is a restart on a machine that is down already, with a slot: it is back from a reboot, verifies
-// its health, or has failed. Such a restart takes no further machine out of service. So it obeys only the terms of its unit's
-// group, and the rule for members of the store.
+// its health, has failed, or runs an update whose packages restart their services. Such a restart takes no further machine out of
+// service. So it obeys only the terms of its unit's group, and the rule for members of the store.
 func (g *Group) IsRepair(ctx context.Context, want Record) (bool, error) {
 	all, err := g.AllHolders(ctx)
 	if err != nil {
@@ -21,7 +21,7 @@ func (g *Group) IsRepair(ctx context.Context, want Record) (bool, error) {
 
 func (c *downCounts) isRepair(want *Record) bool {
 	return want.isRestart() && slices.ContainsFunc(c.slots[want.ID], func(h *Record) bool {
-		return h.isSameMachine(want) && (h.isReturning() || h.Failed != "")
+		return h.isSameMachine(want) && (h.isReturning() || h.Failed != "" || h.Phase == Updating)
 	})
 }
 
@@ -29,7 +29,9 @@ func (c *downCounts) isRepair(want *Record) bool {
 func (r *Record) isReturning() bool { return r.Phase == Back || r.Phase == Verifying }
 
 // isGoingDown reports whether the holder of a slot for a reboot is on its way there. One that has failed is only after [Slot.Redo].
-func (r *Record) isGoingDown() bool { return !r.isReturning() && (r.Failed == "" || r.StayedUp) }
+func (r *Record) isGoingDown() bool {
+	return !r.isReturning() && r.Phase != Updating && (r.Failed == "" || r.StayedUp)
+}
 
 // applyingTo returns the rules that want obeys: for a repair, those without the terms of the cluster and of its machine's group.
 func (r *Rules) applyingTo(down *downCounts, want *Record) *Rules {

@@ -122,11 +122,11 @@ func (s *Slot) read(t *operation) (Record, error) {
 
 // SetPhase records that the machine enters a phase under a boot id. note is for operators and
 // may be empty. SetPhase returns [ErrNotHeld] if this grant has ended, and [ErrPhase] if
-// next must not follow the recorded phase. A full store refuses Draining and Rebooting. It may refuse
-// the other phases too, but not the release: see coordv1.LacksSpace.
+// next must not follow the recorded phase. A full store refuses Draining, Updating and Rebooting. It may
+// refuse the other phases too, but not the release: see coordv1.LacksSpace.
 func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) error {
 	t := s.group.begin(ctx, string(next)+" "+s.Record.ID)
-	if next != Draining && next != Rebooting {
+	if next != Draining && next != Updating && next != Rebooting {
 		t.class = stopWrite
 	}
 	return t.change(func() (ops []clientv3.Op, err error) {
@@ -141,15 +141,24 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 			return nil, t.wrap(fmt.Errorf("%w: it is %s", ErrPhase, was.Phase))
 		default:
 			r.PhaseSince = time.Now().UTC()
-			if next == Back { // a new boot: the failure of an earlier one does not count
-				r.Failed, r.StayedUp, r.Undone = "", false, time.Time{}
-			}
+			r.enter(next)
 			if next == Rebooting || next == Back { // these phases go into the history, under the same names
 				ops = append(ops, t.putRecordEvent(r, Kind(next), "", note, r.PhaseSince))
 			}
 		}
 		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
 	})
+}
+
+// enter forgets what a new phase makes obsolete. A boot may mend the failure of an earlier one, but not that of an update.
+func (r *Record) enter(next Phase) {
+	if next == Back || next == Updating {
+		r.StayedUp, r.Undone = false, time.Time{}
+	}
+	if next == Back && !r.Updated || next == Updating {
+		r.Failed = ""
+	}
+	r.Updated = r.Updated || next == Updating
 }
 
 // Fail records why the machine did not come back healthy. The machine keeps its slot. The
@@ -191,7 +200,8 @@ func (g *Group) VerifyWithoutSlot(ctx context.Context, r Record, now time.Time) 
 }
 
 // Regain is [Group.FailWithoutSlot] for a machine that is down, and whose grant a restore of the store has lost. r.Failed may be
-// empty. Regain returns [ErrNotHeld] if the history knows the grant, because then somebody has ended it, and if the store is full.
+// empty, and r.Phase may be Updating. Regain returns [ErrNotHeld] if the history knows the grant, because then somebody has ended
+// it, and if the store is full.
 func (s *Slot) Regain(ctx context.Context, r Record, now time.Time) (*Slot, error) {
 	events, err := s.group.History(ctx, keptEvents)
 	_, isDamaged := errors.AsType[*DamagedError](err)
@@ -214,7 +224,10 @@ func (g *Group) takeBeyondLimits(ctx context.Context, r Record, now time.Time) (
 	if err := r.Check(); err != nil {
 		return nil, err
 	}
-	r.Group, r.Phase, r.Since, r.PhaseSince, r.Fence = g.group, Verifying, now.UTC(), now.UTC(), 0
+	r.Group, r.Since, r.PhaseSince, r.Fence = g.group, now.UTC(), now.UTC(), 0
+	if r.Phase != Updating {
+		r.Phase = Verifying
+	}
 	t := g.begin(ctx, "take a slot for "+r.ID)
 	t.class = stopWrite
 	var held Record

@@ -53,14 +53,14 @@ func (t *Turns) awaitListed(c *census, group string) {
 	}
 	for _, m := range c.unheard(group) {
 		r, key := m.record(), groupStage{group, m.Stage}
-		r.Phase, r.PhaseSince = Silent, m.Rebooted
+		r.Phase, r.PhaseSince = Silent, m.Changed()
 		switch last := t.lost[key]; {
 		case m.Failed || m.Unhealthy:
 			t.awaitHealth(&r)
 			t.Await(&r)
 		case m.Wanted != "":
 			t.Await(&r)
-		case last == nil || m.Rebooted.After(last.PhaseSince):
+		case last == nil || r.PhaseSince.After(last.PhaseSince):
 			t.lost[key] = &r
 		}
 	}
@@ -109,7 +109,7 @@ func (t *Turns) refusesSoak(want *Record) error {
 		return nil
 	}
 	if r := t.diedSoaking(want); r != nil {
-		return refuse(RefusedStage, "%s of stage %d has stopped responding after its reboot: repair it, or forget it", r.Name(), r.Stage)
+		return refuse(RefusedStage, "%s of stage %d has stopped responding after its reboot or update: repair it, or forget it", r.Name(), r.Stage)
 	}
 	if wait := min(soak, statusTTL); t.now.Sub(want.Reconnected).Abs() < wait {
 		return refuse(RefusedStage, "stage %d waits %v after an outage, until earlier stages have reported", want.Stage, wait)
@@ -136,7 +136,7 @@ func (t *Turns) refusesSoak(want *Record) error {
 	return nil
 }
 
-// diedSoaking returns a machine of an earlier stage that does not respond, and has rebooted for the update that want waits for, as
+// diedSoaking returns a machine of an earlier stage that does not respond, and has taken the update that want waits for, as
 // far as the times tell. Then it has not soaked.
 func (t *Turns) diedSoaking(want *Record) *Record {
 	soak := t.soak(want)

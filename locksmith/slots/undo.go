@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -34,9 +35,9 @@ func (s *Slot) Undo(ctx context.Context, note string) error {
 	})
 }
 
-// Redo returns the slot to the phase Held after [Slot.Undo], for another drain. Failed and StayedUp remain until the machine is
-// back. Redo can be repeated. It returns a [*RefusedError] while a restart on the machine has a slot, [ErrNotHeld] if this grant
-// has ended, and [ErrPhase] if the drain was not undone.
+// Redo returns the slot to the phase Held after [Slot.Undo] or after an update, for another drain. Failed and StayedUp remain
+// until the machine updates or is back. Redo can be repeated. It returns a [*RefusedError] while a restart on the machine has a
+// slot, [ErrNotHeld] if this grant has ended, and [ErrPhase] if there was neither an update nor an undone drain.
 func (s *Slot) Redo(ctx context.Context) error {
 	t := s.group.begin(ctx, "drain "+s.Record.ID+" again")
 	return t.change(func() ([]clientv3.Op, error) {
@@ -44,7 +45,7 @@ func (s *Slot) Redo(ctx context.Context) error {
 		if err != nil || r.Phase == Held {
 			return nil, err
 		}
-		if r.Phase != Verifying || !r.StayedUp {
+		if r.Phase != Verifying || !r.StayedUp && !r.Updated {
 			return nil, t.wrap(fmt.Errorf("%w: it is %s, and no drain is undone", ErrPhase, r.Phase))
 		}
 		v, err := t.readSnapshot(clientv3.OpGet(s.group.allHolders(), clientv3.WithPrefix()))
@@ -56,6 +57,7 @@ func (s *Slot) Redo(ctx context.Context) error {
 		}
 		t.requireCurrent(v)
 		r.Phase, r.PhaseSince, r.Note = Held, time.Now().UTC(), ""
+		r.StayedUp, r.Undone = true, cmp.Or(r.Undone, r.PhaseSince)
 		return []clientv3.Op{putJSON(s.group.holderKey(r.ID), r)}, nil
 	})
 }

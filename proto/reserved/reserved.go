@@ -32,6 +32,7 @@ const Locksmith = "locksmith"
 // These follow the prefix of locksmith's keys.
 const (
 	ClusterTerms    = "/slots/cluster/"
+	RolloutsOnly    = ClusterTerms + "rollouts-only/"
 	GroupTerms      = "/slots/groups/"
 	MissingPolicies = "/slots/missing/"
 	Schedules       = "/slots/schedules/"

@@ -38,10 +38,12 @@ var reservedShapes = []struct{ key, value *regexp.Regexp }{
 	{key: anyOf(
 		reserved.ClusterTerms+`(policy|standing|require-claims)$`,
 		reserved.GroupTerms+`[^/]+/(policy|standing)$`,
+		reserved.RolloutsOnly+`[^/]+$`,
 		reserved.MissingPolicies+`[^/]+$`,
 		reserved.Schedules+`[^/]+$`,
-		reserved.Rollouts+`((records/[^/]+|drafts)/[0-9a-f]+|targets/[0-9a-f]+/[^/]+/[^/]*)$`,
+		reserved.Rollouts+`((records/[^/]+(/update)?|drafts)/[0-9a-f]+|targets/[0-9a-f]+/[^/]+/[^/]*)$`,
 		`/rollouts/[0-9a-f]+/(progress|pending/\d+)/[^/]+/[^/]*$`,
+		`/rollouts/[0-9a-f]+/packages/\d+$`,
 		`/slots/holders/[^/]+/[^/]+$`,
 		`/slots/members/[0-9a-f]+/[0-9a-f]+(/|$)`,
 		`/canary-hints/[^/]+/`,
