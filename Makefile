@@ -256,6 +256,7 @@ install-locksmith:
 	$(call place,deploy/systemd/lock-leader@.service,$(systemd)/system/lock-leader@.service)
 	$(call place,deploy/systemd/lock-timer@.service,$(systemd)/system/lock-timer@.service)
 	$(call place,deploy/systemd/lock-guard@.service,$(systemd)/system/lock-guard@.service)
+	$(call place,deploy/systemd/locksmith-update@.service,$(systemd)/system/locksmith-update@.service)
 	install -D -m 755 -t $(systemd)/system-generators deploy/systemd/locksmith-generator
 	$(call keep,deploy/needrestart-locksmith.conf,$(DESTDIR)/etc/needrestart/conf.d/locksmith.conf,644)
 	$(call place,deploy/systemd/50-start-slot.conf,$(to)/share/doc/locksmith/examples/50-start-slot.conf)

@@ -22,6 +22,7 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
 	soak := f.Duration("soak", 0, "time between the last return of a stage and the start of the next stage")
 	countMissing := f.Bool("count-missing", false, "machines whose agent does not respond count as down; =false: they do not")
+	rolloutsOnly := f.Bool("rollouts-only", false, "machines that need a reboot say so, and wait for a rollout; =false: they reboot by themselves")
 	var forgetAfter time.Duration
 	f.Func("forget-after", "`duration` after which a missing machine leaves the list, such as 30d; 0: never", func(text string) (err error) {
 		forgetAfter, err = input.Signed(text, func(length string) (time.Duration, error) {
@@ -49,6 +50,7 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 		with("breaker", func() { p.Breaker = breaker })
 		with("soak", func() { p.SoakSeconds = seconds(*soak) })
 		with("count-missing", func() { p.CountMissing = *countMissing })
+		with("rollouts-only", func() { p.RolloutsOnly = *rolloutsOnly })
 		with("forget-after", func() { p.ForgetAfterSeconds = seconds(forgetAfter) })
 		return given
 	}
@@ -75,8 +77,11 @@ holds a slot, has failed, or is a canary that others wait for.
   hold               keeps it, so a bad update stops at the first machine
   release-after      releases it after --dead-after
   release-if-absent  releases it after --dead-after if the agent does not respond
-The last two compare the clocks of machines. A machine that is back but not healthy, and a slot
-that an operator took, are never released this way.
+The last two compare the clocks of machines. A machine that updates, one that is back but not healthy,
+and a slot that an operator took are never released this way.
+
+With --rollouts-only, machines reboot on your word. 'locksmithctl plan' shows which need a reboot, why
+and since when, and 'locksmithctl rollout start --needed' reboots them.
 
 --window and --blackout replace the whole list; none empties it. A reboot needs both the group's window
 and the machine's own. They and --pause-between also bind restarts and FleetLock clients, but not 'lock'
@@ -89,6 +94,7 @@ and 'reboot'. The days are as in locksmithd's settings, and the time zone is req
   locksmithctl policy --dead-holder release-if-absent --dead-after 2h
   locksmithctl policy --count-missing --forget-after 30d
   locksmithctl policy --window 'Sat,Sun 02:00 3h Europe/Berlin' --pause-between 10m
+  locksmithctl policy --rollouts-only
   locksmithctl policy --cluster --zones 1`,
 		Args: cobra.NoArgs,
 	}, "setting the policy", func(ctx context.Context, _ []string) error {

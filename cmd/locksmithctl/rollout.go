@@ -27,10 +27,10 @@ With these, standard output has the status. 1 and 2 are errors of the command it
 func newRolloutCommand(s *session) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollout",
-		Short: "Reboot many machines, or restart a service on them",
-		Long: `A rollout asks a fixed list of machines to reboot, or to restart a unit. It is a record in the store, so it
-goes on when this command ends. The group's limits, stages, windows, blockers and health checks apply.
-An agent follows only if its settings allow it: rollouts.reboot, rollouts.restart.
+		Short: "Reboot or update many machines, or restart a service on them",
+		Long: `A rollout asks a fixed list of machines to reboot, to update, or to restart a unit. It is a record in the store,
+so it goes on when this command ends. The group's limits, stages, windows, blockers and health checks apply.
+An agent follows only if its settings allow it: rollouts.reboot, rollouts.update, rollouts.restart.
 
 Without an ID, a command means the rollout that is not over, or else the newest. It looks in the group of
 --group or of this machine's agent, and otherwise in all groups.
@@ -131,16 +131,22 @@ func newRolloutStartCommand(s *session) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start [HOST...]",
 		Short: "Start a rollout",
-		Long: `start asks the machines of a group to reboot once, or to restart a unit. Host names, --zone and --kernel
-choose fewer; a machine must match all of them. Machines that are off are included, and act when they return.
+		Long: `start asks the machines of a group to reboot once, to update, or to restart a unit. Host names, --zone, --kernel
+and --needed choose fewer; a machine must match all of them. Machines that are off are included, and act when they
+return. Only --needed leaves them out.
 --dry-run shows the machines, those that would refuse, and the expected end.
 Before --at, the machines do not reboot for their own updates either. A restart leaves a stopped unit stopped.
+
+With --update, each machine drains, runs the unit in its setting rollouts.update, reboots if its triggers then ask for
+that, and passes its health checks. Nothing interrupts an update. After a failed one, the machine keeps its slot.
 
 A time is 02:00 or 'sat 2am' (the next one), 'in 2 hours', '2027-01-02 02:00' or RFC 3339. It is in this machine's
 time zone, unless another follows: '02:00 Europe/Berlin'.
 
 ` + rolloutExitCodes,
 		Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
+  locksmithctl rollout start --group web --update --at 02:00 --wait
+  locksmithctl rollout start --group web --needed
   locksmithctl rollout start --group web --restart nginx.service --wait
   locksmithctl rollout start --kernel 6.12 --zone rack-7 --dry-run
   locksmithctl rollout start web-3 web-7 --at 22:00 --expires 06:00`,
@@ -157,11 +163,13 @@ time zone, unless another follows: '02:00 Europe/Berlin'.
 	f.SortFlags = false
 	f.StringVar(&o.Reason, "reason", "", "reason, shown to users of the machines and in the history")
 	f.StringVar(&o.Unit, "restart", "", "restart this `unit` instead of rebooting")
+	f.BoolVar(&o.Update, "update", false, "run each machine's update, and reboot it only if it then needs that")
+	f.BoolVar(&o.Needed, "needed", false, "only machines that need a reboot now, as 'locksmithctl plan' shows")
 	f.StringSliceVar(&o.Zones, "zone", nil, "only machines of these `zones`, separated by commas")
 	f.StringVar(&o.Kernel, "kernel", "", "only machines that do not run this `release`, such as 6.12; they fail unless they run it afterwards")
 	f.StringVar(&o.at, "at", "", "`time` before which no machine begins (default now)")
 	f.StringVar(&o.expires, "expires", "", "`time` after which no machine goes down and drains are undone, or how long after --at, such as 4h or 14d (default "+fmt.Sprint(app.DefaultLifetime.Hours())+"h)")
-	f.DurationVar(&o.StuckAfter, "stuck-after", app.DefaultStuckAfter, "a machine is stuck if it drains, is down, checks its health or is blocked for longer")
+	f.DurationVar(&o.StuckAfter, "stuck-after", app.DefaultStuckAfter, "a machine is stuck if it drains, updates, is down, checks its health or is blocked for longer")
 	f.BoolVar(&o.wait, "wait", false, "wait for the outcome, as 'rollout wait' does")
 	addWaitTimeout(cmd, &o.waitTimeout)
 	return cmd
@@ -216,6 +224,7 @@ func newRolloutStatusCommand(s *session) *cobra.Command {
 		Short: "Show how far a rollout is, and who is stuck",
 		Long: `status shows the progress of a rollout and its expected end. For each machine that needs a person, it shows
 why, and the commands that help. At the end it shows which kernel each machine runs, and who was left out.
+For an update, it also shows how many packages each machine got, and whether it has rebooted.
 
 ` + rolloutExitCodes,
 		Example: `  locksmithctl rollout status

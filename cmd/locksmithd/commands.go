@@ -53,3 +53,16 @@ As with check, the running agent does this, unless there is none or a flag or a 
 		return agent.TestNotification(cmd.Context(), cmd.OutOrStdout())
 	})
 }
+
+func newUpdateCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "run-update UNIT",
+		Short: "Run the unit of an update; locksmith-update@.service runs this",
+		Long: `run-update starts the oneshot service UNIT, blocks shutdowns until it has ended, and leaves the result for the
+agent. It takes no slot and drains nothing. To update machines in turn, run: locksmithctl rollout start --update`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return app.RunUpdate(cmd.Context(), args[0], cmd.ErrOrStderr())
+		},
+	}
+}

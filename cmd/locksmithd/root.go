@@ -54,7 +54,7 @@ Exit codes:
 		return fmt.Errorf("locksmithd: %w; see %s --help", err, cmd.CommandPath())
 	})
 	cmd.Flags().StringVar(&logFormat, "log-format", "text", "text or json; has no effect if the output goes to the journal")
-	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ), newReloadCommand(environ), newNotifyCommand(environ))
+	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ), newReloadCommand(environ), newNotifyCommand(environ), newUpdateCommand())
 	environment.AddAliases(cmd)
 	manpages.AddCommand(cmd)
 	return cmd

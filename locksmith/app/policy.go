@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/render"
+	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -21,14 +22,22 @@ func (c *Client) Policy(ctx context.Context, cluster bool, change func(*slots.Po
 	if err != nil {
 		return nil, err
 	}
+	var caveats report.Caveats
 	if change(&t.Policy, &t.Schedule) {
 		var old slots.Terms
 		if old, t, err = what.ChangeTerms(ctx, func(p *slots.Policy, s *slots.Schedule) { change(p, s) }); err != nil {
 			return nil, err
 		}
 		c.noteReplaced(&old.Schedule, &t.Schedule)
+		if old.Policy.RolloutsOnly && !t.Policy.RolloutsOnly {
+			c.warnOfAwaiting(ctx)
+		}
 	}
-	shown := shownPolicy{t.Policy, plan.Current(t.Schedule, time.Now())}
+	if t.Policy.RolloutsOnly {
+		caveats = c.reports().RolloutsOnlyCaveats(ctx, c.Group.Name())
+		c.warnOfEach(caveats.Warnings)
+	}
+	shown := shownPolicy{t.Policy, plan.Current(t.Schedule, time.Now()), caveats}
 	c.warnIfUnscheduled(ctx, shown.Schedule)
 	return show(shown, func(w io.Writer) { render.Policy(w, &shown.Policy, &shown.Schedule, cluster) }), nil
 }
@@ -36,7 +45,25 @@ func (c *Client) Policy(ctx context.Context, cluster bool, change func(*slots.Po
 // shownPolicy is all that policy sets.
 type shownPolicy struct {
 	slots.Policy
-	Schedule slots.Schedule `json:"schedule,omitzero"`
+	Schedule       slots.Schedule `json:"schedule,omitzero"`
+	report.Caveats                // of RolloutsOnly
+}
+
+// warnOfAwaiting names the machines that have been waiting for a rollout, and now reboot by themselves. Without an answer, it says nothing.
+func (c *Client) warnOfAwaiting(ctx context.Context) {
+	p, err := plan.Read(ctx, c.Group)
+	if err != nil {
+		return
+	}
+	var names []string
+	for _, m := range p.Machines {
+		if m.Wanted != "" && m.Holder == nil {
+			names = append(names, m.Name())
+		}
+	}
+	if len(names) > 0 {
+		c.warn("these machines need a reboot, and no longer wait for a rollout: %s", render.Few(names))
+	}
 }
 
 // noteReplaced names the windows and blackouts that a flag has replaced: its user may have meant to add one.

@@ -28,13 +28,15 @@ var (
 	ErrNoOutcome  = errors.New("no outcome") // a wait has ended, and the rollout goes on
 )
 
-// RolloutRequest says which machines shall reboot or restart a unit, and when.
+// RolloutRequest says which machines shall reboot, update or restart a unit, and when.
 type RolloutRequest struct {
 	Group  string
 	Zones  []string // empty: all
 	Names  []string // host names, with or without the domain, or machine ids; empty: all
 	Kernel string   // machines that run it are left out, and the others must run it afterwards; "": any
 	Unit   string   // to restart, with or without ".service"; "": the machines reboot
+	Update bool     // the machines run their update, and reboot if they then need to
+	Needed bool     // machines that need no reboot are left out
 
 	Reason, By string
 	NotBefore  time.Time     // zero: now

@@ -31,6 +31,9 @@ func (c *Client) Unlock(ctx context.Context, name, reason string, force bool) (*
 		return nil, err
 	}
 	c.warnIfAwaited(ctx, r.ID)
+	if r.Phase == slots.Updating {
+		c.warn("this does not stop the update of %s, so it may be out of service together with the next machine", line.Printable(r.Name()))
+	}
 	return c.did(nil, r, would, "")
 }
 

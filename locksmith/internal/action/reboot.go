@@ -112,8 +112,13 @@ func (m *Machine) prepareReboot(ctx context.Context, want *slots.Record) (hadSlo
 	case has.Phase == slots.Draining:
 		busy := reason.New(reason.Busy, "locksmithd is draining this machine, and reboots it afterwards")
 		return true, &pipeline.RefusedError{Why: reason.List{busy}}
+	case has.Phase == slots.Updating:
+		busy := reason.New(reason.Busy, "locksmithd is updating this machine, and reboots it afterwards if it needs that")
+		return true, &pipeline.RefusedError{Why: reason.List{busy}}
 	case has.StayedUp:
 		return true, fmt.Errorf("this machine has undone its drain and %w", ErrNotVerified)
+	case has.Updated && has.Phase == slots.Verifying:
+		return true, fmt.Errorf("this machine has run an update and %w", ErrNotVerified)
 	case has.Phase == slots.Back, has.Phase == slots.Verifying:
 		return true, fmt.Errorf("this machine has rebooted and %w", ErrNotVerified)
 	}

@@ -93,7 +93,7 @@ func (c *Controller) Warnings(ctx context.Context, r *Request, now time.Time) (w
 	return slices.DeleteFunc(why, func(r reason.Reason) bool { return r.Code == reason.Inhibitor && r.Subject == "" })
 }
 
-// Brakes checks what operators stop a machine with that has its slot: a pause, a hold, a rollout and the group's window.
+// Brakes checks what operators stop a machine with that has its slot: a pause, a hold, a rollout, the group's window and policy.
 // It is quick and uses no copies, so it comes last before each step that harms the machine. It returns [slots.ErrNotHeld]
 // if the grant has ended.
 func (c *Controller) Brakes(ctx context.Context, r *Request, slot *slots.Slot, now time.Time) (reason.List, error) {
@@ -106,10 +106,24 @@ func (c *Controller) Brakes(ctx context.Context, r *Request, slot *slots.Slot, n
 	} else if err != nil {
 		return nil, err
 	}
+	if c.Home != nil && obeyed.has(rules.RolloutsOnly) {
+		terms, err := c.Home.Terms(ctx)
+		if why := c.awaitsRollout(&terms.Policy); len(why) > 0 || err != nil {
+			return why, err
+		}
+	}
 	if c.Binding == nil || !obeyed.has(rules.Rollout) {
 		return nil, nil
 	}
 	return c.Binding(ctx, r.Record, now)
+}
+
+// awaitsRollout returns a reason if the policy of the machine's group lets it reboot only in a rollout.
+func (c *Controller) awaitsRollout(p *slots.Policy) reason.List {
+	if !p.RolloutsOnly {
+		return nil
+	}
+	return reason.List{{Code: reason.AwaitsRollout, Subject: c.Home.Name()}}
 }
 
 // findRepair reports whether the request is a restart on a machine that has a slot because it is out of service.
@@ -130,7 +144,11 @@ func (c *check) findRepair(ctx context.Context) bool {
 // schedules checks rollouts and windows.
 func (c *check) schedules(ctx context.Context) reason.List {
 	c.readTerms(ctx)
-	return slices.Concat(c.terms.paused, c.terms.binding, c.windows())
+	binding := c.terms.binding
+	if len(binding) == 0 { // otherwise the machine has its rollout
+		binding = c.awaitsRollout(&c.terms.policy)
+	}
+	return slices.Concat(c.terms.paused, binding, c.windows())
 }
 
 // group checks those rules of the group that the grant does not apply to this way.

@@ -16,6 +16,7 @@ type terms struct {
 	schedule slots.Schedule // of its group
 	binding  reason.List    // by rollouts
 	paused   reason.List    // by an operator
+	policy   slots.Policy   // of its group
 }
 
 // Cache keeps the last answer of the store. It only keeps a machine out of the queue, and tells until when: the grant and
@@ -42,12 +43,12 @@ func (c *check) readTerms(ctx context.Context) {
 func (c *check) read(ctx context.Context, into *terms) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if c.Home != nil && c.needsCommonWindow() {
+	if c.Home != nil && (c.needsCommonWindow() || c.rules.has(rules.RolloutsOnly)) {
 		stored, err := c.Home.Terms(ctx)
 		if err != nil {
 			return err
 		}
-		into.schedule = stored.Schedule
+		into.schedule, into.policy = stored.Schedule, stored.Policy
 	}
 	if c.Home != nil && c.request.Way == rules.RolloutRestart {
 		if err := c.readPause(ctx, into); err != nil {

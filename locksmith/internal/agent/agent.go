@@ -32,6 +32,9 @@ type Config struct {
 	Version string   // of the program, for operators
 	Boots   []string // earlier boot ids of the machine that other programs have saved
 
+	// OthersReboot says that the notes name a program that reboots the machine without a slot.
+	OthersReboot bool
+
 	// ChecksGroupName makes the agent refuse a new group whose name looks like a mistake, see [slots.Group.CheckName].
 	ChecksGroupName bool
 
@@ -70,9 +73,14 @@ type Agent struct {
 // attempt is how far the states from Holding on have come with one reboot.
 type attempt struct {
 	drained bool // programs before the reboot have run
-	checked bool // in Rebooting: the last check found nothing against the reboot
+	checked bool // in Updating and Rebooting: the last check found nothing against the action
 	asked   bool // logind was asked
 	leaving bool // in Gone: logind has confirmed the shutdown
+
+	wasSick      bool  // the health checks failed before the drain for an update
+	breaksChecks bool  // they fail only after it
+	updated      bool  // in Updating: the update has begun
+	startErr     error // why its unit may not have started
 
 	doubtSince time.Time   // since when the brakes give no answer
 	sole       reason.List // the services that no other machine takes over
@@ -146,6 +154,8 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		return a.hold(ctx, now)
 	case Draining:
 		return 0, a.drain(ctx, now)
+	case Updating:
+		return a.update(ctx, now)
 	case Rebooting:
 		return a.reboot(ctx, now)
 	case Asked, Gone:
@@ -167,10 +177,8 @@ func (a *Agent) stepTimeout() time.Duration {
 		d *= 2
 	}
 	switch a.state {
-	case Draining, Rebooting:
+	case Draining, Updating, Rebooting, Verifying, Failed, GivingUp:
 		d += handover.Timeout + a.callTimeout()
-	case Verifying, Failed, GivingUp:
-		d += a.callTimeout()
 	}
 	return d
 }
@@ -216,6 +224,9 @@ func (a *Agent) current() *pipeline.Pipeline {
 	r := admission.Request{Record: a.Self, Way: rules.Trigger}
 	if a.requests.IsForRollout {
 		r.Way = rules.RolloutReboot
+	}
+	if a.follower.RequestsUpdate() {
+		r.Way, r.IsRepair = rules.RolloutUpdate, a.journal.Update.NeedsRepair
 	}
 	if a.Group == nil {
 		r.Way = rules.WithoutSlot

@@ -56,6 +56,9 @@ type simulated struct {
 	logindErr   error        // of the calls about the placeholder
 	scheduled   string       // the note about a shutdown that another program has scheduled
 
+	update   simulatedUpdate
+	silenced bool
+
 	onWanted  func() // called by Wanted
 	onBlocks  func() // called by Blocks
 	did       func(call string)
@@ -129,6 +132,14 @@ func (m *simulated) Health(context.Context) (string, error) {
 	}
 	return "", nil
 }
+func (m *simulated) Silence(context.Context, slots.Record, string) error {
+	m.silenced = true
+	return nil
+}
+func (m *simulated) Unsilence(context.Context, slots.Record, bool) error {
+	m.silenced = false
+	return nil
+}
 func (m *simulated) Reboot(context.Context) error {
 	m.reboots++
 	m.do("reboot")
@@ -191,7 +202,7 @@ func (w *world) kill() {
 func (w *world) boot() {
 	w.Helper()
 	w.machine.boot++
-	w.machine.wanted, w.machine.placeholder = nil, false
+	w.machine.wanted, w.machine.placeholder, w.machine.update.result = nil, false, nil
 	w.restart()
 }
 

@@ -172,6 +172,9 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 	}
 	r := a.recordWithoutSlot("a restore of the store has lost its slot")
 	r.StayedUp = a.pipeline.IsUndone()
+	if a.state == Updating {
+		r.Phase, r.Claim, r.StayedUp = slots.Updating, a.journal.Claim, false
+	}
 	if r.StayedUp {
 		r.Undone = a.journal.Outage.Undone
 	}
@@ -183,7 +186,7 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 		if err != nil {
 			return err
 		}
-		if a.ifOwn(slot) == nil {
+		if do, _ := a.compare(&slot.Record); do != verifyAndRelease && (do != resume || a.state != Updating) {
 			return slots.ErrNotHeld
 		}
 		a.Log.Warn("the store was restored; the machine has taken a slot again", "fence", slot.Fence())

@@ -15,6 +15,8 @@
 //	  │ │         │││                               ▼     │
 //	  │ ├─────────┼┼┼─────────────────────────► Draining ─┤
 //	  │ │         │││                               ▼     │
+//	  │ ├─────────┼┼┼───────────────────────► (Updating) ─┤ ─► Verifying, if it needs no reboot
+//	  │ │         │││                               ▼     │
 //	  │ └─────────┼┼┼─────────────────────────► Rebooting ┤ ─► Gone
 //	  │           │││                               ▼     │
 //	  │           │││                             Asked ──┤
@@ -25,6 +27,7 @@
 //	  └──────────────────► │         both end in Idle
 //
 // A machine that is still out of service in GivingUp keeps its slot, and goes back to Holding when it may try again.
+// So does one that has failed after an update, for the next update.
 //
 // An agent that waits also compares the machine with the store. If the store has a slot of the
 // machine, or somebody has released one, it goes to Verifying or Holding: see compare.
@@ -36,6 +39,7 @@
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
 //   - It never reboots as a candidate of a service that another machine could run: see handOver.
 //   - It asks logind or systemd at most once for each attempt of a rollout: see [follower.Follower.Commit].
+//   - Nothing ends the state Updating while the unit of the update runs: see awaitUpdate.
 //   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
 //   - The agent releases a slot only if the drain has not begun, or if the machine has passed its
 //     checks since: see package pipeline.

@@ -41,10 +41,11 @@ func (a *Agent) abortRefused(now time.Time, err error) {
 
 // abortBlocked ends the attempt because a blocker objects. A service that needs the machine is no fault of the drain.
 func (a *Agent) abortBlocked(now time.Time, why reason.List) {
-	if a.state == Rebooting {
+	isDrained := a.state == Updating || a.state == Rebooting
+	if isDrained {
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
 	}
-	if a.state == Rebooting && !why.Has(reason.Standby) {
+	if isDrained && !why.Has(reason.Standby) {
 		if last, isLast := a.requests.CountUndoneDrain(now, why); isLast {
 			a.Metrics.reboots.WithLabelValues("failed").Inc()
 			text := fmt.Sprintf("%d drains were undone because a blocker objected after each: %s", trigger.MaxUndoneDrains, why)
@@ -76,15 +77,16 @@ func (a *Agent) unlessFull(err error) error {
 	return nil
 }
 
-// runAfter runs the programs after a reboot if the machine is drained.
-func (a *Agent) runAfter(ctx context.Context) (err error) {
+// undrain runs the programs after a reboot if the machine is drained. Only then may it get a service again.
+func (a *Agent) undrain(ctx context.Context) error {
 	if a.journal.IsDrained() {
-		err = a.runHooks(ctx, "after", nil)
+		if err := a.runHooks(ctx, "after", nil); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		a.journal.SetDrained("")
-	}
-	return err
+	a.journal.SetDrained("")
+	a.pipeline.ResumeCandidacy(ctx)
+	return nil
 }
 
 // giveUp is the step of GivingUp. A machine whose drain has begun keeps its slot until the programs after a reboot have run
@@ -102,6 +104,9 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	if err := a.undoDrain(ctx, now); err != nil {
 		return 0, err
 	}
+	if a.journal.Update.Failure != "" { // its retry has not begun
+		return 0, a.verifyUpdate(ctx, now)
+	}
 	if a.pipeline.IsTouched() {
 		result, err := a.pipeline.Verify(ctx, a.checks(), clock())
 		if err != nil {
@@ -116,16 +121,18 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
+	a.journal.SetUpdate(journal.Update{})
+	a.unsilence(ctx, true)
 	a.transition(a.afterAbort, now, a.failure...)
 	return 0, nil
 }
 
-// undoDrain runs the programs after a reboot, resumes the candidacy, and then records that the machine stays up: the store may
-// be gone, and they must not wait for it.
+// undoDrain undrains the machine, and then records that it stays up: the store may be gone, and the hooks must not wait for it.
+// After an update, the checks undrain it.
 func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
-	hookErr := a.runAfter(ctx)
-	if hookErr == nil { // a machine that is still drained must not get a service
-		a.pipeline.ResumeCandidacy(ctx)
+	var hookErr error
+	if !a.journal.Update.IsSet() {
+		hookErr = a.undrain(ctx)
 	}
 	if deadline := a.Settings.Health.Deadline; hookErr != nil && deadline > 0 && now.Sub(a.since) >= deadline {
 		a.Warn("cannot record the failure", a.recordFailure(ctx, now, "the drain cannot be undone: "+hookErr.Error()))
@@ -147,39 +154,68 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Time) (time.Duration, error) {
 	a.waits(append(slices.Clone(a.failure), result.Why)...)
 	if result.State == health.Overdue && !a.isOverdue {
-		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String()+"; "+result.Failure)); err != nil {
+		why := a.withPackages(append(slices.Clone(a.failure), reason.New(reason.Unhealthy, result.Failure)))
+		if err := a.unlessFull(a.recordFailure(ctx, now, why.String())); err != nil {
 			return 0, err
 		}
+		if a.journal.Update.IsSet() {
+			a.needRepair()
+			a.follower.FailWaiting(why, now)
+		}
 		a.isOverdue = true
+		a.unsilence(ctx, false)
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
 	if result.Why.Code == reason.Unhealthy && !now.Before(a.until) && !a.failure.Has(reason.Moved) {
 		a.until = now.Add(a.Settings.Poll)
-		if again, err := a.tryAgain(ctx, now); again || err != nil {
+		if _, err := a.tryAgain(ctx, now); a.state != GivingUp || err != nil {
 			return 0, err
 		}
 	}
 	return min(healthPoll, a.Settings.Poll), nil
 }
 
-// tryAgain begins another attempt with the slot that the machine has kept, if nothing forbids the reboot anymore.
-// Often only the boot starts what the drain has stopped.
-func (a *Agent) tryAgain(ctx context.Context, now time.Time) (bool, error) {
-	if next, _, err := a.check(ctx, now); err != nil || next != Queued {
-		return false, err
+// tryAgain begins another attempt for a machine that is still out of service, or returns what forbids that.
+// Often only the boot starts what the drain has stopped, and only another update mends the last one.
+func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error) {
+	if next, why, err := a.check(ctx, now); err != nil || next != Queued {
+		return why, err
 	}
-	if s, err := a.brakes(ctx, setup.ClockFrom(now)); s != nil || err != nil {
-		return false, err
+	s, err := a.brakes(ctx, setup.ClockFrom(now))
+	if s != nil {
+		return s.why, nil
 	}
-	err := a.InStore(ctx, func(ctx context.Context) error { return a.current().Redo(ctx, now) })
-	if errors.Is(err, slots.ErrRefused) {
-		return false, nil
+	if err == nil {
+		err = a.holdAgain(ctx, now)
 	}
-	if err != nil {
-		return false, err
+	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+		return reason.List{refused.Reason()}, nil
 	}
-	a.begin(Holding, now, note("the machine is still out of service"))
-	return true, nil
+	if err == nil {
+		a.begin(Holding, now, note("the machine is still out of service"))
+	}
+	return nil, err
+}
+
+// holdAgain goes on with the slot that the machine has kept. If an operator has released that, it needs one within the limits.
+func (a *Agent) holdAgain(ctx context.Context, now time.Time) error {
+	if a.slot() != nil {
+		return a.InStore(ctx, func(ctx context.Context) error { return a.current().Redo(ctx, now) })
+	}
+	if err := a.presence.FindMember(ctx, now, setup.CheckTimeout); err != nil {
+		return err
+	}
+	return a.InStore(ctx, func(ctx context.Context) error {
+		slot, err := a.Group.Acquire(ctx, a.current().Request.Record)
+		if err != nil {
+			return err
+		}
+		if do, why := a.compare(&slot.Record); do != resume {
+			return errors.New(why)
+		}
+		a.pipeline.Hold(slot)
+		return nil
+	})
 }
 
 var errGoingDown = errors.New("a shutdown is in progress; keeping the slot")

@@ -61,7 +61,7 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 		return true, 0, nil
 	case idle > 0:
 		a.waits(why...)
-	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired):
+	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout):
 		a.abortBlocked(now, why)
 	default:
 		a.abort(now, Idle, why...)
@@ -92,6 +92,8 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	clock := setup.ClockFrom(now)
 	if !a.drained { // otherwise the store has not answered since
 		a.notice.SetPlaceholder(ctx)
+		a.noteHealthBeforeDrain(ctx)
+		a.silence(ctx)
 		if !a.handOver(ctx, clock) {
 			return ctx.Err()
 		}
@@ -106,10 +108,19 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 		}
 		a.drained = true
 	}
-	if stopped, err := a.isStopped(ctx, clock); stopped { // before the history says that the machine reboots
+	if a.follower.RequestsUpdate() {
+		a.transition(Updating, now)
+		return nil
+	}
+	return a.beginRebooting(ctx, clock)
+}
+
+// beginRebooting leaves a drained machine only its last checks. The brakes come before the history says that it reboots.
+func (a *Agent) beginRebooting(ctx context.Context, clock func() time.Time) error {
+	if stopped, err := a.isStopped(ctx, clock); stopped {
 		return err
 	}
-	return a.advance(ctx, now, Rebooting, slots.Rebooting)
+	return a.advance(ctx, clock(), Rebooting, slots.Rebooting)
 }
 
 // handOver reports whether the machine has withdrawn from its services. If one refuses, it gives up the attempt.
@@ -151,26 +162,32 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 	return s
 }
 
-// reboot is the step of Rebooting. Checking the machine takes time. So the brakes
-// and the slot are checked again afterwards, in the step that reboots. Both steps renew the handover, because the agent or a
-// candidate may have restarted since the drain.
-func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
-	clock := setup.ClockFrom(now)
+// mayAct is the last check before the update or the reboot. It takes two steps. Checking the machine takes time, so the brakes
+// and the slot are checked again afterwards, in the step that acts. Both steps renew the handover, because the agent or a
+// candidate may have restarted since the drain. prepare runs between them.
+func (a *Agent) mayAct(ctx context.Context, clock func() time.Time, prepare func()) (may bool, idle time.Duration, err error) {
 	if !a.handOver(ctx, clock) {
-		return 0, ctx.Err()
+		return false, 0, ctx.Err()
 	}
-	now = clock()
 	if !a.checked {
-		ready, idle, err := a.ready(ctx, now)
-		if a.checked = ready; ready {
-			a.requests.RecordReboot()
+		if a.checked, idle, err = a.ready(ctx, clock()); a.checked {
+			prepare()
+			a.silence(ctx)
 		}
-		return idle, err
+		return false, idle, err
 	}
 	a.checked = false
-	if stopped, err := a.isStopped(ctx, clock); stopped {
-		return 0, err
+	stopped, err := a.isStopped(ctx, clock)
+	return !stopped, 0, err
+}
+
+// reboot is the step of Rebooting.
+func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
+	clock := setup.ClockFrom(now)
+	if may, idle, err := a.mayAct(ctx, clock, a.requests.RecordReboot); !may {
+		return idle, err
 	}
+	now = clock()
 	a.notice.RemovePlaceholder(ctx)
 	if err := a.follower.Commit(now); err != nil {
 		a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))

@@ -33,7 +33,7 @@ func (a *Agent) refresh() *Config {
 		a.presence.DoubtMember()
 	}
 	a.checked = a.checked && next.Machine == a.Machine // it may have other blockers
-	a.Settings, a.Machine, a.Schedule, a.Notes = next.Settings, next.Machine, next.Schedule, next.Notes
+	a.Settings, a.Machine, a.Schedule, a.Notes, a.OthersReboot = next.Settings, next.Machine, next.Schedule, next.Notes, next.OthersReboot
 	if next.Group == a.Group { // otherwise they use another client
 		a.follower.Units = next.Units
 	}
@@ -76,7 +76,7 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 		a.useStoreOf(next)
 		return true
 	}
-	if a.state == Holding || a.state == Draining || a.state == Rebooting {
+	if a.state == Holding || a.state == Draining || a.state == Updating && !a.updated || a.state == Rebooting {
 		a.abort(now, Idle, errMoved)
 	}
 	a.Notes = append(slices.Clone(a.Notes), errMoved.Error()+"; that applies when this reboot is over")

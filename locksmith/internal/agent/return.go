@@ -35,7 +35,7 @@ func (a *Agent) verifyReturn(ctx context.Context, now time.Time, slot *slots.Slo
 }
 
 // beginVerifying begins to check the machine's health. After a boot the deadline counts from
-// there, if its time is known, and otherwise from now.
+// there, if its time is known, and otherwise from now. After an update without a boot, it counts from the end of that.
 func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, why string) {
 	var uptime time.Duration
 	if a.state == Starting {
@@ -48,7 +48,11 @@ func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, w
 		a.Metrics.wants(false) // the reboot has completed the request
 	}
 	a.fellBack = a.journal.Upgrade.Missed(a.BootID, a.Running)
-	a.pipeline.BeginVerifying("the boot", now.Add(-uptime), next == Failed)
+	event, since := "the boot", now.Add(-uptime)
+	if a.journal.Update.BootID == a.BootID {
+		event, since = "the update", a.journal.Updated
+	}
+	a.pipeline.BeginVerifying(event, since, next == Failed)
 	a.transition(next, now, note(why))
 }
 
@@ -71,11 +75,15 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.requests.ReviewMeanwhile(ctx, now)
-	switch {
-	case a.fellBack == "", a.isFailureAccepted():
-	case a.state == Verifying:
-		return 0, a.failFallback(ctx, now)
-	default: // until the machine boots again, or an operator releases its slot
+	repairWaits, err := a.repair(ctx, now)
+	if a.state == Holding || err != nil {
+		return 0, err
+	}
+	if why := a.unaccepted(ctx); len(why) > 0 { // no health check ends that
+		if a.state == Verifying {
+			return 0, a.fail(ctx, now, why...)
+		}
+		a.waits(append(why, repairWaits...)...)
 		return a.Settings.Poll, nil
 	}
 	result, err := a.pipeline.Verify(ctx, a.checks(), now)
@@ -85,9 +93,9 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	case result.State == health.Healthy:
 		return 0, a.release(ctx, now)
 	case result.State == health.Overdue && a.state == Verifying:
-		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
+		return 0, a.fail(ctx, now, a.withPackages(reason.List{reason.New(reason.Unhealthy, result.Failure)})...)
 	}
-	why := reason.List{result.Why}
+	why := append(a.withPackages(reason.List{result.Why}), repairWaits...)
 	if a.state == Failed && a.awaitsUndrain() && result.Why.Code == reason.Unhealthy {
 		why = append(why, note("the machine stays drained until its checks pass, and then the hooks after the reboot succeed"))
 	}
@@ -103,9 +111,17 @@ func (a *Agent) checks() pipeline.Checks {
 	periods := health.Periods{StableFor: a.Settings.Health.StableFor, Deadline: a.Settings.Health.Deadline}
 	undrain := func(ctx context.Context) (bool, error) {
 		hasHooks := a.awaitsUndrain()
-		return hasHooks, a.runAfter(ctx)
+		return hasHooks, a.undrain(ctx)
 	}
-	return pipeline.Checks{Periods: periods, Machine: a.CheckHealth, Undrain: undrain}
+	machine := func(ctx context.Context) (string, error) {
+		if a.journal.Update.UndrainsFirst && a.journal.Drained == a.BootID {
+			if err := a.undrain(ctx); err != nil {
+				return "", err
+			}
+		}
+		return a.CheckHealth(ctx)
+	}
+	return pipeline.Checks{Periods: periods, Machine: machine, Undrain: undrain}
 }
 
 // awaitsUndrain reports whether there are programs after a reboot that have yet to run.
@@ -113,8 +129,23 @@ func (a *Agent) awaitsUndrain() bool {
 	return a.journal.IsDrained() && len(a.Settings.HooksOf("after")) > 0
 }
 
-// failFallback fails a machine that runs the old release.
-func (a *Agent) failFallback(ctx context.Context, now time.Time) error {
+// unaccepted returns why the machine has failed whatever its checks say: its update has, or it runs the old release. An operator
+// accepts that by releasing its slot.
+func (a *Agent) unaccepted(ctx context.Context) reason.List {
+	switch u := a.journal.Update; {
+	case a.isFailureAccepted():
+		u.Failure = ""
+		a.journal.SetUpdate(u)
+	case u.Failure != "":
+		a.current().HandOver(ctx) // a boot or a restart of the agent has ended the last one
+		return a.withPackages(reason.List{u.WhyFailed()})
+	case a.fellBack != "":
+		return reason.List{a.whyFellBack()}
+	}
+	return nil
+}
+
+func (a *Agent) whyFellBack() reason.Reason {
 	why := a.fellBack
 	if a.Group != nil {
 		group := a.Group.Name()
@@ -123,7 +154,7 @@ func (a *Agent) failFallback(ctx context.Context, now time.Time) error {
 		}
 		why += fmt.Sprintf("; boot the new one, or accept the old one with: locksmithctl --group '%s' unlock '%s'", group, a.Self.ID)
 	}
-	return a.fail(ctx, now, reason.New(reason.OldRelease, why))
+	return reason.New(reason.OldRelease, why)
 }
 
 func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) error {
@@ -137,33 +168,38 @@ func (a *Agent) isFailureAccepted() bool { return a.slot() == nil && a.journal.F
 // takeFailedSlot makes the failure of a machine without a slot count like any other.
 func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
 	return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
-		slot, err := a.Group.FailWithoutSlot(ctx, a.recordWithoutSlot("a reboot without a slot has failed"), why, now)
+		slot, err := a.Group.FailWithoutSlot(ctx, a.recordWithoutSlot("a reboot or an update without a slot has failed"), why, now)
 		a.pipeline.Hold(a.ifOwn(slot))
 		return err
 	}))
 }
 
-func (a *Agent) fail(ctx context.Context, now time.Time, why reason.Reason) error {
+// hasChanged reports whether the checks follow a reboot or an update, and not only an outage of the agent.
+func (a *Agent) hasChanged() bool { return a.returns || a.journal.Update.IsSet() }
+
+func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) error {
 	record := a.recordFailure
-	if a.slot() == nil && a.returns && !a.isFailureAccepted() {
+	if a.slot() == nil && a.hasChanged() && !a.isFailureAccepted() {
 		record = a.takeFailedSlot
 	}
-	if err := record(ctx, now, why.String()); err != nil {
+	if err := record(ctx, now, reason.List(why).String()); err != nil {
 		return err
 	}
 	if a.slot() != nil || a.returns {
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
-	a.transition(Failed, now, why)
+	a.needRepair()
+	a.unsilence(ctx, false)
+	a.transition(Failed, now, why...)
 	return nil
 }
 
 // release records that the machine is back, and releases its slot. After a failed return, the
 // failure still counts.
 func (a *Agent) release(ctx context.Context, now time.Time) error {
-	isBack := a.slot() != nil || a.returns
+	isBack := (a.slot() != nil || a.returns) && a.journal.Update.BootID != a.BootID
 	err := a.InStore(ctx, func(ctx context.Context) error {
-		if a.slot() == nil && a.returns {
+		if a.slot() == nil && a.hasChanged() {
 			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, a.recordWithoutSlot(""), now))
 		}
 		return a.pipeline.Release(ctx, now)
@@ -183,6 +219,8 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	a.requests.Wanted = ""
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
+	a.journal.SetUpdate(journal.Update{})
+	a.unsilence(ctx, true)
 	a.follower.SetVerified()
 	a.canary.SetHealthy()
 	a.transition(Idle, now, note(why))

@@ -23,8 +23,13 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	a.follower.Load()
 	a.compared = now
 	a.notice.CheckScheduledShutdown(checkCtx)
+	a.reviewUpdate(checkCtx, now)
 	if a.Group != nil {
 		return a.startInGroup(checkCtx, now)
+	}
+	if a.journal.Update.IsRunning {
+		a.resumeUpdate(now, nil)
+		return nil
 	}
 	if a.StateDir == "" && !a.journal.IsDrained() {
 		a.journal.SetDrained(journal.UnknownBoot)
@@ -41,6 +46,10 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	slot, do, why, err := a.find(ctx)
 	if err != nil {
 		return err
+	}
+	if a.journal.Update.IsRunning || do == resume && slot.Record.Phase == slots.Updating {
+		a.resumeUpdate(now, slot)
+		return nil
 	}
 	if slot == nil && do == noAction {
 		if slot, err = a.noteBootWithoutSlot(ctx, now); err != nil {
@@ -107,6 +116,7 @@ func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) (own *sl
 func (a *Agent) recordWithoutSlot(reason string) slots.Record {
 	r := a.Self
 	r.Member, r.BootID, r.TakenBy, r.Reason = a.presence.Member, a.BootID, slots.TakenByAgent, reason
+	r.Updated = a.journal.Update.IsSet()
 	return r
 }
 

@@ -12,6 +12,7 @@ const (
 	Queued
 	Holding
 	Draining
+	Updating
 	Rebooting
 	Asked
 	Gone
@@ -26,19 +27,20 @@ var states = [...]struct {
 	name, means string
 	next        []State
 }{
-	Starting:   {"starting", "the agent looks for a slot of this machine", []State{Idle, Holding, Draining, Rebooting, Verifying, Failed, GivingUp}},
+	Starting:   {"starting", "the agent looks for a slot of this machine", []State{Idle, Holding, Draining, Updating, Rebooting, Verifying, Failed, GivingUp}},
 	Idle:       {"idle", "no reboot is requested", []State{Closed, Blocked, Queued, Holding, Verifying}},
 	Closed:     {"closed", "a reboot is requested; the window is closed, the jitter is not over, or a rollout begins later", []State{Idle, Blocked, Queued, Holding, Verifying}},
-	Blocked:    {"blocked", "a blocker or a paused rollout forbids the reboot, or the agent has stopped trying", []State{Idle, Closed, Queued, Holding, Verifying}},
+	Blocked:    {"blocked", "a blocker, a paused rollout or the policy forbids the reboot, or the agent has stopped trying", []State{Idle, Closed, Queued, Holding, Verifying}},
 	Queued:     {"queued", "the machine waits for a slot", []State{Idle, Closed, Blocked, Holding, Verifying}},
 	Holding:    {"holding", "the machine has a slot; logged-in users get their warning", []State{Draining, GivingUp}},
-	Draining:   {"draining", "the hooks before the reboot run", []State{Rebooting, GivingUp}},
+	Draining:   {"draining", "the hooks before the reboot run", []State{Updating, Rebooting, GivingUp}},
+	Updating:   {"updating", "the agent checks everything again, runs the update to its end, and asks whether it needs a reboot", []State{Rebooting, Verifying, GivingUp}},
 	Rebooting:  {"rebooting", "the agent checks everything again and asks logind to reboot", []State{Gone, Asked, GivingUp}},
 	Asked:      {"asked", "logind gave no clear answer; the machine may still go down", []State{GivingUp}},
 	Gone:       {"gone", "the machine shuts down", []State{GivingUp}},
-	Verifying:  {"verifying", "the machine is back; health checks and the hooks after the reboot run", []State{Idle, Failed}},
-	Failed:     {"failed", "the machine was not healthy in time, or runs the old kernel; it keeps its slot and the checks go on", []State{Idle}},
-	GivingUp:   {"giving up", "the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy", []State{Idle, BackingOff, Holding}},
+	Verifying:  {"verifying", "the machine is back or updated; health checks and the hooks after the reboot run", []State{Idle, Failed}},
+	Failed:     {"failed", "the machine was not healthy in time, runs the old kernel, or its update has failed; it keeps its slot", []State{Idle, Holding}},
+	GivingUp:   {"giving up", "the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy", []State{Idle, BackingOff, Holding, Verifying}},
 	BackingOff: {"backing off", "the reboot failed; the agent waits before it tries again", []State{Idle, Verifying}},
 }
 

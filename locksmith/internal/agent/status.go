@@ -24,13 +24,16 @@ func (a *Agent) status() slots.Status {
 		Kernel: a.Running.Kernel, OS: a.Running.OS, Distribution: a.Running.Distribution, Version: a.Version,
 		State: a.state.String(), Since: a.since.UTC(), Reasons: why, Blocked: why.Sentences(),
 		Wanted: q.Wanted, Spent: q.Wanted != "" && q.IsSpent(), Unhealthy: a.journal.IsUnhealthy(),
-		OnlyRollouts: q.IsForRollout && !q.IsOwn,
-		Rollouts:     a.follower.Consent(a.since), Notifies: a.Settings.Notify.IsSet(),
+		OnlyRollouts: q.IsForRollout && !q.IsOwn, Updated: a.journal.Updated,
+		Rollouts: a.follower.Consent(a.since), Notifies: a.Settings.Notify.IsSet(), OthersReboot: a.OthersReboot,
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
 	if q.Wanted != "" {
 		s.NextKernel = a.journal.Upgrade.To.Kernel
+	}
+	if q.Wanted != "" && q.IsOwn {
+		s.WantedSince = a.journal.Need.Since
 	}
 	if a.state == Closed {
 		s.Opens, _ = admission.Opens(a.why)
@@ -61,6 +64,8 @@ func (a *Agent) progress() follower.Reboot {
 	switch a.state {
 	case Draining:
 		r.State = rollout.Draining
+	case Updating:
+		r.State = rollout.Updating
 	case Rebooting, Asked, Gone:
 		r.State, r.MayGoDown = rollout.Down, true
 	case GivingUp:

@@ -67,6 +67,9 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 	if len(why) == 0 {
 		why = a.admit(checkCtx, now)
 	}
+	if len(why) == 0 {
+		why = a.prepareUpdate(checkCtx)
+	}
 	a.Metrics.isBlockedBy(why)
 	if _, isScheduled := admission.Opens(why); isScheduled {
 		return Closed, why, ctx.Err()
@@ -84,7 +87,7 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 	switch a.state {
 	case Queued:
 		a.terms.MaxAge = termsPoll
-	case Holding, Draining, Rebooting: // the brakes follow
+	case Holding, Draining, Updating, Rebooting: // the brakes follow
 		a.terms.MaxAge = math.MaxInt64
 	default:
 		a.terms.MaxAge = 0
@@ -99,7 +102,7 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 
 // askTriggers is [trigger.Requests.Ask] with the requests of rollouts.
 func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
-	if err := a.requests.Ask(ctx, a.follower.Requests(now), now); err != nil {
+	if err := a.requests.Ask(ctx, a.follower.Requests(a.mayUpdate(), now), now); err != nil {
 		if a.requests.Wanted == "" {
 			a.Metrics.wanted.Reset()
 		}

@@ -7,6 +7,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,8 @@ type Options struct {
 	// Line, if not nil, gets each line of output and errors as it arrives, one at a time,
 	// without its end and cut to MaxLine bytes. It gets at most MaxLines lines.
 	Line func(line string)
+	// MaxStdout, if not 0, replaces MaxOutput for the output.
+	MaxStdout int
 }
 
 // Result is the output and the exit code of a program.
@@ -48,7 +51,7 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 		return Result{ExitCode: -1}, fmt.Errorf("command: %w", err)
 	}
 	lines := &lineWriter{line: o.Line}
-	stdout, stderr := capture{lines: lines}, capture{lines: lines}
+	stdout, stderr := capture{lines: lines, limit: cmp.Or(o.MaxStdout, MaxOutput)}, capture{lines: lines, limit: MaxOutput}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(environment(), o.Env...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr

@@ -60,6 +60,7 @@ func firstLine(s string) string {
 // capture keeps the beginning of one stream and passes its lines on.
 type capture struct {
 	kept    bytes.Buffer
+	limit   int    // of kept, in bytes
 	partial []byte // the beginning of a line that has not ended, at most MaxLine bytes
 	lines   *lineWriter
 }
@@ -72,7 +73,7 @@ type lineWriter struct {
 }
 
 func (c *capture) Write(p []byte) (int, error) {
-	c.kept.Write(p[:min(len(p), MaxOutput-c.kept.Len())])
+	c.kept.Write(p[:min(len(p), c.limit-c.kept.Len())])
 	for text := range bytes.Lines(p) {
 		c.partial = append(c.partial, text[:min(len(text), MaxLine-len(c.partial))]...)
 		if text[len(text)-1] == '\n' {

@@ -97,11 +97,12 @@ type Triggers struct {
 type Rollouts struct {
 	Reboot       bool     `yaml:"reboot"`
 	Restart      []string `yaml:"restart"`       // full names of the units that it may restart
+	Update       string   `yaml:"update"`        // full name of the oneshot service that updates the machine; empty: none
 	WithoutUsers bool     `yaml:"without_users"` // also on a store without users, where anybody can start one
 }
 
 // Any reports whether the machine follows some rollouts.
-func (r *Rollouts) Any() bool { return r.Reboot || len(r.Restart) > 0 }
+func (r *Rollouts) Any() bool { return r.Reboot || len(r.Restart) > 0 || r.Update != "" }
 
 // Blockers says what may forbid a reboot.
 type Blockers struct {

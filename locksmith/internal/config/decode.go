@@ -273,7 +273,7 @@ func alternatives(name string, list *yaml.Node, v reflect.Value) error {
 }
 
 // unitSettings matches the settings that name a unit.
-var unitSettings = regexp.MustCompile(`^(health\.units|rollouts\.restart)\[`)
+var unitSettings = regexp.MustCompile(`^(health\.units|rollouts\.restart)\[|^rollouts\.update$`)
 
 // scalar parses n into v, or leaves v as it is.
 func scalar(name string, n *yaml.Node, v reflect.Value) error {

@@ -132,7 +132,7 @@ func (d *decoder) warnOfIgnored() {
 	ignored("machine.priority", c.Strategy == StrategyReboot && c.Machine.Priority != 0, "the strategy reboot waits for no other machine")
 	ignored("blockers.users.grace", !users.Block && users.Grace != 0 && users.Grace != defaults.Blockers.Users.Grace, "blockers.users.block is false")
 	ignored("blockers.users.message", users.Message != "" && (!users.Block || users.Grace == 0), "users are warned only with block: true and a grace above 0")
-	ignored("rollouts.without_users", c.Rollouts.WithoutUsers && !c.Rollouts.Any(), "set rollouts.reboot or rollouts.restart")
+	ignored("rollouts.without_users", c.Rollouts.WithoutUsers && !c.Rollouts.Any(), "set rollouts.reboot, rollouts.update or rollouts.restart")
 	unusedCA := func(block, caFile, url string) {
 		ignored(block+".ca_file", caFile != "" && strings.HasPrefix(url, "http://"), "the URL begins with http://")
 	}

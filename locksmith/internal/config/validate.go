@@ -77,6 +77,7 @@ func (r *Rollouts) validate(f *setting.Errors, strategy Strategy) {
 		f.If(!unitname.IsFull(unit), name, "%q is not a full unit name such as nginx.service", unit)
 		f.If(unit == "locksmithd.service", name, "the agent cannot check its own restart")
 	}
+	f.If(r.Update != "" && !unitname.IsService(r.Update), "rollouts.update", "%q is not the name of a service, such as locksmith-apt-upgrade.service", r.Update)
 }
 
 func (t *Triggers) validate(f *setting.Errors, byRollouts bool) {

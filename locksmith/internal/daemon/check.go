@@ -17,7 +17,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/storeerr"
 )
@@ -142,6 +144,13 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 			say("silence", "Alertmanager answers; a reboot silences %s for %v", matchers, c.Silence.Duration)
 		}
 	}
+	if unit := c.Rollouts.Update; unit != "" {
+		if err := update.Local(unit).Check(ctx); err != nil {
+			say("update", "%v", err)
+		} else {
+			say("update", "%s can start", unit)
+		}
+	}
 	for _, missing := range missingPrograms(c) {
 		say("missing", "%s", missing)
 	}
@@ -198,6 +207,9 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	self.Group = p.Group.Name()
 	if why, _ := p.Rollouts.Binding(ctx, self, time.Now()); len(why) > 0 { // the store has just answered
 		say("rollout", "no reboot begins: %s", why)
+	}
+	if terms, err := p.Group.Terms(ctx); err == nil && terms.Policy.RolloutsOnly {
+		say("rollout", "%s", reason.Reason{Code: reason.AwaitsRollout, Subject: self.Group})
 	}
 	if pause := state.Schedule.PauseBetweenSeconds; pause > 0 {
 		say("schedule", "the group waits %v between machines", time.Duration(pause)*time.Second)

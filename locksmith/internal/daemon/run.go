@@ -113,13 +113,14 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup) (*ag
 	if earlier != nil {
 		h.Follow(earlier.host)
 	}
+	others := host.RebootingUpdaters("/")
 	return &agentSetup{agent.Config{
 		Setup: setup.Setup{
 			Settings: c, Group: s.group, Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Machine: h, Schedule: schedule,
 			StateDir: h.StateDir, Candidates: h.Candidates, Log: log,
 			Self: slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		},
-		Notes: host.RebootingUpdaters("/"), Boots: journal.Boots(host.DefaultStateDir),
+		Notes: others, OthersReboot: len(others) > 0, Boots: journal.Boots(host.DefaultStateDir),
 		Units: unitsOf(c, s, log), ChecksGroupName: true, Changed: h.Changed,
 	}, h, s}, nil
 }

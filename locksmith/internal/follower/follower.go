@@ -19,7 +19,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Follower is what an agent knows about rollouts. What it does for them is in reboot.go and restart.go.
+// Follower is what an agent knows about rollouts. What it does for them is in reboot.go, update.go and restart.go.
 type Follower struct {
 	*setup.Setup
 	Journal *journal.Journal
@@ -72,7 +72,7 @@ func (f *Follower) wakeUp() {
 // Consent returns what rollouts may ask of the machine.
 func (f *Follower) Consent(now time.Time) *slots.Consent {
 	allowed := &f.Settings.Rollouts
-	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, WithoutUsers: allowed.WithoutUsers}
+	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, Update: allowed.Update, WithoutUsers: allowed.WithoutUsers, KnowsUpdates: true}
 	if allowed.Any() {
 		c.Schedule = new(f.Settings.Window)
 		_, c.UTCOffsetSeconds = now.Local().Zone()
@@ -141,7 +141,7 @@ func (f *Follower) whyNot(t *task, now time.Time) (rollout.State, reason.List) {
 		return rollout.Waiting, because(reason.RolloutPaused, "")
 	case now.Before(r.NotBefore):
 		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
-	case t.turnSince.IsZero():
+	case t.turnSince.IsZero() && !(r.Update && f.Journal.Update.NeedsRepair): // the canaries may need the slot that it keeps
 		return rollout.Waiting, because(reason.Canary, fmt.Sprintf("stage %d comes first", t.Stage))
 	}
 	return rollout.Waiting, nil
@@ -149,7 +149,7 @@ func (f *Follower) whyNot(t *task, now time.Time) (rollout.State, reason.List) {
 
 // isDue reports whether the machine may act for a task, and has not done so.
 func (f *Follower) isDue(t *task, now time.Time) bool {
-	if t.Acted || t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed {
+	if t.Acted || t.needsNoStep() || t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed {
 		return false
 	}
 	_, why := f.whyNot(t, now)
@@ -181,6 +181,11 @@ func (f *Follower) commitTo(tasks []*task, now time.Time) error {
 		t.Acted = true
 		f.progress(t, rollout.Down, now)
 	}
+	return f.saveOrFail(tasks, now)
+}
+
+// saveOrFail saves the tasks. If it cannot, those that were about to act have failed.
+func (f *Follower) saveOrFail(tasks []*task, now time.Time) error {
 	err := f.save(f.StateDir)
 	if err == nil || len(tasks) == 0 {
 		return nil
@@ -199,6 +204,9 @@ func (f *Follower) Report(ctx context.Context) error {
 	for _, t := range f.Tasks {
 		if !t.isCurrent || t.isReported() {
 			continue
+		}
+		if err := f.sharePackages(ctx, t); err != nil {
+			return err
 		}
 		err := f.InStore(ctx, func(ctx context.Context) error {
 			ok, err := f.openInbox().Report(ctx, &t.Assignment, t.Progress)

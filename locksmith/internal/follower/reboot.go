@@ -15,11 +15,11 @@ import (
 
 // A rollout is a trigger that requests one reboot for each attempt. So it needs none of the guards against requests that repeat.
 
-// Requests returns the requests of rollouts.
-func (f *Follower) Requests(now time.Time) (requests []host.Request) {
+// Requests returns the requests of rollouts. Without mayUpdate, it leaves out updates that have not begun: they are no reason to reboot.
+func (f *Follower) Requests(mayUpdate bool, now time.Time) (requests []host.Request) {
 	f.requested = nil
 	for _, t := range f.Tasks {
-		if t.isReboot() && t.BootID == f.BootID && f.isDue(t, now) {
+		if t.isReboot() && t.BootID == f.BootID && f.isDue(t, now) && (mayUpdate || !t.awaitsUpdate()) {
 			f.requested = append(f.requested, t)
 			kernel := host.Release{Kernel: line.Of(t.Rollout.Kernel, maxWhy)}
 			requests = append(requests, host.Request{Why: t.purpose(), Made: t.Progress.Waiting, For: kernel})
@@ -67,7 +67,11 @@ type Reboot struct {
 func (f *Follower) Track(ctx context.Context, r Reboot, now time.Time) {
 	f.reboot = r
 	for _, t := range f.Tasks {
-		if t.isReboot() && t.Progress.State != rollout.Done && (t.isCurrent || t.Acted) {
+		switch {
+		case !t.isReboot(), t.Progress.State == rollout.Done:
+		case t.Rollout.Update:
+			f.trackUpdate(ctx, t, now)
+		case t.isCurrent || t.Acted:
 			f.trackReboot(ctx, t, now)
 		}
 	}
@@ -93,6 +97,7 @@ func (f *Follower) trackReboot(ctx context.Context, t *task, now time.Time) {
 		f.fail(t, "the machine did not go down, and its agent was restarted meanwhile", now)
 	case isRequested && (f.reboot.State == rollout.Draining || f.reboot.State == rollout.Down):
 		f.progress(t, f.reboot.State, now)
+	case f.reboot.State == rollout.Updating && (isRequested || t.Progress.State == rollout.Updating):
 	default:
 		state, why := f.whyNot(t, now)
 		f.progress(t, state, now, why...)
@@ -106,12 +111,12 @@ func (f *Follower) countOtherBoot(t *task, now time.Time) {
 		t.BootID = f.BootID
 	case kernel != "" && machine.RunsKernel(f.Running.Kernel, kernel):
 		t.BootID = ""
-	case kernel != "", now.Before(t.Rollout.NotBefore):
+	case kernel != "", now.Before(t.Rollout.NotBefore) && !t.Rollout.Needed:
 		t.BootID = f.BootID
 	}
 }
 
-// trackReturn is trackReboot for a machine that has booted.
+// trackReturn is trackReboot for a machine that has booted or updated.
 func (f *Follower) trackReturn(ctx context.Context, t *task, now time.Time) {
 	switch r, kernel := f.reboot, t.Rollout.Kernel; {
 	case r.State == rollout.Checking:
@@ -137,7 +142,7 @@ func (f *Follower) finish(ctx context.Context, t *task, now time.Time) {
 		}
 		f.isVerified = true
 	}
-	if t.Acted {
+	if t.Acted || t.Rollout.Update {
 		f.progress(t, rollout.Done, now)
 	} else {
 		f.progress(t, rollout.Done, now, reason.New(reason.Other, "it has booted for another reason"))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -16,19 +17,21 @@ import (
 type task struct {
 	rollout.Assignment                  // as it was last read
 	Progress           rollout.Progress `json:"progress"`
-	BootID             string           `json:"boot_id"`         // that a reboot must end
-	Acted              bool             `json:"acted,omitempty"` // logind or systemd may have been asked in this attempt
-	Began              bool             `json:"began,omitempty"` // a restart may have a slot, and has not ended
-	Ended              string           `json:"ended,omitempty"` // why the rollout is over; a restored store may not know
+	BootID             string           `json:"boot_id"`                // that a reboot must end
+	Acted              bool             `json:"acted,omitempty"`        // logind or systemd may have been asked in this attempt
+	Began              bool             `json:"began,omitempty"`        // a restart may have a slot, and has not ended
+	Ended              string           `json:"ended,omitempty"`        // why the rollout is over; a restored store may not know
+	NewPackages        []string         `json:"new_packages,omitempty"` // of an update, until they are compared with those of earlier stages
 
 	isCurrent bool      // the last read has found the assignment, or did not need to
 	jobError  string    // why the last job of a restart did not get as far as the queue
 	turnSince time.Time // since when no earlier stage is pending; zero: one is
 }
 
+// isReboot reports whether the task may reboot the machine. An update may.
 func (t *task) isReboot() bool { return t.Rollout.Unit == "" }
 
-func (t *task) isReported() bool { return t.Reported == t.Progress }
+func (t *task) isReported() bool { return reflect.DeepEqual(t.Reported, t.Progress) }
 
 // isOver reports whether the machine has nothing more to do or to report.
 func (t *task) isOver() bool {
@@ -38,10 +41,14 @@ func (t *task) isOver() bool {
 
 // purpose says what the machine acts for.
 func (t *task) purpose() string {
-	if t.Rollout.Reason == "" {
-		return "rollout " + t.Rollout.ID
+	name := "rollout " + t.Rollout.ID
+	if t.Rollout.Update {
+		name = "update in " + name
 	}
-	return "rollout " + t.Rollout.ID + ": " + line.Of(t.Rollout.Reason, maxWhy)
+	if t.Rollout.Reason == "" {
+		return name
+	}
+	return name + ": " + line.Of(t.Rollout.Reason, maxWhy)
 }
 
 // update takes over what the store says now.
@@ -56,6 +63,7 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 	default:
 		t.Progress = rollout.Progress{Attempt: a.Target.Attempt, State: rollout.Waiting, Waiting: now.UTC()}
 		t.BootID, t.Acted = cmp.Or(a.Target.BootID, bootID), false
+		t.NewPackages = nil
 	}
 	if a.Stage < a.Target.Stage {
 		t.turnSince = time.Time{}

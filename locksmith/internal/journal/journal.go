@@ -44,6 +44,10 @@ type State struct {
 	Failed      string        `json:"failed,omitempty"`      // the last boot whose return has failed
 	Upgrade     Upgrade       `json:"upgrade,omitzero"`      // from the request for a reboot until the machine is back and healthy
 	Unhealthy   reason.Reason `json:"unhealthy,omitzero"`    // why a canary holds back later stages
+
+	Need    Need      `json:"need,omitzero"`
+	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks
+	Updated time.Time `json:"updated,omitzero"` // when the last one ended
 }
 
 // Outage lasts from the first hook of a drain until the machine's slot ends.

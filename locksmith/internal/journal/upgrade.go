@@ -2,6 +2,7 @@ package journal
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
 )
@@ -18,6 +19,20 @@ type Upgrade struct {
 func (j *Journal) SetUpgrade(u Upgrade) {
 	if j.Upgrade != u {
 		j.Upgrade = u
+		j.Save()
+	}
+}
+
+// Need says since when the machine's own triggers have been asking for a reboot.
+type Need struct {
+	BootID string    `json:"boot_id"`
+	Since  time.Time `json:"since"`
+}
+
+// SetNeed saves that, or with the zero value that they do not ask.
+func (j *Journal) SetNeed(n Need) {
+	if j.Need != n {
+		j.Need = n
 		j.Save()
 	}
 }

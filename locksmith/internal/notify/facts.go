@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -93,6 +94,8 @@ func (f *findings) addHistory(events []slots.Event, after int64) (last int64) {
 			continue
 		case e.Kind == slots.Failed && e.StayedUp:
 			p.Because(reason.StayedUp, "it has not rebooted: "+e.Reason)
+		case e.Kind == slots.Failed && e.Updated: // the reason says so
+			p.Because(reason.Other, e.Reason)
 		case e.Kind == slots.Failed:
 			p.Because(reason.Unhealthy, "it was not healthy after its reboot: "+e.Reason)
 		case e.Kind == slots.Ended:
@@ -161,7 +164,7 @@ func (f *findings) addTargets(r *report.Report) {
 
 // purpose returns a text such as "reboot of 50 machines, by ann@laptop: kernel 6.12".
 func purpose(r *rollout.Rollout) string {
-	text := "reboot of "
+	text := r.Action() + " of "
 	if r.Unit != "" {
 		text = r.Action() + " on "
 	}
@@ -173,9 +176,14 @@ func purpose(r *rollout.Rollout) string {
 	return report.Decided(text, &rollout.Decision{By: r.By, Reason: r.Reason})
 }
 
+const maxUntriedNames = 5
+
 // result returns a text such as "47 of 50 done, 3 stuck (kernel 6.12)".
 func result(r *report.Report) string {
 	text := fmt.Sprintf("%s (%s)", r.Summary, cmp.Or(r.Reason, r.Action()))
+	if untried := r.Untried(); len(untried) > 0 {
+		text += "; no canary has run some of the packages on " + line.Few(untried, ", ", maxUntriedNames)
+	}
 	switch {
 	case r.Canceled != nil:
 		return text + "; " + report.Decided("canceled", r.Canceled)

@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -114,21 +115,35 @@ func (p *Pipeline) Undo(ctx context.Context, why string, since time.Time) error 
 // IsUndone reports whether the machine is being verified after Undo.
 func (p *Pipeline) IsUndone() bool { return p.condition == undone }
 
-// Redo lets a machine drain again with the slot that it has kept after Undo. It returns [slots.ErrRefused] if the
-// windows, the canaries or a restart on the machine object now. It does not check the limits again.
+// Redo lets a machine drain again with the slot that it has kept after Undo or after an update. It returns [slots.ErrRefused]
+// if the windows, the canaries or a restart on the machine object now. It does not check the limits again.
 func (p *Pipeline) Redo(ctx context.Context, now time.Time) error {
 	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
 	if err != nil {
 		return err
 	}
-	if len(objections) > 0 {
-		return objections[0]
+	for _, refused := range objections {
+		if p.Request.Treats(rules.Of(refused.Reason().Code)) == rules.Obeys {
+			return refused
+		}
 	}
 	if err := p.Slot().Redo(ctx); err != nil {
 		return err
 	}
 	p.Touch()
 	return nil
+}
+
+// AwaitsKernel returns a reason if no canary has run the kernel of the request. The grant has checked that, but an update
+// installs its kernel later.
+func (p *Pipeline) AwaitsKernel(ctx context.Context, now time.Time) (reason.List, error) {
+	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
+	for _, refused := range objections {
+		if why := refused.Reason(); why.Code == reason.Canary && why.Subject != "" {
+			return reason.List{why}, nil
+		}
+	}
+	return nil, err
 }
 
 // Fail records a failure, which counts for the circuit breaker. The machine keeps its slot.

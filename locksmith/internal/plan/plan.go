@@ -61,6 +61,9 @@ type Machine struct {
 	KernelBefore string    `json:"kernel_before,omitempty"` // before the last reboot
 	OSBefore     string    `json:"os_before,omitempty"`
 
+	WantedSince time.Time `json:"wanted_since,omitzero"` // since when its own triggers have been asking, if it is not in the queue
+	Updated     time.Time `json:"updated,omitzero"`      // when its last update ended
+
 	Unhealthy      bool      `json:"unhealthy,omitempty"`      // its checks fail while it has no slot, so later stages wait
 	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // or earlier
 
@@ -229,6 +232,7 @@ func (b *builder) add(m Machine) {
 	for _, e := range b.entries[m.ID] {
 		if e.Identity().Is(m.Identity()) {
 			m.Kernel, m.OS, m.KernelBefore, m.OSBefore, m.Rebooted = e.Kernel, e.OS, e.KernelBefore, e.OSBefore, e.Rebooted
+			m.Updated = e.Updated
 			if m.Unhealthy && e.Unhealthy {
 				m.UnhealthySince = e.Seen
 			}
@@ -376,7 +380,7 @@ func of(r slots.Record, standing Progress) Machine {
 
 func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
-	m.State, m.Since, m.Wanted, m.Opens = a.State, a.Since, a.Wanted, a.Opens
+	m.State, m.Since, m.Wanted, m.WantedSince, m.Opens = a.State, a.Since, a.Wanted, a.WantedSince, a.Opens
 	m.spent, m.Failed, m.Unhealthy = a.Spent, a.State == "failed", a.Unhealthy
 	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed && !m.Unhealthy
 	if m.Unhealthy && !a.Reasons.Has(reason.Unhealthy, reason.Stabilizing) {

@@ -32,9 +32,14 @@ func (m *Machine) note(texts ...string) {
 	}
 }
 
-// IsBound reports whether the machine waits for a rollout that is scheduled or paused.
+// IsBound reports whether the machine waits for a rollout that is scheduled or paused, or that nobody has started.
 func (m *Machine) IsBound() bool {
-	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired)
+	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout)
+}
+
+// AwaitsRollout reports whether the machine needs a reboot, and its group reboots only in rollouts.
+func (m *Machine) AwaitsRollout() bool {
+	return m.Standing == Kept && m.Reasons.Has(reason.AwaitsRollout)
 }
 
 // AwaitsKernel reports whether the machine waits for a kernel that no canary runs or is about to boot.
@@ -73,6 +78,8 @@ func slotReasons(r *slots.Record) (all reason.List) {
 		lead = "it tries again after this failure: "
 	case r.TakenBy == slots.TakenByRestart:
 		lead = "not healthy after its restart: "
+	case r.Updated: // the failure says so
+		lead = ""
 	case NeverWentDown(r):
 		lead = "it has not rebooted, but "
 	}

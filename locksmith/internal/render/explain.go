@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -38,12 +39,14 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 	switch isKept := m.Standing == plan.Kept; {
 	case m.Holder != nil && plan.IsUndone(m.Holder):
 		return "holds a slot, and has not rebooted: its drain has failed or was undone"
+	case m.Holder == nil && m.State == agent.Updating.String():
+		return "has lost its slot, and lets its update end"
 	case m.Holder == nil && m.State == agent.Verifying.String():
-		return "has booted, and checks its health without a slot"
+		return "has booted or updated, and checks its health without a slot"
 	case m.Undecided:
 		return "may need a reboot: its agent cannot tell"
 	case m.Failed && !m.IsAbsent():
-		return "is not healthy after its reboot, and has no slot"
+		return "is not healthy after its reboot or update, and has no slot"
 	case m.Standing == plan.Settled && m.Unhealthy:
 		return "needs no reboot, but is not healthy"
 	case m.Standing == plan.Settled && isInRollout:
@@ -76,7 +79,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 	for _, field := range []struct {
 		name string
 		at   time.Time
-	}{{"Rebooted:", m.Rebooted}, {since, m.Since}} {
+	}{{"Rebooted:", m.Rebooted}, {"Updated:", m.Updated}, {"Asked:", m.WantedSince}, {since, m.Since}} {
 		if !field.at.IsZero() {
 			fmt.Fprintf(w, "  %-11s %s (%s)\n", field.name, field.at.Local().Format(time.DateTime), age(field.at))
 		}
@@ -95,6 +98,8 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 	}
 	if m.Holder != nil && plan.IsUndone(m.Holder) {
 		fmt.Fprintf(w, "Repair it; 'journalctl -u locksmithd' there shows what has failed. 'locksmithctl --group %s unlock %s' lets another machine go down.\n", group, m.ID)
+	} else if m.Holder != nil && m.Reasons.Has(reason.UpdateFailed) {
+		fmt.Fprintf(w, "It keeps its slot until 'locksmithctl rollout retry', or 'locksmithctl --group %s unlock %s'.\n", group, m.ID)
 	} else if m.Holder != nil && plan.HasFailed(m.Holder) && m.Holder.Group == group {
 		fmt.Fprintf(w, "It keeps its slot until its health checks and hooks pass, or 'locksmithctl unlock %s'.\n", m.ID)
 	}

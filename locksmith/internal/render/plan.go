@@ -19,7 +19,7 @@ import (
 func Plan(w io.Writer, p *plan.Plan, all bool) {
 	count := map[plan.Progress]int{}
 	for _, m := range p.Machines {
-		if m.Standing == plan.Settled { // also those that have failed, or do not know what they need
+		if m.Standing == plan.Settled || m.AwaitsRollout() { // also those that have failed, or do not know what they need
 			m.Standing = plan.Progress(stateText(m))
 		}
 		count[m.Standing]++
@@ -30,6 +30,9 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 		if count[standing] > 0 {
 			fmt.Fprintf(w, ", %d %s", count[standing], standing)
 		}
+	}
+	if count[needsReboot] > 0 {
+		fmt.Fprintf(w, ", %d waiting for a rollout", count[needsReboot])
 	}
 	fmt.Fprintln(w)
 	for _, s := range []struct {
@@ -70,8 +73,14 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
 		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
 	}
+	if count[needsReboot] > 0 && len(p.Rollouts) == 0 {
+		fmt.Fprintf(w, "\nThe group reboots only in rollouts. To start one, run: locksmithctl rollout start --group '%s' --needed\n", p.Group)
+	}
 	printOpenRollouts(w, p.Rollouts)
 }
+
+// needsReboot is the state of a machine that waits for a rollout.
+const needsReboot = "needs reboot"
 
 func printOpenRollouts(w io.Writer, rollouts []plan.OpenRollout) {
 	for _, r := range rollouts {
@@ -118,6 +127,9 @@ func printMachines(w io.Writer, machines []plan.Machine, all bool) {
 			continue
 		}
 		why := cmp.Or(strings.Join(m.Why, "; "), m.Wanted)
+		if m.AwaitsRollout() {
+			why, m.Since = m.Wanted, cmp.Or(m.WantedSince, m.Since)
+		}
 		fmt.Fprintf(w, "%s%s\t%s\t%s\t%s\t%s\n", header, Cell(m.Name()), Cell(m.Zone), stateText(m), age(m.Since), Cell(why))
 		header = ""
 	}
@@ -133,6 +145,9 @@ func stateText(m plan.Machine) string {
 	}
 	if m.Undecided {
 		return "unknown"
+	}
+	if m.AwaitsRollout() {
+		return needsReboot
 	}
 	if m.Holder != nil && plan.HasFailed(m.Holder) && m.Holder.Home == "" {
 		return "holds (failed)"

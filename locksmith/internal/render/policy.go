@@ -41,6 +41,11 @@ func Policy(w io.Writer, p *slots.Policy, schedule *slots.Schedule, cluster bool
 		forgotten = fmt.Sprint("after ", time.Duration(p.ForgetAfterSeconds)*time.Second)
 	}
 	fmt.Fprintf(w, "Missing machines:\t%s\nForgotten:\t%s\n", missing, forgotten)
+	reboots := "when a machine needs one"
+	if p.RolloutsOnly {
+		reboots = "only in rollouts"
+	}
+	fmt.Fprintf(w, "Reboots:\t%s\n", reboots)
 	printSchedule(w, schedule)
 }
 

@@ -90,6 +90,7 @@ func Report(w io.Writer, r *report.Report, all, withBar bool) {
 		printActive(w, r)
 	}
 	printProblems(w, r.Problems, all)
+	printUpdates(w, r, all)
 	printKernels(w, r, all)
 	printLeftOut(w, r, all)
 }

@@ -35,8 +35,9 @@ type Unaffected struct {
 	Begun         []string `json:"begun,omitempty"`        // they are past the last check, or have a slot for a command
 	OwnRequests   []string `json:"own_requests,omitempty"` // such as /run/reboot-required
 	EarlierAgents []string `json:"earlier_agents,omitempty"`
-	NotFollowing  []string `json:"not_following,omitempty"` // agents that may be unable to read rollouts
-	FleetLock     []string `json:"fleetlock,omitempty"`     // IDs of clients
+	NotFollowing  []string `json:"not_following,omitempty"`  // agents that may be unable to read rollouts
+	FleetLock     []string `json:"fleetlock,omitempty"`      // IDs of clients
+	OtherPrograms []string `json:"other_programs,omitempty"` // machines on which one is set to reboot after updates
 }
 
 // warn adds a warning if there are names. advice may be empty.
@@ -91,7 +92,7 @@ func (u *Unaffected) addHolder(r *slots.Record, g *slots.GroupView) {
 	case r.Phase == slots.Back, r.Phase == slots.Verifying, plan.HasFailed(r):
 	case r.TakenBy == fleetlock.TakenBy:
 		u.FleetLock = append(u.FleetLock, r.Name())
-	case r.TakenBy != slots.TakenByAgent, r.Phase == slots.Rebooting:
+	case r.TakenBy != slots.TakenByAgent, r.Phase == slots.Rebooting, r.Phase == slots.Updating:
 		u.Begun = append(u.Begun, r.Name())
 	case slices.ContainsFunc(g.Agents, ignoresPauses):
 		u.EarlierAgents = append(u.EarlierAgents, r.Name())
@@ -147,7 +148,7 @@ func (rd *Reader) fleetLockClients(ctx context.Context, group string) (ids []str
 func (rd *Reader) rolloutCaveats(ctx context.Context, v *rollout.View, fleet *slots.Snapshot, now time.Time) (c Caveats) {
 	u := &c.Unaffected
 	for _, m := range v.Targets {
-		if m.Progress.State == rollout.Down { // its last checks may still stop it
+		if m.Progress.State == rollout.Down || m.Progress.State == rollout.Updating { // its last checks may still stop it
 			u.Begun = append(u.Begun, m.Name())
 		}
 	}
@@ -180,7 +181,7 @@ func (rd *Reader) rolloutCaveats(ctx context.Context, v *rollout.View, fleet *sl
 
 // willReboot reports whether an agent has a request, and does not say that a paused rollout binds it.
 func willReboot(a slots.Status) bool {
-	return a.Wanted != "" && !a.Spent && !a.Reasons.Has(reason.RolloutPaused, reason.RolloutExpired)
+	return a.Wanted != "" && !a.Spent && !a.Reasons.Has(reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout)
 }
 
 // boundByOthers returns the machines that other rollouts than v bind. It warns of those for which v has to wait.
@@ -220,11 +221,12 @@ func (rd *Reader) boundByOthers(ctx context.Context, v *rollout.View, c *Caveats
 func (u *Unaffected) addAgents(v *rollout.View, g *slots.GroupView, bound machine.Index[bool], hasUsers bool) {
 	participants := v.Participants()
 	for _, a := range g.Agents {
-		name, wants := cmp.Or(a.Hostname, a.ID), a.Wanted != "" && !a.Spent && !a.OnlyRollouts
+		name, wants := cmp.Or(a.Hostname, a.ID), a.NeedsReboot()
 		isIn := v.Canceled == nil && participants.Get(a.Identity()) != nil
 		switch {
 		case slices.Contains(u.Begun, name), !isIn && !wants:
-		case a.Distribution == "": // it does not tell who requests its reboot
+		case g.Policy.RolloutsOnly && !isEarlier(a):
+		case a.Distribution == "", isIn && v.Update && isEarlier(a): // it does not tell who requests its reboot, or cannot see the rollout
 			u.EarlierAgents = append(u.EarlierAgents, name)
 		case !isIn && !bound.Get(a.Identity()):
 			u.OwnRequests = append(u.OwnRequests, name)
@@ -236,5 +238,5 @@ func (u *Unaffected) addAgents(v *rollout.View, g *slots.GroupView, bound machin
 
 // readsRollouts reports whether an agent is known to have that permission. It would give its lack as an obstacle.
 func readsRollouts(c *slots.Consent) bool {
-	return c != nil && (c.Reboot || len(c.Restart) > 0) && c.Obstacle == ""
+	return c != nil && (c.Reboot || c.Update != "" || len(c.Restart) > 0) && c.Obstacle == ""
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // Start starts a rollout, and returns its first report. After a dry run the report has no ID. Nor has it one if all machines run
-// the wanted kernel: that is no error, so that a script can run twice.
+// the wanted kernel, or need no reboot: that is no error, so that a script can run twice.
 func (rd *Reader) Start(ctx context.Context, q rollout.Request) (*Report, error) {
 	fleet, err := rd.Fleet(ctx)
 	if err != nil {
@@ -26,7 +26,7 @@ func (rd *Reader) Start(ctx context.Context, q rollout.Request) (*Report, error)
 	now := time.Now()
 	v, err := rd.store.Start(ctx, q, fleet, now)
 	if errors.Is(err, rollout.ErrNothingToDo) {
-		r := Of(&rollout.View{Rollout: rollout.Rollout{Group: q.Group, Kernel: q.Kernel, Started: now.UTC(), Expires: now.UTC()}}, fleet, 0, now)
+		r := Of(&rollout.View{Rollout: rollout.Rollout{Group: q.Group, Kernel: q.Kernel, Needed: q.Needed, Started: now.UTC(), Expires: now.UTC()}}, fleet, 0, now)
 		r.Summary = err.Error()
 		return r, nil
 	}
@@ -65,8 +65,26 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 				v.Unit, own, home, word(group), home))
 		}
 	}
+	if v.Update {
+		warnings = append(warnings, updateWarnings(v, fleet)...)
+	}
 	return append(warnings, plan.SharedMembersOf(fleet).Warnings()...)
 }
+
+func updateWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
+	g := fleet.Groups[v.Group]
+	if i := slices.IndexFunc(g.Machines, func(m slots.Machine) bool { return m.Stage < v.FirstStage }); i >= 0 {
+		warnings = append(warnings, "no canary tries the packages first: "+g.Machines[i].Name()+" is of an earlier stage, but not in the rollout")
+	}
+	if g.Policy.DeadAfterSeconds > 0 && slices.ContainsFunc(g.Agents, isEarlier) {
+		warnings = append(warnings, fmt.Sprintf("agents of an earlier release may free the slot of an update that takes longer than %s: "+
+			"upgrade them, or run: locksmithctl --group %s policy --dead-holder hold", Duration(time.Duration(g.Policy.DeadAfterSeconds)*time.Second), word(v.Group)))
+	}
+	return warnings
+}
+
+// isEarlier reports whether an agent knows neither updates nor the policy rollouts_only.
+func isEarlier(a slots.Status) bool { return a.Rollouts == nil || !a.Rollouts.KnowsUpdates }
 
 func sendersOf(groups ...*slots.GroupView) (names []string) {
 	for _, g := range groups {
@@ -96,9 +114,10 @@ type KeptSlot struct {
 	servesRetry bool
 }
 
-// servesRetry reports whether a retry goes on with a slot that an earlier attempt has kept. That holds for a restart and for a drain.
+// servesRetry reports whether a retry goes on with a slot that an earlier attempt has kept. That holds for a restart, an update
+// and a drain.
 func servesRetry(r *rollout.Rollout, kept *slots.Record) bool {
-	return kept.Group == slotGroup(r) && (r.Unit != "" || plan.IsUndone(kept))
+	return kept.Group == slotGroup(r) && (r.Unit != "" || r.Update && kept.Updated || plan.IsUndone(kept))
 }
 
 // keptSlots returns those slots of some machines of a rollout.

@@ -18,6 +18,8 @@ import (
 const (
 	assumedUsual = time.Minute // stands in for an unknown duration: who gets a slot at all does not depend on it
 	maxNames     = 5           // in a sentence
+
+	awaitingGrace = 30 * time.Second // for a machine to notice another rollout that includes it
 )
 
 // judge completes the report of a rollout that is not over. It finds the machines that have a problem, and simulates the
@@ -137,7 +139,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
 		return
 	}
-	if m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled {
+	if m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled && !seen.AwaitsRollout() {
 		m.waitsAs(seen)
 	}
 	if j.awaitsCancel(seen) {
@@ -189,7 +191,8 @@ func (j *judge) isUnforeseen(m *Machine, progress *rollout.Progress, seen *plan.
 	if m.IsActive() || seen.Holder != nil {
 		return j.Usual > 0 && j.Now.Sub(j.beginning(m, seen)) > plan.Overdue*j.Usual
 	}
-	return seen.IsAbsent() || !progress.Blocked.IsZero() || j.Unit == "" && (seen.AwaitsKernel() || seen.Standing == plan.Kept && seen.Opens.IsZero())
+	isBlocked := seen.Standing == plan.Kept && seen.Opens.IsZero() && !seen.AwaitsRollout() // it has this rollout
+	return seen.IsAbsent() || !progress.Blocked.IsZero() || j.Unit == "" && (seen.AwaitsKernel() || isBlocked)
 }
 
 // beginning returns since when a machine acts.
@@ -277,7 +280,9 @@ func (p *Problem) overdue(state string, limit time.Duration, m *Machine) {
 
 // stepOf returns the phase that the slot of an active machine has, or would have.
 func stepOf(m *Machine) string {
-	return string(map[rollout.State]slots.Phase{rollout.Draining: slots.Draining, rollout.Down: slots.Rebooting, rollout.Checking: slots.Verifying}[m.State])
+	return string(map[rollout.State]slots.Phase{
+		rollout.Draining: slots.Draining, rollout.Updating: slots.Updating, rollout.Down: slots.Rebooting, rollout.Checking: slots.Verifying,
+	}[m.State])
 }
 
 // diagnoseWait finds a machine that will not ask for a slot.
@@ -359,9 +364,9 @@ func (j *judge) diagnoseDown(r *slots.Record) *Problem {
 	return diagnoseSlot(r, hasAgent, j.stuckAfter, j.Now)
 }
 
-// isRetrying reports whether an operator has just let a machine act again. m may be nil.
+// isRetrying reports whether an operator has just let a machine act again. A new update does that too. m may be nil.
 func (j *judge) isRetrying(m *Machine) bool {
-	return m != nil && m.Attempt > 1 && m.State == rollout.Waiting && (m.noticed.IsZero() || j.Now.Sub(m.noticed) <= j.stuckAfter)
+	return m != nil && (m.Attempt > 1 || j.Update) && m.State == rollout.Waiting && (m.noticed.IsZero() || j.Now.Sub(m.noticed) <= j.stuckAfter)
 }
 
 // awaited is a machine outside the rollout for which later stages wait.
@@ -396,7 +401,7 @@ func (j *judge) awaitOthers() (all []awaited) {
 // isAwaited reports whether later stages wait for a machine without a slot: it is not healthy, has not soaked or, for reboots, wants one.
 func (j *judge) isAwaited(m *plan.Machine) bool {
 	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
-	diedSoaking := m.IsAbsent() && soak > 0 && m.Rebooted.Add(soak).After(j.Begins)
+	diedSoaking := m.IsAbsent() && soak > 0 && later(m.Rebooted, m.Updated).Add(soak).After(j.Begins)
 	return m.Holder == nil && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "")
 }
 
@@ -404,6 +409,8 @@ func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {
 	limit := m.Since.Add(j.stuckAfter)
 	switch {
 	case m.IsAbsent():
+	case m.AwaitsRollout() && j.Unit == "" && j.Now.After(later(m.Since, j.Begins).Add(awaitingGrace)):
+		return diagnoseAwaiting(j.Group, m)
 	case m.Unhealthy:
 		return diagnoseHealth(j.Group, m, j.stuckAfter, j.Now)
 	case m.Failed && !isRecovering(m) && j.Now.After(limit):

@@ -136,6 +136,8 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 		p.Because(reason.Overdue, withReasons("it has had a slot for more than "+limit, r.Reason))
 	case isRestart:
 		p.Because(reason.Overdue, "its "+cmp.Or(r.Reason, "restart")+" has not ended within "+limit)
+	case r.Phase == slots.Updating && hasAgent:
+		p.Because(reason.Overdue, "its update has been running for more than "+limit+", and nothing interrupts it")
 	case r.Phase == slots.Rebooting: // the status of its agent may outlast it by a minute
 		p.Because(reason.Overdue, "it has not come back within "+limit+" of its reboot")
 	case r.TakenBy == slots.TakenByAgent && !hasAgent:
@@ -155,6 +157,8 @@ func slotFailure(r *slots.Record) (code reason.Code, finding string) {
 		return reason.Unhealthy, "it is not healthy after its " + cmp.Or(r.Reason, "restart") + ": " + r.Failed
 	case r.StayedUp:
 		return reason.StayedUp, plan.StayedUp().String() + ": " + r.Failed
+	case r.Updated: // the failure says so
+		return reason.Other, r.Failed
 	case plan.NeverWentDown(r):
 		return reason.Unhealthy, "it has not rebooted, but " + r.Failed
 	}
@@ -163,10 +167,21 @@ func slotFailure(r *slots.Record) (code reason.Code, finding string) {
 
 // slotAdvice returns what helps a machine that keeps its slot. After a failed drain, the next machine's may fail too.
 func slotAdvice(r *slots.Record) []Advice {
+	if r.Phase == slots.Updating {
+		return []Advice{explain(r.Group, r.Name()), {"if it is lost", unlock(r)}}
+	}
 	if plan.IsUndone(r) {
 		return []Advice{readLog(), {"to let another go down", unlock(r)}}
 	}
 	return []Advice{{"to free its slot", unlock(r)}}
+}
+
+// diagnoseAwaiting returns the problem that later stages wait for a machine which itself waits for a rollout.
+func diagnoseAwaiting(group string, m *plan.Machine) *Problem {
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: m.Since}
+	p.Because(reason.Canary, "later stages wait for its reboot, and it is not in the rollout: "+m.Wanted)
+	p.Advice = []Advice{{"to reboot it", command("--group "+word(group)+" rollout start", m.Name())}}
+	return p
 }
 
 func readLog() Advice { return Advice{"to see why, there", "journalctl -u locksmithd"} }

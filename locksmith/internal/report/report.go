@@ -70,13 +70,23 @@ type Report struct {
 	Caveats // only at the start
 }
 
+// Untried names the machines that got a version of a package which no canary has run.
+func (r *Report) Untried() (names []string) {
+	for _, m := range r.Targets {
+		if m.Update.Untried.Count > 0 {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
 // Counts has each machine of a rollout once.
 type Counts struct {
 	Done    int `json:"done"`
 	Skipped int `json:"skipped"`
 	Failed  int `json:"failed"`
 	Stuck   int `json:"stuck"`  // also missing, or refusing
-	Active  int `json:"active"` // draining, down or checking
+	Active  int `json:"active"` // draining, updating, down or checking
 	Waiting int `json:"waiting"`
 
 	Stopped int `json:"stopped,omitempty"` // of those that are done: their unit was not running, and was not restarted
@@ -108,6 +118,8 @@ type Machine struct {
 
 	Kernel       string `json:"kernel,omitempty"` // "" while it is down for its reboot
 	KernelBefore string `json:"kernel_before,omitempty"`
+
+	Update rollout.Update `json:"update,omitzero"` // from when it begins
 
 	noticed time.Time // when its agent saw the attempt; zero if it has not
 }
@@ -142,7 +154,7 @@ func (m *Machine) isStandby() bool {
 
 // IsActive reports whether the machine is between its drain and the end of its checks.
 func (m *Machine) IsActive() bool {
-	return m.State == rollout.Draining || m.State == rollout.Down || m.State == rollout.Checking
+	return m.State == rollout.Draining || m.State == rollout.Updating || m.State == rollout.Down || m.State == rollout.Checking
 }
 
 // Step is when a machine has entered a state, or has got stuck.
@@ -226,7 +238,7 @@ func machinesOf(v *rollout.View) []Machine {
 		*m = Machine{
 			Name: t.Name(), ID: t.ID, Hostname: t.Hostname, Zone: t.Zone, Stage: t.Stage, Attempt: t.Attempt,
 			State: t.Progress.State, Why: t.Progress.Why, Reasons: reasonsOf(&t.Progress), Steps: stepsOf(&t.Progress),
-			Kernel: cmp.Or(t.Progress.Kernel, t.Kernel), KernelBefore: t.Kernel, noticed: t.Progress.Waiting,
+			Kernel: cmp.Or(t.Progress.Kernel, t.Kernel), KernelBefore: t.Kernel, Update: t.Progress.Update, noticed: t.Progress.Waiting,
 		}
 		if uses[strings.ToLower(m.Name)] > 1 {
 			m.Name = t.ID
@@ -262,7 +274,9 @@ func Decided(what string, d *rollout.Decision) string {
 }
 
 func stepsOf(p *rollout.Progress) []Step {
-	steps := []Step{{rollout.Draining, p.Draining}, {rollout.Down, p.Down}, {rollout.Checking, p.Checking}, {p.State, p.Ended}}
+	steps := []Step{
+		{rollout.Draining, p.Draining}, {rollout.Updating, p.Updating}, {rollout.Down, p.Down}, {rollout.Checking, p.Checking}, {p.State, p.Ended},
+	}
 	return slices.DeleteFunc(steps, func(s Step) bool { return s.At.IsZero() })
 }
 
@@ -369,8 +383,12 @@ func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
 	for _, t := range v.LeftOut {
 		names[t.LeftOut] = append(names[t.LeftOut], t.Name())
 	}
-	tooLate := "the rollout ended before its " + v.Action() + ": " + v.Ended(r.Now)
 	for _, m := range r.Targets {
+		missed := v.Action()
+		if m.Update.Result == rollout.UpdateNeedsReboot {
+			missed = "reboot"
+		}
+		tooLate := "the rollout ended before its " + missed + ": " + v.Ended(r.Now)
 		if m.State == Skipped || m.isLeftStopped() || m.isStandby() {
 			names[m.Why] = append(names[m.Why], m.Name)
 		} else if r.State.IsOver() && (m.State == rollout.Waiting || m.State == rollout.Refused) {

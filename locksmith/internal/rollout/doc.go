@@ -1,15 +1,17 @@
-// Package rollout stores requests to reboot a fixed list of machines, or to restart a unit on them.
+// Package rollout stores requests to reboot or update a fixed list of machines, or to restart a unit on them.
 //
-// Each agent finds its own part, and takes a slot by the usual rules. No process coordinates them. While a reboot rollout is
-// scheduled or paused, it also binds the other automatic reboots of its machines: see [Store.Binding].
+// Each agent finds its own part, and takes a slot by the usual rules. No process coordinates them. While a reboot or update
+// rollout is scheduled or paused, it also binds the other automatic reboots of its machines: see [Store.Binding].
 //
 //	<prefix>-rollouts/records/<group>/<id>                   a [Rollout]
+//	<prefix>-rollouts/records/<group>/update/<id>            one that updates; earlier releases pass over it
 //	<prefix>-rollouts/targets/<id>/<machine id>/<host>       a [Target]
 //	<prefix>-rollouts/drafts/<id>                            a rollout whose targets are being written
 //	<prefix>/rollouts/<id>/progress/<machine id>/<host>      a [Progress]
 //	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done or skipped
+//	<prefix>/rollouts/<id>/packages/<stage>                  what the machines of a stage run: see [Inbox.AddTried]
 //
-// Operators write the first three kinds of key, and agents only read them. So an agent cannot make another one act. It can forge
+// Operators write the first four kinds of key, and agents only read them. So an agent cannot make another one act. It can forge
 // progress, and so let a later stage begin early, as it can release the slots of others.
 //
 // Thousands of targets do not fit into one transaction. So they are written first, and mean nothing without their record. Every

@@ -33,6 +33,8 @@ type Request struct {
 	Names  []string // host names, with or without the domain, or machine ids; empty: all
 	Kernel string   // machines that run it are left out, and the others must run it afterwards; "": any
 	Unit   string   // to restart, with or without ".service"; "": the machines reboot
+	Update bool     // the machines run their update, and reboot if they then need to
+	Needed bool     // machines that need no reboot are left out
 
 	Reason, By string
 	NotBefore  time.Time     // zero: now
@@ -51,6 +53,10 @@ func (q *Request) Check(now time.Time) error {
 	f.If(slices.Contains(q.Names, ""), "machines", "a name is empty")
 	f.If(q.Unit != "" && !unitname.IsFull(unitname.Full(q.Unit)), "unit", "%.80q is not a name such as nginx.service", q.Unit)
 	f.If(q.Unit != "" && q.Kernel != "", "kernel", "a restart does not change the kernel")
+	f.If(q.Update && q.Unit != "", "update", "a rollout either updates or restarts a unit")
+	f.If(q.Update && q.Kernel != "", "kernel", "an update installs the kernel that the repositories have")
+	f.If(q.Needed && q.Update, "needed", "an update reboots the machines that need it anyway")
+	f.If(q.Needed && q.Unit != "", "needed", "it chooses the machines that need a reboot, not a restart")
 	f.If(q.StuckAfter != 0 && q.StuckAfter < time.Second, "stuck after", "%v must be at least 1s", q.StuckAfter)
 	expires := q.expiry(now)
 	f.If(!expires.After(now) || !expires.After(q.NotBefore), "expiry", "the rollout would expire before it begins")
@@ -85,7 +91,8 @@ func (q *Request) view(fleet *slots.Snapshot, now time.Time) (*View, error) {
 		return nil, err
 	}
 	v := &View{Rollout: Rollout{
-		Group: q.Group, Kernel: q.Kernel, Reason: q.Reason, By: q.By, Started: now.UTC(), Expires: q.expiry(now).UTC(),
+		Group: q.Group, Kernel: q.Kernel, Update: q.Update, Needed: q.Needed, Reason: q.Reason, By: q.By,
+		Started: now.UTC(), Expires: q.expiry(now).UTC(),
 		StuckAfterSeconds: int64(cmp.Or(q.StuckAfter, DefaultStuckAfter) / time.Second),
 	}}
 	if q.NotBefore.After(now) {
@@ -94,18 +101,51 @@ func (q *Request) view(fleet *slots.Snapshot, now time.Time) (*View, error) {
 	if q.Unit != "" {
 		v.Unit = unitname.Full(q.Unit)
 	}
+	agents := machine.Index[*slots.Status]{}
+	for i, a := range fleet.Groups[q.Group].Agents {
+		agents.Set(a.Identity(), &fleet.Groups[q.Group].Agents[i])
+	}
 	for _, t := range targets {
-		if q.Kernel != "" && machine.RunsKernel(t.Kernel, q.Kernel) {
-			t.LeftOut = "it runs " + t.Kernel + " already"
-		}
+		t.LeftOut = q.leavesOut(&t, agents.Get(t.Identity()))
 		v.add(t, nil)
 	}
-	if len(v.Targets) == 0 {
-		return nil, errorf(ErrNothingToDo, "all %d machines run kernel %s already", len(v.LeftOut), q.Kernel)
-	}
 	v.sort()
-	v.Machines, v.FirstStage = len(v.Targets), v.Targets[0].Stage
+	if len(v.Targets) == 0 {
+		return nil, q.nothingToDo(v.LeftOut)
+	}
+	v.Machines, v.FirstStage, v.LastStage = len(v.Targets), v.Targets[0].Stage, v.Targets[len(v.Targets)-1].Stage
 	return v, nil
+}
+
+const needsUnknown = "its agent does not say whether it needs a reboot"
+
+// leavesOut returns why a selected machine has nothing to do, or "". agent is nil if it does not respond.
+func (q *Request) leavesOut(t *Target, agent *slots.Status) string {
+	switch {
+	case q.Kernel != "" && machine.RunsKernel(t.Kernel, q.Kernel):
+		return "it runs " + t.Kernel + " already"
+	case !q.Needed, agent != nil && agent.NeedsReboot():
+		return ""
+	case agent == nil, agent.Undecided && !agent.Unhealthy:
+		return needsUnknown
+	}
+	return "it needs no reboot"
+}
+
+func (q *Request) nothingToDo(leftOut []Target) error {
+	var unknown []string
+	for _, t := range leftOut {
+		if t.LeftOut == needsUnknown {
+			unknown = append(unknown, t.Name())
+		}
+	}
+	switch {
+	case !q.Needed:
+		return errorf(ErrNothingToDo, "all %d machines run kernel %s already", len(leftOut), q.Kernel)
+	case len(unknown) > 0:
+		return errorf(ErrNothingToDo, "no machine is known to need a reboot, but there is no answer from %s", line.Few(unknown, ", ", maxShown))
+	}
+	return errorf(ErrNothingToDo, "no machine needs a reboot")
 }
 
 // listed returns the machines of a group: those that are alive, down for a reboot, or absent.

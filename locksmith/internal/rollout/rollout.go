@@ -19,6 +19,8 @@ type Rollout struct {
 	Group  string `json:"group"`
 	Unit   string `json:"unit,omitempty"`   // full name of the unit to restart; "": the machines reboot
 	Kernel string `json:"kernel,omitempty"` // that the machines must run afterwards, see machine.RunsKernel; "": any
+	Update bool   `json:"update,omitempty"` // the machines run their update, and reboot if their triggers then ask for it
+	Needed bool   `json:"needed,omitempty"` // the machines were chosen because their triggers asked for a reboot
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
 
@@ -27,9 +29,10 @@ type Rollout struct {
 	Expires           time.Time `json:"expires"`
 	StuckAfterSeconds int64     `json:"stuck_after_seconds"` // how long one step of a machine may take; only reports use it
 
-	Machines   int   `json:"machines"`    // without those that were left out
-	FirstStage int   `json:"first_stage"` // the earliest among them
-	Store      Epoch `json:"store"`       // in which it was started
+	Machines   int   `json:"machines"`             // without those that were left out
+	FirstStage int   `json:"first_stage"`          // the earliest among them
+	LastStage  int   `json:"last_stage,omitempty"` // the latest; earlier releases write none
+	Store      Epoch `json:"store"`                // in which it was started
 
 	Paused   *Decision `json:"paused,omitempty"`
 	Canceled *Decision `json:"canceled,omitempty"`
@@ -57,9 +60,12 @@ type Decision struct {
 	At     time.Time `json:"at"`
 }
 
-// Action returns what the machines do: "reboot", or "restart of" and the unit.
+// Action returns what the machines do: "reboot", "update", or "restart of" and the unit.
 func (r *Rollout) Action() string {
-	if r.Unit == "" {
+	switch {
+	case r.Update:
+		return "update"
+	case r.Unit == "":
 		return "reboot"
 	}
 	return "restart of " + r.Unit
@@ -86,7 +92,11 @@ func (r *Rollout) Refusal(c *slots.Consent, storeHasUsers bool) string {
 	switch {
 	case c == nil:
 		return "its agent is of a release without rollouts: upgrade it"
-	case r.Unit == "" && !c.Reboot:
+	case r.Update && !c.KnowsUpdates:
+		return "its agent is of a release that cannot update: upgrade it"
+	case r.Update && c.Update == "":
+		return "its settings do not allow it: set rollouts.update to a unit such as locksmith-apt-upgrade.service"
+	case r.Unit == "" && !r.Update && !c.Reboot:
 		return "its settings do not allow it: set rollouts.reboot to true"
 	case r.Unit != "" && !slices.Contains(c.Restart, r.Unit):
 		return fmt.Sprintf("its settings do not allow it: add %s to rollouts.restart", r.Unit)
@@ -131,6 +141,7 @@ const (
 	Waiting  State = "waiting"
 	Refused  State = "refused" // the agent does not follow; it does as soon as the reason is gone
 	Draining State = "draining"
+	Updating State = "updating"
 	Down     State = "down"
 	Checking State = "checking"
 	Done     State = "done"
@@ -147,8 +158,11 @@ type Progress struct {
 
 	Reason reason.Reason `json:"reason,omitzero"` // the first of those in Why; earlier releases write none
 
+	Update Update `json:"update,omitzero"` // from when it begins
+
 	Waiting  time.Time `json:"waiting,omitzero"` // when the agent saw the attempt
 	Draining time.Time `json:"draining,omitzero"`
+	Updating time.Time `json:"updating,omitzero"`
 	Down     time.Time `json:"down,omitzero"`
 	Checking time.Time `json:"checking,omitzero"`
 	Ended    time.Time `json:"ended,omitzero"` // done or failed
@@ -169,9 +183,12 @@ func (p *Progress) Enter(next State, why string, now time.Time) {
 	now = now.UTC()
 	switch next {
 	case Waiting, Refused:
-		p.Draining, p.Down, p.Checking, p.Ended = time.Time{}, time.Time{}, time.Time{}, time.Time{}
+		var never time.Time
+		p.Draining, p.Updating, p.Down, p.Checking, p.Ended = never, never, never, never, never
 	case Draining:
 		p.Draining = now
+	case Updating:
+		p.Updating = now
 	case Down:
 		p.Down = now
 	case Checking:

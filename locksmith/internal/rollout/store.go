@@ -24,7 +24,7 @@ var (
 	ErrInvalid     = errors.New("invalid rollout")
 	ErrNotFound    = errors.New("no such rollout")
 	ErrNoMachines  = errors.New("no machine is selected")
-	ErrNothingToDo = errors.New("nothing to do") // all selected machines run the kernel
+	ErrNothingToDo = errors.New("nothing to do") // all selected machines run the kernel, or need no reboot
 	ErrConflict    = errors.New("conflict")      // with another rollout, or with the state of this one or of a machine
 )
 
@@ -73,12 +73,20 @@ func (s *Store) records(group string) string {
 	return s.records("") + url.QueryEscape(group) + "/"
 }
 
-func (s *Store) recordKey(r *Rollout) string { return s.records(r.Group) + r.ID }
-func (s *Store) drafts() string              { return Prefix(s.prefix) + "drafts/" }
-func (s *Store) targets(id string) string    { return Prefix(s.prefix) + "targets/" + id + "/" }
-func (s *Store) reports(id string) string    { return s.prefix + "/rollouts/" + id + "/" }
-func (s *Store) progress(id string) string   { return s.reports(id) + "progress/" }
-func (s *Store) pending(id string) string    { return s.reports(id) + "pending/" }
+// recordKey returns the key of a record. Earlier releases would take an update for a reboot. They pass over its key, because
+// that is not the one which they expect for its ID.
+func (s *Store) recordKey(r *Rollout) string {
+	if r.Update {
+		return s.records(r.Group) + "update/" + r.ID
+	}
+	return s.records(r.Group) + r.ID
+}
+
+func (s *Store) drafts() string            { return Prefix(s.prefix) + "drafts/" }
+func (s *Store) targets(id string) string  { return Prefix(s.prefix) + "targets/" + id + "/" }
+func (s *Store) reports(id string) string  { return s.prefix + "/rollouts/" + id + "/" }
+func (s *Store) progress(id string) string { return s.reports(id) + "progress/" }
+func (s *Store) pending(id string) string  { return s.reports(id) + "pending/" }
 
 func (s *Store) pendingStage(id string, stage int) string {
 	return fmt.Sprintf("%s%02d/", s.pending(id), stage)

@@ -14,6 +14,7 @@ type Way string
 const (
 	Trigger        Way = "trigger"
 	RolloutReboot  Way = "reboot rollout"
+	RolloutUpdate  Way = "update rollout"
 	RolloutRestart Way = "restart rollout"
 	Restart        Way = "restart"
 	Reboot         Way = "reboot"
@@ -24,7 +25,7 @@ const (
 
 // Ways returns all ways.
 func Ways() []Way {
-	return []Way{Trigger, RolloutReboot, RolloutRestart, Restart, Reboot, Lock, FleetLock, WithoutSlot}
+	return []Way{Trigger, RolloutReboot, RolloutUpdate, RolloutRestart, Restart, Reboot, Lock, FleetLock, WithoutSlot}
 }
 
 // Rule is a condition for going down. Settings and warnings use its name.
@@ -32,25 +33,26 @@ type Rule string
 
 // The rules.
 const (
-	Limits      Rule = "limits"       // of the group, the cluster and their zones
-	Pause       Rule = "pause"        // by an operator or the circuit breaker, and holds
-	GroupWindow Rule = "group_window" // with its blackouts, and the pause between machines
-	Window      Rule = "window"       // of the machine, with its blackouts
-	Rollout     Rule = "rollout"      // a reboot rollout that is scheduled or paused
-	Canaries    Rule = "canaries"     // earlier stages, and their soak
-	Inhibitors  Rule = "inhibitors"   // logind's locks
-	Blockers    Rule = "blockers"     // users, commands, alerts and pods
-	Uptime      Rule = "uptime"       // what concerns only a boot
-	Quorum      Rule = "quorum"       // of the store
-	Standby     Rule = "standby"      // a service under lock-leader@ keeps a machine that can run it
-	Handover    Rule = "handover"     // such a service moves to another machine first
-	Drain       Rule = "drain"        // the hooks run first
-	Health      Rule = "health"       // the slot is kept until the checks pass, and a failure counts for the circuit breaker
+	Limits       Rule = "limits"        // of the group, the cluster and their zones
+	Pause        Rule = "pause"         // by an operator or the circuit breaker, and holds
+	GroupWindow  Rule = "group_window"  // with its blackouts, and the pause between machines
+	Window       Rule = "window"        // of the machine, with its blackouts
+	Rollout      Rule = "rollout"       // a reboot or update rollout that is scheduled or paused
+	RolloutsOnly Rule = "rollouts_only" // the group's policy that machines wait for a person's word
+	Canaries     Rule = "canaries"      // earlier stages, and their soak
+	Inhibitors   Rule = "inhibitors"    // logind's locks
+	Blockers     Rule = "blockers"      // users, commands, alerts and pods
+	Uptime       Rule = "uptime"        // what concerns only a boot
+	Quorum       Rule = "quorum"        // of the store
+	Standby      Rule = "standby"       // a service under lock-leader@ keeps a machine that can run it
+	Handover     Rule = "handover"      // such a service moves to another machine first
+	Drain        Rule = "drain"         // the hooks run first
+	Health       Rule = "health"        // the slot is kept until the checks pass, and a failure counts for the circuit breaker
 )
 
 // All returns all rules.
 func All() []Rule {
-	return []Rule{Limits, Pause, GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health}
+	return []Rule{Limits, Pause, GroupWindow, Window, Rollout, RolloutsOnly, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health}
 }
 
 // Treatment is what a way does about a rule.
@@ -65,30 +67,33 @@ const (
 
 // waivers has all exceptions. A way obeys every rule that is not listed here.
 var waivers = map[Way]struct{ warns, ignores []Rule }{
+	RolloutReboot: {ignores: []Rule{RolloutsOnly}},
+	RolloutUpdate: {ignores: []Rule{RolloutsOnly}},
 	RolloutRestart: {
-		ignores: []Rule{Rollout, Uptime, Standby, Handover, Drain},
+		ignores: []Rule{Rollout, RolloutsOnly, Uptime, Standby, Handover, Drain},
 	},
 	Restart: {
 		warns:   []Rule{Window, Canaries, Inhibitors, Blockers},
-		ignores: []Rule{Rollout, Uptime, Standby, Handover, Drain},
+		ignores: []Rule{Rollout, RolloutsOnly, Uptime, Standby, Handover, Drain},
 	},
 	Reboot: {
-		warns: []Rule{GroupWindow, Window, Rollout, Canaries, Blockers, Uptime, Drain},
+		warns:   []Rule{GroupWindow, Window, Rollout, Canaries, Blockers, Uptime, Drain},
+		ignores: []Rule{RolloutsOnly},
 	},
 	Lock: { // its caller drains, acts and verifies
 		warns:   []Rule{GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby},
-		ignores: []Rule{Handover, Drain, Health},
+		ignores: []Rule{RolloutsOnly, Handover, Drain, Health},
 	},
 	FleetLock: { // the server knows only the client's ID and group
-		ignores: []Rule{Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health},
+		ignores: []Rule{Window, Rollout, RolloutsOnly, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health},
 	},
 	WithoutSlot: { // the machine is in no group
-		ignores: []Rule{Limits, Pause, GroupWindow, Rollout, Canaries},
+		ignores: []Rule{Limits, Pause, GroupWindow, Rollout, RolloutsOnly, Canaries},
 	},
 }
 
-// RepairIgnores reports whether a restart passes a rule because its machine is out of service already. The alert that
-// would block it may be about what it repairs.
+// RepairIgnores reports whether a restart or an update passes a rule because its machine is out of service already. The alert
+// that would block it may be about what it repairs.
 func RepairIgnores(rule Rule) bool {
 	return slices.Contains([]Rule{GroupWindow, Window, Canaries, Blockers}, rule)
 }
@@ -122,6 +127,8 @@ func Of(code reason.Code) Rule {
 		return Window
 	case reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired:
 		return Rollout
+	case reason.AwaitsRollout:
+		return RolloutsOnly
 	case reason.Canary:
 		return Canaries
 	case reason.Inhibitor:

@@ -7,7 +7,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // Machine is what an agent needs from its machine: a [host.Host] or a simulation. All calls
@@ -34,6 +36,16 @@ type Machine interface {
 	// Hooks runs the programs before or after a reboot, each only if proceed is nil or returns nil.
 	Hooks(ctx context.Context, side string, variables map[string]string, proceed func() error) error
 	Health(ctx context.Context) (instances string, failed error) // runs the checks once
+
+	// These run the unit that updates the machine: see package update.
+	PrepareUpdate(ctx context.Context, unit string) error
+	StartUpdate(ctx context.Context, unit string) error
+	UpdateResult(ctx context.Context, unit string) (update.Result, error)
+	Packages(ctx context.Context) ([]string, error)
+
+	// Silence silences the machine's alerts, or extends that. Unsilence ends it. Without the setting, both do nothing.
+	Silence(ctx context.Context, self slots.Record, why string) error
+	Unsilence(ctx context.Context, self slots.Record, isHealthy bool) error
 
 	// Reboot requests the reboot. nil means that the machine goes down,
 	// [bus.ErrUncertain] that it may, and any other error that it does not.

@@ -22,7 +22,7 @@ type Requests struct {
 	Since        time.Time // since when it is
 	IsDecided    bool      // Wanted is known: the triggers have answered, or the machine has rebooted
 	IsForRollout bool      // a rollout is among the requests
-	IsOwn        bool      // a trigger of the machine is
+	IsOwn        bool      // a trigger of the machine is, and the last reboot has not completed its request
 
 	reasons string // of the requests, joined by "; "
 	handled handledRequests
@@ -34,13 +34,14 @@ type Requests struct {
 func (q *Requests) Ask(ctx context.Context, ofRollouts []host.Request, now time.Time) error {
 	requests, err := q.Machine.Wanted(ctx)
 	q.IsForRollout = len(ofRollouts) > 0
-	q.IsOwn = len(requests) > 0
 	q.IsDecided = len(requests) > 0 || q.IsForRollout || err == nil
 	if !q.IsDecided {
 		return err
 	}
 	q.Warn("cannot check all triggers", err)
 	q.review(ctx, requests, err, now)
+	q.IsOwn = len(requests) > 0 && q.handled.isZero()
+	q.noteNeed(requests, err, now)
 	requests = append(requests, ofRollouts...)
 	q.undone.review(requests, now, q.Settings)
 	if q.Wanted == "" || q.Since.After(now) { // the clock may have been ahead
@@ -52,6 +53,22 @@ func (q *Requests) Ask(ctx context.Context, ofRollouts []host.Request, now time.
 	}
 	q.expect(requests, err)
 	return nil
+}
+
+// noteNeed records since when the triggers have been asking. failed is the error of those that did not answer.
+func (q *Requests) noteNeed(own []host.Request, failed error, now time.Time) {
+	switch {
+	case len(own) == 0 && failed == nil:
+		q.Journal.SetNeed(journal.Need{})
+	case len(own) > 0 && q.Journal.Need.BootID != q.BootID:
+		since := now
+		for _, r := range own {
+			if !r.Made.IsZero() && r.Made.Before(since) {
+				since = r.Made
+			}
+		}
+		q.Journal.SetNeed(journal.Need{BootID: q.BootID, Since: since.UTC()})
+	}
 }
 
 // expect records what the requests want to boot. failed is the error of the triggers that did not answer: what

@@ -39,6 +39,11 @@ func IsFull(name string) bool {
 	return strings.LastIndexByte(name, '.') > 0 && Full(name) == name && len(name) <= maxLength && characters.MatchString(name)
 }
 
+// IsService reports whether a name is the full name of a service that can be started: a template cannot.
+func IsService(name string) bool {
+	return IsFull(name) && strings.HasSuffix(name, ".service") && !strings.HasSuffix(name, "@.service")
+}
+
 const groupPrefix = "unit-"
 
 // Group returns the default group for restarts of a unit, which all machines share.

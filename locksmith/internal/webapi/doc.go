@@ -149,6 +149,7 @@
 //	id        without it, the rollout that is not over, or else the newest
 //	machines  machine ids or hostnames; required for skip. Without it, start takes all and retry the failed ones
 //	zones, kernel, restart, stuck_after   for start, as the flags of locksmithctl; zones is a list
+//	update, needed   for start: true, as the flags of locksmithctl
 //	at, expires   for start: times of RFC 3339; expires may be a duration after at, such as "14d"
 //	dry_run   true: answer, but change nothing
 //
@@ -159,6 +160,12 @@
 //	 "counts":{"done":12, …},
 //	 "problems":[{"kind":"missing", "hostname":"web-3", "why":"…", "advice":[{"when":"…", "command":"locksmithctl …"}]}],
 //	 "targets":[{"name":"web-1", "stage":0, "state":"done", "steps":[{"step":"draining", "at":"…"}, …], "kernel":"6.12.9"}, …]}
+//
+// A target of an update has "update" from when that begins. Its "result" is running, failed, succeeded or needs-reboot.
+// "untried" has the packages that no canary has run. Without "packages", the machine cannot list them:
+//
+//	{"unit":"locksmith-apt-upgrade.service", "result":"succeeded", "rebooted":false,
+//	 "packages":{"count":2, "first":["curl 7.88.1-10", "nginx 1.22.1-9"]}, "untried":{"count":1, "first":["nginx 1.22.1-9"]}}
 //
 // list returns the first fields of each report, up to the summary. pause, resume and cancel return the rollout's record,
 // retry and skip the names of the machines. Targets and problems have "reasons" beside "why".

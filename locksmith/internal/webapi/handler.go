@@ -82,7 +82,7 @@ var routes = map[string]route{
 	"unhold":       {"POST", "group machine", (*request).unhold},
 	"set-schedule": {"POST", "group windows blackouts pause_between", (*request).setSchedule},
 
-	"rollout/start":  {"POST", "group machines zones kernel restart reason at expires stuck_after dry_run", (*request).startRollout},
+	"rollout/start":  {"POST", "group machines zones kernel restart update needed reason at expires stuck_after dry_run", (*request).startRollout},
 	"rollout/list":   {"GET, POST", "group", (*request).listRollouts},
 	"rollout/status": {"GET, POST", "group id", (*request).rolloutStatus},
 	"rollout/wait":   {"GET, POST", "group id", nil},

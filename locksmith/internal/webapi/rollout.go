@@ -19,6 +19,8 @@ type rolloutFields struct {
 	Zones      []string `json:"zones"`
 	Kernel     string   `json:"kernel"`
 	Restart    string   `json:"restart"`
+	Update     bool     `json:"update"`
+	Needed     bool     `json:"needed"`
 	At         string   `json:"at"`
 	Expires    string   `json:"expires"`
 	StuckAfter string   `json:"stuck_after"`
@@ -69,7 +71,10 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 	if !q.has("group") || string(q.fields["group"]) == "null" { // an empty body must not reboot machines
 		return nil, invalid("group is missing: name the group whose machines are meant")
 	}
-	wanted := rollout.Request{Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Reason: q.Reason, By: q.by}
+	wanted := rollout.Request{
+		Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Update: q.Update, Needed: q.Needed,
+		Reason: q.Reason, By: q.by,
+	}
 	if wanted.NotBefore, wanted.Expires, err = q.period(time.Now()); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,14 @@
+package agent
+
+import "context"
+
+// silence keeps a planned outage from paging. It precedes each step of one, because a silence expires by itself.
+// Without it, the machine goes down all the same.
+func (a *Agent) silence(ctx context.Context) {
+	a.Warn("cannot silence the alerts of this machine", a.Machine.Silence(ctx, a.Self, a.requests.Wanted))
+}
+
+// unsilence ends that when the machine has passed its checks, or has failed.
+func (a *Agent) unsilence(ctx context.Context, isHealthy bool) {
+	a.Warn("cannot end the silence of this machine; it expires by itself", a.Machine.Unsilence(ctx, a.Self, isHealthy))
+}

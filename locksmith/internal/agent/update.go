@@ -1,0 +1,239 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// mayUpdate reports whether the attempt has not passed the step in which it would update the machine.
+func (a *Agent) mayUpdate() bool {
+	return a.state != Rebooting && (a.state != Updating || !a.updated)
+}
+
+// prepareUpdate returns why a requested update could not start. Then the machine is not drained for it.
+func (a *Agent) prepareUpdate(ctx context.Context) reason.List {
+	if !a.follower.RequestsUpdate() {
+		return nil
+	}
+	unit := a.Settings.Rollouts.Update
+	if err := a.Machine.PrepareUpdate(ctx, unit); err != nil {
+		return reason.List{{Code: reason.UpdateUnfit, Subject: unit, Detail: err.Error()}}
+	}
+	return nil
+}
+
+// noteHealthBeforeDrain lets survey tell what the drain has broken from what was broken before.
+func (a *Agent) noteHealthBeforeDrain(ctx context.Context) {
+	if a.follower.RequestsUpdate() && !a.journal.IsDrained() {
+		_, err := a.CheckHealth(ctx)
+		a.wasSick = err != nil
+	}
+}
+
+// update is the step of Updating.
+func (a *Agent) update(ctx context.Context, now time.Time) (time.Duration, error) {
+	switch {
+	case a.journal.Update.IsRunning:
+		return a.awaitUpdate(ctx, now)
+	case a.updated:
+		return 0, a.afterUpdate(ctx, now)
+	}
+	clock := setup.ClockFrom(now)
+	if may, idle, err := a.mayAct(ctx, clock, func() { a.survey(ctx) }); !may {
+		return idle, err
+	}
+	if !a.follower.RequestsUpdate() { // its rollout has ended, and another request remains
+		return 0, a.beginRebooting(ctx, clock)
+	}
+	return 0, a.startUpdate(ctx, clock())
+}
+
+// survey notes how the drained machine is before its update. For a repair, the state before the first update counts.
+func (a *Agent) survey(ctx context.Context) {
+	if a.journal.Update.IsSet() {
+		a.breaksChecks = a.journal.Update.UndrainsFirst
+		return
+	}
+	_, failed := a.CheckHealth(ctx)
+	a.breaksChecks = failed != nil && !a.wasSick
+	before, err := a.Machine.Packages(ctx)
+	a.Warn("the report will not say which packages the update installs", errors.Join(err, a.journal.SetPackages(before)))
+}
+
+// startUpdate starts the unit, when the store and the disk know of it.
+func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
+	unit := a.Settings.Rollouts.Update
+	if err := a.record(ctx, slots.Updating, ""); err != nil {
+		return a.abortIfLost(now, err)
+	}
+	a.touch()
+	a.journal.Failed = ""
+	if err := a.journal.BeginUpdate(journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true, UndrainsFirst: a.breaksChecks}); err != nil {
+		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
+		a.follower.Fail(why, now)
+		a.abort(now, BackingOff, why)
+		return nil
+	}
+	a.updated = true
+	if a.startErr = a.follower.BeginUpdate(unit, now); a.startErr == nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setup.StoreTimeout) // the next agent would find no result
+		defer cancel()
+		a.startErr = a.Machine.StartUpdate(ctx, unit)
+	}
+	return nil
+}
+
+// awaitUpdate checks no brake, and has no timeout: a package manager must not be interrupted. Its machine stays drained meanwhile.
+func (a *Agent) awaitUpdate(ctx context.Context, now time.Time) (time.Duration, error) {
+	unit := a.journal.Update.Unit
+	a.waits(reason.Reason{Code: reason.Updating, Subject: unit})
+	a.current().HandOver(ctx) // the update may restart the agent or a candidate
+	err := a.unlessRestored(ctx, a.record(ctx, slots.Updating, ""), now)
+	if errors.Is(err, slots.ErrNotHeld) {
+		a.pipeline.Drop()
+	}
+	a.Warn("cannot confirm the slot; the update goes on", err)
+
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	result, err := a.Machine.UpdateResult(checkCtx, unit)
+	if err != nil || result.IsRunning {
+		return min(healthPoll, a.Settings.Poll), err
+	}
+	if result.Failure != "" && a.startErr != nil {
+		result.Failure = "cannot start it: " + a.startErr.Error()
+	}
+	return 0, a.endUpdate(ctx, result.Failure, now)
+}
+
+// endUpdate records the result of the unit, and what it has installed.
+func (a *Agent) endUpdate(ctx context.Context, failure string, now time.Time) error {
+	before := a.journal.Packages()
+	after, err := a.Machine.Packages(ctx)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	a.Warn("cannot list the packages after the update", err)
+	var installed []string
+	isKnown := len(before) > 0 && err == nil
+	if isKnown {
+		installed = update.Added(before, after)
+	}
+	u := a.journal.Update
+	u.IsRunning, u.Failure, u.Installed = false, failure, rollout.PackagesOf(installed).String()
+	var why reason.List
+	if failure != "" {
+		why = reason.List{u.WhyFailed()}
+	}
+	a.Log.Info("the update has ended", "unit", u.Unit, "failure", failure, "installed", installed)
+	a.follower.EndUpdate(installed, isKnown, why, now)
+	a.journal.Updated = now.UTC()
+	a.journal.SetUpdate(u)
+	a.waits()
+	return nil
+}
+
+// afterUpdate reboots the machine if its triggers ask for that now, and otherwise verifies it.
+func (a *Agent) afterUpdate(ctx context.Context, now time.Time) error {
+	if a.journal.Update.Failure != "" {
+		return a.verifyUpdate(ctx, now)
+	}
+	clock := setup.ClockFrom(now)
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	switch err := a.askTriggers(checkCtx, now); {
+	case err != nil && (ctx.Err() != nil || now.Sub(a.journal.Updated) < setup.CheckTimeout):
+		return err
+	case err != nil:
+		u := a.journal.Update
+		u.Failure = "cannot find out whether it needs a reboot: " + err.Error()
+		a.follower.FailUpdate(reason.List{u.WhyFailed()}, now)
+		a.journal.SetUpdate(u)
+		return nil
+	case a.requests.IsOwn && a.follower.NeedReboot(): // the next step has the rollout among the requests
+		return nil
+	case a.requests.Wanted == "", a.requests.IsSpent(), a.slot() == nil:
+		return a.verifyUpdate(ctx, clock())
+	}
+	var why reason.List
+	err := a.InStore(ctx, func(ctx context.Context) (err error) {
+		why, err = a.current().AwaitsKernel(ctx, clock())
+		return err
+	})
+	if err != nil {
+		why = reason.List{reason.New(reason.ActionFailed, "cannot confirm the reboot: "+err.Error())}
+	}
+	if len(why) > 0 && ctx.Err() == nil {
+		a.abort(clock(), Idle, why...)
+		return nil
+	}
+	return a.beginRebooting(ctx, clock)
+}
+
+// verifyUpdate begins to verify a machine that stays up after its update.
+func (a *Agent) verifyUpdate(ctx context.Context, now time.Time) error {
+	if err := a.notice.Unwarn(ctx); err != nil {
+		return err
+	}
+	a.notice.EndPlaceholder(ctx, now)
+	if a.journal.Update.Failure == "" {
+		a.silence(ctx)
+	}
+	a.beginVerifying(ctx, Verifying, now, "the machine does not reboot after its update")
+	return nil
+}
+
+// withPackages adds to the reasons of a failure what an update has installed.
+func (a *Agent) withPackages(why reason.List) reason.List {
+	if installed := a.journal.Update.Installed; installed != "" {
+		return append(why, note("the update has installed "+installed))
+	}
+	return why
+}
+
+// needRepair notes that a machine has failed. If it has updated, the next update is a repair.
+func (a *Agent) needRepair() {
+	if u := a.journal.Update; u.IsSet() {
+		u.NeedsRepair = true
+		a.journal.SetUpdate(u)
+	}
+}
+
+// repair begins an update that is due on a machine that has failed after the last one, or returns why it waits.
+func (a *Agent) repair(ctx context.Context, now time.Time) (reason.List, error) {
+	if a.state != Failed || !a.journal.Update.NeedsRepair || !a.follower.IsUpdateDue(now) {
+		return nil, nil
+	}
+	return a.tryAgain(ctx, now)
+}
+
+// reviewUpdate is the part of start for an update that the last agent has not seen end.
+func (a *Agent) reviewUpdate(ctx context.Context, now time.Time) {
+	if unit := a.follower.RunningUpdate(); unit != "" && !a.journal.Update.IsSet() { // the journal was damaged
+		a.journal.SetUpdate(journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true})
+	}
+	switch u := &a.journal.Update; {
+	case !u.IsRunning:
+	case u.BootID == a.BootID:
+		a.current().HandOver(ctx) // the start may wait for the store
+	default:
+		_ = a.endUpdate(context.WithoutCancel(ctx), "the machine went down while it ran", now) // only the end of a context is an error
+	}
+}
+
+// resumeUpdate goes on in the state Updating after a restart of the agent. slot is nil if the machine has none.
+func (a *Agent) resumeUpdate(now time.Time, slot *slots.Slot) {
+	if a.pipeline.Hold(slot); slot != nil {
+		a.requests.Wanted, a.requests.Since = slot.Record.Reason, slot.Record.Since
+	}
+	a.begin(Updating, now, note("only the agent was restarted"))
+	a.updated = a.journal.Update.IsSet()
+}

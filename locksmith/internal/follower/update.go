@@ -1,0 +1,157 @@
+package follower
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// The result of its update says how far a task is. With UpdateNeedsReboot, it goes on like the task of a reboot.
+//
+//	none ──► UpdateRuns ──► UpdateSucceeded ◄──► UpdateNeedsReboot
+//	             └───► UpdateFailed ◄──┘
+
+func (t *task) result() rollout.UpdateResult { return t.Progress.Update.Result }
+
+func (t *task) awaitsUpdate() bool { return t.Rollout.Update && t.result() == "" }
+
+// needsNoStep reports whether the update of a task has begun, and asks for no reboot.
+func (t *task) needsNoStep() bool { return t.result() != "" && t.result() != rollout.UpdateNeedsReboot }
+
+// updates returns the tasks that have one of these results, and are neither done nor have failed.
+func (f *Follower) updates(results ...rollout.UpdateResult) (found []*task) {
+	for _, t := range f.Tasks {
+		if slices.Contains(results, t.result()) && t.Progress.State != rollout.Done && t.Progress.State != rollout.Failed {
+			found = append(found, t)
+		}
+	}
+	return found
+}
+
+// RequestsUpdate reports whether an update was among the last requests.
+func (f *Follower) RequestsUpdate() bool {
+	return slices.ContainsFunc(f.requested, (*task).awaitsUpdate)
+}
+
+// IsUpdateDue reports whether an update would be among the requests now.
+func (f *Follower) IsUpdateDue(now time.Time) bool {
+	return slices.ContainsFunc(f.Tasks, func(t *task) bool { return t.awaitsUpdate() && f.isDue(t, now) })
+}
+
+// RunningUpdate returns the unit of an update that has begun and not ended, or "".
+func (f *Follower) RunningUpdate() string {
+	if running := f.updates(rollout.UpdateRuns); len(running) > 0 {
+		return running[0].Progress.Update.Unit
+	}
+	return ""
+}
+
+// BeginUpdate makes it durable that a unit runs for the requested updates. After an error it must not.
+func (f *Follower) BeginUpdate(unit string, now time.Time) error {
+	tasks := slices.DeleteFunc(slices.Clone(f.requested), func(t *task) bool { return !t.awaitsUpdate() })
+	for _, t := range tasks {
+		t.Progress.Update = rollout.Update{Unit: unit, Result: rollout.UpdateRuns}
+		f.progress(t, rollout.Updating, now, reason.Reason{Code: reason.Updating, Subject: unit})
+	}
+	f.isVerified = false
+	return f.saveOrFail(tasks, now)
+}
+
+// EndUpdate notes that the unit has ended, and which versions it has installed, if isKnown. Without a failure, it has succeeded.
+func (f *Follower) EndUpdate(installed []string, isKnown bool, failure reason.List, now time.Time) {
+	for _, t := range f.updates(rollout.UpdateRuns) {
+		t.Progress.Update.Result = rollout.UpdateSucceeded
+		f.progress(t, rollout.Updating, now)
+		if isKnown {
+			t.Progress.Update.Packages = new(rollout.PackagesOf(installed))
+		}
+		if t.Target.Stage > t.Rollout.FirstStage {
+			t.NewPackages = installed
+		}
+	}
+	if len(failure) > 0 {
+		f.FailUpdate(failure, now)
+	}
+	f.saveTasks()
+}
+
+// FailUpdate ends the attempts whose update has begun. Only an operator begins another.
+func (f *Follower) FailUpdate(why reason.List, now time.Time) {
+	for _, t := range f.updates(rollout.UpdateRuns, rollout.UpdateSucceeded) {
+		t.Progress.Update.Result = rollout.UpdateFailed
+		f.progress(t, rollout.Failed, now, why...)
+	}
+	f.saveTasks()
+}
+
+// FailWaiting ends the attempts of the updates that wait for their reboot, because the machine is not healthy meanwhile.
+func (f *Follower) FailWaiting(why reason.List, now time.Time) {
+	for _, t := range f.updates(rollout.UpdateNeedsReboot) {
+		f.progress(t, rollout.Failed, now, why...)
+	}
+}
+
+// NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.
+func (f *Follower) NeedReboot() bool {
+	succeeded := f.updates(rollout.UpdateSucceeded)
+	for _, t := range succeeded {
+		t.Progress.Update.Result = rollout.UpdateNeedsReboot
+	}
+	f.saveTasks()
+	return len(succeeded) > 0
+}
+
+// trackUpdate is trackReboot for an update. No boot replaces that.
+func (f *Follower) trackUpdate(ctx context.Context, t *task, now time.Time) {
+	u := &t.Progress.Update
+	if t.awaitsUpdate() {
+		t.BootID = f.BootID
+	}
+	if u.Rebooted = t.BootID != f.BootID; u.Rebooted && u.Result == rollout.UpdateNeedsReboot {
+		u.Result = rollout.UpdateSucceeded
+	}
+	isRepairing := f.Journal.Update.NeedsRepair && f.reboot.State != rollout.Checking && f.reboot.State != rollout.Failed
+	switch u.Result {
+	case rollout.UpdateRuns, rollout.UpdateFailed:
+	case rollout.UpdateSucceeded:
+		if f.reboot.State != rollout.Updating && !isRepairing {
+			f.trackReturn(ctx, t, now)
+		}
+	default:
+		if t.isCurrent || t.Acted {
+			f.trackReboot(ctx, t, now)
+		}
+	}
+}
+
+// sharePackages precedes the report of an update. It finds the new versions that no earlier stage has run. A machine that is done
+// tells later stages what it runs. If it cannot, they only report too many versions as untried.
+func (f *Follower) sharePackages(ctx context.Context, t *task) error {
+	if len(t.NewPackages) > 0 {
+		err := f.InStore(ctx, func(ctx context.Context) error {
+			untried, err := f.openInbox().Untried(ctx, &t.Assignment, t.NewPackages)
+			t.Progress.Update.Untried = rollout.PackagesOf(untried)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		t.NewPackages = nil
+	}
+	if !t.Rollout.Update || t.Progress.State != rollout.Done || t.Target.Stage >= t.Rollout.LastStage {
+		return nil
+	}
+	installed, err := f.Machine.Packages(ctx)
+	if err == nil {
+		err = f.InStore(ctx, func(ctx context.Context) error { return f.openInbox().AddTried(ctx, &t.Assignment, installed) })
+		if err != nil && !coordv1.LacksSpace(err) {
+			return err
+		}
+	}
+	f.Warn("cannot tell later stages which packages the machine runs", err)
+	return nil
+}

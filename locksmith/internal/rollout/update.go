@@ -1,0 +1,116 @@
+package rollout
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+// Update is what the update of one machine has done.
+type Update struct {
+	Unit     string       `json:"unit"`
+	Result   UpdateResult `json:"result"`
+	Rebooted bool         `json:"rebooted"` // the machine has booted since the update began
+
+	Packages *Packages `json:"packages,omitempty"` // installed or upgraded; nil: unknown
+	Untried  Packages  `json:"untried,omitzero"`   // of those: no machine of an earlier stage has run the version
+}
+
+// UpdateResult is how the unit of an update has ended. The health of the machine is not part of it.
+type UpdateResult string
+
+// The results.
+const (
+	UpdateRuns        UpdateResult = "running"
+	UpdateFailed      UpdateResult = "failed"
+	UpdateSucceeded   UpdateResult = "succeeded"
+	UpdateNeedsReboot UpdateResult = "needs-reboot" // it has succeeded, and the machine has yet to reboot for it
+)
+
+// Packages counts versions of packages, and names some.
+type Packages struct {
+	Count int      `json:"count"`
+	First []string `json:"first,omitempty"` // each is a name, a space and a version
+}
+
+const maxPackagesNamed = 20
+
+// PackagesOf returns the summary of a list.
+func PackagesOf(all []string) Packages {
+	p := Packages{Count: len(all)}
+	for _, name := range all[:min(len(all), maxPackagesNamed)] {
+		p.First = append(p.First, line.Of(name, maxText))
+	}
+	return p
+}
+
+// String returns a text such as "curl 7.88.1-10, libcurl4 7.88.1-10 and 3 more".
+func (p Packages) String() string {
+	text := strings.Join(p.First, ", ")
+	if more := p.Count - len(p.First); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// maxTried keeps the key of a stage below the size of a request. Versions beyond it count as untried.
+const maxTried = 50_000
+
+func (s *Store) triedKey(id string, stage int) string {
+	return fmt.Sprintf("%spackages/%02d", s.reports(id), stage)
+}
+
+// digest is short, because a machine has thousands of packages.
+func digest(version string) string {
+	sum := sha256.Sum256([]byte(version))
+	return hex.EncodeToString(sum[:8])
+}
+
+// AddTried tells later stages which versions of packages a healthy machine runs. Its stage has one key, with a digest on each line.
+// So machines that are alike write nothing.
+func (in *Inbox) AddTried(ctx context.Context, a *Assignment, installed []string) error {
+	s := in.store
+	key := s.triedKey(a.Rollout.ID, a.Target.Stage)
+	for {
+		resp, err := s.read(ctx, clientv3.OpGet(key), clientv3.OpGet(s.recordKey(&a.Rollout), clientv3.WithKeysOnly()))
+		if err != nil || first(resp, 1) == nil { // the key must not outlast the rollout
+			return err
+		}
+		tried := strings.Fields(string(first(resp, 0).GetValue()))
+		known := len(tried)
+		for _, version := range installed {
+			tried = append(tried, digest(version))
+		}
+		slices.Sort(tried)
+		if tried = slices.Compact(tried); len(tried) == known || len(tried) > maxTried {
+			return nil
+		}
+		conditions := []clientv3.Cmp{unchanged(key, first(resp, 0).GetModRevision()), exists(s.recordKey(&a.Rollout))}
+		if ok, err := s.commit(ctx, conditions, clientv3.OpPut(key, strings.Join(tried, "\n"))); ok || err != nil {
+			return err
+		}
+	}
+}
+
+// Untried returns those versions of packages that no machine of an earlier stage of the rollout has added with AddTried.
+func (in *Inbox) Untried(ctx context.Context, a *Assignment, versions []string) ([]string, error) {
+	s, id := in.store, a.Rollout.ID
+	resp, err := s.read(ctx, clientv3.OpGet(s.triedKey(id, 0), clientv3.WithRange(s.triedKey(id, a.Target.Stage))))
+	if err != nil {
+		return nil, err
+	}
+	tried := map[string]bool{}
+	for _, kv := range found(resp, 0) {
+		for sum := range strings.FieldsSeq(string(kv.Value)) {
+			tried[sum] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(versions), func(version string) bool { return tried[digest(version)] }), nil
+}
