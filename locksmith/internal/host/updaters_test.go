@@ -9,6 +9,7 @@ import (
 
 func TestRebootingUpdaters(t *testing.T) {
 	const apt, dnf = "etc/apt/apt.conf.d/", "etc/dnf/automatic.conf"
+	const dnf5, vendor = "etc/dnf/dnf5-plugins/automatic.conf", "usr/share/dnf5/dnf5-plugins/automatic.conf"
 	for _, test := range []struct {
 		files map[string]string
 		want  string // "": nobody
@@ -20,6 +21,10 @@ func TestRebootingUpdaters(t *testing.T) {
 		{map[string]string{apt + "50": "Unattended-Upgrade::Automatic-Reboot \"true\";\n", apt + "60": "Unattended-Upgrade::Automatic-Reboot \"false\";\n"}, ""},
 		{map[string]string{dnf: "[commands]\n# reboot = when-changed\nreboot = never\n"}, ""},
 		{map[string]string{dnf: "[commands]\nreboot = when-needed\n"}, "dnf-automatic may reboot this machine without a slot: write reboot = never in " + dnf + ":2"},
+		{map[string]string{dnf: "reboot='when-changed'\n"}, dnf + ":1"},
+		{map[string]string{dnf5: "reboot = when-needed\n", dnf: "reboot = never\n", vendor: "reboot = never\n"}, dnf5 + ":1"},
+		{map[string]string{vendor: "reboot = when-needed\n", dnf: "[commands]\n"}, vendor + ":1"},
+		{map[string]string{vendor: "reboot = when-needed\n", dnf: "reboot = never\n"}, ""},
 	} {
 		root := t.TempDir()
 		for name, text := range test.files {
