@@ -11,10 +11,11 @@ import (
 )
 
 // installRPM builds and installs an empty package. Its arguments are its name and, optionally, the Unix time of the
-// installation. rpm counts whole seconds, so the script keeps a second away from what happens before and after.
+// installation. HEADER and SCRIPTS add lines to its spec file. rpm counts whole seconds, so the script keeps a second away
+// from what happens before and after.
 const installRPM = `#!/bin/sh -e
 cd "$(mktemp -d)"
-printf 'Name: %s\nVersion: 1\nRelease: 1\nSummary: s\nLicense: l\nBuildArch: noarch\n%%description\n%%files\n' "$1" >spec
+printf 'Name: %s\nVersion: 1\nRelease: 1\nSummary: s\nLicense: l\nBuildArch: noarch\n%b\n%%description\n%%files\n%b' "$1" "$HEADER" "$SCRIPTS" >spec
 rpmbuild -bb --quiet --define "_topdir $PWD" spec
 sleep 1
 env ${2:+SOURCE_DATE_EPOCH=$2} rpm --install --nodeps RPMS/noarch/*.rpm
@@ -54,16 +55,22 @@ func TestDNF(t *testing.T) {
 	wantAnswer("no answer: trigger: dnf: needs-restarting: exit code 1: Config error")
 	m.WriteFile("/etc/dnf/dnf.conf", "[main]\n")
 
-	execute(t, m, "install-rpm", "own")
+	// The package is in the database while its last script runs.
+	const lastScript = `SCRIPTS=%posttrans\nlocksmithd check >/run/answer || true\n`
+	execute(t, m, "env", lastScript, "install-rpm", "own")
+	if out := execute(t, m, "cat", "/run/answer"); !strings.Contains(out, "no answer: trigger: dnf: a transaction is running") {
+		t.Errorf("during a transaction, the agent says:\n%s", out)
+	}
 	wantAnswer("dnf: own\n")
 
-	// dnf itself misses this kernel, because the agent starts after the update.
-	execute(t, m, "install-rpm", "kernel")
+	// dnf itself misses these, because the agent starts after the update.
+	execute(t, m, "install-rpm", "microcode_ctl")
+	execute(t, m, "env", "HEADER=Provides: kernel-uname-r = 1-1.noarch+64k", "install-rpm", "kernel-64k-core")
 	execute(t, m, "systemctl", "stop", "locksmithd")
 	m.WriteFile(examplesDir+"60-one-member.yaml", "blockers: {quorum: false}\n")
 	execute(t, m, "systemctl", "start", "--no-block", "locksmithd")
 	r.awaitReboots(m)
-	if log, err := m.Journal(t.Context(), "locksmithd.service"); !strings.Contains(log, `wanted="dnf: kernel"`) {
+	if log, err := m.Journal(t.Context(), "locksmithd.service"); !strings.Contains(log, `wanted="dnf: kernel-64k-core, microcode_ctl"`) {
 		t.Errorf("the machine has rebooted for another reason: %v\n%s", err, log)
 	}
 	wantAnswer("no\n")

@@ -5,27 +5,39 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/line"
 )
 
 // dnf is the memory of the trigger dnf.
 type dnf struct {
-	last  Request   // the last answer
-	since time.Time // when that answer was requested
+	last    Request   // the last answer
+	since   time.Time // when that answer was requested
+	rpmLock string    // the file that rpm locks for a transaction; "": not known yet
 }
 
 // corePackages are the packages for which dnf wants a reboot by default.
-var corePackages = []string{"kernel", "kernel-core", "kernel-rt", "glibc", "linux-firmware", "systemd", "dbus", "dbus-broker", "dbus-daemon"}
+var corePackages = []string{
+	"kernel", "kernel-core", "kernel-rt", "glibc", "linux-firmware", "microcode_ctl", "systemd", "dbus", "dbus-broker", "dbus-daemon",
+}
 
-// askDNF returns what dnf and rpm reported, at most a minute ago.
+// anyKernel selects the kernels of all variants, such as kernel-64k-core and kernel-uek-core.
+const anyKernel = "providename=kernel-uname-r"
+
+// askDNF returns what dnf and rpm reported, at most a minute ago. During a transaction there is no answer.
 //
 // dnf alone would miss updates. Its older versions take the time of the boot from the directory /proc/1, which in the
 // sandbox is as young as the agent. So the times of the core packages are compared with the real boot, too.
 func (h *Host) askDNF(ctx context.Context) (Request, error) {
+	if err := h.dnf.checkIdle(ctx); err != nil {
+		return Request{}, err
+	}
 	if time.Since(h.dnf.since) < cacheTTL {
 		return h.dnf.last, nil
 	}
@@ -44,21 +56,24 @@ func (h *Host) askDNF(ctx context.Context) (Request, error) {
 			return Request{}, err
 		}
 	}
-	h.dnf = dnf{requestFor(names, installed, time.Now().Add(-uptime), runningKernel()), asked}
+	if err := h.dnf.checkIdle(ctx); err != nil { // a transaction may have begun meanwhile
+		return Request{}, err
+	}
+	h.dnf.last, h.dnf.since = requestFor(names, installed, time.Now().Add(-uptime), runningKernel()), asked
 	return h.dnf.last, nil
 }
 
 // requestFor returns the request for the packages that dnf names, and for those that were installed after the boot.
 func requestFor(names []string, installed []rpmPackage, booted time.Time, running string) (r Request) {
+	suffixes := runningPackages(installed, running)
 	for _, p := range installed {
 		if !p.installed.After(booted) {
 			continue
 		}
 		names, r.Made = append(names, p.name), p.installed
 		// The machine boots a new kernel only if it runs one of the same package now.
-		isRunning := func(other rpmPackage) bool { return other.name == p.name && other.release == running }
-		if p.release != running && slices.ContainsFunc(installed, isRunning) {
-			r.For.Kernel = line.Of(p.release, maxRelease)
+		if suffix, isRunning := suffixes[p.name]; isRunning && p.release+suffix != running {
+			r.For.Kernel = line.Of(p.release+suffix, maxRelease)
 		}
 	}
 	slices.Sort(names)
@@ -66,19 +81,70 @@ func requestFor(names []string, installed []rpmPackage, booted time.Time, runnin
 	return r
 }
 
-// needsRestarting returns the packages for which dnf wants a reboot.
+// runningPackages returns the names of the running kernel's packages, each with what uname -r adds to its release: "+rt"
+// for kernel-rt. Variants can have the same release. Then the suffix tells which one runs.
+func runningPackages(installed []rpmPackage, running string) (suffixes map[string]string) {
+	all, named := map[string]string{}, map[string]string{}
+	for _, p := range installed {
+		if !machine.RunsKernel(running, p.release) {
+			continue
+		}
+		suffix := running[len(p.release):]
+		all[p.name] = suffix
+		if strings.TrimSuffix(p.name, "-core") == "kernel"+strings.NewReplacer("+", "-", "_", "-", ".", "-").Replace(suffix) {
+			named[p.name] = suffix
+		}
+	}
+	if len(named) > 0 {
+		return named
+	}
+	return all
+}
+
+// placeholderRepository gives --disablerepo=* a match. Without one, dnf5 fails.
+const placeholderRepository = "[placeholder]\nname=placeholder\nbaseurl=file:///\nenabled=0\n"
+
+// needsRestarting returns the packages for which dnf wants a reboot. It does not use the network.
 func needsRestarting(ctx context.Context) ([]string, error) {
-	dir, err := os.MkdirTemp("", "locksmithd-dnf-") // dnf does not start unless it can write its log and its cache
+	dir, err := os.MkdirTemp("", "locksmithd-dnf-") // dnf does not start unless it can write its log, its locks and its cache
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	r, err := run(ctx, []string{
-		"env", "LC_ALL=C", "dnf", "--disablerepo=*", "--setopt=logdir=" + dir, "--setopt=cachedir=" + dir, "--setopt=persistdir=" + dir,
-		"needs-restarting", "-r",
-	})
+	options := []string{"--setopt=logdir=" + dir, "--setopt=persistdir=" + dir}
+	if isDNF5() {
+		options = append(options, "--setopt=system_state_dir="+dir) // 5.4.0 has its lock there
+		// Only dnf5 knows the advisories that suggest a reboot. They are in the machine's cache, unless that was cleaned.
+		if names, err := runNeedsRestarting(ctx, append(options, "--cacheonly")); err == nil {
+			return names, nil
+		}
+	}
+	if err := os.WriteFile(filepath.Join(dir, "placeholder.repo"), []byte(placeholderRepository), 0o600); err != nil {
+		return nil, err
+	}
+	return runNeedsRestarting(ctx, append(options, "--setopt=cachedir="+dir, "--setopt=reposdir="+dir, "--disablerepo=*"))
+}
+
+// isDNF5 reports whether dnf is a link to dnf5.
+func isDNF5() bool {
+	link, err := exec.LookPath("dnf")
+	if err != nil {
+		return false
+	}
+	program, err := filepath.EvalSymlinks(link)
+	return err == nil && filepath.Base(program) == "dnf5"
+}
+
+// exitDNF5Usage is the exit code of dnf5 for a command that it does not know.
+const exitDNF5Usage = 2
+
+func runNeedsRestarting(ctx context.Context, options []string) ([]string, error) {
+	r, err := run(ctx, slices.Concat([]string{"env", "LC_ALL=C", "dnf"}, options, []string{"needs-restarting", "-r"}))
 	if err != nil || r.ExitCode == 0 {
 		return nil, err
+	}
+	if r.ExitCode == exitDNF5Usage && isDNF5() {
+		return nil, fmt.Errorf("needs-restarting, of the package dnf5-plugins: %w", r.ExitError())
 	}
 	// dnf exits with 1 both for "reboot" and for its errors.
 	var names []string
@@ -96,21 +162,34 @@ func needsRestarting(ctx context.Context) ([]string, error) {
 // rpmPackage is one installed version of a package.
 type rpmPackage struct {
 	name      string
-	release   string // for a kernel, as in uname -r
+	release   string // for a kernel, the beginning of uname -r
 	installed time.Time
 }
 
-// installedCore returns the core packages, in the order of their installation.
+// installedCore returns the core packages and the kernels, in the order of their installation. Some appear twice.
 func installedCore(ctx context.Context) ([]rpmPackage, error) {
 	const format = `--queryformat=%{NAME} %{VERSION}-%{RELEASE}.%{ARCH} %{INSTALLTIME}\n`
-	r, err := run(ctx, append([]string{"rpm", "--query", "--all", "--nodigest", "--nosignature", format}, corePackages...))
+	query := []string{"--query", "--all", "--nodigest", "--nosignature", format}
+	core, err := runRPM(ctx, append(query, corePackages...)...)
+	if err != nil {
+		return nil, err
+	}
+	kernels, err := runRPM(ctx, append(query, anyKernel)...)
+	if err != nil {
+		return nil, err
+	}
+	return parsePackages(core + kernels)
+}
+
+func runRPM(ctx context.Context, args ...string) (stdout string, err error) {
+	r, err := run(ctx, append([]string{"rpm"}, args...))
 	if err == nil {
 		err = r.ExitError()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("rpm: %w", err)
+		return "", fmt.Errorf("rpm: %w", err)
 	}
-	return parsePackages(r.Stdout)
+	return r.Stdout, nil
 }
 
 func parsePackages(out string) ([]rpmPackage, error) {

@@ -1,7 +1,9 @@
 package host
 
 import (
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -35,7 +37,7 @@ func TestDNF(t *testing.T) {
 		"rpm prints other lines": {"", "echo kernel 1-1.x86_64 soon", "", "rpm: unexpected output"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fakePrograms(t, map[string]string{"dnf": c.dnf, "rpm": c.rpm})
+			fakePrograms(t, map[string]string{"dnf": c.dnf, "rpm": `[ $1 != --eval ] || exec echo /missing/.rpm.lock;` + c.rpm})
 			requests, err := (&Host{Settings: &config.Config{Triggers: config.Triggers{DNF: true}}}).Wanted(t.Context())
 			why := strings.Join(reasonsOf(requests), "")
 			if why != c.why || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
@@ -62,6 +64,68 @@ func TestRequestForPackages(t *testing.T) {
 		r := requestFor(nil, c.installed, booted, running.release)
 		if r.Why != c.why || r.For.Kernel != c.kernel || r.Made.Equal(after) != (c.why != "") {
 			t.Errorf("%s: the request is %+v, want %q for the kernel %q", name, r, c.why, c.kernel)
+		}
+	}
+}
+
+// TestDNF5 uses a script that fails where dnf5 does: in the sandbox, without a cache, and without repositories.
+func TestDNF5(t *testing.T) {
+	const dnf5 = `for option; do case $option in
+		--setopt=system_state_dir=*) state=writable ;;
+		--setopt=reposdir=*) repos=$(cat "${option##*=}"/*.repo) ;;
+		--setopt=cachedir=*) CACHE= ;;
+		--cacheonly) mode=cache ;;
+		--disablerepo=*) mode=disabled ;;
+		esac; done
+		[ "$PLUGINS" ] || { echo Unknown argument >&2; exit 2; }
+		[ "$state" ] || { echo Read-only file system >&2; exit 1; }
+		case $mode in
+		cache) [ "$CACHE" ] || { echo no cache >&2; exit 1; }; echo '  * advised' ;;
+		disabled) [ "$repos" ] || { echo no match >&2; exit 2; } ;;
+		*) echo '  * downloaded' ;;
+		esac
+		printf '  * glibc\nReboot is required\n'; exit 1`
+	fakePrograms(t, map[string]string{"dnf5": dnf5})
+	program, err := exec.LookPath("dnf5")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink("dnf5", strings.TrimSuffix(program, "5")); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ plugins, cache, want string }{
+		{"yes", "yes", "[advised glibc] <nil>"},
+		{"yes", "", "[glibc] <nil>"},
+		{"", "yes", "[] needs-restarting, of the package dnf5-plugins: exit code 2: Unknown argument"},
+	} {
+		t.Setenv("PLUGINS", c.plugins)
+		t.Setenv("CACHE", c.cache)
+		if got := fmt.Sprint(needsRestarting(t.Context())); got != c.want {
+			t.Errorf("plugins %q, cache %q: needsRestarting returned %s, want %s", c.plugins, c.cache, got, c.want)
+		}
+	}
+}
+
+func TestRequestForKernelVariants(t *testing.T) {
+	booted := time.Unix(100, 0)
+	for _, c := range []struct{ suffix, old, updated, want string }{
+		{"+rt", "kernel-rt", "kernel-rt", "2-1.x86_64+rt"},
+		{"+rt", "kernel-core kernel-rt-core", "kernel-rt-core kernel-core", "2-1.x86_64+rt"},
+		{"+rt", "kernel-core kernel-rt-core", "kernel-core", ""},
+		{"", "kernel-core kernel-rt-core", "kernel-rt-core", ""},
+		{"+64k_debug", "kernel-64k-core kernel-64k-debug-core", "kernel-64k-debug-core", "2-1.x86_64+64k_debug"},
+		{"+64k_debug", "kernel-64k-core kernel-64k-debug-core", "kernel-64k-core", ""},
+		{"", "kernel-uek-core", "kernel-uek-core", "2-1.x86_64"},
+	} {
+		var installed []rpmPackage
+		for name := range strings.FieldsSeq(c.old) {
+			installed = append(installed, rpmPackage{name, "1-1.x86_64", booted.Add(-time.Hour)})
+		}
+		for name := range strings.FieldsSeq(c.updated) {
+			installed = append(installed, rpmPackage{name, "2-1.x86_64", booted.Add(time.Hour)})
+		}
+		if got := requestFor(nil, installed, booted, "1-1.x86_64"+c.suffix).For.Kernel; got != c.want {
+			t.Errorf("%+v: the request is for the kernel %q", c, got)
 		}
 	}
 }

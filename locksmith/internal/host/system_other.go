@@ -14,3 +14,5 @@ func monotonic() time.Duration { return 0 }
 
 // TryLock works only on Linux.
 func TryLock(*os.File) error { return errors.ErrUnsupported }
+
+func isWriteLocked(string) (bool, error) { return false, nil }
