@@ -219,7 +219,7 @@ NATIVE  := $(BIN)
 to      := $(DESTDIR)$(PREFIX)
 systemd := $(to)/lib/systemd
 # The programs' folder is named in the units.
-place = install -d $(dir $(2)) && sed 's|/usr/bin/|$(PREFIX)/bin/|' $(1) > $(2) && chmod 644 $(2)
+place = install -d $(dir $(2)) && sed 's|/usr/bin/|$(PREFIX)/bin/|; s|/usr/lib/locksmith/|$(PREFIX)/lib/locksmith/|' $(1) > $(2) && chmod 644 $(2)
 # What an operator has changed is not written over.
 keep  = test -e $(2) || install -D -m $(3) $(1) $(2)
 # The program itself writes its man pages, and its completions for bash, zsh and fish.
@@ -257,6 +257,9 @@ install-locksmith:
 	$(call place,deploy/systemd/lock-timer@.service,$(systemd)/system/lock-timer@.service)
 	$(call place,deploy/systemd/lock-guard@.service,$(systemd)/system/lock-guard@.service)
 	$(call place,deploy/systemd/locksmith-update@.service,$(systemd)/system/locksmith-update@.service)
+	$(call place,deploy/systemd/locksmith-apt-upgrade.service,$(systemd)/system/locksmith-apt-upgrade.service)
+	$(call place,deploy/systemd/locksmith-dnf-upgrade.service,$(systemd)/system/locksmith-dnf-upgrade.service)
+	install -D -m 755 deploy/systemd/locksmith-upgrade $(to)/lib/locksmith/upgrade
 	install -D -m 755 -t $(systemd)/system-generators deploy/systemd/locksmith-generator
 	$(call keep,deploy/needrestart-locksmith.conf,$(DESTDIR)/etc/needrestart/conf.d/locksmith.conf,644)
 	$(call place,deploy/systemd/50-start-slot.conf,$(to)/share/doc/locksmith/examples/50-start-slot.conf)

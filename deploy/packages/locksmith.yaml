@@ -22,6 +22,7 @@ contents:
   # RPM packages own only the directories that are named here. systemd-tmpfiles sets the owner and mode of /etc/locksmith.
   - {src: "${STAGE}/usr/", dst: /usr, expand: true}
   - {src: "${STAGE}/etc/", dst: /etc, type: config|noreplace, expand: true}
+  - {dst: /usr/lib/locksmith, type: dir}
   - {dst: /usr/share/doc/locksmith, type: dir}
   - {dst: /usr/share/doc/locksmith/docs, type: dir}
   - {dst: /usr/share/doc/locksmith/examples, type: dir}

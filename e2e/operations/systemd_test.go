@@ -85,10 +85,13 @@ func TestUnitsAreValid(t *testing.T) {
 	dir := t.TempDir()
 	found, err := filepath.Glob(filepath.Join("..", "..", "deploy", "systemd", "*.s*e*")) // services and sockets
 	testenv.Must(t, err)
+	scripts, err := filepath.Abs(filepath.Join("..", "..", "deploy", "systemd", "locksmith-"))
+	testenv.Must(t, err)
 	var services []string
 	arguments := []string{"verify", "--man=no", "--recursive-errors=no"}
 	for _, unit := range found {
 		text := strings.ReplaceAll(string(harness.ReadFile(t, unit)), "/usr/bin/", testenv.Bin(t)+"/")
+		text = strings.ReplaceAll(text, "/usr/lib/locksmith/", scripts)
 		copied := filepath.Join(dir, strings.Replace(filepath.Base(unit), "@.", "@coordd.", 1))
 		harness.WriteFile(t, copied, []byte(text))
 		arguments = append(arguments, copied)
@@ -109,10 +112,13 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 	}
 	checkUnits(t, arguments...)
-	if len(services) != 7 {
-		t.Errorf("the services are %q, want seven", services)
+	if len(services) != 9 {
+		t.Errorf("the services are %q, want nine", services)
 	}
 	for _, service := range services {
+		if name := filepath.Base(service); name == "locksmith-apt-upgrade.service" || name == "locksmith-dnf-upgrade.service" {
+			continue // a package manager cannot be sandboxed: packages and their scripts may change anything
+		}
 		threshold := "25"
 		if !strings.HasPrefix(filepath.Base(service), "coordd") {
 			threshold = "30" // these services run the operator's programs, which must see the whole machine

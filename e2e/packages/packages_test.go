@@ -133,12 +133,13 @@ func (s system) checkInstalled(t *testing.T) {
 	for _, unit := range []string{
 		"coordd.service", "coordd.socket", "coordd-backup.service", "locksmithd.service",
 		"lock-restart@.service", "lock-leader@.service", "lock-timer@.service", "lock-guard@.service",
+		"locksmith-apt-upgrade.service", "locksmith-dnf-upgrade.service",
 	} {
 		s.wantFile(t, "usr/lib/systemd/system/"+unit, harness.RunInRoot(t, "cat", "deploy/systemd/"+unit))
 	}
 	for name, want := range map[string]os.FileMode{
 		"var/lib/coordd": 0o700, "etc/coordd": 0o750, "etc/coordd/coordd.env": 0o640, "etc/coordd/backup.env": 0o640,
-		"etc/locksmith/locksmith.env": 0o640, "usr/bin/coordd": 0o755,
+		"etc/locksmith/locksmith.env": 0o640, "usr/bin/coordd": 0o755, "usr/lib/locksmith/upgrade": 0o755,
 		"etc/locksmith/locksmithd.yaml.d": 0o755, "etc/needrestart/conf.d/coordd.conf": 0o644,
 	} {
 		info, err := os.Stat(s.path(name))
@@ -180,7 +181,7 @@ func (s system) checkUpgraded(t *testing.T) {
 // checkRemoved checks that the programs and units are gone, and that the data and their owner are not.
 func (s system) checkRemoved(t *testing.T) {
 	t.Helper()
-	for _, name := range []string{"usr/bin/coordd", "usr/bin/locksmithd", "usr/share/doc/coordd", "usr/share/doc/locksmith"} {
+	for _, name := range []string{"usr/bin/coordd", "usr/bin/locksmithd", "usr/lib/locksmith", "usr/share/doc/coordd", "usr/share/doc/locksmith"} {
 		s.wantMissing(t, name)
 	}
 	s.wantEnabled(t, "")
