@@ -57,6 +57,9 @@ var elsewhere = map[string]string{
 	"SERVICES Undo it":               "e2e/machines TestServiceAndTimerRunOnce",
 	"SERVICES When it fails":         "e2e/machines TestServiceAndTimerRunOnce",
 
+	"UPDATES A machine needs you": "e2e/machines TestPatchNight",
+	"UPDATES Update a group":      "e2e/machines TestPatchNight",
+
 	"MONITORING yaml":              "e2e/programs TestPrograms",
 	"PROGRAMS Change the secret":   "e2e/programs TestPrograms",
 	"PROGRAMS Go, Python and Node": "e2e/programs TestPrograms",

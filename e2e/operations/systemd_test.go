@@ -112,8 +112,8 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 	}
 	checkUnits(t, arguments...)
-	if len(services) != 9 {
-		t.Errorf("the services are %q, want nine", services)
+	if len(services) != 10 {
+		t.Errorf("the services are %q, want ten", services)
 	}
 	for _, service := range services {
 		if name := filepath.Base(service); name == "locksmith-apt-upgrade.service" || name == "locksmith-dnf-upgrade.service" {

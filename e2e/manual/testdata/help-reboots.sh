@@ -67,6 +67,8 @@ help 'locksmithctl members*' etcd-1=n1 etcd-2=n1 etcd-3=n1
 
 # The agents' blackout stops each rollout, which is exit code 4.
 help 'locksmithctl rollout start * --dry-run'
+help 'locksmithctl rollout start * --needed' | has 'Nothing to do'
+help 'locksmithctl rollout start * --update *' || [ $? = 4 ]; locksmithctl rollout cancel --group web
 help 'locksmithctl rollout start * --wait' || [ $? = 4 ]; locksmithctl rollout cancel --group web
 help 'locksmithctl rollout start *' >started
 rollout=$(grep -oPm1 'Started rollout \K\w+' started)

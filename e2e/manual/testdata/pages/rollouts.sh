@@ -24,3 +24,12 @@ locksmithctl --group web explain web-1 | has 'Rollout:'
 locksmithctl --group web plan | has 'is not over'
 example ROLLOUTS '$ locksmithctl rollout pause'
 locksmithctl rollout list | has canceled
+example ROLLOUTS 'locksmithctl policy --group web --rollouts-only' | has 'only in rollouts'
+echo linux-image-6.1.0-21-amd64 >/run/reboot-required.pkgs
+touch -d '2 days ago' /run/reboot-required /run/reboot-required.pkgs
+await 'locksmithctl plan | grep "needs reboot"'
+example ROLLOUTS '$ locksmithctl plan' | has linux-image
+example ROLLOUTS 'locksmithctl rollout start --group web --needed' | has 'reboot on 1 machine'
+locksmithctl rollout cancel
+rm /run/reboot-required*
+locksmithctl policy --rollouts-only=false
