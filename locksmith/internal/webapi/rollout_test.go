@@ -4,12 +4,30 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/internal/webapi"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// step is a request, with its status and a part of its answer.
+type step struct {
+	request string
+	status  int
+	text    string
+}
+
+func (m *member) do(t *testing.T, steps ...step) {
+	t.Helper()
+	for _, s := range steps {
+		if status, answer := m.call(t, "", s.request); status != s.status || !strings.Contains(answer, s.text) {
+			t.Errorf("%s: status %d, answer %s; want %d and %s", s.request, status, answer, s.status, s.text)
+		}
+	}
+}
 
 func TestRollouts(t *testing.T) {
 	t.Parallel()
@@ -24,20 +42,7 @@ func TestRollouts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	type step struct {
-		request string
-		status  int
-		text    string
-	}
-	do := func(steps ...step) {
-		t.Helper()
-		for _, s := range steps {
-			if status, answer := m.call(t, "", s.request); status != s.status || !strings.Contains(answer, s.text) {
-				t.Errorf("%s: status %d, answer %s; want %d and %s", s.request, status, answer, s.status, s.text)
-			}
-		}
-	}
-	do(
+	m.do(t,
 		step{`rollout/start`, http.StatusBadRequest, "group is missing"},
 		step{`rollout/start {"group":"web","machines":[]}`, http.StatusBadRequest, "machines is empty"},
 		step{`rollout/start {"group":"web","restart":null}`, http.StatusBadRequest, "restart is empty"},
@@ -52,7 +57,7 @@ func TestRollouts(t *testing.T) {
 		step{`GET rollout/wait?id=1234567890`, http.StatusNotFound, "there is no rollout"},
 	)
 	id := get[report.Report](t, m, `rollout/start {"group":"web","reason":"a new kernel","expires":"14d"}`).ID
-	do(
+	m.do(t,
 		step{`rollout/start {"group":"web"}`, http.StatusBadRequest, "is not over"},
 		step{`rollout/cancel {"dry_run":true}`, http.StatusOK, `"canceled"`},
 		step{`GET rollout/status?id=` + id, http.StatusOK, `"state":"running"`},
@@ -69,6 +74,54 @@ func TestRollouts(t *testing.T) {
 		step{`rollout/retry {"machines":["web-2"]}`, http.StatusOK, `["web-2"]`},
 		step{`rollout/cancel`, http.StatusOK, id},
 		step{`rollout/wait`, http.StatusOK, `"state":"canceled","summary":"0 of 2 done, 2 not begun"`},
+	)
+}
+
+// TestNeededAndUpdate checks the fields that the console reads and sends for these rollouts.
+func TestNeededAndUpdate(t *testing.T) {
+	t.Parallel()
+	m := start(t, nil)
+	put := func(key, value string) {
+		t.Helper()
+		if _, err := m.client.Put(t.Context(), key, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("locksmith/slots/cluster/rollouts-only/web", `{"rollouts_only":true}`)
+	lease, err := m.client.Grant(t.Context(), 3600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	why := reason.List{{Code: reason.AwaitsRollout, Subject: "web"}}
+	for _, s := range []slots.Status{
+		{ID: "web-1", State: "blocked", Wanted: "a new kernel", WantedSince: time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC), Reasons: why, Blocked: why.Sentences()},
+		{ID: "web-2", State: "idle"},
+	} {
+		s.Rollouts = &slots.Consent{Reboot: true, Update: "up.service", KnowsUpdates: true, WithoutUsers: true}
+		if err := m.web.Report(t.Context(), lease.ID, s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.do(t,
+		step{`GET plan?group=web`, http.StatusOK, `"rollouts_only":true`},
+		step{`GET plan?group=web`, http.StatusOK, `"wanted_since":"2026-03-01T02:00:00Z"`},
+		step{`GET plan?group=web`, http.StatusOK, `"code":"awaits-rollout"`},
+		step{`rollout/start {"group":"web","needed":true,"dry_run":true}`, http.StatusOK, `"left_out":[{"why":"it needs no reboot","machines":["web-2"]}]`},
+		step{`rollout/start {"group":"web","needed":true,"machines":["web-2"]}`, http.StatusOK, `"state":"done","summary":"no machine needs a reboot"`},
+		step{`rollout/start {"group":"web","needed":true,"update":true}`, http.StatusBadRequest, "needed: "},
+		step{`rollout/start {"group":"web","update":true,"restart":"nginx"}`, http.StatusBadRequest, "update: "},
+		step{`rollout/start {"group":"web","update":"yes"}`, http.StatusBadRequest, "update"},
+		step{`GET rollout/list`, http.StatusOK, "[]"},
+	)
+	id := get[report.Report](t, m, `rollout/start {"group":"web","update":true,"needed":false}`).ID
+	const update = `"update":{"unit":"up.service","result":"succeeded","rebooted":false,` +
+		`"packages":{"count":2,"first":["curl 8","nginx 1"]},"untried":{"count":1,"first":["nginx 1"]}}`
+	put("locksmith/rollouts/"+id+"/progress/web-2/", `{"attempt":1,"state":"updating","updating":"2026-03-01T02:00:00Z",`+update+`}`)
+	m.do(t,
+		step{`GET rollout/list`, http.StatusOK, `"update":true`},
+		step{`GET plan?group=web`, http.StatusOK, `"action":"update"`},
+		step{`GET rollout/status`, http.StatusOK, `{"step":"updating","at":"2026-03-01T02:00:00Z"}`},
+		step{`GET rollout/status`, http.StatusOK, update},
 	)
 }
 
