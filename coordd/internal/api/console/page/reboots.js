@@ -6,6 +6,7 @@ import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {readCount, readDuration} from "./fields.js";
 import {duration, many, moment, since, when} from "./format.js";
+import {start} from "./rollouts.js";
 import {link} from "./route.js";
 import {operatorRole, rebootKeys} from "./reserved.js";
 import {begin, empty, listen, load, orRole, toRead} from "./state.js";
@@ -21,15 +22,20 @@ const standings = {
   next: ["next", "warn", "It gets the next free slot."],
   waits: ["waits", "warn", "It is in the queue."],
   kept: ["not yet", "", "It needs a reboot, but its window or something else forbids it now."],
+  awaits: ["needs reboot", "warn", "It needs a reboot, and waits for a rollout."],
+  updating: ["updating", "warn", "It has lost its slot, and lets its update end."],
   settled: ["up to date", "", "It needs no reboot."],
   missing: ["missing", "bad", "Its agent does not respond."],
   silent: ["silent", "warn", "Its agent does not respond. That may be due to the store."],
-  failed: ["failed", "bad", "It is not healthy after its reboot."],
+  failed: ["failed", "bad", "It is not healthy after its reboot or update."],
   unhealthy: ["unhealthy", "bad", "Its health checks fail. Later stages wait until it has recovered and soaked again."],
   unknown: ["unknown", "warn", "Its agent cannot tell whether it needs a reboot."],
   absent: ["absent", "", "Only the history knows it."],
 };
-const phases = {held: "still up", draining: "moves its work elsewhere", rebooting: "down", back: "back", verifying: "back, checks its health"};
+const phases = {
+  held: "still up", draining: "moves its work elsewhere", updating: "installs updates", rebooting: "down", back: "back",
+  verifying: "back, checks its health",
+};
 const events = {
   granted: "got a slot", rebooting: "reboots", back: "is back", failed: "is not healthy", returned: "is back and healthy",
   released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "the pause was ended",
@@ -60,7 +66,7 @@ export function show(main, {place, options: {machine}}) {
       el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up."),
       planned.view(() => [choice("reboots", groups.value ?? [], group),
         !plan.machines?.length && !history.value?.length && !pauseOf(plan) ? history.view(nobody) : [
-          summary(plan), damaged(plan),
+          summary(plan), needed(plan), damaged(plan),
           el("div", {class: machine ? "split" : ""}, machines(plan, machine, forecast), machine && panel(explained, group)),
           el("h2", {}, "History"), history.view((all) => [list(all.slice(-lines)), all.length > lines && button("Earlier events", earlier, "more")])]]));
   }
@@ -85,6 +91,8 @@ export function choice(screen, groups, group) {
 const pauseOf = ({standing, cluster}) => standing?.pause ?? cluster?.standing?.pause;
 const limitOf = ({policy}) => policy?.max ?? 1;
 const isAbsent = ({standing}) => standing === "missing" || standing === "silent";
+const hasReason = ({reasons: all = []}, wanted) => all.some(({code}) => code === wanted);
+const awaitsRollout = (m) => m.standing === "kept" && hasReason(m, "awaits-rollout");
 
 function summary(plan) {
   const {machines: all = []} = plan;
@@ -94,33 +102,47 @@ function summary(plan) {
   const missing = of("missing");
   const paused = (who, pause) => pause && el("p", {class: "summary warn"}, `${who} paused since ${moment(pause.since)}, by ${pause.by}: ${pause.reason}`);
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
-  const later = waiting.length === 0 ? "None waits." : `${many(waiting.length, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
+  const later = waiting.length === 0 ? `None waits${all.some(awaitsRollout) ? " for one" : ""}.` : `${many(waiting.length, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return [
     paused("The whole cluster is", plan.cluster?.standing?.pause), paused("Reboots are", plan.standing?.pause),
-    plan.rollouts?.filter(awaitsCancel).map(({id}) => el("p", {class: "summary warn"},
-      el("a", {href: link("rollouts", fromText(plan.group), {id})}, `Rollout ${id}`), " has expired while it was paused. Its machines do not reboot until you cancel it.")),
+    plan.rollouts?.filter(awaitsCancel).map(({id, action}) => el("p", {class: "summary warn"},
+      el("a", {href: link("rollouts", fromText(plan.group), {id})}, `${action === "update" ? "Update" : "Rollout"} ${id}`),
+      " has expired while it was paused. Its machines do not reboot until you cancel it.")),
     missing.length > 0 && el("p", {class: "summary warn"}, `${many(missing.length, "machine is", "machines are")} missing. `,
       `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`),
     el("p", {class: "summary"}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once. `, stopOf(plan)),
   ];
 }
 
+// needed says whether the group reboots only in rollouts, and offers one to the machines that wait for it.
+function needed({group, policy, machines: all = []}) {
+  const {length} = all.filter(awaitsRollout);
+  return (policy?.rollouts_only || length > 0) && el("div", {class: "summary bar"},
+    el("p", {class: "grow"}, policy?.rollouts_only && ["This group reboots ", term("rolloutsOnly", "only in rollouts"), ". "],
+      length > 0 ? el("strong", {}, `${many(length, "machine needs", "machines need")} a reboot.`) : "No machine waits for one."),
+    length > 0 && button(length === 1 ? "Reboot it…" : "Reboot them…", () => start(group, {needed: true}), "primary"));
+}
+
 function damaged({damaged: records = []}) {
   return records.map(({key, why}) => el("p", {class: "problem"}, "A record cannot be read: ", el("code", {}, key), ` ${why}`));
 }
 
+const isInLine = (m) => ["next", "waits", "kept"].includes(m.standing) && m.state !== "updating";
+
 function machines({group, machines: all = []}, chosen, forecast) {
   const turns = new Map(forecast.value?.turns.map((turn) => [`${turn.id} ${turn.hostname}`, turn.at]));
-  const turnOf = (m) => ["next", "waits", "kept"].includes(m.standing) &&
+  const turnOf = (m) => awaitsRollout(m) ? el("span", {class: "note"}, "needs a rollout") : isInLine(m) &&
     forecast.view(({each_ns: each}) => expected(turns.get(`${m.id} ${m.hostname}`), each));
   return table("cards", ["Machine", "Now", "Why", term("turn", "Expected turn"), ""], all.map((m) => {
     const [text, kind, meaning] = standingOf(m);
+    const began = awaitsRollout(m) && m.wanted_since || m.since;
+    const isPlain = awaitsRollout(m) && m.reasons.length === 1; // the line above the table gives that reason
     return el("tr", {class: fromText(m.id) === chosen && "chosen"},
       el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, label(m.zone)))),
       cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phaseOf(m)}`,
-        m.since && m.standing !== "settled" && el("span", {class: "note", title: moment(m.since)}, ` for ${since(m.since)}`)),
-      cell("Why", m.wanted && el("div", {}, el("bdi", {}, m.wanted)), reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
+        began && m.standing !== "settled" && el("span", {class: "note", title: moment(began)}, ` for ${since(began)}`)),
+      cell("Why", m.wanted && el("div", {}, wish(m)), !isPlain && reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
         m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
       cell("Expected turn", turnOf(m)),
       el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger"),
@@ -129,16 +151,23 @@ function machines({group, machines: all = []}, chosen, forecast) {
   }));
 }
 
+// wish says why a machine needs a reboot, and since when.
+const wish = (m) => [el("bdi", {}, m.wanted), m.wanted_since && el("span", {class: "note"}, ` since ${moment(m.wanted_since).slice(0, -3)}`)];
 
 function standingOf(m) {
+  if (m.state === "updating" && !m.record) return standings.updating;
   if (m.undecided) return standings.unknown;
   if (m.failed && !isAbsent(m)) return standings.failed;
   if (m.unhealthy && m.standing === "settled") return standings.unhealthy;
+  if (awaitsRollout(m)) return standings.awaits;
   return standings[m.standing] ?? [m.standing, "", ""];
 }
 
-function phaseOf({phase, record}) {
+function phaseOf(m) {
+  const {phase, record} = m;
   if (record?.home) return "restarts a service";
+  if (hasReason(m, "update-failed")) return "its update has failed";
+  if (record?.updated && phase === "verifying") return "checks its health after its update";
   return record?.stayed_up && phase === "verifying" ? "has not rebooted, checks its health" : phases[phase] ?? phase;
 }
 const release = (name, now, before) => now && el("p", {}, `${name}: `, el("bdi", {}, now),
@@ -154,17 +183,19 @@ function panel(explained, group) {
   return el("section", {class: "panel", "aria-label": "Chosen machine"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, explained.value ? nameOf(explained.value) : "Machine")),
       el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
-    explained.view((m) => [el("p", {}, standingOf(m)[2]), reasons(m).map((why) => el("p", {}, el("bdi", {}, why))),
+    explained.view((m) => [el("p", {}, standingOf(m)[2]), m.wanted && el("p", {}, wish(m)), reasons(m).map((why) => el("p", {}, el("bdi", {}, why))),
       release("Kernel", m.kernel, m.kernel_before), release("System", m.os, m.os_before),
+      m.updated && el("p", {}, `Its last update ended ${moment(m.updated)}.`),
       m.last_seen && el("p", {}, `Last seen ${moment(m.last_seen)}.`),
       el("h3", {}, "What happened to it"), list(m.history ?? [])]));
 }
 
 function list(history) {
   if (history.length === 0) return el("p", {class: "note"}, "Nothing yet.");
-  return el("ol", {class: "log"}, [...history].reverse().map(({time, hostname, id, event, by, reason}) => el("li", {},
+  return el("ol", {class: "log"}, [...history].reverse().map(({time, hostname, id, event, updated, by, reason}) => el("li", {},
     el("time", {class: "note", datetime: time}, moment(time)), " ",
     (hostname || id) && el("strong", {}, el("bdi", {}, nameOf({hostname, id}))), ` ${events[event] ?? event}`,
+    updated && event === "returned" && " after its update",
     reason && [": ", el("bdi", {}, reason)], by && by !== "locksmithd" && el("span", {class: "note"}, " by ", el("bdi", {}, by)))));
 }
 
@@ -234,7 +265,8 @@ const setLimit = (group, max) => ask({
 
 const unlock = (group, m) => ask({
   title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true, fields: {reason: reasonField},
-  text: "Another machine may reboot then. Do this only if this one is back, or will not come back.",
+  text: [m.phase === "updating" && el("p", {class: "warn"}, "This does not stop the update. The machine may be out of service together with the next one."),
+    "Another machine may reboot then. Do this only if this one is back, or will not come back."],
   run: changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},
     (plan) => machineIn(plan, m)?.record?.fence !== m.record?.fence,
     (plan) => machineIn(plan, m)?.record ? `${nameOf(m)} has lost that slot, and has another one.` : `${nameOf(m)} has no slot.`),

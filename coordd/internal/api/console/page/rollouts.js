@@ -5,7 +5,7 @@ import {fromText, label, toText} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {readFuture, readList} from "./fields.js";
-import {many, moment, when} from "./format.js";
+import {count, many, moment, when} from "./format.js";
 import {awaitsCancel, choice, holdButton, notesOf, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
@@ -19,12 +19,15 @@ export const letter = "o";
 const mostListed = 20; // problems, and names in a sentence
 const kinds = {done: "good", paused: "warn", stuck: "warn", refused: "warn", missing: "warn", failed: "bad", expired: "bad"};
 const reasonField = {label: "Reason", required: true, maxlength: 200};
+const results = {running: ["running", ""], failed: ["failed", "bad"], succeeded: ["succeeded", ""], "needs-reboot": ["needs reboot", "warn"]};
+const choices = {reboot: "Reboot", needed: "Reboot only machines that need a reboot", update: "Update, and reboot if needed", restart: "Restart a service"};
 
 export function show(main, {place, options}) {
   const group = toText(place) || "default";
   const signal = begin(draw);
   const needs = () => [toRead(rebootKeys), toRead(rolloutKeys), orRole(operatorRole)];
   let wanted = ""; // part of the names of the machines in the picture
+  let mostUpdates = mostListed; // rows
 
   followChanges();
   const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
@@ -63,12 +66,18 @@ export function show(main, {place, options}) {
     draw();
   }
 
+  function showAll() {
+    mostUpdates = Infinity;
+    draw();
+  }
+
   function draw() {
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), actions(group, chosen.value, changing)),
-      el("p", {class: "lead"}, "A rollout reboots machines of a ", term("group"), ", or restarts a service on them, within the group's limits."),
+      el("p", {class: "lead"}, "A rollout reboots or updates machines of a ", term("group"), ", or restarts a service on them, within the group's limits."),
       choice("rollouts", groups.value ?? [], group),
-      chosen.view((rollout) => rollout ? [summary(rollout), problems(rollout, changing), picture(rollout, wanted, find, changing), outcome(rollout)]
+      chosen.view((rollout) => rollout ? [summary(rollout), problems(rollout, changing), picture(rollout, wanted, find, changing),
+        updates(rollout, wanted, mostUpdates, showAll), outcome(rollout)]
         : empty("This group has had no rollout. Start one here, or with:", "locksmithctl rollout start --reason 'a new kernel' --wait")),
       all.value?.length > 1 && [el("h2", {}, "Rollouts of this group"), list(all.value, chosen.value)]);
   }
@@ -77,7 +86,9 @@ export function show(main, {place, options}) {
 }
 
 const tag = (state) => el("span", {class: `tag ${kinds[state] ?? ""}`}, state);
-const actionOf = ({unit}) => unit ? `Restart of ${unit}` : "Reboot";
+const actionOf = ({unit, update}) => update ? "Update" : unit ? `Restart of ${unit}` : "Reboot";
+const nounOf = (r) => r?.update ? "update" : "rollout";
+const matching = ({targets}, wanted) => targets.filter((m) => nameOf(m).toLowerCase().includes(wanted));
 const decided = (what, {by, reason}) => el("bdi", {}, `${what} by ${by}`, reason && `: ${reason}`);
 const machineLink = ({group}, m) => el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)}), title: nameOf(m)}, el("bdi", {}, nameOf(m)));
 const few = (names) => names.slice(0, mostListed).join(", ") + (names.length > mostListed ? ` and ${names.length - mostListed} more` : "");
@@ -88,12 +99,14 @@ function expectedEnd({expected_end: end, unforeseen}) {
 
 function summary(r) {
   const {done, skipped} = r.counts;
+  const untried = r.targets.filter((m) => m.update?.untried).map(nameOf);
   return el("section", {class: "panel", "aria-label": "Rollout"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]), tag(r.state)),
     el("progress", {max: r.machines, value: done + skipped, "aria-label": "Machines that are done"}),
     el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && expectedEnd(r),
       r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Canceled", r.canceled),
       r.restored && r.state === "canceled" && "The store was restored since it began."),
+    untried.length > 0 && el("p", {class: "warn"}, `${many(untried.length, "machine")} got a version of a package that no canary has run: `, el("bdi", {}, few(untried))),
     el("div", {class: "facts note"}, el("code", {}, r.id), el("span", {}, "by ", el("bdi", {}, r.by)), el("span", {}, `from ${moment(r.begins)}`),
       el("span", {}, r.ended ? `until ${moment(r.ended)}` : `expires ${when(r.expires)}`)));
 }
@@ -117,8 +130,41 @@ function picture(r, wanted, find, changing) {
   return [
     r.targets.length > mostListed && el("input", {type: "search", name: "find", value: wanted, placeholder: "Show only machines whose name contains…",
       "aria-label": "Part of a machine's name", autocomplete: "off", spellcheck: "false", oninput: find}),
-    timeline(r, r.targets.filter((m) => nameOf(m).toLowerCase().includes(wanted)), {head, details})];
+    timeline(r, matching(r, wanted), {head, details})];
 }
+
+// updates says what the update has changed on each machine. Failures come first, then packages that no canary has run.
+function updates(r, wanted, most, showAll) {
+  const rank = ({state, update}) => state === "failed" || update.result === "failed" ? 0 : update.untried ? 1 : 2;
+  const all = matching(r, wanted).filter(({update}) => update).sort((a, b) => rank(a) - rank(b));
+  return all.length > 0 && [el("h2", {}, "What has changed"),
+    table("cards updates", ["Machine", "Update", term("packages", "Packages"), "Kernel", "Rebooted"], all.slice(0, most).map((m) =>
+      el("tr", {"data-key": `${m.id} ${m.hostname}`}, el("th", {scope: "row"}, machineLink(r, m)),
+        cell("Update", resultOf(m)), cell("Packages", packagesOf(m.update)), cell("Kernel", kernelOf(m)), cell("Rebooted", rebootOf(m.update))))),
+    all.length > most && button(`Show all ${count(all.length)} machines`, showAll, "more")];
+}
+
+// word quotes a text for a shell, if it needs that.
+const word = (text) => /^[\w@.:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+
+function resultOf({state, update: {result, unit}}) {
+  const [text, kind] = results[result] ?? [result, ""];
+  return [el("span", {class: `tag ${kind}`}, text), result === "failed"
+    ? el("div", {}, el("span", {class: "note"}, "to see its log, there: "), el("code", {}, el("bdi", {}, `journalctl -u ${word(label(unit))}`)))
+    : state === "failed" && el("span", {class: "bad"}, " but the machine has failed")];
+}
+
+function packagesOf({result, packages, untried}) {
+  if (!packages) return result !== "running" && el("span", {class: "note"}, "unknown");
+  const names = ({count: all, first = []}) => el("ul", {}, first.map((name) => el("li", {}, el("code", {}, el("bdi", {}, label(name))))),
+    all > first.length && el("li", {class: "note"}, `and ${count(all - first.length)} more`));
+  return [packages.count > 0 ? el("details", {}, el("summary", {}, many(packages.count, "package")), names(packages)) : "none",
+    untried && el("details", {class: "warn"}, el("summary", {}, el("span", {class: "tag warn"}, `${count(untried.count)} that no canary has run`)), names(untried))];
+}
+
+const kernelOf = ({kernel, kernel_before: before}) => kernel && [el("bdi", {}, label(kernel)),
+  before && before !== kernel && el("span", {class: "note"}, ", was ", el("bdi", {}, label(before)))];
+const rebootOf = ({rebooted, result}) => rebooted ? "yes" : result === "needs-reboot" ? "not yet" : result !== "running" && "no";
 
 function outcome({kernels = [], left_out: leftOut = []}) {
   return [
@@ -141,19 +187,21 @@ const statusOf = (id) => call("locksmith/v1/rollout/status", {id});
 async function news(id, done = "") {
   const r = await statusOf(id);
   const state = r.state === "failed" ? "has failed" : `is ${r.state}`;
-  return `${done} The rollout ${state}: ${r.summary}. ${r.ended ? "" : stopOf(await planOf(r.group))}`.trim();
+  return `${done} The ${nounOf(r)} ${state}: ${r.summary}. ${r.ended ? "" : stopOf(await planOf(r.group))}`.trim();
 }
 
 function actions(group, r, changing) {
   const whole = (route, isDone, question) => () => ask({...question, run: changing(route, {id: r.id}, isDone)});
+  const noun = nounOf(r);
+  const begun = r?.update ? "An update that runs is not interrupted. Machines that are down come back as usual." : "Those that are down come back as usual.";
   const pause = whole("pause", ({state}) => state === "paused", {
-    title: "Pause this rollout?", action: "Pause", fields: {reason: reasonField},
-    text: "No further machine begins. Those that are down come back as usual.",
+    title: `Pause this ${noun}?`, action: "Pause", fields: {reason: reasonField},
+    text: `No further machine begins. ${begun}`,
   });
-  const resume = whole("resume", ({state}) => state !== "paused", {title: "Resume this rollout?", action: "Resume", text: "The next machine may begin at once."});
+  const resume = whole("resume", ({state}) => state !== "paused", {title: `Resume this ${noun}?`, action: "Resume", text: "The next machine may begin at once."});
   const cancel = whole("cancel", ({canceled}) => canceled, {
-    title: "Cancel this rollout?", action: "Cancel the rollout", danger: true, fields: {reason: reasonField},
-    text: "No further machine begins, and this cannot be undone. Those that are down come back as usual. Those with a request of their own may reboot.",
+    title: `Cancel this ${noun}?`, action: `Cancel the ${noun}`, danger: true, fields: {reason: reasonField},
+    text: `No further machine begins, and this cannot be undone. ${begun} Those with a request of their own may reboot.`,
   });
   return el("div", {class: "actions"},
     r && !r.ended && [r.state === "paused" ? button("Resume…", resume, "primary") : button("Pause…", pause), button("Cancel…", cancel, "danger")],
@@ -166,11 +214,11 @@ function machineActions(r, m, changing) {
     ...question, run: changing(route, {id: r.id, machines: [m.name]}, ({targets}) => targets.some((now) => now.name === m.name && isDone(now)), done),
   });
   const retry = about("retry", ({attempt}) => attempt > m.attempt, `${nameOf(m)} gets another attempt.`, {
-    title: `Try ${nameOf(m)} again?`, action: "Retry", text: "It may begin at once.",
+    title: `Try ${r.update ? "the update of " : ""}${nameOf(m)} again?`, action: "Retry", text: "It may begin at once.",
   });
   const skip = about("skip", ({state}) => state === "skipped", `${nameOf(m)} is left out.`, {
     title: `Go on without ${nameOf(m)}?`, action: "Skip", fields: {reason: reasonField},
-    text: "This rollout leaves it out. If it has a slot, it keeps that.",
+    text: [`This ${nounOf(r)} leaves it out. If it has a slot, it keeps that.`, m.state === "updating" && "This does not stop the update that runs there."],
   });
   return !r.ended && el("div", {class: "actions"},
     m.state === "failed" && button("Retry…", retry, "quiet"),
@@ -178,8 +226,17 @@ function machineActions(r, m, changing) {
     button("Skip…", skip, "quiet"));
 }
 
-// start asks twice. The second question names the machines that a dry run has found.
-async function start(group) {
+// requestOf returns the request for the answers to the first question of start.
+function requestOf(group, {what, ...fields}) {
+  if (what === choices.restart && !fields.restart) throw new Error("Name the service to restart.");
+  if (what !== choices.restart && fields.restart) throw new Error(`Choose "${choices.restart}", or name no service.`);
+  const all = {group, ...fields, update: what === choices.update, needed: what === choices.needed};
+  return Object.fromEntries(Object.entries(all).filter(([, value]) => value));
+}
+
+// start asks twice. The second question names the machines that a dry run has found. With needed, it only offers to reboot the
+// machines that need it.
+export async function start(group, {needed} = {}) {
   const listed = () => call("locksmith/v1/rollout/list", {group});
   let request;
   let preview;
@@ -188,32 +245,35 @@ async function start(group) {
     title: `Start a rollout in ${label(group)}`, action: "Show the machines",
     fields: {
       reason: reasonField,
-      restart: {label: "Restart this service, such as nginx.service", placeholder: "No, reboot"},
+      what: {label: "What to do", options: needed ? [choices.needed] : Object.values(choices)},
+      ...!needed && {restart: {label: "Service to restart, such as nginx.service", placeholder: "None"}},
       machines: {label: "Machines", placeholder: "All", read: readList},
       zones: {label: "Zones", placeholder: "All", read: readList},
       kernel: {label: "Only those that do not run this kernel yet", placeholder: "None"},
       at: {label: "Not before, such as tomorrow 2am", placeholder: "Now", read: readFuture},
     },
     async run(fields) {
-      request = {group, ...Object.fromEntries(Object.entries(fields).filter(([, value]) => value))};
+      request = requestOf(group, fields);
       preview = await call("locksmith/v1/rollout/start", {...request, dry_run: true});
-      if (preview.state === "done") throw new Error(`Nothing to do: ${preview.summary}.`);
       earlier = (await listed()).map(({id}) => id);
     },
   });
   if (!isChosen) return;
+  if (preview.state === "done") return ask({title: "Nothing to do", text: `No rollout was started: ${preview.summary}.`});
   await ask({
-    title: `${preview.unit ? `Restart ${preview.unit} on` : "Reboot"} ${many(preview.machines, "machine")}?`, action: "Start", danger: true,
+    title: `${preview.unit ? `Restart ${preview.unit} on` : actionOf(preview)} ${many(preview.machines, "machine")}?`, action: "Start", danger: true,
     text: [few(preview.targets.map(nameOf)), `It begins ${when(preview.begins)}.`,
+      preview.update && "Each machine is drained, runs its update, and reboots only if it then needs that.",
+      ...(preview.left_out ?? []).map(({why, machines}) => el("p", {class: "note"}, el("bdi", {}, `Left out: ${few(machines)}: ${why}.`))),
       ...notesOf(preview),
       ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
     async run(_, {signal, change}) {
       const {id} = await change({
         send: () => call("locksmith/v1/rollout/start", request),
         check: async () => (await listed()).find((r) => !earlier.includes(r.id) && r.reason === preview.reason),
-        news: (started) => news(started.id),
+        news: async (started) => started.id ? news(started.id) : `Nothing to do: ${started.summary}.`,
       });
-      if (!signal.aborted) go(link("rollouts", fromText(group), {id}));
+      if (id && !signal.aborted) go(link("rollouts", fromText(group), {id}));
     },
   });
 }

@@ -20,6 +20,8 @@ const meanings = {
   lease: "The key is deleted unless its owner renews the lease in time.",
   token: "Fencing token: number of this hold. A later holder has a higher one, so a database can refuse late writes.",
   group: "Machines that share reboot slots.",
+  rolloutsOnly: "A policy of the group. Its machines report that they need a reboot, and wait until somebody starts a rollout.",
+  packages: "What the update has installed or upgraded. A canary is a machine of an earlier stage of this rollout.",
   turn: "When it will probably get a slot, if reboots take as long as the recent ones and its window stays open. " +
     "Behind a pause, a blocker or a machine that does not return, nobody can tell.",
 };

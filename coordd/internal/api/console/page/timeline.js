@@ -9,7 +9,7 @@ const rowPixels = 22;
 const blockPixels = 420; // of all thin rows of a stage
 const tickSeconds = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400, 604800, 2592000];
 const mostTicks = 7;
-const shownSteps = ["waiting", "draining", "down", "checking", "failed", "stuck", "expected"];
+const shownSteps = ["waiting", "draining", "updating", "down", "checking", "failed", "stuck", "expected"];
 
 const millis = (time) => new Date(time).getTime();
 export const nameOf = ({hostname, id}) => label(hostname || id);
@@ -30,7 +30,7 @@ export function timeline(rollout, machines, {head, details}) {
       stages.map(([stage, all]) => el("tbody", {},
         stages.length > 1 && el("tr", {class: "divider"}, el("td", {colspan: 3}, `Stage ${stage} · ${tally(all).join(", ")}`)),
         all.length <= mostNamed ? all.map(row) : thin(all)))),
-    el("figcaption", {class: "facts note"}, shownSteps.map((step) =>
+    el("figcaption", {class: "facts note"}, shownSteps.filter((step) => rollout.update || step !== "updating").map((step) =>
       el("span", {}, svg("svg", {width: 14, height: 10, "aria-hidden": "true"}, svg("rect", {class: step, width: 14, height: 10})), ` ${step}`))));
 }
 
