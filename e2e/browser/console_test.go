@@ -24,7 +24,7 @@ func TestConsole(t *testing.T) {
 		{"bytes", testUnchangedBytes}, {"names", testNames}, {"windows", testWindowsFiles}, {"fields", testFields},
 		{"lost request", testLostRequest}, {"slow member", testSlowMember}, {"cluster pause", testClusterPause},
 		{"locks", testLocks}, {"jobs", testJobs}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
-		{"rollouts", testRollouts}, {"large rollout", testLargeRollout},
+		{"rollouts", testRollouts}, {"large rollout", testLargeRollout}, {"needed", testNeeded}, {"update", testUpdate},
 		{"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
 	} {
 		t.Run(screen.name, func(t *testing.T) { screen.test(t, member, store) })
@@ -64,7 +64,7 @@ func testAccess(t *testing.T, member string, store *clientv3.Client) {
 	p := open(t, member, "#/keys/")
 	p.do(chromedp.EmulateViewport(360, 640))
 	for _, screen := range []string{"cluster/", "keys/text/?view=list", "keys/text/?key=text/large", fmt.Sprintf("keys/?revision=%d&view=changes", written-1), "locks/", "reboots/db", "live/",
-		"rollouts/app", "space/", "users/", "keys/search/?find=needle"} {
+		"rollouts/app", "rollouts/api", "reboots/shop", "space/", "users/", "keys/search/?find=needle"} {
 		p.visit("#/" + screen)
 		p.awaitLoaded()
 		if wide := eval[int](p, `document.documentElement.scrollWidth`); wide > 360 {

@@ -176,20 +176,23 @@ func testLargeRollout(t *testing.T, member string, store *clientv3.Client) {
 	p.await(`location.hash === "#/rollouts/farm"`)
 }
 
-// photograph saves the page in light and in dark colours, if -pictures asks for that.
+// photograph saves the page at a phone's width, and in dark and in light colours, if -pictures asks for that.
 func (p *page) photograph(name string) {
 	p.Helper()
 	if *pictures == "" {
 		return
 	}
-	p.do(chromedp.EmulateViewport(1280, 1300))
-	for _, scheme := range []string{"dark", "light"} {
-		media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
+	for _, view := range []struct {
+		name, scheme  string
+		width, height int64
+	}{{"narrow", "light", 360, 2200}, {"dark", "dark", 1280, 1300}, {"light", "light", 1280, 1300}} {
+		p.do(chromedp.EmulateViewport(view.width, view.height))
+		media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: view.scheme}}}
 		_, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, media)
 		testenv.Must(p, err)
 		eval[any](p, `Promise.all(document.getAnimations().map((a) => a.finished)).then(() => true)`)
 		picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 		testenv.Must(p, err)
-		testenv.Must(p, os.WriteFile(filepath.Join(*pictures, name+"-"+scheme+".png"), picture, 0o644))
+		testenv.Must(p, os.WriteFile(filepath.Join(*pictures, name+"-"+view.name+".png"), picture, 0o644))
 	}
 }

@@ -4,14 +4,18 @@ import (
 	"syscall"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
+type screenTexts struct{ shows, needs string }
+
 // screens are the addresses of all screens, with what each shows for an empty store, and which permission it names to a
 // user without a role.
-var screens = map[string]struct{ empty, needs string }{
+var screens = map[string]screenTexts{
 	"#/cluster/":                      {"This cluster has one member.", ""}, // every user may see it
 	"#/keys/":                         {"The store is empty.", "permission to read all keys"},
 	"#/keys/a/?key=a/b":               {"There is no such key now.", "permission to read the key a/b"},
@@ -26,17 +30,30 @@ var screens = map[string]struct{ empty, needs string }{
 	"#/users/":                        {"A user has roles", "It needs the role root."},
 }
 
-// TestStatesOfScreens takes each screen through: store empty, member killed, member back, session expired, permission
-// missing, permission granted.
+// filledScreens have parts that an empty store does not show. stageUpdates writes their data.
+var filledScreens = map[string]screenTexts{
+	"#/reboots/api":  {"1 machine needs a reboot.", "permission to read the keys that begin with locksmith/"},
+	"#/rollouts/api": {"1 that no canary has run", "permission to read the keys that begin with locksmith-rollouts/"},
+}
+
 func TestStatesOfScreens(t *testing.T) {
+	t.Run("empty", func(t *testing.T) { testStates(t, screens, func(*testing.T, string, *clientv3.Client) {}) })
+	t.Run("filled", func(t *testing.T) { testStates(t, filledScreens, stageUpdates) })
+}
+
+// testStates takes each screen through: current, member killed, member back, session expired, permission missing,
+// permission granted.
+func testStates(t *testing.T, tested map[string]screenTexts, fill func(*testing.T, string, *clientv3.Client)) {
+	t.Parallel() // most of its time is spent waiting for the pages to ask again
 	c := start(t, 1)
 	m, store := c.Members[0], connect(t, c)
+	fill(t, m.ClientURL, store)
 	_, err := store.UserAdd(harness.Context(t), "anna", "secret")
 	testenv.Must(t, err)
 	_, err = store.UserGrantRole(harness.Context(t), "anna", "root")
 	testenv.Must(t, err)
 	pages := map[string]*page{}
-	for address := range screens {
+	for address := range tested {
 		pages[address] = openTab(t, m.ClientURL, address)
 	}
 	signIn := func() {
@@ -49,15 +66,17 @@ func TestStatesOfScreens(t *testing.T) {
 		t.Helper()
 		for address, p := range pages {
 			p.awaitCurrent()
-			p.sees(screens[address].empty)
+			p.sees(tested[address].shows)
 			p.await(`!document.querySelector(".refused")`)
 		}
 	}
 	signIn()
 	areCurrent()
-	for _, address := range eval[[]string](pages["#/keys/"], `[...document.querySelectorAll("header nav a")].map((a) => a.hash)`) {
-		if pages[address] == nil {
-			t.Errorf("this test lacks the screen %s", address)
+	if p := pages["#/keys/"]; p != nil {
+		for _, address := range eval[[]string](p, `[...document.querySelectorAll("header nav a")].map((a) => a.hash)`) {
+			if pages[address] == nil {
+				t.Errorf("this test lacks the screen %s", address)
+			}
 		}
 	}
 
@@ -68,7 +87,7 @@ func TestStatesOfScreens(t *testing.T) {
 	m.Kill()
 	for address, p := range pages {
 		p.awaitOld()
-		p.sees(screens[address].empty)
+		p.sees(tested[address].shows)
 	}
 	testenv.Must(t, m.Start())
 	signIn() // the restart has ended the tokens
@@ -86,7 +105,7 @@ func TestStatesOfScreens(t *testing.T) {
 	_, err = store.UserRevokeRole(harness.Context(t), "anna", "root")
 	testenv.Must(t, err)
 	for address, p := range pages {
-		if needs := screens[address].needs; needs != "" {
+		if needs := tested[address].needs; needs != "" {
 			p.await(`[...document.querySelectorAll("main .refused")].some((e) => e.innerText.includes($1))`, needs)
 			p.await(`!document.querySelector(".empty") && !document.body.innerText.includes("Loading…")`)
 		}
