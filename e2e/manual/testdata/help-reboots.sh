@@ -84,5 +84,11 @@ help 'locksmithctl rollout list *' | has canceled
 cp -a "$LOCKSMITHCTL_CREDENTIALS" alice
 help 'locksmithctl policy*'
 help 'locksmithctl *set-max *'
-help 'locksmithctl *forget web-3*' web-3=c988d2509fdf4cdcbed39037c56406fb
+for group in default web; do
+	agent $group gone-$group
+	kill $! && wait $!
+	await "locksmithctl --group $group plan | grep -E 'gone-$group .*(silent|missing)'"
+done
+help 'locksmithctl forget web-3' web-3=gone-default
+help 'locksmithctl -group web forget *' web-3=gone-web
 help 'locksmithctl send-need-reboot'

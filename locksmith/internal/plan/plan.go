@@ -331,7 +331,7 @@ func absent(a slots.Absence, counts bool) Machine {
 	if a.Unhealthy {
 		m.because(reason.New(reason.Unhealthy, "its health checks were failing"))
 	} else if a.Failed {
-		m.because(reason.New(reason.Unhealthy, "it was not healthy after its reboot"))
+		m.because(reason.New(reason.Unhealthy, "it was not healthy after its reboot or update"))
 	}
 	if counts {
 		m.note("it counts as down")

@@ -72,11 +72,16 @@
 //	why       reasons why it does not continue, as sentences: slots, windows, blockers, failed health checks
 //	reasons   the same for programs: {"code":"rollout-paused", "subject":"4f2e81a06f"}. Package locksmith/reason has the codes
 //	unhealthy true if its health checks fail while it has no slot; later stages wait for it
+//	wanted_since
+//	          since when its own triggers have been asking for a reboot, if it is neither in the queue nor has a slot
+//	updated   when its last update ended
 //	opens     when its window opens, if it waits for that
 //	record    its slot. "failed" says why the machine was not healthy after the reboot. The slot of a restart
-//	          is of another group: give that one to unlock. "stayed_up" says that a drain was undone, without a reboot
+//	          is of another group: give that one to unlock. "stayed_up" says that a drain was undone, without a reboot.
+//	          "updated" says that the slot has been in the phase updating
 //	rollouts  those in effect; "binds" is the reason why one keeps its machines from rebooting
-//	policy    the limits that were set. Without max, one machine may be down
+//	policy    the limits that were set. Without max, one machine may be down. With rollouts_only, a machine that needs a
+//	          reboot is kept, with the reason awaits-rollout
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
 //	outdated  machines whose agents are of an earlier release, and may not follow the plan
 //	canary_warnings
@@ -154,7 +159,8 @@
 //	dry_run   true: answer, but change nothing
 //
 // start and status return a report; package report has its fields. wait returns it when the rollout is over, failed or stuck,
-// and sends nothing until then. Its status is 200 in each of these cases: see "state".
+// and sends nothing until then. Its status is 200 in each of these cases: see "state". If start has nothing to do, its report
+// has no "id", and the state done.
 //
 //	{"id":"4f2e81a06f", "group":"web", "state":"running", "summary":"12 of 50 done, 1 stuck, 37 waiting", "expected_end":"…",
 //	 "counts":{"done":12, …},
