@@ -38,7 +38,8 @@ func (u Unit) Run(ctx context.Context, log io.Writer) error {
 }
 
 func (u Unit) run(ctx context.Context, log io.Writer) error {
-	before := u.awaitRest(ctx, log) // a timer may have started it
+	// A timer may have started it. A service of another type may never end.
+	before := u.await(ctx, log, func(s *bus.Service) bool { return !isBusy(s) || !s.OneShot })
 	if err := checkFit(u.Name, &before); err != nil {
 		return err
 	}
@@ -66,13 +67,18 @@ func (u Unit) call(ctx context.Context, method func(context.Context, string) err
 	return method(ctx, u.Name)
 }
 
-// awaitRest waits until the unit does not run, and returns its state. An error says nothing: the update may be replacing systemd.
+// awaitRest waits until the unit does not run, and returns its state.
 func (u Unit) awaitRest(ctx context.Context, log io.Writer) bus.Service {
+	return u.await(ctx, log, func(s *bus.Service) bool { return !isBusy(s) })
+}
+
+// await waits for a state of the unit, and returns it. An error says nothing: the update may be replacing systemd.
+func (u Unit) await(ctx context.Context, log io.Writer, isReached func(*bus.Service) bool) bus.Service {
 	for wasFailing := false; ; time.Sleep(pollInterval) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		s, err := u.Systemd.Service(ctx, u.Name)
 		cancel()
-		if err == nil && !isBusy(&s) {
+		if err == nil && isReached(&s) {
 			return s
 		}
 		if err != nil && !wasFailing {
