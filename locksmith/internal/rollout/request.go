@@ -139,13 +139,17 @@ func (q *Request) nothingToDo(leftOut []Target) error {
 			unknown = append(unknown, t.Name())
 		}
 	}
+	none := "no machine"
+	if q.Kernel != "" { // those that run it may need one
+		none += " without kernel " + q.Kernel
+	}
 	switch {
 	case !q.Needed:
 		return errorf(ErrNothingToDo, "all %d machines run kernel %s already", len(leftOut), q.Kernel)
 	case len(unknown) > 0:
-		return errorf(ErrNothingToDo, "no machine is known to need a reboot, but there is no answer from %s", line.Few(unknown, ", ", maxShown))
+		return errorf(ErrNothingToDo, "%s is known to need a reboot, but there is no answer from %s", none, line.Few(unknown, ", ", maxShown))
 	}
-	return errorf(ErrNothingToDo, "no machine needs a reboot")
+	return errorf(ErrNothingToDo, "%s needs a reboot", none)
 }
 
 // listed returns the machines of a group: those that are alive, down for a reboot, or absent.
