@@ -19,6 +19,7 @@ type door struct {
 var doors = map[rules.Way]door{
 	rules.Trigger:        {func(s *site) { s.write(sentinel, "") }, (*site).boot},
 	rules.RolloutReboot:  {func(s *site) { s.startRollout() }, (*site).boot},
+	rules.RolloutUpdate:  {(*site).startRollout, (*site).finishUpdate},
 	rules.RolloutRestart: {(*site).startRestartRollout, func(*site) {}},
 	rules.Restart:        {(*site).restart, func(*site) {}},
 	rules.Reboot:         {(*site).reboot, (*site).boot},
@@ -27,10 +28,10 @@ var doors = map[rules.Way]door{
 	rules.WithoutSlot:    {(*site).leaveGroupAndTrigger, (*site).boot},
 }
 
-// startRollout starts the machine's reboot rollout, unless it has one.
+// startRollout starts the machine's reboot or update rollout, unless it has one.
 func (s *site) startRollout() {
 	if !s.hasRollout {
-		s.must("rollout", "start", "--stuck-after", "1s", s.name)
+		s.must("rollout", "start", "--stuck-after", "1s", fmt.Sprint("--update=", s.way == rules.RolloutUpdate), s.name)
 	}
 	s.hasRollout = true
 }
@@ -89,6 +90,7 @@ func (s *site) leaveGroupAndTrigger() {
 	s.set("strategy", "reboot")
 	s.set("rollouts.reboot", "false")
 	s.set("rollouts.restart", "[]")
+	s.set("rollouts.update", `""`)
 	s.bootIdle()
 	s.write(sentinel, "")
 }

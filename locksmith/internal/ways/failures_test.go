@@ -29,6 +29,7 @@ var failures = map[string]struct {
 	"the drain fails": {cause: (*site).failDrain, expected: map[rules.Way]consequence{
 		rules.Trigger:       {group, failed},
 		rules.RolloutReboot: {group, failed},
+		rules.RolloutUpdate: {group, failed},
 		rules.WithoutSlot:   {}, // it has no group
 
 		rules.RolloutRestart: {}, rules.Restart: {}, rules.Reboot: {}, rules.Lock: {}, rules.FleetLock: {}, // they run no hooks
@@ -36,6 +37,7 @@ var failures = map[string]struct {
 	"the checks fail": {cause: (*site).failChecks, expected: map[rules.Way]consequence{
 		rules.Trigger:        {group, failed},
 		rules.RolloutReboot:  {group, failed},
+		rules.RolloutUpdate:  {group, failed},
 		rules.RolloutRestart: {unitGroup, failed},
 		rules.Restart:        {unitGroup, failed},
 		rules.Reboot:         {group, failed},
@@ -46,6 +48,7 @@ var failures = map[string]struct {
 	"the machine dies": {cause: (*site).die, then: (*site).releaseDead, expected: map[rules.Way]consequence{
 		rules.Trigger:        {group, stuck},
 		rules.RolloutReboot:  {group, stuck},
+		rules.RolloutUpdate:  {"", stuck}, // no policy releases the slot of an update
 		rules.RolloutRestart: {unitGroup, stuck},
 		rules.Restart:        {unitGroup, stuck},
 		rules.Reboot:         {group, stuck},

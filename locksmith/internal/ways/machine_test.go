@@ -50,7 +50,7 @@ func newMachine(t *testing.T, name string, store *clientv3.Client, prefix string
 	m := &machine{t: t, name: name, dir: dir, prefix: prefix, locksmithctl: testenv.Program(t, "locksmithctl"), settings: map[string]string{
 		"store.prefix": prefix, "store.timeout": "1m",
 		"machine.id": name, "machine.hostname": name, "machine.group": group, "machine.store_member": "none", "machine.boot_id_file": "DIR/boot-id",
-		"rollouts.reboot": "true", "rollouts.restart": "[" + unit + "]", "rollouts.without_users": "true",
+		"rollouts.reboot": "true", "rollouts.restart": "[" + unit + "]", "rollouts.update": updateUnit, "rollouts.without_users": "true",
 		"health.boot_complete": "false", "health.stable_for": "0s", "health.deadline": "1h",
 		"triggers.sentinel_file": "DIR/" + sentinel, "poll": "500ms",
 	}}
@@ -63,7 +63,7 @@ func newMachine(t *testing.T, name string, store *clientv3.Client, prefix string
 		m.logind.Prepare(true)
 		m.goDown()
 	})
-	m.logind.Bus.StartSystemd(unit, m.goDown)
+	m.logind.Bus.StartSystemd(unit, m.goDown, m.updateUnits()...)
 	return m
 }
 
@@ -177,14 +177,20 @@ func (m *machine) useStore(store *clientv3.Client) {
 	m.set("store.endpoints", fmt.Sprintf("%q", store.Endpoints()))
 }
 
-// command returns a command that finds the machine's agent and bus, and not those of this host.
+// command is localCommand for a program that also needs the store.
 func (m *machine) command(program string, args ...string) *exec.Cmd {
+	cmd := m.localCommand(program, args...)
+	cmd.Env = append(cmd.Env, "LOCKSMITHCTL_ENDPOINT="+m.store.Endpoints()[0], "LOCKSMITHCTL_PREFIX="+m.prefix, "LOCKSMITHCTL_TIMEOUT=1m")
+	return cmd
+}
+
+// localCommand returns a command that finds the machine's agent and bus, and not those of this host.
+func (m *machine) localCommand(program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(m.t.Context(), program, args...)
 	cmd.Dir, cmd.SysProcAttr = m.dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + m.dir, "DBUS_SYSTEM_BUS_ADDRESS=" + m.logind.Bus.Address,
 		"RUNTIME_DIRECTORY=" + m.path(runtimeDir), "STATE_DIRECTORY=" + m.path(stateDir),
-		"LOCKSMITHCTL_ENDPOINT=" + m.store.Endpoints()[0], "LOCKSMITHCTL_PREFIX=" + m.prefix, "LOCKSMITHCTL_TIMEOUT=1m",
 		"GOMAXPROCS=1", "GOGC=400", // hundreds of processes start
 	}
 	return cmd

@@ -17,20 +17,21 @@ type obstacle struct {
 }
 
 var obstacles = map[rules.Rule]obstacle{
-	rules.Limits:      {place: (*site).takeLastSlot, says: "every slot is taken|semaphore is at 0|semaphore_full|web-9"},
-	rules.Pause:       {place: (*site).pauseGroup, says: "a bad kernel"},
-	rules.GroupWindow: {place: (*site).closeGroupWindow, says: "holidays"},
-	rules.Window:      {place: (*site).closeWindow, says: "the window is closed"},
-	rules.Rollout:     {place: (*site).pauseRollout, says: `rollout.* is paused`},
-	rules.Canaries:    {place: (*site).breakCanary, says: "stage 0 (is not healthy|comes)"},
-	rules.Inhibitors:  {place: (*site).inhibit, says: "packages are being installed"},
-	rules.Blockers:    {place: (*site).runBackup, says: "a backup runs"},
-	rules.Uptime:      {place: (*site).requireUptime, says: "the last boot was less than"},
-	rules.Quorum:      {place: (*site).stopOtherMember, says: "members of the store would be healthy"},
-	rules.Standby:     {place: (*site).loseStandby, says: "no other machine stands by"},
-	rules.Handover:    {place: (*site).loseRace, says: "the standby has just withdrawn"},
-	rules.Drain:       {place: (*site).slowDownDrain, says: "(connections are left\n){3}|hooks"},
-	rules.Health:      {place: (*site).breakService, says: "(?s)(the check fails.*){3}", isAfterwards: true},
+	rules.Limits:       {place: (*site).takeLastSlot, says: "every slot is taken|semaphore is at 0|semaphore_full|web-9"},
+	rules.Pause:        {place: (*site).pauseGroup, says: "a bad kernel"},
+	rules.GroupWindow:  {place: (*site).closeGroupWindow, says: "holidays"},
+	rules.Window:       {place: (*site).closeWindow, says: "the window is closed"},
+	rules.Rollout:      {place: (*site).pauseRollout, says: `rollout.* is paused`},
+	rules.RolloutsOnly: {place: (*site).requireRollouts, says: "reboots only in rollouts"},
+	rules.Canaries:     {place: (*site).breakCanary, says: "stage 0 (is not healthy|comes)"},
+	rules.Inhibitors:   {place: (*site).inhibit, says: "packages are being installed"},
+	rules.Blockers:     {place: (*site).runBackup, says: "a backup runs"},
+	rules.Uptime:       {place: (*site).requireUptime, says: "the last boot was less than"},
+	rules.Quorum:       {place: (*site).stopOtherMember, says: "members of the store would be healthy"},
+	rules.Standby:      {place: (*site).loseStandby, says: "no other machine stands by"},
+	rules.Handover:     {place: (*site).loseRace, says: "the standby has just withdrawn"},
+	rules.Drain:        {place: (*site).slowDownDrain, says: "(connections are left\n){3}|hooks"},
+	rules.Health:       {place: (*site).breakService, says: "(?s)(the check fails.*){3}", isAfterwards: true},
 }
 
 func (s *site) takeLastSlot() func() {
@@ -66,10 +67,16 @@ func (s *site) pauseRollout() func() {
 	s.startRollout()
 	s.must("rollout", "pause")
 	s.startAgent()
-	if s.way == rules.RolloutReboot {
+	if s.way == rules.RolloutReboot || s.way == rules.RolloutUpdate {
 		return func() { s.must("rollout", "resume") }
 	}
 	return func() { s.must("rollout", "cancel") } // otherwise it would reboot the machine itself
+}
+
+func (s *site) requireRollouts() func() {
+	s.must("policy", "--rollouts-only")
+	s.bootIdle()
+	return func() { s.must("policy", "--rollouts-only=false") }
 }
 
 // breakCanary adds a canary that returns from a reboot, and fails during its soak.

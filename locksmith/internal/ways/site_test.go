@@ -46,7 +46,7 @@ type site struct {
 	operator *machine // where commands about the group run
 	canaries []string
 
-	hasRollout bool // for a reboot
+	hasRollout bool // for a reboot or an update
 	wasDenied  bool // the last request of lock or FleetLock
 }
 
@@ -81,13 +81,13 @@ func (s *site) reasons() string {
 		text = s.read(requestLog)
 	case s.way == rules.RolloutRestart:
 		text = s.progress(unit)
-	case s.way == rules.RolloutReboot:
+	case s.way == rules.RolloutReboot, s.way == rules.RolloutUpdate:
 		text += s.progress("")
 	}
 	return regexp.MustCompile(`(?m)^Warning: .*`).ReplaceAllString(text, "") + s.read(scriptLog)
 }
 
-// progress returns the reason that the agent has reported to the rollout for a unit or, with "", for reboots.
+// progress returns the reason that the agent has reported to the rollout for a unit or, with "", for reboots and updates.
 func (s *site) progress(unit string) (why string) {
 	inbox := rollout.NewStore(s.store, s.prefix).Inbox(group)
 	all, _, err := inbox.Read(s.t.Context(), func(string) *rollout.Target { return &rollout.Target{ID: s.name, Hostname: s.name} })

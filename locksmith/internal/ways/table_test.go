@@ -24,27 +24,29 @@ const (
 )
 
 // columns are the ways, in the order of the expectations.
-var columns = []rules.Way{"trigger", "reboot rollout", "restart rollout", "restart", "reboot", "lock", "FleetLock", "strategy: reboot"}
+var columns = []rules.Way{"trigger", "reboot rollout", "update rollout", "restart rollout", "restart", "reboot", "lock", "FleetLock", "strategy: reboot"}
 
 // expected must not be derived from package rules. What the agent does by itself waits for every rule that concerns it. A command
 // waits where release 8266758 made it wait, and otherwise warns. FleetLock knows only the group, strategy: reboot only the machine.
 var expected = map[rules.Rule][]outcome{
-	"limits":       {waits, waits, waits, waits, waits, waits, waits, goes},
-	"pause":        {waits, waits, waits, waits, waits, waits, waits, goes},
-	"group_window": {waits, waits, waits, waits, warns, warns, waits, goes},
-	"window":       {waits, waits, waits, warns, warns, warns, goes, waits},
-	"canaries":     {waits, waits, waits, warns, warns, warns, goes, goes},
-	"inhibitors":   {waits, waits, waits, warns, waits, warns, goes, waits},
-	"blockers":     {waits, waits, waits, warns, warns, warns, goes, waits},
-	"quorum":       {waits, waits, waits, waits, waits, warns, goes, waits},
-	// These concern only reboots.
-	"rollout": {waits, waits, goes, goes, warns, warns, goes, goes},
-	"uptime":  {waits, waits, goes, goes, warns, warns, goes, waits},
-	"standby": {waits, waits, goes, goes, waits, warns, goes, waits},
+	"limits":       {waits, waits, waits, waits, waits, waits, waits, waits, goes},
+	"pause":        {waits, waits, waits, waits, waits, waits, waits, waits, goes},
+	"group_window": {waits, waits, waits, waits, waits, warns, warns, waits, goes},
+	"window":       {waits, waits, waits, waits, warns, warns, warns, goes, waits},
+	"canaries":     {waits, waits, waits, waits, warns, warns, warns, goes, goes},
+	"inhibitors":   {waits, waits, waits, waits, warns, waits, warns, goes, waits},
+	"blockers":     {waits, waits, waits, waits, warns, warns, warns, goes, waits},
+	"quorum":       {waits, waits, waits, waits, waits, waits, warns, goes, waits},
+	// These concern only reboots, and an update may need one.
+	"rollout": {waits, waits, waits, goes, goes, warns, warns, goes, goes},
+	"uptime":  {waits, waits, waits, goes, goes, warns, warns, goes, waits},
+	"standby": {waits, waits, waits, goes, goes, waits, warns, goes, waits},
+	// Every other way is a person's word, or cannot see the policy.
+	"rollouts_only": {waits, goes, goes, goes, goes, goes, goes, goes, goes},
 	// With lock and FleetLock, these are up to the caller.
-	"handover": {waits, waits, goes, goes, waits, goes, goes, waits},
-	"drain":    {waits, waits, goes, goes, warns, goes, goes, waits},
-	"health":   {waits, waits, waits, waits, waits, goes, goes, waits},
+	"handover": {waits, waits, waits, goes, goes, waits, goes, goes, waits},
+	"drain":    {waits, waits, waits, goes, goes, warns, goes, goes, waits},
+	"health":   {waits, waits, waits, waits, waits, waits, goes, goes, waits},
 }
 
 func TestMain(m *testing.M) {
