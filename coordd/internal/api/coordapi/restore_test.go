@@ -171,6 +171,7 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 			"/slots/cluster/require-claims", "/slots/members/1f/2e/web/a", "/canary-hints/web/a",
 			"/slots/schedules/web", "/slots/missing/web", "-rollouts/records/web/1f2e3d", "-rollouts/drafts/1f2e3d",
 			"-rollouts/targets/1f2e3d/a/h", "/rollouts/1f2e3d/progress/a/h", "/rollouts/1f2e3d/pending/00/a/",
+			"/slots/cluster/rollouts-only/web", "-rollouts/records/web/update/1f2e3d", "/rollouts/1f2e3d/packages/00",
 		} {
 			r.Put(t, prefix+key, "v")
 		}
