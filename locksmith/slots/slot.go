@@ -123,7 +123,8 @@ func (s *Slot) read(t *operation) (Record, error) {
 // SetPhase records that the machine enters a phase under a boot id. note is for operators and
 // may be empty. SetPhase returns [ErrNotHeld] if this grant has ended, and [ErrPhase] if
 // next must not follow the recorded phase. A full store refuses Draining, Updating and Rebooting. It may
-// refuse the other phases too, but not the release: see coordv1.LacksSpace.
+// refuse the other phases too, but not the release: see coordv1.LacksSpace. Rebooting gets a
+// [*RefusedError] while a restart that began during the update has a slot.
 func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) error {
 	t := s.group.begin(ctx, string(next)+" "+s.Record.ID)
 	if next != Draining && next != Updating && next != Rebooting {
@@ -140,6 +141,11 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 		case !slices.Contains(phases[was.Phase], next):
 			return nil, t.wrap(fmt.Errorf("%w: it is %s", ErrPhase, was.Phase))
 		default:
+			if was.Phase == Updating && next == Rebooting {
+				if err := s.requireNoRestart(t, &r); err != nil {
+					return nil, err
+				}
+			}
 			r.PhaseSince = time.Now().UTC()
 			r.enter(next)
 			if next == Rebooting || next == Back { // these phases go into the history, under the same names

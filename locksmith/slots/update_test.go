@@ -80,7 +80,11 @@ func testUpdateFailure(t *testing.T, g *Group) {
 func testRestartDuringUpdate(t *testing.T, g *Group) {
 	s, unit := updating(t, g), sibling(g, "unit")
 	wantRefusal(t, unit, restartOn(g, "b"), RefusedFull, "")
-	release(t, grant(t, unit, restartOn(g, "a")))
+	restart := grant(t, unit, restartOn(g, "a"))
+	if got := refusalOf(t, s.SetPhase(t.Context(), Rebooting, "1", "")); got != RefusedBusy {
+		t.Errorf("during the restart the reboot gets the refusal %q", got)
+	}
+	release(t, restart)
 	testenv.Must(t, s.SetPhase(t.Context(), Rebooting, "1", ""))
 	wantRefusal(t, unit, restartOn(g, "a"), RefusedBusy, "about to reboot")
 }

@@ -69,10 +69,15 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	return false, min(idle, a.Settings.Poll), nil
 }
 
-// advance records a phase, and then enters its state. If the grant has ended, the machine
-// gives up.
+// advance records a phase, and then enters its state. If the grant has ended, or a restart
+// on the machine is not over, the machine gives up.
 func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase slots.Phase) error {
-	if err := a.record(ctx, phase, ""); err != nil {
+	err := a.record(ctx, phase, "")
+	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+		a.abort(now, Idle, refused.Reason())
+		return nil
+	}
+	if err != nil {
 		return a.abortIfLost(now, err)
 	}
 	a.transition(next, now)
