@@ -35,9 +35,9 @@ func (s *Slot) Undo(ctx context.Context, note string) error {
 	})
 }
 
-// Redo returns the slot to the phase Held after [Slot.Undo] or after an update, for another drain. Failed and StayedUp remain
+// Redo returns the slot to the phase Held after [Slot.Undo], an update or a failure, for another drain. Failed and StayedUp remain
 // until the machine updates or is back. Redo can be repeated. It returns a [*RefusedError] while a restart on the machine has a
-// slot, [ErrNotHeld] if this grant has ended, and [ErrPhase] if there was neither an update nor an undone drain.
+// slot, [ErrNotHeld] if this grant has ended, and [ErrPhase] if there was none of the three.
 func (s *Slot) Redo(ctx context.Context) error {
 	t := s.group.begin(ctx, "drain "+s.Record.ID+" again")
 	return t.change(func() ([]clientv3.Op, error) {
@@ -45,7 +45,7 @@ func (s *Slot) Redo(ctx context.Context) error {
 		if err != nil || r.Phase == Held {
 			return nil, err
 		}
-		if r.Phase != Verifying || !r.StayedUp && !r.Updated {
+		if r.Phase != Verifying || !r.StayedUp && !r.Updated && r.Failed == "" {
 			return nil, t.wrap(fmt.Errorf("%w: it is %s, and no drain is undone", ErrPhase, r.Phase))
 		}
 		if err := s.requireNoRestart(t, &r); err != nil {

@@ -15,10 +15,11 @@ func TestUpdates(t *testing.T) {
 	onEachStore(t, func(t *testing.T, endpoint string) {
 		client := newClient(t, endpoint)
 		for name, test := range map[string]func(*testing.T, *Group){
-			"rollouts_only has a key of its own":  testRolloutsOnlyKey,
-			"only an update ends its failure":     testUpdateFailure,
-			"a restart may use an updating slot":  testRestartDuringUpdate,
-			"no policy releases an updating slot": testUpdateAndDeadHolder,
+			"rollouts_only has a key of its own":   testRolloutsOnlyKey,
+			"only an update ends its failure":      testUpdateFailure,
+			"an update may repair a failed return": testUpdateAfterFailedReturn,
+			"a restart may use an updating slot":   testRestartDuringUpdate,
+			"no policy releases an updating slot":  testUpdateAndDeadHolder,
 		} {
 			t.Run(name, func(t *testing.T) { test(t, newGroupAlone(t, client)) })
 		}
@@ -75,6 +76,13 @@ func testUpdateFailure(t *testing.T, g *Group) {
 	if r := recordOf(t, s); r.Failed != "" || r.StayedUp || !r.Updated {
 		t.Errorf("during the next update the record is %+v", r)
 	}
+}
+
+// The machine has updated with an earlier slot, which an operator has released.
+func testUpdateAfterFailedReturn(t *testing.T, g *Group) {
+	ctx, s := t.Context(), grant(t, g, Record{ID: "a", TakenBy: TakenByAgent})
+	testenv.Must(t, errors.Join(s.SetPhase(ctx, Back, "2", ""), s.SetPhase(ctx, Verifying, "2", ""), s.Fail(ctx, "503", noon)))
+	testenv.Must(t, errors.Join(s.Redo(ctx), s.SetPhase(ctx, Draining, "2", ""), s.SetPhase(ctx, Updating, "2", "")))
 }
 
 func testRestartDuringUpdate(t *testing.T, g *Group) {
