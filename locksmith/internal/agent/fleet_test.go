@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -49,7 +50,7 @@ type fleet struct {
 	paused    bool
 	soakedAt  time.Time
 
-	seen       *sync.Map // the ways that were taken, and the defects that have struck
+	seen       *sync.Map // the ways that were taken, the defects that have struck, and the fates of updates
 	events     []string
 	violations []string
 }
@@ -67,10 +68,10 @@ func (f *fleet) addViolation(who, what string) {
 	}
 }
 
-// outOfService returns the machines of the group that a probe would find so, without those that are excused.
+// outOfService returns the machines of the group that a probe would find so, without those that are written off or excused.
 func (f *fleet) outOfService(isExcused func(*node) bool) (names []string) {
 	for _, n := range f.nodes {
-		if n.group != nil && !n.is().serves() && !isExcused(n) {
+		if n.group != nil && !n.is().serves() && !n.is().writtenOff && !isExcused(n) {
 			names = append(names, n.id)
 		}
 	}
@@ -167,7 +168,7 @@ func (f *fleet) addNodes(server *coordtest.Server) {
 	for i := range fleetSize {
 		n := add(fmt.Sprint("m", i))
 		n.join()
-		n.stage, n.allowed = 2*i/fleetSize, config.Rollouts{Reboot: true, Restart: []string{web}, WithoutUsers: true}
+		n.stage, n.allowed = 2*i/fleetSize, config.Rollouts{Reboot: true, Restart: []string{web}, Update: upgradeUnit, WithoutUsers: true}
 		n.pending, n.machine.wanted, n.machine.target = true, []string{"a new kernel"}, host.Release{Kernel: newKernel.Kernel}
 		f.startAgent(n, n.restart)
 		f.step(n)
@@ -191,6 +192,7 @@ func (f *fleet) pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 	f.checkServing()
+	f.checkUpdateSlots()
 }
 
 // disturb applies random events. Each fleet has much of some rare ones and none of others, so that they meet.
@@ -204,10 +206,14 @@ func (f *fleet) disturb(random *rand.Rand) {
 	}
 	for len(f.events) < fleetEvents && len(f.violations) == 0 {
 		input, n := choices[random.IntN(len(choices))], f.nodes[random.IntN(len(f.nodes))]
-		if input.apply(f, n) {
-			f.pass(fleetTick)
-			f.events = append(f.events, fmt.Sprintf("%s: %s -> %s", n.id, input.name, n.describe()))
-		}
+		f.apply(input, n)
+	}
+}
+
+func (f *fleet) apply(input fleetInput, n *node) {
+	if input.apply(f, n) {
+		f.pass(fleetTick)
+		f.events = append(f.events, fmt.Sprintf("%s: %s -> %s", n.id, input.name, n.describe()))
 	}
 }
 
@@ -225,6 +231,8 @@ func (f *fleet) settle() {
 	for range fleetSettling {
 		for _, n := range f.nodes {
 			f.powerOn(n)
+			f.finishUpdate(n)
+			f.acceptUpdate(n)
 			f.repair(n)
 			f.unlock(n)
 			f.run(n)
@@ -233,13 +241,19 @@ func (f *fleet) settle() {
 		holders, err := f.group.AllHolders(f.Context())
 		f.check(err)
 		isBusy := len(holders) > 0 || slices.ContainsFunc(f.nodes, func(n *node) bool { return n.pending || !n.is().serves() })
-		if !isBusy || f.badKernel && slices.ContainsFunc(f.nodes[:fleetSize], func(n *node) bool { return n.agent.State() == Failed }) {
+		if !isBusy || f.badKernel && slices.ContainsFunc(f.nodes[:fleetSize], (*node).isStoppedByKernel) {
 			return
 		}
 	}
 	for _, n := range f.nodes {
 		f.addViolation(n.id, "is still "+n.describe())
 	}
+}
+
+// isStoppedByKernel includes a machine whose canaries run the old kernel, although none has failed.
+func (n *node) isStoppedByKernel() bool {
+	awaitsKernel := func(r reason.Reason) bool { return r.Code == reason.Canary && r.Subject != "" }
+	return n.agent.State() == Failed || slices.ContainsFunc(n.agent.why, awaitsKernel)
 }
 
 func (f *fleet) explore(seed uint64) {
@@ -249,6 +263,9 @@ func (f *fleet) explore(seed uint64) {
 				strings.Join(f.events, "\n"), seed)
 		}
 	}()
+	if seed%4 == 1 || seed%4 == 2 { // twelve seeds begin with each fate
+		f.beginWithUpdate(updateFates[int(seed/2+seed/12)%len(updateFates)])
+	}
 	if i := int(seed/2) % (len(defects) + 1); i < len(defects) { // twelve seeds begin with each or none, under both limits
 		f.spread(defects[i])
 	}
@@ -275,6 +292,9 @@ func TestExploreFleet(t *testing.T) {
 	for _, d := range defects {
 		wanted = append(wanted, d)
 	}
+	for _, fate := range updateFates {
+		wanted = append(wanted, fate)
+	}
 	var seen sync.Map
 	count := testenv.Rounds(1, *seeds)
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
@@ -293,7 +313,7 @@ func TestFleetExplorerReportsViolations(t *testing.T) {
 		last := f.nodes[fleetSize-1]
 		f.restartCommand(last)
 		f.pass(fleetTick)
-		f.beginRollout("")
+		f.beginRollout(rollout.Request{})
 		f.decide(f.rollouts.Pause)
 		f.nodes[0].change(func(t *truth) { t.stopped = true })
 		last.change(func(t *truth) { t.starting = true })
@@ -301,9 +321,16 @@ func TestFleetExplorerReportsViolations(t *testing.T) {
 		f.checkServing()
 		f.checkGrant(last)
 		f.checkReboot(last)
+		f.checkUpdateStart(last)
+		last.change(func(t *truth) { t.updating = true })
+		f.checkUpdateStart(last)
+		f.checkUpdateSlots()
+		f.check(errors.Join(last.host("").Hooks(f.Context(), "after", nil, nil), last.host(rules.Reboot).Reboot(f.Context())))
 		for _, want := range []string{
 			"m0, m3 are out of service", "beyond the limit", "passed a canary", "during the soak",
-			"without a drain", "during a pause", "its rollout is paused", "during a restart",
+			"rebooted without a drain", "rebooted during a pause", "its rollout is paused", "during a restart",
+			"updated without a drain", "updated during a pause", "without a rollout", "its update twice",
+			"lost the slot of its update", "undrained during its update", "rebooted during its update",
 		} {
 			if got := strings.Join(f.violations, "; "); !strings.Contains(got, want) {
 				f.Errorf("the explorer reported %q, want %q", got, want)

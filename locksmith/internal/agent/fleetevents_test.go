@@ -38,8 +38,9 @@ type fleetInput struct {
 var fleetRequests = map[rules.Way]func(*fleet, *node) bool{
 	rules.Trigger:        func(f *fleet, n *node) bool { return n.group != nil && f.update(n) },
 	rules.WithoutSlot:    func(f *fleet, n *node) bool { return n.group == nil && f.update(n) },
-	rules.RolloutReboot:  func(f *fleet, _ *node) bool { return f.beginRollout("") },
-	rules.RolloutRestart: func(f *fleet, _ *node) bool { return f.beginRollout(web) },
+	rules.RolloutReboot:  func(f *fleet, _ *node) bool { return f.beginRollout(rollout.Request{}) },
+	rules.RolloutUpdate:  func(f *fleet, _ *node) bool { return f.beginRollout(rollout.Request{Update: true}) },
+	rules.RolloutRestart: func(f *fleet, _ *node) bool { return f.beginRollout(rollout.Request{Unit: web}) },
 	rules.Restart:        (*fleet).restartCommand,
 	rules.Reboot:         (*fleet).rebootCommand,
 	rules.Lock:           (*fleet).lock,
@@ -55,7 +56,7 @@ func fleetInputs() []fleetInput {
 		{"the service has started", 60, (*fleet).finishStart},
 		{"the caller releases", 40, (*fleet).unlock},
 		{"crashes", 1, (*fleet).crash},
-		{"the agent is killed", 3, func(f *fleet, n *node) bool { return f.killAgent(n) && f.startAgent(n, n.restart) }},
+		{"the agent is killed", 3, (*fleet).restartAgent},
 		{"a blocker begins", 1, func(_ *fleet, n *node) bool { n.machine.blocks = inhibited; return n.runsAgent() }},
 		{"the window closes", 1, (*fleet).closeWindow},
 		{"it is repaired", 10, (*fleet).repair},
@@ -70,7 +71,7 @@ func fleetInputs() []fleetInput {
 	for _, d := range defects {
 		all = append(all, fleetInput{"on each machine, next time " + string(d), 1, func(f *fleet, _ *node) bool { f.spread(d); return true }})
 	}
-	return all
+	return append(all, updateInputs()...)
 }
 
 // spread gives all machines a defect, as a bad release does.
@@ -130,7 +131,7 @@ func (f *fleet) run(n *node) bool {
 		return false
 	}
 	for range states {
-		if was := n.agent.State(); !f.step(n) || n.agent.State() == was && was != Rebooting {
+		if was := n.agent.State(); !f.step(n) || n.agent.State() == was && was != Updating && was != Rebooting {
 			break
 		}
 	}
@@ -162,6 +163,8 @@ func (f *fleet) killAgent(n *node) bool {
 	return true
 }
 
+func (f *fleet) restartAgent(n *node) bool { return f.killAgent(n) && f.startAgent(n, n.restart) }
+
 func (f *fleet) startAgent(n *node, start func()) bool {
 	start()
 	n.agent.Machine, n.agent.follower.Units = n.host(""), n.host(rules.RolloutRestart)
@@ -172,7 +175,7 @@ func (f *fleet) startAgent(n *node, start func()) bool {
 func (f *fleet) powerOff(n *node) {
 	n.endCommand()
 	f.killAgent(n)
-	n.change(func(t *truth) { t.off = true })
+	n.change(func(t *truth) { t.off, t.updating, t.updateFailed = true, false, t.updateFailed || t.updating })
 }
 
 // crash spares the FleetLock client, whose absence nobody could notice.
@@ -245,10 +248,11 @@ func (*fleet) update(n *node) bool {
 	return true
 }
 
-func (f *fleet) beginRollout(unit string) bool {
+func (f *fleet) beginRollout(q rollout.Request) bool {
+	q.Group = f.group.Name()
 	all, err := f.group.Snapshot(f.Context())
 	f.check(err)
-	_, err = f.rollouts.Start(f.Context(), rollout.Request{Group: f.group.Name(), Unit: unit}, all, time.Now())
+	_, err = f.rollouts.Start(f.Context(), q, all, time.Now())
 	if errors.Is(err, rollout.ErrConflict) {
 		return false
 	}

@@ -36,6 +36,10 @@ type truth struct {
 	stopped  bool // its service; only a boot, a restart or a person starts it
 	starting bool // its service, after a restart
 	crashed  bool // it has gone down by itself, and has not passed its checks since
+
+	updating     bool // its package manager runs
+	updateFailed bool // its last update has failed, or was cut off
+	writtenOff   bool // an operator has released the slot of its update, and it has not served since
 }
 
 func (t truth) serves() bool { return !t.off && !t.drained && !t.stopped && !t.starting }
@@ -46,10 +50,11 @@ type node struct {
 	fleet *fleet
 	line  *coordtest.Client
 
-	pending    bool // its agent has seen the new kernel, and the machine has not come back healthy with it
-	isLocked   bool // an operator or a FleetLock client has yet to release the slot
-	command    context.Context
-	endCommand func() // interrupts locksmithctl restart, and waits for it
+	pending          bool // its agent has seen the new kernel, and the machine has not come back healthy with it
+	isLocked         bool // an operator or a FleetLock client has yet to release the slot
+	isUpdateUnlocked bool // an operator has released the slot of its last update
+	command          context.Context
+	endCommand       func() // interrupts locksmithctl restart, and waits for it
 
 	mu      sync.Mutex // restarts run beside the test
 	truth   truth
@@ -66,6 +71,7 @@ func (n *node) change(do func(*truth)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	do(&n.truth)
+	n.truth.writtenOff = n.truth.writtenOff && !n.truth.serves()
 }
 
 func (n *node) setDefect(d defect, is bool) (was bool) {
@@ -96,6 +102,7 @@ func (n *node) host(way rules.Way) nodeHost { return nodeHost{n.machine, n, way}
 // Hooks stop the service before a reboot, and leave it to the boot to start it.
 func (h nodeHost) Hooks(_ context.Context, side string, _ map[string]string, proceed func() error) error {
 	if side == "after" {
+		h.node.fleet.checkNoUpdate(h.node, "was undrained")
 		err := h.node.suffer(staysDrained)
 		h.node.change(func(t *truth) { t.drained = t.drained && err != nil })
 		return err
@@ -114,9 +121,16 @@ func (h nodeHost) Health(context.Context) (string, error) {
 	return "", nil
 }
 
-func (h nodeHost) Inhibitors(context.Context) reason.List { return h.blocks }
+// Inhibitors includes the lock of locksmith-update@.service. Only commands ask, so it hides no fault of the agent.
+func (h nodeHost) Inhibitors(context.Context) reason.List {
+	if h.node.is().updating {
+		return inhibited
+	}
+	return h.blocks
+}
 
 func (h nodeHost) Reboot(context.Context) error {
+	h.node.fleet.checkNoUpdate(h.node, "rebooted")
 	way := h.way
 	if way == "" {
 		way = h.node.agent.pipeline.Request.Way
