@@ -1,0 +1,45 @@
+//go:build long
+
+package upgrade
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/agenttest"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+// TestReleaseBesideUpdates checks that the last release neither takes an update for a reboot, nor resets the policy rollouts_only.
+func TestReleaseBesideUpdates(t *testing.T) {
+	t.Parallel()
+	release := filepath.Dir(harness.Released)
+	g := &mixedGroup{T: t, store: harness.StartSpec(t, cluster.Spec{Program: harness.Coordd, Plain: true}).Endpoints()[0]}
+	old := agenttest.New(t, "old")
+	old.Program = release + "/locksmithd"
+	old.Configure("{store: {endpoints: ['" + g.store + "']}, rollouts: {reboot: true, without_users: true}}")
+	old.Boot()
+	harness.Await(t, "the group does not list the machine", func() bool { return strings.Contains(g.run(harness.Locksmithctl, "plan"), "1 idle") })
+
+	if out := g.run(harness.Locksmithctl, "policy", "--rollouts-only"); !strings.Contains(out, "reboot anyway: old") {
+		t.Errorf("the policy does not name the agent that ignores it:\n%s", out)
+	}
+	g.run(release+"/locksmithctl", "policy", "--breaker", "5")
+	if out := g.run(harness.Locksmithctl, "policy"); !strings.Contains(out, "only in rollouts") {
+		t.Errorf("the release has reset the policy:\n%s", out)
+	}
+
+	started := g.run(harness.Locksmithctl, "rollout", "start", "--update")
+	if !strings.Contains(started, "old: REFUSED: its agent is of a release that cannot update") {
+		t.Errorf("the start does not say that the agent is unable:\n%s", started)
+	}
+	// An agent reads all rollouts of its group at once. So when it follows the next one, it has passed over the update.
+	g.run(release+"/locksmithctl", "rollout", "start")
+	old.AwaitDown()
+	if id := regexp.MustCompile(`Started rollout (\w+)`).FindStringSubmatch(started)[1]; strings.Contains(old.Log(), id) {
+		t.Errorf("the agent has followed the update %s", id)
+	}
+}
