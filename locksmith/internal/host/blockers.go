@@ -81,7 +81,8 @@ func answerOf(code reason.Code, found []string, err error) (reasons reason.List)
 }
 
 // Inhibitors asks logind for locks that block a shutdown. logind checks them too, but
-// before systemd 257 it lets root ignore at least root's own locks.
+// before systemd 257 it lets root ignore at least root's own locks. A package manager that
+// runs counts as such a lock, although dpkg takes none.
 func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
 	ctx, cancel := withTimeout(ctx, timeout)
 	defer cancel()
@@ -93,6 +94,9 @@ func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
 	reasons := answerOf(reason.Inhibitor, why, err)
 	for i := range min(len(held), maxReasons) {
 		reasons[i].Subject = line.Of(cmp.Or(held[i].Who, "somebody"), maxReason)
+	}
+	if lock := heldPackageLock("/"); lock != "" {
+		reasons = append(reasons, reason.Reason{Code: reason.Inhibitor, Subject: lock, Detail: "a package manager holds " + lock})
 	}
 	return reasons
 }

@@ -62,6 +62,19 @@ func checkLocks(rpmLock, root string) error {
 	return nil
 }
 
+// heldPackageLock returns a lock that dpkg, rpm or one of their front ends holds, or "". root replaces /, for tests.
+func heldPackageLock(root string) string {
+	for _, name := range []string{
+		"var/lib/dpkg/lock-frontend", "var/lib/dpkg/lock", "var/lib/rpm/.rpm.lock", "usr/lib/sysimage/rpm/.rpm.lock", dnf5Lock,
+	} {
+		path := filepath.Join(root, name)
+		if isLocked, _ := isWriteLocked(path); isLocked { // a machine has only some, and only root may read them all
+			return path
+		}
+	}
+	return ""
+}
+
 // namesProcess reports whether a file contains the ID of a running process.
 func namesProcess(path string) bool {
 	text, err := os.ReadFile(path)

@@ -83,3 +83,17 @@ func TestDNFDuringTransaction(t *testing.T) {
 	file.Close()
 	want("it has ended too", "kernel", nil)
 }
+
+func TestHeldPackageLock(t *testing.T) {
+	root := t.TempDir()
+	for _, name := range []string{"var/lib/dpkg/lock-frontend", "var/lib/dpkg/lock", "var/lib/rpm/.rpm.lock"} {
+		path := filepath.Join(root, name)
+		file := holdLock(t, path)
+		if got := heldPackageLock(root); got != path {
+			t.Errorf("the held lock is %q, want %s", got, path)
+		}
+		if file.Close(); heldPackageLock(root) != "" {
+			t.Errorf("%s still counts after its release", name)
+		}
+	}
+}
