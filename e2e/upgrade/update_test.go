@@ -7,13 +7,17 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/e2e/internal/agenttest"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// TestReleaseBesideUpdates checks that the last release neither takes an update for a reboot, nor resets the policy rollouts_only.
+// TestReleaseBesideUpdates checks that the last release does not take an update for a reboot, free its slot, or reset the
+// policy rollouts_only.
 func TestReleaseBesideUpdates(t *testing.T) {
 	t.Parallel()
 	release := filepath.Dir(harness.Released)
@@ -32,6 +36,8 @@ func TestReleaseBesideUpdates(t *testing.T) {
 		t.Errorf("the release has reset the policy:\n%s", out)
 	}
 
+	g.keepUpdatingSlot(release)
+
 	started := g.run(harness.Locksmithctl, "rollout", "start", "--update")
 	if !strings.Contains(started, "old: REFUSED: its agent is of a release that cannot update") {
 		t.Errorf("the start does not say that the agent is unable:\n%s", started)
@@ -42,4 +48,27 @@ func TestReleaseBesideUpdates(t *testing.T) {
 	if id := regexp.MustCompile(`Started rollout (\w+)`).FindStringSubmatch(started)[1]; strings.Contains(old.Log(), id) {
 		t.Errorf("the agent has followed the update %s", id)
 	}
+}
+
+// keepUpdatingSlot checks that the dead-holder policy of a release frees the slot of a reboot, but not that of an update.
+func (g *mixedGroup) keepUpdatingSlot(release string) {
+	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{g.store}})
+	testenv.Must(g.T, err)
+	defer client.Close()
+	group, err := slots.NewGroup(client, slots.DefaultPrefix, slots.DefaultGroup)
+	testenv.Must(g.T, err)
+	slot, err := group.Acquire(harness.Context(g.T), slots.Record{ID: "new", TakenBy: slots.TakenByAgent})
+	testenv.Must(g.T, err)
+	testenv.Must(g.T, slot.SetPhase(harness.Context(g.T), slots.Updating, "boot", ""))
+	g.run(harness.Locksmithctl, "policy", "--dead-holder", "release-after", "--dead-after", "1s")
+	time.Sleep(time.Second)
+	if _, err := g.try(release+"/locksmithctl", "lock", "other"); err == nil {
+		g.Fatal("the release frees the slot of an update")
+	}
+	testenv.Must(g.T, slot.SetPhase(harness.Context(g.T), slots.Rebooting, "boot", ""))
+	harness.Await(g.T, "the policy does not free the slot of a reboot", func() bool {
+		_, err := g.try(release+"/locksmithctl", "lock", "other")
+		return err == nil
+	})
+	g.run(harness.Locksmithctl, "unlock", "other")
 }

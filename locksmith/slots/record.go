@@ -137,6 +137,21 @@ const (
 	queuedGroupAt = 3 // <group>/<rank>/<id>
 )
 
+// storedRecord is a record as the store has it. Earlier releases do not know the phase Updating, and their dead-holder policy
+// would release its slot. For them, that phase has not begun yet.
+type storedRecord struct {
+	Record
+	UpdatingSince time.Time `json:"updating_since,omitzero"`
+}
+
+func (r Record) stored() storedRecord {
+	s := storedRecord{Record: r}
+	if r.Phase == Updating {
+		s.UpdatingSince, s.PhaseSince = r.PhaseSince, r.PhaseSince.AddDate(100, 0, 0)
+	}
+	return s
+}
+
 // DecodeHolder reads a record from the key and value of a holder. It returns a
 // [*DamagedError] if the value cannot be read, or if it names another machine or group
 // than the key.
@@ -155,7 +170,10 @@ func decodeRecord(kv *mvccpb.KeyValue, groupAt int) (r Record, err error) {
 		err = idErr
 	}
 	if err == nil {
-		err = json.Unmarshal(kv.Value, &r)
+		var s storedRecord
+		err = json.Unmarshal(kv.Value, &s)
+		r = s.Record
+		r.PhaseSince = cmp.Or(s.UpdatingSince, r.PhaseSince)
 	}
 	r.Group = cmp.Or(r.Group, group) // records had no group at first
 	if err == nil && (r.ID != id || r.Group != group) {

@@ -152,7 +152,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 				ops = append(ops, t.putRecordEvent(r, Kind(next), "", note, r.PhaseSince))
 			}
 		}
-		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
+		return append(ops, putJSON(s.group.holderKey(r.ID), r.stored())), nil
 	})
 }
 
@@ -187,7 +187,7 @@ func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 			ops = append(ops, putJSON(t.standingKey(), standing), t.putRecordEvent(r, Failed, "", why, now))
 		}
 		r.Failed = why
-		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
+		return append(ops, putJSON(s.group.holderKey(r.ID), r.stored())), nil
 	})
 }
 
@@ -243,7 +243,7 @@ func (g *Group) takeBeyondLimits(ctx context.Context, r Record, now time.Time) (
 		}
 		held = r
 		terms, err := t.readTerms()
-		ops, standing := []clientv3.Op{putJSON(g.holderKey(r.ID), r)}, terms.Standing
+		ops, standing := []clientv3.Op{putJSON(g.holderKey(r.ID), r.stored())}, terms.Standing
 		if r.Failed != "" {
 			ops, standing = append(ops, t.putRecordEvent(r, Failed, "", r.Failed, now)), standing.fail(terms.Policy, r.Name()+": "+r.Failed, now)
 		}

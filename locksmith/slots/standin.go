@@ -26,7 +26,7 @@ func (s *Scope) standInOf(r Record) (key string, standIn Record) {
 
 // putHolder returns the writes of a new slot.
 func (g *Group) putHolder(r Record) []clientv3.Op {
-	ops := []clientv3.Op{putJSON(g.holderKey(r.ID), r)}
+	ops := []clientv3.Op{putJSON(g.holderKey(r.ID), r.stored())}
 	if r.hasStandIn() {
 		ops = append(ops, putJSON(g.standInOf(r)))
 	}

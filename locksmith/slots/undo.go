@@ -31,7 +31,7 @@ func (s *Slot) Undo(ctx context.Context, note string) error {
 			r.StayedUp, r.Undone = true, r.PhaseSince
 		}
 		r.Note = note
-		return []clientv3.Op{putJSON(s.group.holderKey(r.ID), r)}, nil
+		return []clientv3.Op{putJSON(s.group.holderKey(r.ID), r.stored())}, nil
 	})
 }
 
@@ -53,7 +53,7 @@ func (s *Slot) Redo(ctx context.Context) error {
 		}
 		r.Phase, r.PhaseSince, r.Note = Held, time.Now().UTC(), ""
 		r.StayedUp, r.Undone = true, cmp.Or(r.Undone, r.PhaseSince)
-		return []clientv3.Op{putJSON(s.group.holderKey(r.ID), r)}, nil
+		return []clientv3.Op{putJSON(s.group.holderKey(r.ID), r.stored())}, nil
 	})
 }
 
