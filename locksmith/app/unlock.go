@@ -34,6 +34,10 @@ func (c *Client) Unlock(ctx context.Context, name, reason string, force bool) (*
 	if r.Phase == slots.Updating {
 		c.warn("this does not stop the update of %s, so it may be out of service together with the next machine", line.Printable(r.Name()))
 	}
+	if r.Updated && r.Failed != "" {
+		c.warn("the update of %s has failed, so packages may be half installed. It goes back to work when its checks pass, "+
+			"and reboots if a trigger asks for that. To finish the update, run: locksmithctl rollout retry", line.Printable(r.Name()))
+	}
 	return c.did(nil, r, would, "")
 }
 

@@ -85,7 +85,7 @@ func (m Machine) after(s *Status) Machine {
 	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == failedState
 	m.Distribution, m.Unhealthy = cmp.Or(s.Distribution, m.Distribution), s.Unhealthy
 	m.Updated = s.Updated
-	if s.Spent {
+	if !s.asksForReboot() {
 		m.Wanted = ""
 	}
 	m.BootID, m.Kernel, m.OS = cmp.Or(s.BootID, m.BootID), cmp.Or(s.Kernel, m.Kernel), cmp.Or(s.OS, m.OS)

@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/reason"
 )
 
 // Of the list of machines, a grant depends only on those without a status, and on those that later stages wait for. To find them
@@ -30,7 +32,12 @@ const (
 
 // isAwaited reports whether later stages wait for the machine.
 func (s *Status) isAwaited() bool {
-	return s.Wanted != "" && !s.Spent || s.Undecided || s.Unhealthy || s.State == verifyingState || s.State == failedState
+	return s.asksForReboot() || s.Undecided || s.Unhealthy || s.State == verifyingState || s.State == failedState
+}
+
+// asksForReboot reports whether the machine has a request that it means to follow. With Policy.RolloutsOnly, an operator decides who goes.
+func (s *Status) asksForReboot() bool {
+	return s.Wanted != "" && !s.Spent && !s.Reasons.Has(reason.AwaitsRollout)
 }
 
 func (g *Group) presenceOfStage(stage int) string {

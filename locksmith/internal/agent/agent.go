@@ -102,7 +102,7 @@ func New(c Config) *Agent {
 	a.journal = journal.Journal{Setup: s}
 	a.requests = trigger.Requests{Setup: s, Journal: j}
 	a.notice = shutdown.Notice{Setup: s, Journal: j}
-	a.canary = canary.Watch{Setup: s, Journal: j}
+	a.canary = canary.Watch{Setup: s, Journal: j, OnRecovery: a.reviewRecovery}
 	a.follower = follower.Follower{
 		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
 		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
@@ -226,8 +226,9 @@ func (a *Agent) current() *pipeline.Pipeline {
 		r.Way = rules.RolloutReboot
 	}
 	if a.follower.RequestsUpdate() {
-		r.Way, r.IsRepair = rules.RolloutUpdate, a.journal.Update.NeedsRepair
+		r.Way = rules.RolloutUpdate
 	}
+	r.IsRepair = a.journal.Update.NeedsRepair
 	if a.Group == nil {
 		r.Way = rules.WithoutSlot
 	} else {

@@ -202,7 +202,8 @@ func (w *world) kill() {
 func (w *world) boot() {
 	w.Helper()
 	w.machine.boot++
-	w.machine.wanted, w.machine.placeholder, w.machine.update.result = nil, false, nil
+	w.machine.wanted, w.machine.placeholder = nil, false
+	w.machine.update.interrupt()
 	w.restart()
 }
 

@@ -48,7 +48,8 @@ func (a *Agent) abortBlocked(now time.Time, why reason.List) {
 	if isDrained && !why.Has(reason.Standby) {
 		if last, isLast := a.requests.CountUndoneDrain(now, why); isLast {
 			a.Metrics.reboots.WithLabelValues("failed").Inc()
-			text := fmt.Sprintf("%d drains were undone because a blocker objected after each: %s", trigger.MaxUndoneDrains, why)
+			text := fmt.Sprintf("%d drains were undone because a blocker objected after each: %s; let the blocker accept a drained machine",
+				trigger.MaxUndoneDrains, why)
 			a.follower.Fail(reason.New(reason.DrainLoop, text), now)
 			a.abort(now, Idle, last)
 			return
@@ -104,7 +105,7 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	if err := a.undoDrain(ctx, now); err != nil {
 		return 0, err
 	}
-	if a.journal.Update.Failure != "" { // its retry has not begun
+	if a.failIfRolledBack(ctx, now); a.journal.Update.Failure != "" {
 		return 0, a.verifyUpdate(ctx, now)
 	}
 	if a.pipeline.IsTouched() {
@@ -153,14 +154,13 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 // staysDown keeps the slot of a machine that is not healthy after an undone drain.
 func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Time) (time.Duration, error) {
 	a.waits(append(slices.Clone(a.failure), result.Why)...)
+	if result.State == health.Overdue && a.journal.Update.IsSet() {
+		a.failUpdate(a.journal.Update, result.Failure+"; it has not rebooted: "+a.failure.String(), now)
+		return 0, nil
+	}
 	if result.State == health.Overdue && !a.isOverdue {
-		why := a.withPackages(append(slices.Clone(a.failure), reason.New(reason.Unhealthy, result.Failure)))
-		if err := a.unlessFull(a.recordFailure(ctx, now, why.String())); err != nil {
+		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String()+"; "+result.Failure)); err != nil {
 			return 0, err
-		}
-		if a.journal.Update.IsSet() {
-			a.needRepair()
-			a.follower.FailWaiting(why, now)
 		}
 		a.isOverdue = true
 		a.unsilence(ctx, false)

@@ -79,6 +79,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	if a.state == Holding || err != nil {
 		return 0, err
 	}
+	a.failIfRolledBack(ctx, now)
 	if why := a.unaccepted(ctx); len(why) > 0 { // no health check ends that
 		if a.state == Verifying {
 			return 0, a.fail(ctx, now, why...)
@@ -92,10 +93,13 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	case result.State == health.Healthy:
 		return 0, a.release(ctx, now)
+	case result.State == health.Overdue && a.state == Verifying && a.journal.Update.IsSet() && !a.isFailureAccepted():
+		a.failUpdate(a.journal.Update, result.Failure, now)
+		return 0, nil
 	case result.State == health.Overdue && a.state == Verifying:
-		return 0, a.fail(ctx, now, a.withPackages(reason.List{reason.New(reason.Unhealthy, result.Failure)})...)
+		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
 	}
-	why := append(a.withPackages(reason.List{result.Why}), repairWaits...)
+	why := append(reason.List{result.Why}, repairWaits...)
 	if a.state == Failed && a.awaitsUndrain() && result.Why.Code == reason.Unhealthy {
 		why = append(why, note("the machine stays drained until its checks pass, and then the hooks after the reboot succeed"))
 	}
@@ -138,7 +142,7 @@ func (a *Agent) unaccepted(ctx context.Context) reason.List {
 		a.journal.SetUpdate(u)
 	case u.Failure != "":
 		a.current().HandOver(ctx) // a boot or a restart of the agent has ended the last one
-		return a.withPackages(reason.List{u.WhyFailed()})
+		return a.whyUpdateFailed(&u)
 	case a.fellBack != "":
 		return reason.List{a.whyFellBack()}
 	}
@@ -188,7 +192,6 @@ func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) e
 	if a.slot() != nil || a.returns {
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
-	a.needRepair()
 	a.unsilence(ctx, false)
 	a.transition(Failed, now, why...)
 	return nil

@@ -23,7 +23,9 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	a.follower.Load()
 	a.compared = now
 	a.notice.CheckScheduledShutdown(checkCtx)
-	a.reviewUpdate(checkCtx, now)
+	if err := a.reviewUpdate(checkCtx, now); err != nil {
+		return err
+	}
 	if a.Group != nil {
 		return a.startInGroup(checkCtx, now)
 	}

@@ -65,7 +65,8 @@ func (a *Agent) survey(ctx context.Context) {
 	_, failed := a.CheckHealth(ctx)
 	a.breaksChecks = failed != nil && !a.wasSick
 	before, err := a.Machine.Packages(ctx)
-	a.Warn("the report will not say which packages the update installs", errors.Join(err, a.journal.SetPackages(before)))
+	a.Warn("the report will not say which packages the update installs", err)
+	a.journal.SetPackages(journal.BeforeUpdate, before)
 }
 
 // startUpdate starts the unit, when the store and the disk know of it.
@@ -76,7 +77,8 @@ func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 	}
 	a.touch()
 	a.journal.Failed = ""
-	if err := a.journal.BeginUpdate(journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true, UndrainsFirst: a.breaksChecks}); err != nil {
+	u := journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true, UndrainsFirst: a.breaksChecks, NeedsRepair: a.journal.Update.NeedsRepair}
+	if err := a.journal.BeginUpdate(u); err != nil {
 		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
 		a.follower.Fail(why, now)
 		a.abort(now, BackingOff, why)
@@ -116,7 +118,7 @@ func (a *Agent) awaitUpdate(ctx context.Context, now time.Time) (time.Duration, 
 
 // endUpdate records the result of the unit, and what it has installed.
 func (a *Agent) endUpdate(ctx context.Context, failure string, now time.Time) error {
-	before := a.journal.Packages()
+	before := a.journal.Packages(journal.BeforeUpdate)
 	after, err := a.Machine.Packages(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -128,15 +130,16 @@ func (a *Agent) endUpdate(ctx context.Context, failure string, now time.Time) er
 		installed = update.Added(before, after)
 	}
 	u := a.journal.Update
-	u.IsRunning, u.Failure, u.Installed = false, failure, rollout.PackagesOf(installed).String()
-	var why reason.List
-	if failure != "" {
-		why = reason.List{u.WhyFailed()}
-	}
+	u.IsRunning, u.Installed = false, rollout.PackagesOf(installed).String()
 	a.Log.Info("the update has ended", "unit", u.Unit, "failure", failure, "installed", installed)
-	a.follower.EndUpdate(installed, isKnown, why, now)
+	a.follower.EndUpdate(installed, isKnown, now)
 	a.journal.Updated = now.UTC()
-	a.journal.SetUpdate(u)
+	if failure != "" {
+		a.failUpdate(u, failure, now)
+	} else {
+		a.journal.SetPackages(journal.ByUpdate, installed)
+		a.journal.SetUpdate(u)
+	}
 	a.waits()
 	return nil
 }
@@ -153,10 +156,7 @@ func (a *Agent) afterUpdate(ctx context.Context, now time.Time) error {
 	case err != nil && (ctx.Err() != nil || now.Sub(a.journal.Updated) < setup.CheckTimeout):
 		return err
 	case err != nil:
-		u := a.journal.Update
-		u.Failure = "cannot find out whether it needs a reboot: " + err.Error()
-		a.follower.FailUpdate(reason.List{u.WhyFailed()}, now)
-		a.journal.SetUpdate(u)
+		a.failUpdate(a.journal.Update, "cannot find out whether it needs a reboot: "+err.Error(), now)
 		return nil
 	case a.requests.IsOwn && a.follower.NeedReboot(): // the next step has the rollout among the requests
 		return nil
@@ -191,42 +191,27 @@ func (a *Agent) verifyUpdate(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// withPackages adds to the reasons of a failure what an update has installed.
-func (a *Agent) withPackages(why reason.List) reason.List {
-	if installed := a.journal.Update.Installed; installed != "" {
-		return append(why, note("the update has installed "+installed))
-	}
-	return why
-}
-
-// needRepair notes that a machine has failed. If it has updated, the next update is a repair.
-func (a *Agent) needRepair() {
-	if u := a.journal.Update; u.IsSet() {
-		u.NeedsRepair = true
-		a.journal.SetUpdate(u)
-	}
-}
-
-// repair begins an update that is due on a machine that has failed after the last one, or returns why it waits.
-func (a *Agent) repair(ctx context.Context, now time.Time) (reason.List, error) {
-	if a.state != Failed || !a.journal.Update.NeedsRepair || !a.follower.IsUpdateDue(now) {
-		return nil, nil
-	}
-	return a.tryAgain(ctx, now)
-}
-
 // reviewUpdate is the part of start for an update that the last agent has not seen end.
-func (a *Agent) reviewUpdate(ctx context.Context, now time.Time) {
+func (a *Agent) reviewUpdate(ctx context.Context, now time.Time) error {
 	if unit := a.follower.RunningUpdate(); unit != "" && !a.journal.Update.IsSet() { // the journal was damaged
 		a.journal.SetUpdate(journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true})
 	}
-	switch u := &a.journal.Update; {
-	case !u.IsRunning:
-	case u.BootID == a.BootID:
-		a.current().HandOver(ctx) // the start may wait for the store
-	default:
-		_ = a.endUpdate(context.WithoutCancel(ctx), "the machine went down while it ran", now) // only the end of a context is an error
+	u := &a.journal.Update
+	if !u.IsRunning {
+		return nil
 	}
+	if u.BootID == a.BootID {
+		a.current().HandOver(ctx) // the start may wait for the store
+		return nil
+	}
+	result, err := a.Machine.UpdateResult(ctx, u.Unit) // a shutdown waits for the unit
+	if err != nil {
+		return err
+	}
+	if result.IsRunning || result.IsLost {
+		result.Failure = "the machine went down while it ran"
+	}
+	return a.endUpdate(ctx, result.Failure, now)
 }
 
 // resumeUpdate goes on in the state Updating after a restart of the agent. slot is nil if the machine has none.

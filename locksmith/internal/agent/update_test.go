@@ -21,9 +21,16 @@ const upgradeUnit = "upgrade.service"
 // simulatedUpdate is the unit of an update, and the packages that it installs.
 type simulatedUpdate struct {
 	unfit    error
-	result   *update.Result // nil: none has run in this boot
+	result   *update.Result // nil: there is none
 	packages []string
 	starts   int
+}
+
+// interrupt is what a power cut does.
+func (u *simulatedUpdate) interrupt() {
+	if u.result != nil && u.result.IsRunning {
+		u.result = nil
+	}
 }
 
 func (m *simulated) PrepareUpdate(context.Context, string) error {
@@ -42,7 +49,7 @@ func (m *simulated) StartUpdate(context.Context, string) error {
 
 func (m *simulated) UpdateResult(context.Context, string) (update.Result, error) {
 	if m.update.result == nil {
-		return update.Result{Failure: "no result"}, nil
+		return update.Result{IsLost: true, Failure: "no result"}, nil
 	}
 	return *m.update.result, nil
 }
@@ -277,6 +284,12 @@ func TestFailedUpdateKeepsItsSlot(t *testing.T) {
 			w.machine.update.packages = []string{"nginx 2"}
 			w.boot()
 		},
+		"nginx is down": func(w *world) {
+			w.machine.sick = "nginx is down"
+			w.endUpdate("", "nginx 2")
+			w.later(2 * time.Hour)
+			w.machine.sick = ""
+		},
 		"whether it needs a reboot": func(w *world) {
 			w.machine.wantErr, w.machine.update.result, w.machine.update.packages = errors.New("dnf hangs"), &update.Result{}, []string{"nginx 2"}
 			w.step()
@@ -381,6 +394,56 @@ func TestBrokenPackageIsNamedAndRepaired(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRollbackProvesNothing(t *testing.T) {
+	for name, soakSeconds := range map[string]int64{"during the checks": 0, "during the soak": 3600} {
+		t.Run(name, func(t *testing.T) {
+			inUpdates(t, func(canary *world) {
+				canary.setPolicy(func(p *slots.Policy) { p.SoakSeconds = soakSeconds })
+				later := canary.peer("two", 1).allowUpdates()
+				r := canary.updating()
+				if soakSeconds == 0 {
+					canary.machine.sick = "nginx is down"
+				}
+				canary.endUpdate("", "site 2")
+				canary.machine.sick = "nginx is down"
+				canary.later(time.Minute)
+				canary.machine.sick, canary.machine.update.packages = "", []string{"site 1"}
+				canary.later(time.Minute)
+				canary.reported(r, rollout.Failed, "somebody has replaced site 2")
+				later.settle()
+				later.reported(r, rollout.Waiting, "stage 0 comes first")
+
+				canary.retry(r)
+				canary.runs(r, 2)
+				canary.endUpdate("", "site 3")
+				canary.reported(r, rollout.Done, "")
+			})
+		})
+	}
+}
+
+func TestShutdownThatWaitsForTheUpdate(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		r := w.updating()
+		w.machine.update.result = &update.Result{}
+		w.boot()
+		w.settle()
+		w.reported(r, rollout.Done, "")
+		w.phases()
+	})
+}
+
+func TestRolloutsOnlyLetsTheOperatorChoose(t *testing.T) {
+	inRollouts(t, func(canary *world) {
+		w := canary.peer("two", 1)
+		w.setPolicy(func(p *slots.Policy) { p.RolloutsOnly = true })
+		canary.machine.wanted = []string{"libc"}
+		canary.settle()
+		w.startRollout(rollout.Request{Names: []string{"two"}})
+		w.rebooted(1)
+	})
 }
 
 func TestDrainThatStopsACheckedService(t *testing.T) {

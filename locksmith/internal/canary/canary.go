@@ -19,6 +19,8 @@ const soakPoll = 15 * time.Second
 type Watch struct {
 	*setup.Setup
 	Journal *journal.Journal
+	// OnRecovery runs before a machine counts as healthy again. After an error it does not yet.
+	OnRecovery func(ctx context.Context, now time.Time) error
 
 	soaks     bool      // the group has a soak time
 	askedAt   time.Time // when the store was asked for that
@@ -64,6 +66,10 @@ func (w *Watch) check(ctx context.Context, now time.Time) {
 	result := w.recovery.Observe(health.Periods{StableFor: w.Settings.Health.StableFor}, now, instances, failed)
 	if result.State != health.Healthy {
 		w.Journal.SetUnhealthy(result.Why)
+		return
+	}
+	err := w.OnRecovery(ctx, now)
+	if w.Warn("cannot report the recovery", err); err != nil {
 		return
 	}
 	w.Log.Info("the machine is healthy again, and its soak restarts")

@@ -13,7 +13,7 @@ import (
 // The result of its update says how far a task is. With UpdateNeedsReboot, it goes on like the task of a reboot.
 //
 //	none ──► UpdateRuns ──► UpdateSucceeded ◄──► UpdateNeedsReboot
-//	             └───► UpdateFailed ◄──┘
+//	             └──────────────┴───► UpdateFailed ◄────┘
 
 func (t *task) result() rollout.UpdateResult { return t.Progress.Update.Result }
 
@@ -61,8 +61,8 @@ func (f *Follower) BeginUpdate(unit string, now time.Time) error {
 	return f.saveOrFail(tasks, now)
 }
 
-// EndUpdate notes that the unit has ended, and which versions it has installed, if isKnown. Without a failure, it has succeeded.
-func (f *Follower) EndUpdate(installed []string, isKnown bool, failure reason.List, now time.Time) {
+// EndUpdate notes that the unit has ended, and which versions it has installed, if isKnown. It has succeeded unless FailUpdate follows.
+func (f *Follower) EndUpdate(installed []string, isKnown bool, now time.Time) {
 	for _, t := range f.updates(rollout.UpdateRuns) {
 		t.Progress.Update.Result = rollout.UpdateSucceeded
 		f.progress(t, rollout.Updating, now)
@@ -73,26 +73,38 @@ func (f *Follower) EndUpdate(installed []string, isKnown bool, failure reason.Li
 			t.NewPackages = installed
 		}
 	}
-	if len(failure) > 0 {
-		f.FailUpdate(failure, now)
-	}
 	f.saveTasks()
 }
 
 // FailUpdate ends the attempts whose update has begun. Only an operator begins another.
 func (f *Follower) FailUpdate(why reason.List, now time.Time) {
-	for _, t := range f.updates(rollout.UpdateRuns, rollout.UpdateSucceeded) {
+	for _, t := range f.updates(rollout.UpdateRuns, rollout.UpdateSucceeded, rollout.UpdateNeedsReboot) {
 		t.Progress.Update.Result = rollout.UpdateFailed
 		f.progress(t, rollout.Failed, now, why...)
 	}
 	f.saveTasks()
 }
 
-// FailWaiting ends the attempts of the updates that wait for their reboot, because the machine is not healthy meanwhile.
-func (f *Follower) FailWaiting(why reason.List, now time.Time) {
-	for _, t := range f.updates(rollout.UpdateNeedsReboot) {
-		f.progress(t, rollout.Failed, now, why...)
+// Reopen fails the last update after it was done, if later stages of its rollout have yet to follow.
+func (f *Follower) Reopen(ctx context.Context, failure string, now time.Time) error {
+	for _, t := range slices.Backward(f.Tasks) {
+		if t.result() == "" {
+			continue
+		}
+		if t.Progress.State != rollout.Done || !t.isCurrent || t.Target.Stage >= t.Rollout.LastStage {
+			return nil
+		}
+		return f.InStore(ctx, func(ctx context.Context) error {
+			r, err := f.Rollouts.Find(ctx, t.Rollout.ID)
+			if err == nil && r.IsActive(now) {
+				t.Progress.Update.Result = rollout.UpdateFailed
+				f.progress(t, rollout.Failed, now, reason.Reason{Code: reason.UpdateFailed, Subject: t.Progress.Update.Unit, Detail: failure})
+				f.saveTasks()
+			}
+			return err
+		})
 	}
+	return nil
 }
 
 // NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.
@@ -114,11 +126,10 @@ func (f *Follower) trackUpdate(ctx context.Context, t *task, now time.Time) {
 	if u.Rebooted = t.BootID != f.BootID; u.Rebooted && u.Result == rollout.UpdateNeedsReboot {
 		u.Result = rollout.UpdateSucceeded
 	}
-	isRepairing := f.Journal.Update.NeedsRepair && f.reboot.State != rollout.Checking && f.reboot.State != rollout.Failed
 	switch u.Result {
 	case rollout.UpdateRuns, rollout.UpdateFailed:
 	case rollout.UpdateSucceeded:
-		if f.reboot.State != rollout.Updating && !isRepairing {
+		if f.reboot.State != rollout.Updating {
 			f.trackReturn(ctx, t, now)
 		}
 	default:

@@ -5,31 +5,42 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
-const packagesFile = "packages" // in the state directory: the versions before the update, one on each line
+// PackageList is a file in the state directory with a version of a package on each line.
+type PackageList string
+
+// The lists.
+const (
+	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
+	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
+)
 
 // Update is the last update of a machine that is out of service for it.
 type Update struct {
 	Unit      string `json:"unit"`
 	BootID    string `json:"boot_id"`              // in which it began
 	IsRunning bool   `json:"is_running,omitempty"` // as far as the agent knows
-	Failure   string `json:"failure,omitempty"`    // why the unit has not succeeded, until an operator accepts that
+	Failure   string `json:"failure,omitempty"`    // why the unit or the checks have failed, until an operator accepts that
 	Installed string `json:"installed,omitempty"`  // names some of its packages
 
 	// UndrainsFirst says that the drain makes the health checks fail. Without a boot, only the hooks after it let them pass.
 	UndrainsFirst bool `json:"undrains_first,omitempty"`
-	// NeedsRepair says that the unit or the checks have failed. Another update takes no further machine out of service.
+	// NeedsRepair says that this update or one before it has failed. Another takes no further machine out of service.
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 }
 
 // IsSet reports whether there is an update.
 func (u *Update) IsSet() bool { return u.Unit != "" }
 
+// maxFailure leaves room for the names of packages in a notification.
+const maxFailure = 200 // bytes
+
 // WhyFailed returns Failure as a reason.
 func (u *Update) WhyFailed() reason.Reason {
-	return reason.Reason{Code: reason.UpdateFailed, Subject: u.Unit, Detail: u.Failure}
+	return reason.Reason{Code: reason.UpdateFailed, Subject: u.Unit, Detail: line.Of(u.Failure, maxFailure)}
 }
 
 // BeginUpdate saves an update that is about to start. After an error it must not: the next agent would not know that it runs.
@@ -51,16 +62,16 @@ func (j *Journal) SetUpdate(u Update) {
 	}
 }
 
-// SetPackages saves the versions that are installed before an update; none if they are unknown.
-func (j *Journal) SetPackages(versions []string) error {
-	return j.StateDir.Write(packagesFile, strings.Join(versions, "\n"))
+// SetPackages saves a list. It is empty if the versions are unknown.
+func (j *Journal) SetPackages(list PackageList, versions []string) {
+	j.Warn("cannot save a list of packages", j.StateDir.Write(string(list), strings.Join(versions, "\n")))
 }
 
 // Packages returns what SetPackages has saved.
-func (j *Journal) Packages() []string {
-	text, _, err := j.StateDir.Read(packagesFile)
+func (j *Journal) Packages(list PackageList) []string {
+	text, _, err := j.StateDir.Read(string(list))
 	if !errors.Is(err, fs.ErrNotExist) {
-		j.Warn("cannot read the packages from before the update", err)
+		j.Warn("cannot read a list of packages", err)
 	}
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 }

@@ -65,22 +65,25 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 				v.Unit, own, home, word(group), home))
 		}
 	}
-	if v.Update {
-		warnings = append(warnings, updateWarnings(v, fleet)...)
+	if warning := canaryWarning(v, fleet.Groups[v.Group]); warning != "" {
+		warnings = append(warnings, warning)
 	}
 	return append(warnings, plan.SharedMembersOf(fleet).Warnings()...)
 }
 
-func updateWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
-	g := fleet.Groups[v.Group]
-	if i := slices.IndexFunc(g.Machines, func(m slots.Machine) bool { return m.Stage < v.FirstStage }); i >= 0 {
-		warnings = append(warnings, "no canary tries the packages first: "+g.Machines[i].Name()+" is of an earlier stage, but not in the rollout")
+// canaryWarning says that a rollout passes a canary which would otherwise go first, or is "".
+func canaryWarning(v *rollout.View, g *slots.GroupView) string {
+	participants := v.Participants()
+	for _, a := range g.Agents {
+		switch name := cmp.Or(a.Hostname, a.ID); {
+		case participants.Get(a.Identity()) != nil:
+		case v.Update && a.Stage < v.FirstStage:
+			return "no canary tries the packages first: " + name + " is of an earlier stage, but not in the rollout"
+		case v.Unit == "" && a.Stage < v.LastStage && g.Policy.RolloutsOnly && a.NeedsReboot():
+			return name + " is of an earlier stage and needs a reboot, but is not in the rollout: it does not go first"
+		}
 	}
-	if g.Policy.DeadAfterSeconds > 0 && slices.ContainsFunc(g.Agents, isEarlier) {
-		warnings = append(warnings, fmt.Sprintf("agents of an earlier release may free the slot of an update that takes longer than %s: "+
-			"upgrade them, or run: locksmithctl --group %s policy --dead-holder hold", Duration(time.Duration(g.Policy.DeadAfterSeconds)*time.Second), word(v.Group)))
-	}
-	return warnings
+	return ""
 }
 
 // isEarlier reports whether an agent knows neither updates nor the policy rollouts_only.
@@ -129,7 +132,7 @@ func keptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snap
 		}
 	}
 	for _, m := range machines {
-		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || plan.IsUndone(h) || m.Progress.State == rollout.Down) {
+		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || plan.IsUndone(h) || h.Phase == slots.Updating || m.Progress.State == rollout.Down) {
 			kept = append(kept, KeptSlot{m.Name(), unlock(h), servesRetry(r, h)})
 		}
 	}

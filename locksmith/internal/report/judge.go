@@ -18,8 +18,6 @@ import (
 const (
 	assumedUsual = time.Minute // stands in for an unknown duration: who gets a slot at all does not depend on it
 	maxNames     = 5           // in a sentence
-
-	awaitingGrace = 30 * time.Second // for a machine to notice another rollout that includes it
 )
 
 // judge completes the report of a rollout that is not over. It finds the machines that have a problem, and simulates the
@@ -402,15 +400,13 @@ func (j *judge) awaitOthers() (all []awaited) {
 func (j *judge) isAwaited(m *plan.Machine) bool {
 	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
 	diedSoaking := m.IsAbsent() && soak > 0 && later(m.Rebooted, m.Updated).Add(soak).After(j.Begins)
-	return m.Holder == nil && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "")
+	return m.Holder == nil && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "" && !m.AwaitsRollout())
 }
 
 func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {
 	limit := m.Since.Add(j.stuckAfter)
 	switch {
 	case m.IsAbsent():
-	case m.AwaitsRollout() && j.Unit == "" && j.Now.After(later(m.Since, j.Begins).Add(awaitingGrace)):
-		return diagnoseAwaiting(j.Group, m)
 	case m.Unhealthy:
 		return diagnoseHealth(j.Group, m, j.stuckAfter, j.Now)
 	case m.Failed && !isRecovering(m) && j.Now.After(limit):

@@ -176,14 +176,6 @@ func slotAdvice(r *slots.Record) []Advice {
 	return []Advice{{"to free its slot", unlock(r)}}
 }
 
-// diagnoseAwaiting returns the problem that later stages wait for a machine which itself waits for a rollout.
-func diagnoseAwaiting(group string, m *plan.Machine) *Problem {
-	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: m.Since}
-	p.Because(reason.Canary, "later stages wait for its reboot, and it is not in the rollout: "+m.Wanted)
-	p.Advice = []Advice{{"to reboot it", command("--group "+word(group)+" rollout start", m.Name())}}
-	return p
-}
-
 func readLog() Advice { return Advice{"to see why, there", "journalctl -u locksmithd"} }
 
 func explain(group, name string) Advice {

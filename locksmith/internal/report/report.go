@@ -335,6 +335,9 @@ func (r *Report) count() {
 	if r.State.IsOver() {
 		rest = "not begun"
 	}
+	if r.State.IsOver() && slices.ContainsFunc(r.Targets, func(m Machine) bool { return m.Update.Result == rollout.UpdateNeedsReboot }) {
+		rest = "not finished"
+	}
 	r.Summary = fmt.Sprintf("%d of %d done", c.Done, len(r.Targets))
 	if c.Stopped > 0 {
 		r.Summary += fmt.Sprintf(" (%d left stopped)", c.Stopped)

@@ -41,16 +41,6 @@ func TestUpdates(t *testing.T) {
 			f.warnsAtStart(rollout.Request{Update: true}, warning, false)
 			f.warnsAtStart(rollout.Request{Names: []string{"a"}}, warning, false)
 		},
-		"earlier agents may free its slot": func(f *fleet) {
-			const warning = "--group web policy --dead-holder hold"
-			q := rollout.Request{Update: true, Names: []string{"a"}}
-			f.allowUpdates("a", "b")
-			f.warnsAtStart(q, warning, false)
-			f.policy(slots.Policy{DeadHolder: slots.ReleaseAfter, DeadAfterSeconds: 600})
-			f.warnsAtStart(q, warning, true)
-			f.allowUpdates("c")
-			f.warnsAtStart(q, warning, false)
-		},
 		"it takes long": func(f *fleet) {
 			f.allowUpdates("a", "b", "c")
 			f.start(rollout.Request{Update: true})
@@ -68,9 +58,11 @@ func TestRolloutsOnly(t *testing.T) {
 	run(t, map[string]func(*fleet){
 		"a canary outside the rollout waits for one": func(f *fleet) {
 			f.waits("canary", agent.Blocked.String(), awaits)
-			f.start(rollout.Request{Names: []string{"a"}})
-			f.want(f.after(time.Second), report.Running)
-			f.want(f.after(time.Minute), report.Stuck, "canary stuck|not in the rollout: an update|--group web rollout start canary")
+			f.policy(slots.Policy{RolloutsOnly: true})
+			q := rollout.Request{Names: []string{"a"}}
+			f.warnsAtStart(q, "canary is of an earlier stage and needs a reboot", true)
+			f.start(q)
+			f.want(f.after(late), report.Running)
 		},
 		"a canary in the rollout has yet to notice it": func(f *fleet) {
 			f.waits("canary", agent.Blocked.String(), awaits)

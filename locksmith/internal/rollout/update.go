@@ -23,7 +23,7 @@ type Update struct {
 	Untried  Packages  `json:"untried,omitzero"`   // of those: no machine of an earlier stage has run the version
 }
 
-// UpdateResult is how the unit of an update has ended. The health of the machine is not part of it.
+// UpdateResult is how an update has ended. It also fails if the machine is not healthy in time.
 type UpdateResult string
 
 // The results.

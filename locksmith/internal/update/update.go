@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 )
 
-// defaultDir is the runtime directory of both the agent and locksmith-update@.service.
-const defaultDir = "/run/locksmith"
+// defaultDir is the state directory of both the agent and locksmith-update@.service.
+const defaultDir = "/var/lib/locksmith"
 
 // Systemd is a [bus.Systemd] or a simulation.
 type Systemd interface {
@@ -37,12 +37,13 @@ type Unit struct {
 
 // Local returns a unit of this machine.
 func Local(name string) Unit {
-	return Unit{Name: name, Dir: cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), defaultDir), Systemd: bus.Systemd{}}
+	return Unit{Name: name, Dir: cmp.Or(os.Getenv("STATE_DIRECTORY"), defaultDir), Systemd: bus.Systemd{}}
 }
 
 // Result is how far an update is.
 type Result struct {
 	IsRunning bool   `json:"-"`
+	IsLost    bool   `json:"-"`                 // it has left no result, which is a failure
 	Failure   string `json:"failure,omitempty"` // "": it runs, or has succeeded
 }
 
@@ -96,7 +97,7 @@ func (u Unit) Prepare(ctx context.Context) error {
 // Start begins the update, and does not wait for it. After an error it may run all the same.
 func (u Unit) Start(ctx context.Context) error { return u.Systemd.Start(ctx, u.runner()) }
 
-// Result returns the state of the update that was started in this boot. After an error it may still run.
+// Result returns the state of the update that was started last. After an error it may still run.
 func (u Unit) Result(ctx context.Context) (Result, error) {
 	for _, name := range []string{u.runner(), u.Name} { // in this order, because the first starts the second
 		if s, err := u.Systemd.Service(ctx, name); err != nil || isBusy(&s) {
@@ -109,7 +110,7 @@ func (u Unit) Result(ctx context.Context) (Result, error) {
 		err = json.Unmarshal(text, &r)
 	}
 	if err != nil {
-		r.Failure = fmt.Sprintf("%s has left no result, so it was killed or could not start", u.runner())
+		r = Result{IsLost: true, Failure: fmt.Sprintf("%s has left no result, so it was killed or could not start", u.runner())}
 	}
 	return r, nil
 }
