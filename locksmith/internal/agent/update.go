@@ -46,14 +46,14 @@ func (a *Agent) update(ctx context.Context, now time.Time) (time.Duration, error
 	case a.updated:
 		return 0, a.afterUpdate(ctx, now)
 	}
-	clock := setup.ClockFrom(now)
+	clock, unit := setup.ClockFrom(now), a.Settings.Rollouts.Update // the brakes may load settings that were not checked
 	if may, idle, err := a.mayAct(ctx, clock, func() { a.survey(ctx) }); !may {
 		return idle, err
 	}
 	if !a.follower.RequestsUpdate() { // its rollout has ended, and another request remains
 		return 0, a.beginRebooting(ctx, clock)
 	}
-	return 0, a.startUpdate(ctx, clock())
+	return 0, a.startUpdate(ctx, unit, clock())
 }
 
 // survey notes how the drained machine is before its update. For a repair, the state before the first update counts.
@@ -70,8 +70,7 @@ func (a *Agent) survey(ctx context.Context) {
 }
 
 // startUpdate starts the unit, when the store and the disk know of it.
-func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
-	unit := a.Settings.Rollouts.Update
+func (a *Agent) startUpdate(ctx context.Context, unit string, now time.Time) error {
 	if err := a.record(ctx, slots.Updating, ""); err != nil {
 		return a.abortIfLost(now, err)
 	}
