@@ -255,6 +255,9 @@ func TestDNFUpgradeUnit(t *testing.T) {
 	u.wantOutput("app-2-1.noarch\nkernel-1-1.noarch\nkernel-2-1.noarch\nlibrary-2-1.noarch", "sh", "-c", "rpm --query --all | sort")
 	u.wantOutput("done", "cat", "/srv/posttrans")
 
+	publishRPM(t, m, "library", "3", "", "%post -p <lua>\nerror('broken')\n")
+	u.wantFailure("The script of a package has failed")
+
 	publishRPM(t, m, "app", "3", "missing", "")
 	u.wantFailure("nothing provides missing")
 	execute(t, m, "rm", "-r", repository)
