@@ -176,7 +176,7 @@ var notRun = map[string][]string{
 	"prints nothing; see cmd/coordctl":        {"coordctl make-mirror"},
 	"needs systemd; see e2e/machines": {
 		"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload",
-		"locksmithctl service lead", "locksmithctl service timer", "locksmithctl service fence",
+		"locksmithctl service lead", "locksmithctl service timer", "locksmithctl service fence", "locksmithd run-update",
 	},
 }
 
