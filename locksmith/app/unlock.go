@@ -36,7 +36,8 @@ func (c *Client) Unlock(ctx context.Context, name, reason string, force bool) (*
 	}
 	if r.Updated && r.Failed != "" {
 		c.warn("the update of %s has failed, so packages may be half installed. It goes back to work when its checks pass, "+
-			"and reboots if a trigger asks for that. To finish the update, run: locksmithctl rollout retry", line.Printable(r.Name()))
+			"and reboots if a trigger asks for that. Other machines of its stage now get the same packages. "+
+			"To stop them, run: locksmithctl rollout pause", line.Printable(r.Name()))
 	}
 	return c.did(nil, r, would, "")
 }

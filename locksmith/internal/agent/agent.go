@@ -102,7 +102,7 @@ func New(c Config) *Agent {
 	a.journal = journal.Journal{Setup: s}
 	a.requests = trigger.Requests{Setup: s, Journal: j}
 	a.notice = shutdown.Notice{Setup: s, Journal: j}
-	a.canary = canary.Watch{Setup: s, Journal: j, OnRecovery: a.reviewRecovery}
+	a.canary = canary.Watch{Setup: s, Journal: j, Review: a.reviewSoak}
 	a.follower = follower.Follower{
 		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
 		OnChange: a.terms.Expire, OnRetry: a.endBackOff,

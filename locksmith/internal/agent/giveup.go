@@ -103,6 +103,9 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	a.journal.ForgetReboot()
 	clock := setup.ClockFrom(now)
 	if err := a.undoDrain(ctx, now); err != nil {
+		if a.journal.Update.IsSet() {
+			a.verifyWithoutStore(ctx, now)
+		}
 		return 0, err
 	}
 	if a.failIfRolledBack(ctx, now); a.journal.Update.Failure != "" {

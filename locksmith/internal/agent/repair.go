@@ -2,8 +2,10 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/canary"
 	"github.com/coordd/coordd/locksmith/internal/journal"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/update"
@@ -56,12 +58,21 @@ func (a *Agent) failIfRolledBack(ctx context.Context, now time.Time) {
 	}
 }
 
-// reviewRecovery is for a canary that was unhealthy in its soak. If a rollback has mended it, later stages must not go on.
-func (a *Agent) reviewRecovery(ctx context.Context, now time.Time) error {
-	if why := a.rolledBack(ctx); why != "" {
-		return a.follower.Reopen(ctx, why, now)
+// reviewSoak holds an update to the same terms while later stages wait for its soak.
+func (a *Agent) reviewSoak(ctx context.Context, s canary.Soak, now time.Time) error {
+	done := a.follower.SoakingSince()
+	if done.IsZero() || s.UnhealthySince.IsZero() && now.Sub(done) > s.Time {
+		return nil
 	}
-	return nil
+	failure := a.rolledBack(ctx)
+	if deadline := a.Settings.Health.Deadline; failure == "" && s.Failed != nil && deadline > 0 && now.Sub(s.UnhealthySince) >= deadline {
+		failure = fmt.Sprintf("not healthy for %v in its soak: %v", deadline, s.Failed)
+	}
+	if failure == "" {
+		return nil
+	}
+	u := journal.Update{Unit: a.Settings.Rollouts.Update, Failure: failure, Installed: rollout.PackagesOf(a.journal.Packages(journal.ByUpdate)).String()}
+	return a.follower.Reopen(ctx, a.whyUpdateFailed(&u), now)
 }
 
 // repair begins an update that is due on a machine that has failed after the last one, or returns why it waits.

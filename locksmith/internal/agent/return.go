@@ -72,6 +72,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.Log.Info("somebody has released the slot; the machine is verified without it")
 		a.pipeline.Drop()
 	} else if err != nil {
+		a.verifyWithoutStore(ctx, now)
 		return 0, err
 	}
 	a.requests.ReviewMeanwhile(ctx, now)
@@ -84,7 +85,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		if a.state == Verifying {
 			return 0, a.fail(ctx, now, why...)
 		}
-		a.waits(append(why, repairWaits...)...)
+		a.waits(append(repairWaits, why...)...)
 		return a.Settings.Poll, nil
 	}
 	result, err := a.pipeline.Verify(ctx, a.checks(), now)
@@ -108,6 +109,13 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return a.Settings.Poll, nil
 	}
 	return min(healthPoll, a.Settings.Poll), nil
+}
+
+// verifyWithoutStore undrains a healthy machine while the store does not answer. Only its slot waits for that.
+func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
+	if a.failIfRolledBack(ctx, now); a.journal.IsDrained() && len(a.unaccepted(ctx)) == 0 {
+		_, _ = a.pipeline.Verify(ctx, a.checks(), now) // the next step has the result
+	}
 }
 
 // checks returns what a machine must pass to end its slot.

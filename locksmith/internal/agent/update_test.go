@@ -424,6 +424,47 @@ func TestRollbackProvesNothing(t *testing.T) {
 	}
 }
 
+func TestUpdateFailsInItsSoak(t *testing.T) {
+	for why, event := range map[string]func(*world){
+		"somebody has replaced site 2": func(w *world) { w.machine.update.packages = []string{"site 1"} },
+		"its packages are site 2":      func(w *world) { w.machine.sick = "nginx is down" },
+	} {
+		t.Run(why, func(t *testing.T) {
+			inUpdates(t, func(canary *world) {
+				canary.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+				canary.peer("two", 1).allowUpdates()
+				r := canary.updating()
+				canary.endUpdate("", "site 2")
+				canary.reported(r, rollout.Done, "")
+				event(canary)
+				canary.later(time.Minute)
+				canary.later(canary.health.Deadline)
+				canary.reported(r, rollout.Failed, why)
+				canary.retry(r)
+				canary.runs(r, 2)
+			})
+		})
+	}
+}
+
+func TestUpdatedMachineUndrainsWithoutTheStore(t *testing.T) {
+	for name, wanted := range map[string][]string{"without a reboot": nil, "instead of its reboot": {"kernel"}} {
+		t.Run(name, func(t *testing.T) {
+			inUpdates(t, func(w *world) {
+				w.updating()
+				kv := w.client.KV
+				w.client.KV = denying{kv}
+				w.machine.update.result, w.machine.wanted = &update.Result{}, wanted
+				for range 6 {
+					_, _ = w.agent.Step(w.Context(), w.now) // most fail
+				}
+				w.client.KV = kv
+				w.called("before", "update", undrained)
+			})
+		})
+	}
+}
+
 func TestShutdownThatWaitsForTheUpdate(t *testing.T) {
 	inUpdates(t, func(w *world) {
 		r := w.updating()

@@ -2,6 +2,7 @@
 package canary
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,15 +15,22 @@ import (
 // soakPoll is how often a machine asks whether its group has a soak time.
 const soakPoll = 15 * time.Second
 
+// Soak is how a machine fares without a slot.
+type Soak struct {
+	Time           time.Duration // of the group; 0: none
+	Failed         error         // of the last check
+	UnhealthySince time.Time     // as far as this agent has seen; zero: the machine is healthy
+}
+
 // Watch runs the health checks of a machine without a slot, if its group has a soak time. It does so all the time, because
 // a later stage may ask at any moment. The status tells the group.
 type Watch struct {
 	*setup.Setup
 	Journal *journal.Journal
-	// OnRecovery runs before a machine counts as healthy again. After an error it does not yet.
-	OnRecovery func(ctx context.Context, now time.Time) error
+	// Review gets the result of each check. After an error, a machine does not count as healthy again yet.
+	Review func(ctx context.Context, s Soak, now time.Time) error
 
-	soaks     bool      // the group has a soak time
+	soak      Soak
 	askedAt   time.Time // when the store was asked for that
 	checkedAt time.Time
 	recovery  health.Tracker
@@ -30,7 +38,7 @@ type Watch struct {
 
 // SetHealthy notes that the machine has passed its checks for long enough.
 func (w *Watch) SetHealthy() {
-	w.askedAt = time.Time{}
+	w.askedAt, w.soak.UnhealthySince = time.Time{}, time.Time{}
 	w.Journal.SetUnhealthy(reason.Reason{})
 }
 
@@ -40,7 +48,7 @@ func (w *Watch) Step(ctx context.Context, now time.Time) {
 		w.askedAt = now
 		w.Warn("cannot read the soak time", w.InStore(ctx, w.readSoak))
 	}
-	if w.soaks && w.Group != nil && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
+	if w.soak.Time > 0 && w.Group != nil && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
 		w.checkedAt = now
 		w.check(ctx, now)
 	}
@@ -51,7 +59,7 @@ func (w *Watch) readSoak(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.soaks = terms.Policy.SoakSeconds > 0; !w.soaks {
+	if w.soak.Time = time.Duration(terms.Policy.SoakSeconds) * time.Second; w.soak.Time == 0 {
 		w.Journal.SetUnhealthy(reason.Reason{})
 	}
 	return nil
@@ -59,7 +67,15 @@ func (w *Watch) readSoak(ctx context.Context) error {
 
 func (w *Watch) check(ctx context.Context, now time.Time) {
 	instances, failed := w.CheckHealth(ctx)
-	if ctx.Err() != nil || failed == nil && !w.Journal.IsUnhealthy() {
+	if ctx.Err() != nil {
+		return
+	}
+	isHealthy := failed == nil && !w.Journal.IsUnhealthy()
+	if w.soak.Failed = failed; !isHealthy {
+		w.soak.UnhealthySince = cmp.Or(w.soak.UnhealthySince, now)
+	}
+	reviewErr := w.Review(ctx, w.soak, now)
+	if w.Warn("cannot report that the update has failed in its soak", reviewErr); isHealthy {
 		return
 	}
 	w.Warn("the machine is not healthy, so later stages wait", failed)
@@ -68,8 +84,7 @@ func (w *Watch) check(ctx context.Context, now time.Time) {
 		w.Journal.SetUnhealthy(result.Why)
 		return
 	}
-	err := w.OnRecovery(ctx, now)
-	if w.Warn("cannot report the recovery", err); err != nil {
+	if reviewErr != nil {
 		return
 	}
 	w.Log.Info("the machine is healthy again, and its soak restarts")

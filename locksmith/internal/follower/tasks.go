@@ -24,6 +24,7 @@ type task struct {
 	NewPackages        []string         `json:"new_packages,omitempty"` // of an update, until they are compared with those of earlier stages
 
 	isCurrent bool      // the last read has found the assignment, or did not need to
+	hasSoaked bool      // an update whose rollout was over when its machine became unhealthy
 	jobError  string    // why the last job of a restart did not get as far as the queue
 	turnSince time.Time // since when no earlier stage is pending; zero: one is
 }

@@ -85,26 +85,43 @@ func (f *Follower) FailUpdate(why reason.List, now time.Time) {
 	f.saveTasks()
 }
 
-// Reopen fails the last update after it was done, if later stages of its rollout have yet to follow.
-func (f *Follower) Reopen(ctx context.Context, failure string, now time.Time) error {
+// soaking returns the last update if it is done and later stages may have yet to follow, or nil.
+func (f *Follower) soaking() *task {
 	for _, t := range slices.Backward(f.Tasks) {
 		if t.result() == "" {
 			continue
 		}
-		if t.Progress.State != rollout.Done || !t.isCurrent || t.Target.Stage >= t.Rollout.LastStage {
-			return nil
+		if t.Progress.State == rollout.Done && t.isCurrent && !t.hasSoaked && t.Target.Stage < t.Rollout.LastStage {
+			return t
 		}
-		return f.InStore(ctx, func(ctx context.Context) error {
-			r, err := f.Rollouts.Find(ctx, t.Rollout.ID)
-			if err == nil && r.IsActive(now) {
-				t.Progress.Update.Result = rollout.UpdateFailed
-				f.progress(t, rollout.Failed, now, reason.Reason{Code: reason.UpdateFailed, Subject: t.Progress.Update.Unit, Detail: failure})
-				f.saveTasks()
-			}
-			return err
-		})
+		break
 	}
 	return nil
+}
+
+// SoakingSince returns when the last update was done, if later stages may have yet to follow it, and otherwise zero.
+func (f *Follower) SoakingSince() time.Time {
+	if t := f.soaking(); t != nil {
+		return t.Progress.Ended
+	}
+	return time.Time{}
+}
+
+// Reopen fails that update, unless its rollout is over. Later stages then wait for it again.
+func (f *Follower) Reopen(ctx context.Context, why reason.List, now time.Time) error {
+	t := f.soaking()
+	return f.InStore(ctx, func(ctx context.Context) error {
+		r, err := f.Rollouts.Find(ctx, t.Rollout.ID)
+		if err != nil {
+			return err
+		}
+		if t.hasSoaked = !r.IsActive(now); !t.hasSoaked {
+			t.Progress.Update.Result = rollout.UpdateFailed
+			f.progress(t, rollout.Failed, now, why...)
+			f.saveTasks()
+		}
+		return nil
+	})
 }
 
 // NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.

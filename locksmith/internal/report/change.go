@@ -151,6 +151,7 @@ func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 	}
 	c := changeOf(r, machines)
 	c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.servesRetry })
+	c.Warnings = failedPackages(v, machines)
 	if v.Pending == 0 {
 		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
 	}
@@ -168,13 +169,25 @@ func (rd *Reader) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 		return nil, err
 	}
 	c := changeOf(r, machines)
-	c.Slots = keptSlots(r, machines, fleet)
+	c.Slots, c.Warnings = keptSlots(r, machines, fleet), failedPackages(v, machines)
 	for _, m := range machines {
 		if r.Unit == "" && m.Progress.State == rollout.Down && m.Stage < v.Targets[len(v.Targets)-1].Stage {
 			c.Warnings = append(c.Warnings, "later stages wait until "+m.Name()+" is back. If it is lost, unlock it and run: "+forget(r.Group, m.Name()))
 		}
 	}
 	return c, rd.store.Skip(ctx, v, machines, d)
+}
+
+// failedPackages warns that the rest of a rollout may get the packages with which some of its machines have failed.
+// What a machine will install is not known before it does.
+func failedPackages(v *rollout.View, machines []rollout.Machine) (warnings []string) {
+	for _, m := range machines {
+		if u := m.Progress.Update; u.Result == rollout.UpdateFailed && u.Packages != nil && u.Packages.Count > 0 && v.Pending > len(machines) {
+			warnings = append(warnings, fmt.Sprintf("%s has failed with %s. The other machines will get what the repositories have, "+
+				"whatever you have rolled back or held on %[1]s. To stop them, run: locksmithctl rollout pause %[3]s", m.Name(), u.Packages, v.ID))
+		}
+	}
+	return warnings
 }
 
 func changeOf(r *rollout.Rollout, machines []rollout.Machine) *Change {

@@ -137,7 +137,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
 		return
 	}
-	if m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled && !seen.AwaitsRollout() {
+	if !seen.AwaitsRollout() && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
 		m.waitsAs(seen)
 	}
 	if j.awaitsCancel(seen) {
@@ -232,6 +232,9 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	case seen == nil:
 		p.Kind = KindMissing
 		p.Because(reason.NoAgent, "it has left group "+j.Group+": it was forgotten, or has another name or group")
+	case general != nil && seen.Holder != nil && j.Update && m.State == rollout.Waiting && seen.State == agentFailed:
+		p.Advice = general.Advice
+		p.Because(reason.Overdue, "its next update cannot begin", seen.Reasons...)
 	case general != nil && seen.Holder != nil:
 		return general
 	case seen.Holder != nil && string(seen.Holder.Phase) == stepOf(m): // the slot times this step, and knows what helps
