@@ -84,10 +84,12 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 // Paused is Verify that also returns a [*RefusedError] if the cluster, the group or the group in Home is paused or has the
 // limit 0, if their windows are closed, or if the machine is on hold. It is for the last moment before the machine goes down.
 // Only the terms of its own group stop a repair, and none stop a restart whose slot an earlier one has kept.
+// The circuit breaker does not stop the repair of a failed update.
 func (s *Slot) Paused(ctx context.Context) error {
 	g := s.group
 	t := g.begin(ctx, "verify "+s.Record.ID)
-	if _, err := s.read(t); err != nil {
+	current, err := s.read(t)
+	if err != nil {
 		return err
 	}
 	reads := slices.Concat(g.Fleet.gets(), g.gets())
@@ -105,6 +107,9 @@ func (s *Slot) Paused(ctx context.Context) error {
 		return err
 	}
 	rules := v.Rules(g.group).applyingTo(newDownCounts(v.Holders()), &s.Record)
+	if pause := rules.Standing.Pause; pause != nil && pause.IsBreaker() && current.Updated && current.Failed != "" {
+		rules.Standing.Pause = nil
+	}
 	if refused := rules.Refuses(nil, s.Record); refused != nil {
 		return refused
 	}

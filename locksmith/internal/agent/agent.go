@@ -66,6 +66,8 @@ type Agent struct {
 	why       reason.List // what keeps the agent in its state
 	stepError string      // why the last step failed; "": it did not fail
 	over      bool        // Run ends
+
+	packagesListed time.Time // when reviewSoak last looked for a rollback
 	attempt
 	comparison
 }
@@ -102,7 +104,7 @@ func New(c Config) *Agent {
 	a.journal = journal.Journal{Setup: s}
 	a.requests = trigger.Requests{Setup: s, Journal: j}
 	a.notice = shutdown.Notice{Setup: s, Journal: j}
-	a.canary = canary.Watch{Setup: s, Journal: j, Review: a.reviewSoak}
+	a.canary = canary.Watch{Setup: s, Journal: j}
 	a.follower = follower.Follower{
 		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
 		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
@@ -146,6 +148,9 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 			return 0, err
 		}
 		a.canary.Step(ctx, now)
+		if moved, err := a.reviewSoak(ctx, now); moved || err != nil {
+			return 0, err
+		}
 	}
 	switch a.state {
 	case Idle, Closed, Blocked, Queued:

@@ -125,7 +125,7 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
-	a.journal.SetUpdate(journal.Update{})
+	a.journal.FinishUpdate()
 	a.unsilence(ctx, true)
 	a.transition(a.afterAbort, now, a.failure...)
 	return 0, nil

@@ -2,14 +2,13 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/canary"
 	"github.com/coordd/coordd/locksmith/internal/journal"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // An update has failed if its unit has, if the machine is not healthy in time, or if somebody removes its packages before that.
@@ -58,21 +57,57 @@ func (a *Agent) failIfRolledBack(ctx context.Context, now time.Time) {
 	}
 }
 
-// reviewSoak holds an update to the same terms while later stages wait for its soak.
-func (a *Agent) reviewSoak(ctx context.Context, s canary.Soak, now time.Time) error {
+// rollbackPoll is how often a machine lists its packages in its soak.
+const rollbackPoll = 15 * time.Second
+
+// hasRelapsed reports whether a machine that is done with an update has become unhealthy, or was rolled back in its soak.
+func (a *Agent) hasRelapsed(ctx context.Context, now time.Time) bool {
 	done := a.follower.SoakingSince()
-	if done.IsZero() || s.UnhealthySince.IsZero() && now.Sub(done) > s.Time {
-		return nil
+	switch {
+	case done.IsZero() || !a.journal.LastUpdate.IsSet():
+		return false
+	case a.journal.IsUnhealthy():
+		return true
+	case now.Sub(done) >= a.canary.Soak || now.Sub(a.packagesListed).Abs() < rollbackPoll:
+		return false
 	}
-	failure := a.rolledBack(ctx)
-	if deadline := a.Settings.Health.Deadline; failure == "" && s.Failed != nil && deadline > 0 && now.Sub(s.UnhealthySince) >= deadline {
-		failure = fmt.Sprintf("not healthy for %v in its soak: %v", deadline, s.Failed)
+	a.packagesListed = now
+	return a.rolledBack(ctx) != ""
+}
+
+// reviewSoak verifies the last update again if the machine relapses before the rollout is over. It takes a slot whatever the
+// limits say, so that the next machines wait. moved is true if the state has changed.
+func (a *Agent) reviewSoak(ctx context.Context, now time.Time) (moved bool, err error) {
+	if a.journal.Update.IsSet() { // somebody has released its slot while no agent ran
+		return true, a.verifyAgain(ctx, now, nil)
 	}
-	if failure == "" {
-		return nil
+	if !a.hasRelapsed(ctx, now) {
+		return false, nil
 	}
-	u := journal.Update{Unit: a.Settings.Rollouts.Update, Failure: failure, Installed: rollout.PackagesOf(a.journal.Packages(journal.ByUpdate)).String()}
-	return a.follower.Reopen(ctx, a.whyUpdateFailed(&u), now)
+	if isOver, err := a.follower.HasSoaked(ctx, now); isOver || err != nil {
+		return false, err
+	}
+	var slot *slots.Slot
+	err = a.unlessFull(a.InStore(ctx, func(ctx context.Context) (err error) {
+		r := a.recordWithoutSlot("its update is checked again in its soak")
+		r.Updated = true
+		slot, err = a.Group.VerifyWithoutSlot(ctx, r, now)
+		return err
+	}))
+	if err != nil {
+		return false, err
+	}
+	a.journal.Failed, a.journal.Updated = "", now.UTC()
+	a.journal.SetUpdate(a.journal.LastUpdate)
+	a.follower.Reopen(now)
+	return true, a.verifyAgain(ctx, now, a.ifOwn(slot))
+}
+
+func (a *Agent) verifyAgain(ctx context.Context, now time.Time, slot *slots.Slot) error {
+	if a.state == Queued {
+		a.Warn("cannot leave the queue", a.presence.LeaveQueue(ctx))
+	}
+	return a.verifyReturn(ctx, now, slot, "its last update has not proved itself")
 }
 
 // repair begins an update that is due on a machine that has failed after the last one, or returns why it waits.

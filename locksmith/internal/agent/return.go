@@ -230,7 +230,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	a.requests.Wanted = ""
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
-	a.journal.SetUpdate(journal.Update{})
+	a.journal.FinishUpdate()
 	a.unsilence(ctx, true)
 	a.follower.SetVerified()
 	a.canary.SetHealthy()

@@ -440,11 +440,49 @@ func TestUpdateFailsInItsSoak(t *testing.T) {
 				canary.later(time.Minute)
 				canary.later(canary.health.Deadline)
 				canary.reported(r, rollout.Failed, why)
+				canary.phases(slots.Verifying)
 				canary.retry(r)
 				canary.runs(r, 2)
 			})
 		})
 	}
+}
+
+func TestRelapseStopsTheSameStage(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+		next := w.peer("two", 0).allowUpdates()
+		r := w.updating()
+		w.endUpdate("", "site 2")
+		w.machine.sick = "nginx is down"
+		w.later(time.Minute)
+		w.reported(r, rollout.Checking, "nginx is down")
+		next.settle()
+		next.called()
+
+		w.machine.sick = ""
+		w.settle()
+		w.reported(r, rollout.Done, "")
+		next.runs(r, 1)
+		next.endUpdate("")
+		w.machine.sick = "a disk is full"
+		w.later(time.Minute)
+		w.reported(r, rollout.Done, "") // the rollout is over
+		w.phases()
+	})
+}
+
+func TestBreakerDoesNotStopARepair(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		w.setPolicy(func(p *slots.Policy) { p.Breaker = new(1) })
+		r := w.updating()
+		w.endUpdate("status 100")
+		if w.phases(slots.Verifying).Pause == nil {
+			t.Fatal("the failure has not paused the group")
+		}
+		w.retry(r)
+		w.runs(r, 2)
+	})
 }
 
 func TestUpdatedMachineUndrainsWithoutTheStore(t *testing.T) {

@@ -85,13 +85,13 @@ func (f *Follower) FailUpdate(why reason.List, now time.Time) {
 	f.saveTasks()
 }
 
-// soaking returns the last update if it is done and later stages may have yet to follow, or nil.
+// soaking returns the last update if it is done and other machines may have yet to follow, or nil.
 func (f *Follower) soaking() *task {
 	for _, t := range slices.Backward(f.Tasks) {
 		if t.result() == "" {
 			continue
 		}
-		if t.Progress.State == rollout.Done && t.isCurrent && !t.hasSoaked && t.Target.Stage < t.Rollout.LastStage {
+		if t.Progress.State == rollout.Done && t.isCurrent && !t.hasSoaked {
 			return t
 		}
 		break
@@ -99,7 +99,7 @@ func (f *Follower) soaking() *task {
 	return nil
 }
 
-// SoakingSince returns when the last update was done, if later stages may have yet to follow it, and otherwise zero.
+// SoakingSince returns when the last update was done, if other machines may have yet to follow it, and otherwise zero.
 func (f *Follower) SoakingSince() time.Time {
 	if t := f.soaking(); t != nil {
 		return t.Progress.Ended
@@ -107,21 +107,22 @@ func (f *Follower) SoakingSince() time.Time {
 	return time.Time{}
 }
 
-// Reopen fails that update, unless its rollout is over. Later stages then wait for it again.
-func (f *Follower) Reopen(ctx context.Context, why reason.List, now time.Time) error {
+// HasSoaked reports whether the rollout of that update is over.
+func (f *Follower) HasSoaked(ctx context.Context, now time.Time) (bool, error) {
 	t := f.soaking()
-	return f.InStore(ctx, func(ctx context.Context) error {
+	err := f.InStore(ctx, func(ctx context.Context) error {
 		r, err := f.Rollouts.Find(ctx, t.Rollout.ID)
-		if err != nil {
-			return err
-		}
-		if t.hasSoaked = !r.IsActive(now); !t.hasSoaked {
-			t.Progress.Update.Result = rollout.UpdateFailed
-			f.progress(t, rollout.Failed, now, why...)
-			f.saveTasks()
-		}
-		return nil
+		t.hasSoaked = err == nil && !r.IsActive(now)
+		return err
 	})
+	return t.hasSoaked, err
+}
+
+// Reopen makes the rollout wait for that update again, until the machine has passed its checks once more.
+func (f *Follower) Reopen(now time.Time) {
+	f.progress(f.soaking(), rollout.Checking, now)
+	f.isVerified = false
+	f.saveTasks()
 }
 
 // NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.

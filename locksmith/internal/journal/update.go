@@ -54,11 +54,19 @@ func (j *Journal) BeginUpdate(u Update) error {
 	return err
 }
 
-// SetUpdate saves a change of the update, or with the zero value that the machine is in service again.
+// SetUpdate saves a change of the update.
 func (j *Journal) SetUpdate(u Update) {
 	if j.Update != u {
 		j.Update = u
 		j.Save()
+	}
+}
+
+// FinishUpdate saves that the machine is in service again.
+func (j *Journal) FinishUpdate() {
+	if j.Update.IsSet() {
+		j.LastUpdate, j.LastUpdate.NeedsRepair = j.Update, false
+		j.SetUpdate(Update{})
 	}
 }
 

@@ -71,8 +71,13 @@ const (
 	agentClosed     = "closed"
 	agentBlocked    = "blocked"
 	agentBackingOff = "backing off"
+	agentUpdating   = "updating"
 	agentFailed     = "failed"
 )
+
+func overdueUpdate(limit time.Duration) string {
+	return "its update has been running for more than " + Duration(limit) + ", and nothing interrupts it; if it hangs, end the hanging process there"
+}
 
 // isRecovering reports whether a machine that has failed only waits for health.stable_for.
 func isRecovering(m *plan.Machine) bool { return m.Reasons.Has(reason.Stabilizing) }
@@ -95,6 +100,9 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 		p.Since = m.Since.Add(stuckAfter)
 	case m.Standing != plan.Kept, m.IsBound():
 		return nil
+	case m.State == agentUpdating && now.Sub(m.Since) > stuckAfter: // somebody has released its slot
+		p.Because(reason.Overdue, overdueUpdate(stuckAfter), m.Reasons...)
+		p.Since = m.Since.Add(stuckAfter)
 	case m.State == agentBackingOff:
 		p.Kind = KindFailed
 		p.Because(reason.ActionFailed, "its attempt to reboot has failed", m.Reasons...)
@@ -137,7 +145,7 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 	case isRestart:
 		p.Because(reason.Overdue, "its "+cmp.Or(r.Reason, "restart")+" has not ended within "+limit)
 	case r.Phase == slots.Updating && hasAgent:
-		p.Because(reason.Overdue, "its update has been running for more than "+limit+", and nothing interrupts it")
+		p.Because(reason.Overdue, overdueUpdate(stuckAfter))
 	case r.Phase == slots.Rebooting: // the status of its agent may outlast it by a minute
 		p.Because(reason.Overdue, "it has not come back within "+limit+" of its reboot")
 	case r.TakenBy == slots.TakenByAgent && !hasAgent:

@@ -104,7 +104,7 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 	if p.State == Done {
 		ops = append(ops, clientv3.OpDelete(s.pendingKey(id, &a.Target)))
 	}
-	if p.State == Failed && a.Reported.State == Done && a.Target.Skipped == nil { // later stages wait again
+	if p.State != Done && a.Reported.State == Done && a.Target.Skipped == nil { // an update has relapsed in its soak
 		ops = append(ops, clientv3.OpPut(s.pendingKey(id, &a.Target), ""))
 	}
 	if p.State == Done || p.State == Failed { // what was begun can be finished
