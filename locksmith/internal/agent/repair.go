@@ -33,7 +33,8 @@ func (a *Agent) whyUpdateFailed(u *journal.Update) reason.List {
 	return why
 }
 
-// rolledBack returns which packages of the last update the machine no longer has, or "". Without a list, it cannot tell.
+// rolledBack returns a failure that names the versions of the last update which are not installed now. It returns "" if all
+// are installed, or if the packages cannot be listed.
 func (a *Agent) rolledBack(ctx context.Context) string {
 	installed := a.journal.Packages(journal.ByUpdate)
 	if len(installed) == 0 {
@@ -76,7 +77,8 @@ func (a *Agent) hasRelapsed(ctx context.Context, now time.Time) bool {
 }
 
 // reviewSoak verifies the last update again if the machine relapses before the rollout is over. It takes a slot whatever the
-// limits say, so that the next machines wait. moved is true if the state has changed.
+// limits say, so that the next machines wait. It also verifies an update whose slot was released while no agent ran.
+// moved is true if the state has changed.
 func (a *Agent) reviewSoak(ctx context.Context, now time.Time) (moved bool, err error) {
 	if a.journal.Update.IsSet() { // somebody has released its slot while no agent ran
 		return true, a.verifyAgain(ctx, now, nil)

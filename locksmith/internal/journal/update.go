@@ -28,7 +28,7 @@ type Update struct {
 
 	// UndrainsFirst says that the drain makes the health checks fail. Without a boot, only the hooks after it let them pass.
 	UndrainsFirst bool `json:"undrains_first,omitempty"`
-	// NeedsRepair says that this update or one before it has failed. Another takes no further machine out of service.
+	// NeedsRepair says that an update has failed since the machine was last in service. The next update is then a repair.
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 }
 
