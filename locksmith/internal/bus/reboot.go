@@ -87,7 +87,13 @@ func (s *shutdown) request(ctx context.Context, soft bool) error {
 	if isPreparing, _ := s.isPreparing(ctx); isPreparing && !IsRefused(err, operationInProgress) {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", ErrUncertain, err)
+	return uncertain(ctx, err)
+}
+
+// uncertain returns ErrUncertain with the cause of a failed call. ctx is that of the connection: its end can close the
+// socket before it reaches the context of the call.
+func uncertain(ctx context.Context, err error) error {
+	return fmt.Errorf("%w: %w", ErrUncertain, causeOf(ctx, err))
 }
 
 func (s *shutdown) isPreparing(ctx context.Context) (preparing bool, err error) {
@@ -112,7 +118,7 @@ func (s *shutdown) follow(ctx context.Context) error {
 		isOver := !time.Now().Before(until)
 		switch {
 		case err != nil && !wasPreparing:
-			return fmt.Errorf("%w: %w", ErrUncertain, err)
+			return uncertain(ctx, err)
 		case err == nil && wasPreparing && !isPreparing:
 			return ErrCancelled
 		case isPreparing && !wasPreparing:
