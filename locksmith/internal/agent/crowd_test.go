@@ -1,0 +1,242 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/notify"
+	"github.com/coordd/coordd/locksmith/internal/quorum"
+	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const (
+	crowdGroup = "web"
+	crowdZones = 3                // each has one canary and one slot
+	downtime   = 50 * time.Second // with health.stable_for, a reboot takes a minute
+)
+
+// crowd is a group of simulated machines. Each runs what locksmithd runs: the agent, the monitor and the notifier, with their
+// default timers and a connection of their own.
+type crowd struct {
+	testing.TB
+	configure func(machine int) clientv3.Config // -1: an operator
+	webhook   string
+
+	operator *clientv3.Client // its requests are not counted
+	group    *slots.Group
+	machines []*crowdMachine
+	running  sync.WaitGroup
+}
+
+type crowdMachine struct {
+	meter
+	index   int
+	state   atomic.Value // string: of its agent
+	reboots atomic.Int64
+}
+
+// startWebhook returns the URL of a webhook that accepts everything. Call it outside of a bubble.
+func startWebhook(tb testing.TB) string {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	tb.Cleanup(server.Close)
+	return server.URL
+}
+
+// start boots n machines within a minute, and waits until all are idle.
+func (c *crowd) start(n int) {
+	c.operator = c.connectOperator(&meter{})
+	c.group, _ = slots.NewGroup(c.operator, slots.DefaultPrefix, crowdGroup) // the name is valid
+	c.setPolicy(func(p *slots.Policy) { *p = slots.Policy{Max: new(crowdZones), PerZone: 1, CountMissing: true} })
+	roster, err := quorum.ReadRoster(c.Context(), c.operator, c.group.Fleet)
+	testenv.Must(c, err)
+	_, err = roster.DeclareExternal(c.Context(), roster.Unclaimed())
+	testenv.Must(c, err)
+
+	dir := memoryDir(c)
+	c.Cleanup(c.running.Wait) // the context ends before that
+	for i := range n {
+		m := &crowdMachine{index: i}
+		c.machines = append(c.machines, m)
+		stateDir, err := os.MkdirTemp(dir, "")
+		testenv.Must(c, err)
+		c.running.Go(func() { c.run(m, host.StateDir(stateDir)) })
+		time.Sleep(time.Minute / time.Duration(n))
+	}
+	c.await("started", func() bool { return c.count(Idle) == n })
+}
+
+func memoryDir(tb testing.TB) string {
+	dir, err := os.MkdirTemp("/dev/shm", "agent-test-")
+	testenv.Must(tb, err)
+	tb.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+func (c *crowd) connect(machine int, m *meter) (*clientv3.Client, error) {
+	config := c.configure(machine)
+	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithStatsHandler(m))
+	return connection.New(config)
+}
+
+func (c *crowd) connectOperator(m *meter) *clientv3.Client {
+	client, err := c.connect(-1, m)
+	testenv.Must(c, err)
+	c.Cleanup(func() { client.Close() })
+	return client
+}
+
+func (c *crowd) setPolicy(change func(*slots.Policy)) {
+	_, _, err := c.group.ChangePolicy(c.Context(), change)
+	testenv.Must(c, err)
+}
+
+// run runs one machine through its boots.
+func (c *crowd) run(m *crowdMachine, dir host.StateDir) {
+	for boot := 1000 * m.index; ; {
+		if client, err := c.connect(m.index, &m.meter); err == nil { // otherwise systemd starts the agent again
+			c.runDaemon(m, client, &simulated{running: oldRelease, boot: boot}, dir)
+			client.Close()
+			boot++
+			m.reboots.Add(1)
+		}
+		if !retry.Sleep(c.Context(), downtime) {
+			return
+		}
+	}
+}
+
+// runDaemon returns when the machine goes down.
+func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *simulated, dir host.StateDir) {
+	self := slots.Record{
+		ID: fmt.Sprintf("%08x%024d", uint32(m.index)*2654435761, m.index), Hostname: fmt.Sprintf("web-%04d", m.index),
+		Zone: fmt.Sprint("zone-", m.index%crowdZones), Stage: min(1, m.index/crowdZones),
+	}
+	var settings config.Config
+	settings.Defaults()
+	settings.Machine.ID, settings.Machine.Hostname = self.ID, self.Hostname
+	settings.Rollouts = config.Rollouts{Reboot: true, WithoutUsers: client.Username == ""}
+	settings.Notify.Format, settings.Notify.URL = config.FormatJSON, config.Secret(c.webhook)
+	log := slog.New(slog.DiscardHandler)
+	group, _ := slots.NewGroup(client, slots.DefaultPrefix, crowdGroup) // the name is valid
+	schedule, _ := window.New(window.Config{}, "", time.UTC)            // always open
+
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	ctx, cancel := context.WithCancel(c.Context())
+	defer cancel()
+	beside.Go(func() { group.Monitor(ctx, self.Hostname, log) })
+	beside.Go(func() {
+		notify.New(notify.Config{Settings: &settings.Notify, Client: client, Prefix: slots.DefaultPrefix, Group: crowdGroup, Name: self.Hostname, Log: log}).Run(ctx)
+	})
+	New(Config{
+		Setup: setup.Setup{
+			Settings: &settings, Group: group, Rollouts: rollout.NewStore(client, slots.DefaultPrefix), Schedule: schedule, Self: self, StateDir: dir, Log: log,
+			Machine: guarded{machine, &host.Host{Settings: &settings, Store: withRemoteMembers(ctx, client), Log: log}},
+		},
+		Metrics: NewMetrics(prometheus.NewRegistry(), schedule), ChecksGroupName: true,
+		OnStatus: func(s slots.Status, _ time.Duration) { m.state.Store(s.State) },
+	}).Run(ctx)
+}
+
+// guarded is a simulated machine that asks the store about its members, as a real one does.
+type guarded struct {
+	*simulated
+	host *host.Host
+}
+
+func (m guarded) Member(ctx context.Context) (string, error) { return m.host.Member(ctx) }
+func (m guarded) Quorum(ctx context.Context) reason.List     { return m.host.Quorum(ctx) }
+
+// withRemoteMembers returns a client to which the members seem to run on other machines. It cannot dial them.
+func withRemoteMembers(ctx context.Context, client *clientv3.Client) *clientv3.Client {
+	remote := clientv3.NewCtxClient(ctx)
+	remote.KV, remote.Cluster = client.KV, remoteMembers{client.Cluster}
+	return remote
+}
+
+type remoteMembers struct{ clientv3.Cluster }
+
+func (r remoteMembers) MemberList(ctx context.Context, opts ...clientv3.OpOption) (*clientv3.MemberListResponse, error) {
+	list, err := r.Cluster.MemberList(ctx, opts...)
+	if err != nil {
+		return nil, err
+	}
+	for i, m := range list.Members {
+		m.ClientURLs, m.PeerURLs = nil, []string{fmt.Sprintf("https://[2001:db8::%d]:2380", i)}
+	}
+	return list, nil
+}
+
+// await polls until done is true.
+func (c *crowd) await(what string, done func() bool) {
+	c.Helper()
+	for end := time.Now().Add(20 * time.Minute); !done(); time.Sleep(time.Second) {
+		if time.Now().After(end) {
+			c.Fatalf("the machines have not %s: %d are idle, and %d queued", what, c.count(Idle), c.count(Queued))
+		}
+	}
+}
+
+func (c *crowd) count(state State) (n int) {
+	for _, m := range c.machines {
+		if m.state.Load() == state.String() {
+			n++
+		}
+	}
+	return n
+}
+
+func (c *crowd) reboots() (n int) {
+	for _, m := range c.machines {
+		n += int(m.reboots.Load())
+	}
+	return n
+}
+
+// startRollout asks all machines to reboot.
+func (c *crowd) startRollout() *rollout.Rollout {
+	started, err := report.NewReader(c.operator, slots.DefaultPrefix).Start(c.Context(), rollout.Request{Group: crowdGroup, Reason: "a new kernel"})
+	testenv.Must(c, err)
+	return &started.Rollout
+}
+
+// awaitQueue returns when the canaries are done, and all other machines have joined the queue.
+func (c *crowd) awaitQueue() {
+	c.await("queued", func() bool { return c.count(Queued)+c.reboots() >= len(c.machines) })
+}
+
+// follow runs 'locksmithctl rollout wait' until the test ends.
+func (c *crowd) follow(r *rollout.Rollout, m *meter) {
+	client := c.connectOperator(m)
+	c.running.Go(func() {
+		reader := report.NewReader(client, slots.DefaultPrefix)
+		_, err := report.Wait(c.Context(), func() (*report.Report, error) { return reader.Read(c.Context(), r) })
+		if err != nil && c.Context().Err() == nil {
+			c.Errorf("the wait has ended: %v", err)
+		}
+	})
+}
