@@ -49,7 +49,7 @@ func (r *readTxn) rangeKeys(ctx context.Context, req *pb.RangeRequest) *pb.Range
 		r.rangeOne(req, at, reply)
 	case req.CountOnly:
 		response.Count = r.index.Count(req.Key, req.RangeEnd, at)
-	case at == r.revision && isExtreme(req):
+	case at == r.revision && req.Limit == 1 && sortsByRevision(req):
 		r.rangeExtreme(req, response)
 	default:
 		r.rangeMany(ctx, req, at, response)
@@ -67,16 +67,19 @@ func (r *readTxn) rangeOne(req *pb.RangeRequest, at int64, reply *rangeReply) {
 	}
 }
 
-// isExtreme recognizes requests for the key that was created or modified first or last.
-func isExtreme(req *pb.RangeRequest) bool {
-	return req.Limit == 1 && req.SortOrder != pb.RangeRequest_NONE &&
-		(req.SortTarget == pb.RangeRequest_CREATE || req.SortTarget == pb.RangeRequest_MOD)
+// sortsByRevision recognizes requests for the keys that were created or modified first or last.
+func sortsByRevision(req *pb.RangeRequest) bool {
+	return req.SortOrder != pb.RangeRequest_NONE && (req.SortTarget == pb.RangeRequest_CREATE || req.SortTarget == pb.RangeRequest_MOD)
+}
+
+func extremeQueryOf(req *pb.RangeRequest) index.ExtremeQuery {
+	return index.ExtremeQuery{
+		ByModify: req.SortTarget == pb.RangeRequest_MOD, Largest: req.SortOrder == pb.RangeRequest_DESCEND, Bounds: boundsOf(req),
+	}
 }
 
 func (r *readTxn) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse) {
-	q := index.ExtremeQuery{
-		ByModify: req.SortTarget == pb.RangeRequest_MOD, Largest: req.SortOrder == pb.RangeRequest_DESCEND, Bounds: boundsOf(req),
-	}
+	q := extremeQueryOf(req)
 	response.Count = r.index.Count(req.Key, req.RangeEnd, r.revision)
 	k, ok := r.index.Extreme(req.Key, req.RangeEnd, q)
 	if !ok {
@@ -92,9 +95,17 @@ func (r *readTxn) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse)
 	response.Kvs = r.loadAll([]index.Key{k}, req.KeysOnly)
 }
 
+// maxExtremes is the highest limit for which the index finds the oldest or newest keys, as at the front of a queue, without a scan.
+const maxExtremes = 32
+
 func (r *readTxn) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64, response *pb.RangeResponse) {
-	keys, count := r.collect(ctx, req, at)
-	response.Count = count
+	var keys []index.Key
+	if at == r.revision && req.Limit > 0 && req.Limit <= maxExtremes && sortsByRevision(req) {
+		keys = r.index.Extremes(req.Key, req.RangeEnd, extremeQueryOf(req), int(req.Limit)+1)
+		response.Count = r.index.Count(req.Key, req.RangeEnd, at)
+	} else {
+		keys, response.Count = r.collect(ctx, req, at)
+	}
 	limit := len(keys)
 	if req.Limit > 0 && req.Limit < int64(limit) {
 		limit, response.More = int(req.Limit), true

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 )
@@ -46,6 +47,14 @@ func (s Snapshot) Extreme(key, end []byte, q ExtremeQuery) (Key, bool) {
 	return e.best.now(), e.found
 }
 
+// Extremes is Extreme for the first n keys of a range with an end, in the order of the query. n must be small.
+func (s Snapshot) Extremes(key, end []byte, q ExtremeQuery, n int) (keys []Key) {
+	for _, r := range s.explore(key, end, search{query: q, limit: n}).kept {
+		keys = append(keys, r.item.now())
+	}
+	return keys
+}
+
 // Any reports whether a live key of [key, end) is within the query's bounds.
 func (s Snapshot) Any(key, end []byte, q ExtremeQuery) bool {
 	return s.explore(key, end, search{query: q, any: true}).found
@@ -78,6 +87,15 @@ type search struct {
 	best  item
 	rank  int64 // of best
 	nodes int   // read so far: the cost of the search
+
+	// A search with a limit keeps that many keys, the best first. Once it has them, best is the last one: the key to beat.
+	limit int
+	kept  []ranked
+}
+
+type ranked struct {
+	item item
+	rank int64
 }
 
 func (e *search) node(n *node, b span) {
@@ -115,8 +133,22 @@ func (e *search) offer(it item) {
 		return
 	}
 	rank := e.query.rank(&s)
-	if !e.found || rank < e.rank || rank == e.rank && string(it.key) < string(e.best.key) {
+	switch isBetter := !e.found || rank < e.rank || rank == e.rank && string(it.key) < string(e.best.key); {
+	case isBetter && e.limit > 0:
+		e.keep(ranked{it, rank})
+	case isBetter:
 		e.found, e.best, e.rank = true, it, rank
+	}
+}
+
+func (e *search) keep(r ranked) {
+	i, _ := slices.BinarySearchFunc(e.kept, r, func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), bytes.Compare(a.item.key, b.item.key))
+	})
+	e.kept = slices.Insert(e.kept, i, r)
+	if len(e.kept) >= e.limit {
+		last := e.kept[e.limit-1]
+		e.kept, e.found, e.best, e.rank = e.kept[:e.limit], true, last.item, last.rank
 	}
 }
 

@@ -159,6 +159,15 @@ func extremeOf(keys []Key, q ExtremeQuery) (Key, bool) {
 	return best, found
 }
 
+func extremesOf(keys []Key, q ExtremeQuery, n int) []Key {
+	best, found := extremeOf(keys, q)
+	if !found || n == 0 {
+		return nil
+	}
+	others := slices.DeleteFunc(slices.Clone(keys), func(k Key) bool { return sameKey(k, best) })
+	return append([]Key{best}, extremesOf(others, q, n-1)...)
+}
+
 func sameKey(a, b Key) bool {
 	return string(a.Key) == string(b.Key) && a.Created == b.Created && a.Modified == b.Modified && a.Version == b.Version
 }
@@ -200,6 +209,11 @@ func differ(s Snapshot, m *model, rng *rand.Rand, at int64, extremes bool) error
 			}
 		}
 		q := someQuery(rng, at)
+		if n := 1 + int(at%5); r[1] != nil {
+			if got, want := s.Extremes(r[0], r[1], q, n), extremesOf(want, q, n); !slices.EqualFunc(got, want, sameKey) {
+				return fmt.Errorf("Extremes(%q, %q, %+v, %d) = %v, want %v", r[0], r[1], q, n, got, want)
+			}
+		}
 		wantKey, wantOK := extremeOf(want, q)
 		if k, ok := s.Extreme(r[0], r[1], q); ok != wantOK || ok && !sameKey(k, wantKey) {
 			return fmt.Errorf("Extreme(%q, %q, %+v) = %v %v, want %v %v", r[0], r[1], q, k, ok, wantKey, wantOK)

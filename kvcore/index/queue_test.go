@@ -145,6 +145,16 @@ func TestAnyStopsAtTheFirst(t *testing.T) {
 	}
 }
 
+// TestFrontOfAQueue: the first machines of a queue cost a few paths each, wherever their names put them.
+func TestFrontOfAQueue(t *testing.T) {
+	const limit = 17
+	s := queue(50_000, false).Snapshot()
+	e := s.explore(queueStart, queueEnd, search{query: ExtremeQuery{Bounds: Bounds{MaxCreate: s.newest / 2}}, limit: limit})
+	if most := 3 * limit * depth(s.top.node); len(e.kept) != limit || e.nodes > most {
+		t.Errorf("found %d keys in %d nodes, want %d in at most %d", len(e.kept), e.nodes, limit, most)
+	}
+}
+
 // TestCountReadsTheBorders: Count reads only the nodes at the borders of a range. The test
 // removes all nodes inside.
 func TestCountReadsTheBorders(t *testing.T) {
