@@ -46,7 +46,7 @@ func (s *Session) listen() {
 	}
 }
 
-// maxCheckInterval bounds the time between two checks of the stream.
+// maxCheckInterval bounds the time between two checks of a stream that watches holds.
 const maxCheckInterval = time.Minute
 
 const defaultTTL = DefaultTTLSeconds * time.Second
@@ -69,7 +69,9 @@ func (s *Session) checkInterval() time.Duration {
 	case s.stream.Load().watches.Load() > 1, s.shared.started.Load(): // one watch is the epoch's
 		return s.checkPeriod()
 	}
-	return maxCheckInterval
+	// The session holds nothing, and each acquisition compares the epoch itself. So checks need not cost more than renewals.
+	const ttlsPerCheck = 6
+	return max(maxCheckInterval, ttlsPerCheck*min(s.ttl, maxCheckInterval))
 }
 
 // recordRevision reads the store's revision, and gives all members some time to reach it. From then on, a member without it is
