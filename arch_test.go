@@ -93,6 +93,7 @@ var startsGoroutines = []string{
 	"kvcore/load_keys.go",
 	"locksmith/internal/quorum/observe.go",
 	"locksmith/internal/host/probe.go",
+	"locksmith/internal/mirror/feed.go",
 	"locksmith/slots/watch.go",
 	"recipes/callers.go",
 	"recipes/electionmirror.go",
