@@ -51,3 +51,6 @@ func (c *Cluster) Kill() { c.started.Kill() }
 
 // Config returns the configuration of a client of these members: with a certificate and the user root, unless they are plain.
 func Config(endpoints ...string) clientv3.Config { return cluster.Config(endpoints...) }
+
+// Environ returns the variables with which the commands reach members as clients with [Config] do. It writes files to dir.
+func Environ(dir string) ([]string, error) { return cluster.Environ(dir) }

@@ -132,11 +132,15 @@ func (r *Rollout) Wait(ctx context.Context, timeout time.Duration, size func() (
 		defer cancel()
 	}
 	shown := render.NewProgress(c.Notes, size)
+	live := c.reports().Live()
+	defer live.Stop()
 	var last *report.Report
-	outcome, err := report.Wait(waiting, func() (*report.Report, error) {
+	isAnswering := false // the store, at the last read
+	read := func() (*report.Report, error) {
 		readCtx, cancel := context.WithTimeout(ctx, c.Timeout) // even the shortest wait looks once
 		defer cancel()
-		now, err := c.reports().Read(readCtx, r.record)
+		now, err := live.Read(readCtx, r.record)
+		isAnswering = err == nil
 		switch {
 		case err == nil:
 			last = now
@@ -147,7 +151,12 @@ func (r *Rollout) Wait(ctx context.Context, timeout time.Duration, size func() (
 			shown.Say("Warning: the store does not answer; still trying.")
 		}
 		return now, nil
-	})
+	}
+	outcome, err := report.Wait(waiting, read)
+	if err != nil && ctx.Err() == nil && waiting.Err() != nil && isAnswering { // the copy may lack an outcome
+		live.Expire()
+		_, _ = read() // otherwise the last report stands
+	}
 	shown.Erase()
 	goesOn := fmt.Sprintf("Rollout %s goes on. To stop it, run: locksmithctl rollout cancel %[1]s", r.record.ID)
 	timedOut := &Error{Text: fmt.Sprintf("No outcome within %s.", report.Duration(timeout)), Hint: goesOn, cause: ErrNoOutcome}

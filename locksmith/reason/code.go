@@ -17,6 +17,7 @@ const (
 	MemberDown     Code = "member-down"      // the machine of another member of the store is down
 	Canary         Code = "canary"           // an earlier stage comes first, has not soaked, or has not run the kernel in the subject
 	Queue          Code = "queue"            // it is another machine's turn
+	LongQueue      Code = "long-queue"       // the machine waits to be called; the plan of the group in the subject has the reason
 	Busy           Code = "busy"             // the machine is going down in another way
 )
 

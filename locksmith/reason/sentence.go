@@ -14,6 +14,7 @@ var sentences = map[Code]string{
 	Window:         "the window is {detail}",
 	GroupWindow:    "the group's window is {detail}",
 	NoCommonWindow: "the group's window never leaves time for a reboot: compare it with this machine's windows and expected_duration",
+	LongQueue:      "its turn in a long queue has not come; to see why, run: locksmithctl plan --group '{subject}'",
 
 	Inhibitor:    "inhibitor: {detail}",
 	Users:        "users: {detail}",

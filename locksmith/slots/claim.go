@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/changes"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
@@ -58,13 +59,42 @@ func (c *MemberClaim) path() string {
 
 // MemberClaims reads the claims of all groups, and whether every voter must have one. It leaves out damaged claims.
 func (s *Scope) MemberClaims(ctx context.Context) (claims []MemberClaim, areRequired bool, err error) {
-	found, revision, err := s.begin(ctx, "read the claims of members").read(s.getClaims(), clientv3.OpGet(s.prefix+claimsRequired))
-	if err != nil {
+	return new(ClaimCache).Read(ctx, s)
+}
+
+// ClaimCache is for a program that reads the claims of one fleet at intervals. The zero value is empty. Only one goroutine may use it.
+type ClaimCache struct {
+	keys        *changes.Tracker // nil: the cache is empty
+	claims      []MemberClaim
+	areRequired bool
+}
+
+// Read is [Scope.MemberClaims]. It asks the store each time, but fetches the claims only if they have changed.
+func (c *ClaimCache) Read(ctx context.Context, s *Scope) (claims []MemberClaim, areRequired bool, err error) {
+	if err := c.refresh(s.begin(ctx, "read the claims of members")); err != nil {
+		c.keys = nil
 		return nil, false, err
 	}
-	seen := newSnapshot(revision)
-	seen.add(s.prefix, found[0])
-	return seen.claims, first(found[1]) != nil, nil
+	return slices.Clone(c.claims), c.areRequired, nil
+}
+
+func (c *ClaimCache) refresh(t *operation) error {
+	if c.keys != nil {
+		resp, err := t.fetch(c.keys.Reads()...)
+		if err != nil || !c.keys.Update(resp.Header, resp.Responses) {
+			return err
+		}
+	}
+	reads := []clientv3.Op{t.getClaims(), clientv3.OpGet(t.prefix + claimsRequired)}
+	resp, err := t.fetch(reads...)
+	if err != nil {
+		return err
+	}
+	seen := newSnapshot(resp.Header.Revision)
+	seen.add(t.prefix, resp.Responses[0].GetResponseRange())
+	c.keys, c.claims, c.areRequired = changes.Track(reads...), seen.claims, resp.Responses[1].GetResponseRange().GetCount() > 0
+	c.keys.Update(resp.Header, resp.Responses)
+	return nil
 }
 
 // ChangeMemberClaims removes and adds claims in one transaction.

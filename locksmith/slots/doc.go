@@ -24,6 +24,7 @@
 //	<prefix>/slots/missing/<group>            {"count_missing":true}   the rest of the group's policy
 //	<prefix>/slots/schedules/<group>          {"windows":…,"holds":…}  a [Schedule], set by the operator
 //	<prefix>/monitor                          web-7                    who runs [Group.Monitor], with a lease
+//	<prefix>/monitor-calls                                             that monitor calls waiters, with the same lease
 //
 // Group and id are escaped as in a URL query, so that no name is a prefix of
 // another one's keys. The holder keys are the slots in use. There is no counter
@@ -38,7 +39,7 @@
 // granted a slot since. [Snapshot.Turns] decides. The list of machines is read during
 // the call, and is not compared: a crash or a request after that is concurrent with the grant.
 //
-// Earlier releases read no claims, and the first ones none of the last seven kinds of key.
+// Earlier releases read no claims, and the first ones none of the last eight kinds of key.
 // They share the slots, but ignore
 // schedules and missing machines. For them, a restart has a second holder key in its machine's group.
 //

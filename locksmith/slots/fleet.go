@@ -148,6 +148,11 @@ func (t *operation) readSnapshot(ops ...clientv3.Op) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	return t.snapshotOf(answers, revision)
+}
+
+// snapshotOf is the part of readSnapshot after the read.
+func (t *operation) snapshotOf(answers []*pb.RangeResponse, revision int64) (*Snapshot, error) {
 	seen := newSnapshot(revision)
 	for _, answer := range answers {
 		seen.add(t.prefix, answer)

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/recipes"
 )
 
 // Scope has one policy and one standing: it is a group, or all groups together. It may be used
@@ -171,6 +173,8 @@ type Group struct {
 	hints hints
 
 	homeSkew skewCorrector // for the group of a restart's machine
+
+	agentSession atomic.Pointer[recipes.Session] // of the last [Waiter] with statusTTL; its renewals show that the store answers
 }
 
 // NewGroup returns a group in the store behind c. The prefix separates users of the same

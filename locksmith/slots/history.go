@@ -122,17 +122,27 @@ func (s *Scope) GroupsInHistory(ctx context.Context) ([]string, error) {
 
 // trim deletes the oldest events above keptEvents. After an error, the next call does it.
 func (t *operation) trim() {
+	const usualExcess = 10 // a reboot has four events
+	if excess := t.trimSome(usualExcess); excess > usualExcess {
+		t.trimSome(maxTrimmed - usualExcess)
+	}
+}
+
+// trimSome deletes at most limit events. It returns how many there were too many.
+func (t *operation) trimSome(limit int64) (excess int) {
 	resp, _, err := t.send(t.ctx, nil, clientv3.OpGet(t.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
-		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(maxTrimmed)))
+		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(limit)))
 	if err != nil {
-		return
+		return 0
 	}
 	var ops []clientv3.Op
 	oldest := resp.Responses[0].GetResponseRange()
-	for _, kv := range oldest.Kvs[:min(max(0, int(oldest.Count)-keptEvents), len(oldest.Kvs))] {
+	excess = max(0, int(oldest.Count)-keptEvents)
+	for _, kv := range oldest.Kvs[:min(excess, len(oldest.Kvs))] {
 		ops = append(ops, clientv3.OpDelete(string(kv.Key)))
 	}
 	if len(ops) > 0 {
 		_, _, _ = t.send(t.ctx, nil, ops...)
 	}
+	return excess
 }

@@ -24,7 +24,7 @@ type fakeMonitor struct {
 
 func newFakeMonitor(t *testing.T, g *Group) *fakeMonitor {
 	m := &fakeMonitor{t: t, clock: time.Now()}
-	m.monitor = newMonitor(g.Fleet, "test", slog.New(slog.DiscardHandler), func() time.Time { return m.clock })
+	m.monitor = newMonitor(g, "test", slog.New(slog.DiscardHandler), func() time.Time { return m.clock })
 	t.Cleanup(m.resign)
 	return m
 }
@@ -35,6 +35,7 @@ func (m *fakeMonitor) run(d time.Duration) {
 	for d > 0 {
 		step := min(d, 30*time.Second)
 		m.clock, d = m.clock.Add(step), d-step
+		m.mirror.Expire() // the watch knows nothing of this clock
 		_, err := m.round(m.t.Context())
 		testenv.Must(m.t, err)
 	}

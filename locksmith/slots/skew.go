@@ -11,7 +11,9 @@ import (
 type skewCorrector struct {
 	mu       sync.Mutex
 	lastRead time.Time
-	local    map[time.Time]time.Time // by the timestamp in the store
+
+	// These have the local times by the timestamps in the store.
+	returns, holders map[time.Time]time.Time
 }
 
 // correct converts the timestamps of a group that decide on grants. It changes those of the holders in
@@ -19,28 +21,45 @@ type skewCorrector struct {
 func (w *skewCorrector) correct(g *GroupView, now time.Time) (returned map[int]time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	own := map[time.Time]time.Time{}
-	convert := func(written time.Time) time.Time {
-		at, known := w.local[written.UTC()]
-		if !known {
-			at = written
-			if at.Before(w.lastRead) || at.After(now) {
-				at = now
-			}
-		}
-		own[written.UTC()] = at
-		return at
-	}
-	returned = map[int]time.Time{}
-	for stage, at := range g.Standing.Returned {
-		returned[stage] = convert(at)
-	}
+	convert := w.converter(&w.holders, now)
 	for i := range g.Holders {
 		g.Holders[i].PhaseSince = convert(g.Holders[i].PhaseSince)
 		if undone := &g.Holders[i].Undone; !undone.IsZero() {
 			*undone = convert(*undone)
 		}
 	}
-	w.local, w.lastRead = own, now
+	return w.convertReturns(g, now)
+}
+
+// correctReturns is correct after a read without the holders. Those that it has missed will count from a later read.
+func (w *skewCorrector) correctReturns(g *GroupView, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.convertReturns(g, now)
+}
+
+func (w *skewCorrector) convertReturns(g *GroupView, now time.Time) map[int]time.Time {
+	returned, convert := map[int]time.Time{}, w.converter(&w.returns, now)
+	for stage, at := range g.Standing.Returned {
+		returned[stage] = convert(at)
+	}
+	w.lastRead = now
 	return returned
+}
+
+// converter returns a function that converts timestamps. Afterwards local has only those that it has converted.
+func (w *skewCorrector) converter(local *map[time.Time]time.Time, now time.Time) func(time.Time) time.Time {
+	before := *local
+	*local = map[time.Time]time.Time{}
+	return func(written time.Time) time.Time {
+		at, known := before[written.UTC()]
+		if !known {
+			at = written
+			if at.Before(w.lastRead) || at.After(now) {
+				at = now
+			}
+		}
+		(*local)[written.UTC()] = at
+		return at
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -39,6 +40,11 @@ func (g *Group) readHolder(t *operation, id string) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
+	return t.decodeHolder(kv)
+}
+
+// decodeHolder is DecodeHolder for a key that may not exist.
+func (t *operation) decodeHolder(kv *mvccpb.KeyValue) (Record, error) {
 	if kv == nil {
 		return Record{}, t.wrap(ErrNotHeld)
 	}
@@ -88,21 +94,26 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 func (s *Slot) Paused(ctx context.Context) error {
 	g := s.group
 	t := g.begin(ctx, "verify "+s.Record.ID)
-	current, err := s.read(t)
-	if err != nil {
-		return err
-	}
-	reads := slices.Concat(g.Fleet.gets(), g.gets())
+	reads := slices.Concat([]clientv3.Op{clientv3.OpGet(g.holderKey(s.Record.ID))}, g.Fleet.gets(), g.gets())
 	if s.Record.isRestart() {
 		if s.Record.Phase != Held || s.Record.Failed != "" {
-			return nil
+			_, err := s.read(t)
+			return err
 		}
 		reads = append(reads, clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
 	}
 	if s.Record.Home != "" {
 		reads = append(reads, groupOf(g.client, g.prefix, s.Record.Home).gets()...)
 	}
-	v, err := t.readSnapshot(reads...)
+	found, revision, err := t.read(reads...)
+	if err != nil {
+		return err
+	}
+	current, err := s.decode(t, first(found[0]))
+	if err != nil {
+		return err
+	}
+	v, err := t.snapshotOf(found[1:], revision)
 	if err != nil {
 		return err
 	}
@@ -118,7 +129,16 @@ func (s *Slot) Paused(ctx context.Context) error {
 
 // read is readHolder for this grant only.
 func (s *Slot) read(t *operation) (Record, error) {
-	r, err := s.group.readHolder(t, s.Record.ID)
+	kv, err := t.get(s.group.holderKey(s.Record.ID))
+	if err != nil {
+		return Record{}, err
+	}
+	return s.decode(t, kv)
+}
+
+// decode returns the record of the machine's holder key, if that is of this grant.
+func (s *Slot) decode(t *operation, kv *mvccpb.KeyValue) (Record, error) {
+	r, err := t.decodeHolder(kv)
 	if err == nil && r.Fence != s.Fence() {
 		return Record{}, t.wrap(fmt.Errorf("%w: fence %d was followed by %d", ErrNotHeld, s.Fence(), r.Fence))
 	}

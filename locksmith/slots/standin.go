@@ -44,7 +44,7 @@ func (g *Group) deleteHolder(r Record) []clientv3.Op {
 }
 
 // orphans returns the writes that delete the stand-ins of a group whose slots an earlier release has ended.
-func orphans(g *Group, view *GroupView, holders []Record) (due []listWrite) {
+func orphans(g *Group, view *GroupView, holders []Record) (due []monitorWrite) {
 	for _, standIn := range view.standIns {
 		isOf := func(r Record) bool { return groupOf(g.client, g.prefix, r.Group).holderKey(r.ID) == standIn.StandsFor }
 		if slices.ContainsFunc(holders, isOf) {

@@ -110,12 +110,9 @@ func (t *operation) require(condition clientv3.Cmp) { t.conditions = append(t.co
 // read reads everything at one revision, linearizably. It needs at least one read: etcd answers a transaction
 // with only conditions from the state of one member.
 func (t *operation) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
-	resp, _, err := t.send(t.ctx, nil, ops...)
-	for err != nil {
-		if err := t.backOff(err); err != nil {
-			return nil, 0, err
-		}
-		resp, _, err = t.send(t.ctx, nil, ops...)
+	resp, err := t.fetch(ops...)
+	if err != nil {
+		return nil, 0, err
 	}
 	for i, op := range ops {
 		answers = append(answers, resp.Responses[i].GetResponseRange())
@@ -124,6 +121,19 @@ func (t *operation) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revis
 		}
 	}
 	return answers, resp.Header.Revision, nil
+}
+
+// fetch sends reads until a member answers.
+func (t *operation) fetch(ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	for {
+		resp, _, err := t.send(t.ctx, nil, ops...)
+		if err == nil {
+			return resp, nil
+		}
+		if err := t.backOff(err); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // list is read for one range.

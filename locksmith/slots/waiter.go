@@ -29,9 +29,10 @@ type Waiter struct {
 	wasCutOff   bool      // it has lost a session since it last asked for a slot
 	reconnected time.Time // when it first asked after that
 
-	queued   Record // what it has last written to the queue
-	position position
-	wakeup   *wakeup // nil: it does not watch
+	queued      Record // what it has last written to the queue
+	queueLength int
+	position    position
+	wakeup      *wakeup // nil: it does not watch
 }
 
 // withLease runs writes under the lease of the session. It starts a new session if needed.
@@ -41,6 +42,9 @@ func (w *Waiter) withLease(ctx context.Context, write func(clientv3.LeaseID) err
 		w.Detach()
 		if w.Session, err = recipes.NewSession(ctx, w.Group.client, w.Options); err != nil {
 			return err
+		}
+		if w.Options != nil && time.Duration(w.Options.TTLSeconds)*time.Second == statusTTL {
+			w.Group.agentSession.Store(w.Session)
 		}
 	}
 	if err = write(w.Session.Lease()); errors.Is(err, rpctypes.ErrLeaseNotFound) {
@@ -76,9 +80,7 @@ func (w *Waiter) HasReported(s Status) bool {
 // Acquire is [Group.AcquireInTurn] that first adds the machine to the queue if needed. While
 // there is a foreign slot, the machine gets no other, and is not in the queue.
 func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot *Slot, err error) {
-	if want.needsCanary() && want.RunningKernel == "" {
-		want.RunningKernel = w.running
-	}
+	want = w.withKernel(want)
 	err = w.withLease(ctx, func(lease clientv3.LeaseID) error {
 		if w.wasCutOff && want.Stage > 0 {
 			w.reconnected = now.UTC()
@@ -92,7 +94,7 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 			slot, err = w.Group.AcquireInTurn(ctx, want, now)
 		}
 		w.InDoubt = err != nil && (w.InDoubt || !errors.Is(err, ErrRefused) && !errors.Is(err, ErrNotQueued))
-		if errors.Is(err, ErrRefused) && (want.needsOtherCanary(&w.queued) || w.queued.needsOtherCanary(&want)) {
+		if errors.Is(err, ErrRefused) && w.hasOtherKernel(want) {
 			if err := w.enqueue(ctx, lease, want); err != nil { // those behind it, and plans, go by its entry
 				return err
 			}
@@ -111,6 +113,19 @@ func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot 
 		return nil, refuse(RefusedQueue, "%s", why)
 	}
 	return slot, nil
+}
+
+// withKernel completes a record with the kernel of the last status.
+func (w *Waiter) withKernel(want Record) Record {
+	if want.needsCanary() && want.RunningKernel == "" {
+		want.RunningKernel = w.running
+	}
+	return want
+}
+
+// hasOtherKernel reports whether the machine's entry in the queue names another kernel than want.
+func (w *Waiter) hasOtherKernel(want Record) bool {
+	return want.needsOtherCanary(&w.queued) || w.queued.needsOtherCanary(&want)
 }
 
 func (w *Waiter) enqueue(ctx context.Context, lease clientv3.LeaseID, want Record) error {

@@ -3,14 +3,20 @@ package slots
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// If each release woke all waiters, a grant would cost as much as the queue is long. So only those near its front watch the group.
-// Each of the others watches one machine some places ahead that goes before it in any case, and wakes when that leaves the queue.
-// This only saves reads: every waiter asks at least once in farPoll, and the same rules answer.
+// If each release woke all waiters, a grant would cost as much as the queue is long. So a waiter watches one of three things:
+//
+//   - In a long queue, its own key, through which the monitor calls it: see call.go.
+//   - In a long queue without such a monitor, one machine some places ahead that goes before it in any case. It wakes when that
+//     leaves the queue, and asks at least once in farPoll.
+//   - In a short queue, or near the front of one without a monitor, the group.
+//
+// This only saves reads: the same rules answer.
 
 const (
 	nearPlaces   = 8 // how many machines ahead make a waiter far; that many can take free slots at once
@@ -22,6 +28,9 @@ const (
 type anchor struct {
 	key      string
 	revision int64 // at which it existed
+
+	isOwn    bool  // the waiter is on call
+	modified int64 // mod revision of its own entry
 }
 
 // position is what a waiter knows about its place in the queue.
@@ -37,6 +46,12 @@ type wakeup struct {
 	changed <-chan error
 	ended   <-chan struct{} // when the anchor may have left
 	stop    func()
+
+	// These are for the watch of an anchor.
+	stream   context.Context
+	progress atomic.Int64 // the revision that its member is known to have
+	expected int64        // the revision that it must reach: see watchKeepsUp
+	mustAsk  bool         // for its progress, at the next look
 }
 
 // Watch is [Group.Watch] for a waiter. Far back in the queue, it sends only when the machine's turn comes near. Call it again after
@@ -51,7 +66,7 @@ func (w *Waiter) Watch(ctx context.Context) <-chan error {
 	if w.position.anchor == (anchor{}) {
 		w.wakeup.changed = w.Group.Watch(ctx)
 	} else {
-		w.wakeup.changed = w.Group.watchAnchor(ctx, w.position.anchor, stop)
+		w.wakeup.changed = w.Group.watchAnchor(ctx, w.wakeup)
 	}
 	return w.wakeup.changed
 }
@@ -84,6 +99,15 @@ func (w *Waiter) watchesAnchor() bool {
 // locate finds the anchor of a waiter that was refused. After an error it has none, and watches the group.
 func (w *Waiter) locate(ctx context.Context, want Record, now time.Time) {
 	w.position.asked = now
+	own := w.lookAtQueue(ctx, want, now)
+	if own.isOwn && (w.queueLength > shortQueue || w.IsOnCall()) {
+		w.Unwatch()
+		w.position.anchor = own
+		return
+	}
+	if w.IsOnCall() {
+		w.position.anchor = anchor{}
+	}
 	if w.wakeup == nil || w.position.isNear || w.watchesAnchor() {
 		return
 	}
@@ -119,9 +143,9 @@ func (g *Group) findAnchor(ctx context.Context, want Record) (anchor, error) {
 		alike, isLast := slices.DeleteFunc(before.group(g.group).Queue, isUnlike), !before.more || limit == maxLookAhead
 		switch {
 		case len(alike) >= nearPlaces:
-			return anchor{g.queueKey(alike[len(alike)-nearPlaces]), before.Revision}, nil
+			return anchor{key: g.queueKey(alike[len(alike)-nearPlaces]), revision: before.Revision}, nil
 		case isLast && before.more && len(alike) > 0: // its zone is rare, and the front is far
-			return anchor{g.queueKey(alike[0]), before.Revision}, nil
+			return anchor{key: g.queueKey(alike[0]), revision: before.Revision}, nil
 		case isLast:
 			return anchor{}, nil
 		}

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/changes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -42,11 +43,20 @@ func (g *Group) Watch(ctx context.Context) <-chan error {
 	return changed
 }
 
-// watchAnchor calls end, and then sends nil once, when the anchor has left the queue or the watch has failed.
-func (g *Group) watchAnchor(ctx context.Context, a anchor, end func()) <-chan error {
-	changed := make(chan error, 1)
+// watchAnchor stops w, and then sends nil once, when the anchor has left the queue, the monitor has called, or the watch has failed.
+func (g *Group) watchAnchor(ctx context.Context, w *wakeup) <-chan error {
+	changed, a := make(chan error, 1), w.anchor
+	w.stream = changes.NewStream(ctx)
+	w.progress.Store(a.revision)
+	options := []clientv3.OpOption{clientv3.WithRev(a.revision + 1)}
+	if !a.isOwn {
+		options = append(options, clientv3.WithFilterPut())
+	}
 	go func() {
-		for resp := range g.client.Watch(clientv3.WithRequireLeader(ctx), a.key, clientv3.WithRev(a.revision+1), clientv3.WithFilterPut()) {
+		for resp := range g.client.Watch(w.stream, a.key, options...) {
+			if resp.IsProgressNotify() {
+				w.progress.Store(max(a.revision, resp.Header.Revision))
+			}
 			if len(resp.Events) > 0 {
 				break
 			}
@@ -54,7 +64,7 @@ func (g *Group) watchAnchor(ctx context.Context, a anchor, end func()) <-chan er
 				retry.Sleep(ctx, rand.N(rewatchDelay))
 			}
 		}
-		end()
+		w.stop()
 		changed <- nil
 	}()
 	return changed
@@ -69,7 +79,7 @@ func notify(changed chan<- error, err error) {
 
 // watchOnce serves one watch. It returns why the watch has ended.
 func (g *Group) watchOnce(t *operation, changed chan<- error) error {
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(t.ctx))
+	ctx, cancel := context.WithCancel(changes.NewStream(t.ctx))
 	defer cancel()
 	freesSlot := func(e *clientv3.Event) bool {
 		return e.Type == clientv3.EventTypeDelete || !strings.HasPrefix(string(e.Kv.Key), g.allHolders())

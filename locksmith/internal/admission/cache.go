@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/rules"
@@ -29,15 +31,23 @@ type Cache struct {
 	readAt time.Time
 }
 
+// UntilExpired is a MaxAge with which only Expire ends an answer.
+const UntilExpired time.Duration = math.MaxInt64
+
 // Expire makes the next check read the store.
 func (c *Cache) Expire() { c.readAt = time.Time{} }
 
 func (c *check) readTerms(ctx context.Context) {
 	cache := cmp.Or(c.Cache, &Cache{})
-	if c.now.Sub(cache.readAt).Abs() >= cache.MaxAge {
+	if c.now.Sub(cache.readAt).Abs() >= cache.MaxAge || slices.ContainsFunc(cache.terms.binding, c.hasEndedSince(cache.readAt)) {
 		cache.readAt, cache.Err = c.now, c.read(ctx, &cache.terms)
 	}
 	c.terms = cache.terms
+}
+
+// hasEndedSince returns a test for reasons whose time has run out after a read.
+func (c *check) hasEndedSince(read time.Time) func(reason.Reason) bool {
+	return func(r reason.Reason) bool { return r.Until.After(read) && !r.Until.After(c.now) }
 }
 
 func (c *check) read(ctx context.Context, into *terms) error {

@@ -60,6 +60,7 @@ type Agent struct {
 	notice   shutdown.Notice
 	canary   canary.Watch
 	presence presence.Presence
+	poller   *poller // nil: the agent has not polled in this group
 
 	state     State
 	since     time.Time   // when the state was entered
@@ -67,6 +68,7 @@ type Agent struct {
 	stepError string      // why the last step failed; "": it did not fail
 	over      bool        // Run ends
 
+	isAsleep       bool      // in Queued: the machine need not ask for a slot in this step
 	packagesListed time.Time // when reviewSoak last looked for a rollback
 	attempt
 	comparison
@@ -128,6 +130,9 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 			a.stepError = err.Error()
 		}
 	}()
+	if a.state.isWithoutSlot() {
+		a.poll(ctx, now)
+	}
 	if a.state != Starting && a.state != Asked && a.state != Gone {
 		a.follower.Step(ctx, a.progress(), now)
 	}
@@ -137,13 +142,13 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 			a.follower.Track(ctx, a.progress(), clock())
 		}
 	}()
-	switch a.state {
-	case Starting:
+	switch {
+	case a.state == Starting:
 		if err = a.start(ctx, now); err == nil {
 			a.journal.RemoveLastReboot()
 		}
 		return 0, err
-	case Idle, Closed, Blocked, Queued, BackingOff:
+	case a.state.isWithoutSlot():
 		if moved, err := a.reconcile(ctx, now); moved || err != nil {
 			return 0, err
 		}
@@ -176,7 +181,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 3, 26 // per step, at most: see reconcile and wait
+	const checks, exchanges = 3, 28 // per step, at most: see reconcile and wait
 	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
 	if a.follower.Follows() { // the same again: see [follower.Follower.Step]
 		d *= 2

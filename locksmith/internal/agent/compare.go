@@ -14,7 +14,13 @@ import (
 type comparison struct {
 	compared time.Time
 	foreign  string // who else has a slot with the machine's id
+
+	hasNoSlot     bool      // in any group
+	sameSlotUntil time.Time // a poll vouches for that until then
 }
+
+// expireComparison makes the next step compare.
+func (c *comparison) expireComparison() { c.compared, c.hasNoSlot = time.Time{}, false }
 
 // action is what an agent does about the slot that the store has for its machine.
 type action int
@@ -89,7 +95,7 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why strin
 	if err != nil {
 		return nil, noAction, "", err
 	}
-	a.foreign = ""
+	a.foreign, a.hasNoSlot = "", len(found) == 0
 	do, why = a.compare(nil)
 	for _, slot := range found {
 		r := &slot.Record
@@ -120,7 +126,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	a.compared = now
 	a.notice.EndPlaceholder(ctx, now) // of an earlier agent
 	a.notice.CheckScheduledShutdown(ctx)
-	if a.Group == nil {
+	if a.Group == nil || a.hasNoSlot && now.Before(a.sameSlotUntil) && !a.journal.IsDrained() {
 		return false, nil
 	}
 	slot, do, why, err := a.find(ctx)
@@ -203,6 +209,6 @@ func (a *Agent) foreignInQueue(r slots.Record) string {
 	if do == resume {
 		return ""
 	}
-	a.compared = time.Time{} // the next step acts on the answer
+	a.expireComparison() // the next step acts on the answer
 	return why
 }

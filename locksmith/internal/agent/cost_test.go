@@ -7,7 +7,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -20,19 +22,25 @@ type costs struct {
 	rollout *rollout.Rollout
 }
 
-// measure lets the crowd idle for a period, starts a rollout, and watches its reboots for another one. What a machine saves while
-// it waits makes up for no other machine's cost.
-func (c *crowd) measure(period time.Duration) (found costs) {
+// measure lets the crowd idle for a period, starts a rollout, and watches its reboots for another one. Machines that only wait
+// count together, so that the jitter of their timers cancels out. What they save makes up for no other machine's cost.
+func (c *crowd) measure() (found costs) {
+	const period = 6 * time.Minute // a multiple of all intervals
 	n, wait := float64(len(c.machines)), &meter{}
 	idle := make([]cost, len(c.machines)) // of a minute
 	aboveIdle := func(do func()) (sum cost) {
 		began := time.Now()
 		do()
 		minutes := time.Since(began).Minutes()
+		var waiting, waitingIfIdle cost
 		for i, m := range c.machines {
-			sum = sum.plus(m.take().above(idle[i].times(minutes)))
+			if spent, ifIdle := m.take(), idle[i].times(minutes); spent.kB > 2*ifIdle.kB {
+				sum = sum.plus(spent.above(ifIdle))
+			} else {
+				waiting, waitingIfIdle = waiting.plus(spent), waitingIfIdle.plus(ifIdle)
+			}
 		}
-		return sum.plus(wait.take())
+		return sum.plus(waiting.above(waitingIfIdle)).plus(wait.take())
 	}
 	aboveIdle(func() { time.Sleep(time.Minute) }) // the last machine has just booted
 	time.Sleep(period)
@@ -45,7 +53,7 @@ func (c *crowd) measure(period time.Duration) (found costs) {
 		found.rollout = c.startRollout()
 		c.follow(found.rollout, wait)
 		c.awaitQueue()
-		time.Sleep(downtime / 2)
+		time.Sleep(time.Minute + downtime/2) // until each machine has compared its new status
 	})
 	early := c.reboots()
 	found.turn = aboveIdle(func() { time.Sleep(period) })
@@ -69,12 +77,57 @@ func inCrowd(t *testing.T, n int, test func(*crowd, *coordtest.Server)) {
 	})
 }
 
+// TestCostIsFlat counts requests and bytes in a fleet and in one of twice its size.
 func TestCostIsFlat(t *testing.T) {
 	t.Parallel()
-	for _, n := range []int{50, 150} {
-		inCrowd(t, n, func(c *crowd, _ *coordtest.Server) {
-			found := c.measure(3 * time.Minute)
-			c.Logf("%d machines\nidle: %v\njoin: %v\nturn: %v", n, found.idle, found.join, found.turn)
-		})
+	var small, large costs
+	inCrowd(t, 36, func(c *crowd, _ *coordtest.Server) { small = c.measure() })
+	inCrowd(t, 72, func(c *crowd, _ *coordtest.Server) { large = c.measure() })
+	for _, test := range []struct {
+		what       string
+		got, limit cost
+	}{
+		{"an idle minute", large.idle, cost{requests: 10, kB: 3}},
+		{"joining the queue", large.join, cost{requests: 50, kB: 70, writes: 10}},
+		{"a turn", large.turn, cost{requests: 120, kB: 150, writes: 25}},
+		{"a turn in the larger fleet", large.turn, small.turn.times(1.25)},
+	} {
+		if test.got.above(test.limit) != (cost{}) {
+			t.Errorf("%s costs %v, want at most %v", test.what, test.got, test.limit)
+		}
 	}
+}
+
+// TestCrowd takes a long queue through a pause, an outage, and the reboot of its monitor.
+func TestCrowd(t *testing.T) {
+	t.Parallel()
+	const n = 24
+	inCrowd(t, n, func(c *crowd, server *coordtest.Server) {
+		r := c.startRollout()
+		c.awaitQueue()
+		testenv.Must(c, c.group.Pause(c.Context(), slots.Pause{By: "ann", Since: time.Now()}))
+		time.Sleep(time.Second)
+		before := c.reboots()
+		time.Sleep(3 * time.Minute)
+		if c.reboots() != before {
+			c.Errorf("%d machines have rebooted in a pause", c.reboots()-before)
+		}
+		server.Pause()
+		time.Sleep(2 * time.Minute)
+		server.Resume()
+		c.await("been resumed", func() bool { return c.group.Resume(c.Context(), "ann", time.Now()) == nil })
+		c.await("rebooted", func() bool {
+			marks, err := c.operator.Get(c.Context(), slots.DefaultPrefix+"/missing/", clientv3.WithPrefix())
+			testenv.Must(c, err)
+			if down := c.count(Gone); marks.Count > 0 || down > crowdZones {
+				c.Fatalf("%d machines are down, and these are missing: %v", down, marks.Kvs)
+			}
+			r, err = rollout.NewStore(c.operator, slots.DefaultPrefix).Find(c.Context(), r.ID)
+			testenv.Must(c, err)
+			return r.Pending == 0
+		})
+		if c.reboots() != n {
+			c.Errorf("%d machines have rebooted %d times", n, c.reboots())
+		}
+	})
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -122,6 +123,9 @@ func (c *crowd) run(m *crowdMachine, dir host.StateDir) {
 			client.Close()
 			boot++
 			m.reboots.Add(1)
+		} else if storeerr.IsAccess(err) {
+			c.Errorf("machine %d cannot log in: %v", m.index, err)
+			return
 		}
 		if !retry.Sleep(c.Context(), downtime) {
 			return
@@ -195,7 +199,7 @@ func (r remoteMembers) MemberList(ctx context.Context, opts ...clientv3.OpOption
 func (c *crowd) await(what string, done func() bool) {
 	c.Helper()
 	for end := time.Now().Add(20 * time.Minute); !done(); time.Sleep(time.Second) {
-		if time.Now().After(end) {
+		if time.Now().After(end) || c.Failed() {
 			c.Fatalf("the machines have not %s: %d are idle, and %d queued", what, c.count(Idle), c.count(Queued))
 		}
 	}
@@ -233,8 +237,9 @@ func (c *crowd) awaitQueue() {
 func (c *crowd) follow(r *rollout.Rollout, m *meter) {
 	client := c.connectOperator(m)
 	c.running.Go(func() {
-		reader := report.NewReader(client, slots.DefaultPrefix)
-		_, err := report.Wait(c.Context(), func() (*report.Report, error) { return reader.Read(c.Context(), r) })
+		live := report.NewReader(client, slots.DefaultPrefix).Live()
+		defer live.Stop()
+		_, err := report.Wait(c.Context(), func() (*report.Report, error) { return live.Read(c.Context(), r) })
 		if err != nil && c.Context().Err() == nil {
 			c.Errorf("the wait has ended: %v", err)
 		}

@@ -111,7 +111,8 @@ func (a *Agent) leave(ctx context.Context, now time.Time) {
 func (a *Agent) moveTo(next *Config) {
 	a.Self, a.Log = next.Self, next.Log
 	a.useStoreOf(next)
-	a.compared, a.terms = time.Time{}, admission.Cache{}
+	a.expireComparison()
+	a.terms = admission.Cache{}
 	a.presence.DoubtMember()
 }
 
@@ -119,4 +120,5 @@ func (a *Agent) useStoreOf(next *Config) {
 	a.Group, a.Rollouts, a.follower.Units = next.Group, next.Rollouts, next.Units
 	a.presence.Join(a.foreignInQueue)
 	a.follower.Leave()
+	a.poller = nil
 }

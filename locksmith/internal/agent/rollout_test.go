@@ -264,7 +264,8 @@ func TestEndedRolloutTakesNoSlot(t *testing.T) {
 		w.cancel(r)
 		w.release(other)
 		w.now = w.now.Add(follower.InboxPoll / 2)
-		w.steps(Queued, Idle)
+		w.steps(Idle)
+		w.phases()
 	})
 }
 
@@ -518,6 +519,7 @@ func TestRolloutBindsTheSentinel(t *testing.T) {
 		w.rebooted(0)
 		w.why("has expired while it was paused")
 		w.cancel(r)
+		w.now = w.now.Add(quickPoll)
 		w.rebooted(1)
 	})
 }

@@ -44,12 +44,14 @@ func (a *Agent) Run(ctx context.Context) {
 		}
 		retry = minBackoff
 		var changed <-chan error
-		if a.state == Queued || a.state == Holding && a.slot() != nil { // it waits for a slot or for users
-			changed = a.presence.Waiter.Watch(ctx)
-		} else {
+		if waits := a.state == Queued || a.state == Holding && a.slot() != nil; !waits { // for a slot or for users
 			a.presence.Waiter.Unwatch()
+		} else if idle > 0 {
+			changed = a.presence.Waiter.Watch(ctx)
 		}
-		if a.state != Queued {
+		if a.state == Queued {
+			a.Metrics.waiting.Set(float64(a.presence.Waiter.QueueLength()))
+		} else {
 			a.Metrics.waiting.Set(0)
 		}
 		a.idleFor(ctx, idle, changed)
@@ -70,7 +72,7 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 		return
 	}
 	d = min(d, max(a.Settings.Poll, setup.MaxBackoff)) // look at the machine also during a wait of hours
-	if a.follower.HasOpenTasks() {
+	if a.follower.HasOpenTasks() || a.isOnCall() {
 		d = min(d, setup.MaxBackoff)
 	}
 	a.notifyStatus(d)

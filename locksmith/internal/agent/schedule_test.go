@@ -38,6 +38,7 @@ func TestWaitsOutsideTheQueueWhileOnHold(t *testing.T) {
 			t.Errorf("the status says that it may reboot at %v", opens)
 		}
 		w.setSchedule(slots.Schedule{})
+		w.now = w.now.Add(quickPoll)
 		w.steps(Queued, Holding)
 	})
 }

@@ -45,3 +45,8 @@ var states = [...]struct {
 }
 
 func (s State) String() string { return states[s].name }
+
+// isWithoutSlot reports whether a machine in this state is in service, and only waits.
+func (s State) isWithoutSlot() bool {
+	return s == Idle || s == Closed || s == Blocked || s == Queued || s == BackingOff
+}

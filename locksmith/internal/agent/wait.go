@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 // wait is the step of Idle, Closed, Blocked and Queued.
 func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
 	clock := setup.ClockFrom(now)
+	a.isAsleep = a.state == Queued && a.snooze(ctx, now)
 	next, why, err := a.check(ctx, now)
 	if err == nil && a.state == Queued && next != Queued {
 		err = a.presence.LeaveQueue(ctx)
@@ -25,6 +25,8 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 	switch {
 	case err != nil:
 		return 0, err
+	case next == Queued && a.isAsleep:
+		return a.Settings.Poll, nil
 	case next == Queued && a.state == Queued:
 		return a.acquire(ctx, clock()) // the previous holder may have returned while the blockers ran
 	case next == Queued && a.Group == nil:
@@ -80,22 +82,29 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 	return Queued, nil, ctx.Err()
 }
 
-// termsPoll is how often a machine in the queue reads schedules and rollouts. Each release of a slot may wake it.
+// termsPoll is how often a machine that waits reads schedules and rollouts, unless a poll finds a change.
 const termsPoll = time.Minute
 
 func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 	switch a.state {
-	case Queued:
+	case Closed, Blocked, Queued:
 		a.terms.MaxAge = termsPoll
 	case Holding, Draining, Updating, Rebooting: // the brakes follow
-		a.terms.MaxAge = math.MaxInt64
+		a.terms.MaxAge = admission.UntilExpired
 	default:
 		a.terms.MaxAge = 0
+	}
+	if a.isOnCall() && a.terms.Err == nil {
+		a.terms.MaxAge = admission.UntilExpired
 	}
 	if a.state == Idle { // later stages must not pass while slow blockers are asked
 		a.announceWish(ctx, now)
 	}
-	why := a.current().Admit(ctx, now)
+	p := a.current()
+	if a.state == Queued && a.isAsleep { // it asks when it wakes, before it takes a slot
+		p.Admission.Quorum = nil
+	}
+	why := p.Admit(ctx, now)
 	a.Warn("cannot read the schedule and the rollouts of the group", a.terms.Err)
 	return why
 }
@@ -117,11 +126,8 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 
 // acquire takes a slot if it is the machine's turn.
 func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
-	if a.presence.Waiter.CanSleep(now) {
-		return a.Settings.Poll, nil
-	}
-	if a.requests.IsForRollout && !a.follower.IsFresh(now) {
-		return 0, a.follower.Read(ctx, now)
+	if isDue, err := a.follower.StillRequests(ctx, now); !isDue {
+		return 0, err
 	}
 	if err := a.presence.CheckGroupName(ctx); err != nil {
 		return 0, err
@@ -140,11 +146,10 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the key
 		return 0, nil
 	case isRefused:
-		a.waits(refused.Reason())
-		if a.why.Has(reason.GroupWindow, reason.OnHold) { // the machine would not have queued
+		a.waits(a.presence.Waiter.Why(refused.Reason()))
+		if refused.Kind == slots.RefusedClosed || refused.Kind == slots.RefusedOnHold { // the machine would not have queued
 			a.terms.Expire()
 		}
-		a.countQueue(ctx)
 		return a.Settings.Poll, nil
 	case err != nil:
 		return 0, err
@@ -159,13 +164,11 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	return 0, nil
 }
 
-// countQueue updates a metric and nothing else, so it ignores errors.
-func (a *Agent) countQueue(ctx context.Context) {
-	_ = a.InStore(ctx, func(ctx context.Context) error {
-		n, err := a.Group.Waiting(ctx)
-		if err == nil {
-			a.Metrics.waiting.Set(float64(n))
-		}
-		return err
-	})
+func (a *Agent) isOnCall() bool { return a.state == Queued && a.presence.Waiter.IsOnCall() }
+
+// snooze reports whether a machine in the queue need not ask for a slot. After an error it asks, and reports that error.
+func (a *Agent) snooze(ctx context.Context, now time.Time) bool {
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+	return a.presence.Waiter.Snooze(ctx, a.current().Request.Record, now)
 }

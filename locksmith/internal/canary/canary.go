@@ -23,21 +23,30 @@ type Watch struct {
 	Soak time.Duration // of the group, as last read; 0: none
 
 	askedAt   time.Time // when the store was asked for that
+	hasAnswer bool
+	sameUntil time.Time // see Confirm
 	checkedAt time.Time
 	recovery  health.Tracker
 }
 
 // SetHealthy notes that the machine has passed its checks for long enough.
 func (w *Watch) SetHealthy() {
-	w.askedAt = time.Time{}
+	w.Expire()
 	w.Journal.SetUnhealthy(reason.Reason{})
 }
 
+// Expire makes the next step read the soak time.
+func (w *Watch) Expire() { w.askedAt, w.hasAnswer = time.Time{}, false }
+
+// Confirm says that the soak time need not be read again before a time, unless Expire is called.
+func (w *Watch) Confirm(until time.Time) { w.sameUntil = until }
+
 // Step runs the checks if they are due.
 func (w *Watch) Step(ctx context.Context, now time.Time) {
-	if now.Sub(w.askedAt).Abs() >= soakPoll {
-		w.askedAt = now
-		w.Warn("cannot read the soak time", w.InStore(ctx, w.readSoak))
+	if isKnown := w.hasAnswer && now.Before(w.sameUntil); !isKnown && now.Sub(w.askedAt).Abs() >= soakPoll {
+		err := w.InStore(ctx, w.readSoak)
+		w.askedAt, w.hasAnswer = now, err == nil
+		w.Warn("cannot read the soak time", err)
 	}
 	if w.Soak > 0 && w.Group != nil && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
 		w.checkedAt = now

@@ -31,10 +31,11 @@ type Follower struct {
 
 	taskList
 	inbox    *rollout.Inbox // nil: the agent has not followed in this group
-	readAt   time.Time      // when the last read that succeeded began
 	nextRead time.Time
-	hasUsers bool   // the store, at the last read that needed it
-	denied   string // why the store does not let the agent read its inbox; "": it does
+	hasRead  bool      // the last read has succeeded
+	hasUsers bool      // the store, at the last read that needed it
+	usersAt  time.Time // of that read
+	denied   string    // why the store does not let the agent read its inbox; "": it does
 
 	reboot     Reboot  // at the last step
 	isVerified bool    // the health checks have passed in this boot
@@ -55,11 +56,8 @@ func (f *Follower) Load() { f.load(f.StateDir) }
 
 // Intervals and limits.
 const (
-	InboxPoll = time.Minute // between two reads, unless a rollout changes
-	// A machine that waits for an earlier stage reads after this time for each machine of the rollout. So the load on the store
-	// does not depend on their number.
-	stagePollPerMachine = 10 * time.Millisecond
-	maxWhy              = 1000 // bytes
+	InboxPoll = time.Minute // between two reads, unless a rollout changes or [Follower.Confirm] saves one
+	maxWhy    = 1000        // bytes
 )
 
 func (f *Follower) wakeUp() {
@@ -105,6 +103,7 @@ func (f *Follower) Step(ctx context.Context, r Reboot, now time.Time) {
 	if !f.Follows() {
 		return
 	}
+	f.checkStages(ctx, now)
 	if f.isStale.Load() {
 		f.OnChange()
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -49,7 +50,8 @@ func (f *Follower) unwatch() {
 // Leave forgets what was read from a store or a group that the agent leaves.
 func (f *Follower) Leave() {
 	f.unwatch()
-	f.inbox, f.nextRead, f.denied, f.terms = nil, time.Time{}, "", admission.Cache{}
+	f.usersAt = time.Time{}
+	f.inbox, f.nextRead, f.hasRead, f.denied, f.terms = nil, time.Time{}, false, "", admission.Cache{}
 	for _, t := range f.Tasks {
 		t.isCurrent = false
 	}
@@ -58,24 +60,32 @@ func (f *Follower) Leave() {
 // Expire makes the next step read the rollouts.
 func (f *Follower) Expire() { f.isStale.Store(true) }
 
-// IsFresh reports whether the rollouts were read a moment ago. No watch reports a restore.
-func (f *Follower) IsFresh(now time.Time) bool { return now.Sub(f.readAt).Abs() <= setup.MaxBackoff }
+// ExpireTerms makes the next check of a restart read the terms of the group.
+func (f *Follower) ExpireTerms() { f.terms.Expire() }
+
+// Confirm says that no rollout has changed. That replaces a read, unless a task needs one for another reason.
+func (f *Follower) Confirm(now time.Time) {
+	needsRead := func(t *task) bool {
+		onlyWaits := t.Progress.State == rollout.Waiting && t.Rollout.Ended(now) == ""
+		return t.isCurrent && !t.isOver() && !onlyWaits
+	}
+	if f.hasRead && f.damage == nil && !slices.ContainsFunc(f.Tasks, needsRead) {
+		f.nextRead = now.Add(InboxPoll)
+		f.prune(now)
+	}
+}
 
 // Read brings the tasks up to date with the store, linearizably.
 func (f *Follower) Read(ctx context.Context, now time.Time) error {
 	f.isStale.Store(false)
-	f.nextRead = now.Add(setup.MaxBackoff)
+	f.nextRead, f.hasRead = now.Add(setup.MaxBackoff), false
 	if f.damage != nil {
 		f.load(f.StateDir)
 	}
-	err := f.InStore(ctx, func(ctx context.Context) error { return f.readAssignments(ctx, now) })
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		f.denied = "its agent cannot follow: " + err.Error()
-	}
-	if err != nil {
+	if err := f.inInbox(ctx, func(ctx context.Context) error { return f.readAssignments(ctx, now) }); err != nil {
 		return err
 	}
-	f.denied, f.readAt, f.nextRead = "", now, now.Add(f.inboxInterval())
+	f.denied, f.hasRead, f.nextRead = "", true, now.Add(InboxPoll)
 	f.prune(now)
 	return nil
 }
@@ -96,11 +106,40 @@ func (f *Follower) readAssignments(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := f.readUsers(ctx, assignments); err != nil {
+	return f.takeOver(ctx, assignments, revision, func(t *task) bool { return current[t.Rollout.ID] }, now)
+}
+
+// reread is Read for some tasks. It needs only one request.
+func (f *Follower) reread(ctx context.Context, tasks []*task, now time.Time) error {
+	var known []rollout.Assignment
+	for _, t := range tasks {
+		known = append(known, t.Assignment)
+	}
+	return f.inInbox(ctx, func(ctx context.Context) error {
+		assignments, revision, err := f.openInbox().Reread(ctx, known)
+		if err != nil {
+			return err
+		}
+		return f.takeOver(ctx, assignments, revision, func(t *task) bool { return t.isCurrent && !slices.Contains(tasks, t) }, now)
+	})
+}
+
+// inInbox runs a read of the inbox, and notes if the store denies it.
+func (f *Follower) inInbox(ctx context.Context, read func(context.Context) error) error {
+	err := f.InStore(ctx, read)
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		f.denied, f.hasRead = "its agent cannot follow: "+err.Error(), false
+	}
+	return err
+}
+
+// takeOver updates the tasks after a read. staysCurrent is true for those that the read has passed over.
+func (f *Follower) takeOver(ctx context.Context, assignments []rollout.Assignment, revision int64, staysCurrent func(*task) bool, now time.Time) error {
+	if err := f.readUsers(ctx, assignments, now); err != nil {
 		return err
 	}
 	for _, t := range f.Tasks {
-		t.isCurrent = current[t.Rollout.ID]
+		t.isCurrent = staysCurrent(t)
 	}
 	if revision < f.Revision { // the watch waits for a revision that is far off
 		f.unwatch()
@@ -122,24 +161,45 @@ func (f *Follower) readAssignments(ctx context.Context, now time.Time) error {
 }
 
 // readUsers finds out whether the store has users, if the assignments depend on that.
-func (f *Follower) readUsers(ctx context.Context, assignments []rollout.Assignment) error {
-	if len(assignments) == 0 || f.Settings.Rollouts.WithoutUsers {
+func (f *Follower) readUsers(ctx context.Context, assignments []rollout.Assignment, now time.Time) error {
+	hasJustAsked := f.hasUsers && now.Sub(f.usersAt).Abs() < time.Second // the brakes come in a row
+	if len(assignments) == 0 || f.Settings.Rollouts.WithoutUsers || hasJustAsked {
 		return nil
 	}
 	hasUsers, err := f.Rollouts.HasUsers(ctx)
 	if err == nil {
-		f.hasUsers = hasUsers
+		f.hasUsers, f.usersAt = hasUsers, now
 	}
 	return err
 }
 
-// inboxInterval returns the time until the next read. No watch reports the end of a stage: each machine of it would wake all others.
-func (f *Follower) inboxInterval() time.Duration {
-	d := InboxPoll
+// checkStages finds out whether an earlier stage is done. No watch reports that: each machine of it would wake all others.
+func (f *Follower) checkStages(ctx context.Context, now time.Time) {
 	for _, t := range f.Tasks {
-		if t.isCurrent && !t.isOver() && t.turnSince.IsZero() {
-			d = min(d, time.Duration(t.Rollout.Machines)*stagePollPerMachine)
+		if !f.hasRead || !t.awaitsStage() || now.Sub(t.stageAt).Abs() < f.stageInterval(t) {
+			continue
+		}
+		t.stageAt = now
+		var stage int
+		err := f.InStore(ctx, func(ctx context.Context) (err error) {
+			stage, err = f.openInbox().Stage(ctx, t.Rollout.ID)
+			return err
+		})
+		if err != nil || stage != t.Stage { // the read reports the error
+			f.nextRead = now
+			return
 		}
 	}
-	return d
+}
+
+// stageInterval grows with the rollout, so that about stageChecksPerPoll of its machines ask in each poll.
+func (f *Follower) stageInterval(t *task) time.Duration {
+	const stageChecksPerPoll = 10
+	return min(InboxPoll, time.Duration(t.Rollout.Machines)*f.Settings.Poll/stageChecksPerPoll)
+}
+
+// IsFarFromTurn reports whether the machine waits for an earlier stage of a large rollout, or with a restart in a long queue.
+func (f *Follower) IsFarFromTurn() bool {
+	isFar := func(t *task) bool { return t.awaitsStage() && f.stageInterval(t) >= InboxPoll/3 }
+	return f.job != nil && f.job.isOnCall() || slices.ContainsFunc(f.Tasks, isFar)
 }

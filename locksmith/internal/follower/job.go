@@ -46,6 +46,12 @@ func (j *restartJob) onWait(why reason.List) {
 	j.wakeUp()
 }
 
+// isOnCall reports whether the job waits in a long queue.
+func (j *restartJob) isOnCall() bool {
+	why := j.waits.Load()
+	return why != nil && why.Has(reason.LongQueue)
+}
+
 // question asks the agent for the permission to restart.
 type question struct {
 	confirm func(context.Context) reason.List // the job's own last check
@@ -55,6 +61,7 @@ type question struct {
 // proceed is [restart.Config.Proceed].
 func (j *restartJob) proceed(ctx context.Context, confirm func(context.Context) reason.List) error {
 	q := question{confirm, make(chan error, 1)}
+	j.waits.Store(nil)
 	j.asks <- q
 	j.wakeUp()
 	select {

@@ -28,12 +28,23 @@ func (f *Follower) Requests(mayUpdate bool, now time.Time) (requests []host.Requ
 	return requests
 }
 
+// StillRequests reads the rollouts of the last requests, and reports whether all are still due. No watch reports a restore.
+func (f *Follower) StillRequests(ctx context.Context, now time.Time) (bool, error) {
+	if len(f.requested) == 0 {
+		return true, nil
+	}
+	if err := f.reread(ctx, f.requested, now); err != nil {
+		return false, err
+	}
+	return !slices.ContainsFunc(f.requested, func(t *task) bool { return !f.isDue(t, now) }), nil
+}
+
 // Brake reads the rollouts that the machine reboots for. It returns a reason unless one of them still asks for that.
 func (f *Follower) Brake(ctx context.Context, clock func() time.Time) (reason.List, error) {
 	if len(f.requested) == 0 {
 		return nil, nil
 	}
-	if err := f.Read(ctx, clock()); err != nil && f.denied == "" {
+	if err := f.reread(ctx, f.requested, clock()); err != nil && f.denied == "" {
 		return nil, err
 	}
 	first := f.requested[0]

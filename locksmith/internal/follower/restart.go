@@ -84,6 +84,10 @@ func (f *Follower) whyNotRestart(ctx context.Context, t *task, now time.Time) (r
 	}
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
+	f.terms.MaxAge = 0
+	if f.job != nil && f.job.isOnCall() { // its last check reads the store
+		f.terms.MaxAge = admission.UntilExpired
+	}
 	controller := f.Admission(&f.terms)
 	controller.Quorum = nil
 	return rollout.Waiting, controller.Refusals(ctx, f.restartRequest(t), now)

@@ -26,6 +26,7 @@ type task struct {
 	isCurrent bool      // the last read has found the assignment, or did not need to
 	hasSoaked bool      // an update whose rollout was over when its machine became unhealthy
 	jobError  string    // why the last job of a restart did not get as far as the queue
+	stageAt   time.Time // when Stage was last read
 	turnSince time.Time // since when no earlier stage is pending; zero: one is
 }
 
@@ -39,6 +40,9 @@ func (t *task) isOver() bool {
 	isWaiting := t.Progress.State == rollout.Waiting || t.Progress.State == rollout.Refused
 	return !t.Began && (t.Progress.State == rollout.Done || t.Ended != "" && (isWaiting || t.Progress.State == rollout.Failed))
 }
+
+// awaitsStage reports whether the machine waits for an earlier stage.
+func (t *task) awaitsStage() bool { return t.isCurrent && !t.isOver() && t.turnSince.IsZero() }
 
 // purpose says what the machine acts for.
 func (t *task) purpose() string {
@@ -54,7 +58,7 @@ func (t *task) purpose() string {
 
 // update takes over what the store says now.
 func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
-	t.Assignment, t.isCurrent = *a, true
+	t.Assignment, t.isCurrent, t.stageAt = *a, true, now
 	switch {
 	case t.Progress.Attempt >= a.Target.Attempt:
 	case t.Progress.State == rollout.Done: // the machine recovered before it saw the retry

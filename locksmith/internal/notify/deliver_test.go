@@ -14,7 +14,7 @@ import (
 // enqueue adds events to an outbox. If a summary is a number, the webhook refuses that event with this status.
 func (w *world) enqueue(n *Notifier, group string, summaries ...string) {
 	w.Helper()
-	l, err := n.load(w.Context(), group)
+	l, err := n.load(w.Context(), w.client, group)
 	testenv.Must(w, err)
 	for _, summary := range summaries {
 		l.Outbox = append(l.Outbox, Event{ID: rand.Text(), Kind: test, Time: w.now, Group: group, Summary: summary})
@@ -25,7 +25,7 @@ func (w *world) enqueue(n *Notifier, group string, summaries ...string) {
 // expectFailure runs a round that must fail, in which the webhook receives events with some summaries.
 func (w *world) expectFailure(n *Notifier, want string) {
 	w.Helper()
-	_, err := n.round(w.Context())
+	_, err := w.round(n)
 	var got []string
 	for _, e := range w.take() {
 		got = append(got, e.Summary)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/mirror"
 	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -49,6 +50,10 @@ type Notifier struct {
 	Config
 	now func() time.Time
 
+	standby *mirror.Mirror // of the notifier's key, while another agent has it
+	live    *report.Live   // while this one has it
+	reader  *report.Reader // of live, in this round
+
 	session *recipes.Session // of the notifier's key; nil while another agent has it
 	elected int64            // revision of that key
 
@@ -64,11 +69,19 @@ type Notifier struct {
 
 // New returns a notifier that is not elected.
 func New(c Config) *Notifier {
-	return &Notifier{Config: c, now: time.Now, lastIn: machine.Index[time.Time]{}, accepted: map[string]string{}, warned: map[string]string{}}
+	read := func(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+		return txn(ctx, c.Client, nil, reads...)
+	}
+	return &Notifier{
+		Config: c, now: time.Now, lastIn: machine.Index[time.Time]{}, accepted: map[string]string{}, warned: map[string]string{},
+		standby: mirror.New(mirror.Config{Store: c.Client, Read: read, Keys: clientv3.OpGet(c.notifierKey(c.Group)), MaxAge: mirror.StandbyMaxAge}),
+		live:    report.NewReader(c.Client, c.Prefix).Live(),
+	}
 }
 
 // Run works until ctx ends.
 func (n *Notifier) Run(ctx context.Context) {
+	defer n.standby.Stop()
 	defer n.resign()
 	for {
 		rest, err := n.round(ctx)
@@ -117,13 +130,13 @@ func (n *Notifier) round(ctx context.Context) (rest time.Duration, err error) {
 func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*ledger, err error) {
 	short, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	rollouts, err := rollout.NewStore(n.Client, n.Prefix).List(short, "")
+	rollouts, err := n.reader.Store().List(short, "")
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, err
 	}
 	n.warn("cannot tell about rollouts", err)
 	groups := []string{n.Group}
-	fleet, err := slots.NewFleet(n.Client, n.Prefix).Snapshot(short)
+	fleet, err := n.reader.Fleet(short)
 	if err == nil && isFirst {
 		groups, err = n.withOrphans(short, fleet)
 	}
@@ -144,7 +157,7 @@ func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*
 
 // withOrphans returns the notifier's group, and those that have no notifier and no agent that could be one.
 func (n *Notifier) withOrphans(ctx context.Context, fleet *slots.Snapshot) ([]string, error) {
-	elected, err := n.notifiers(ctx)
+	elected, err := n.notifiers(ctx, n.reader.Client())
 	groups := []string{n.Group}
 	for name, g := range fleet.Groups {
 		if name != n.Group && elected[n.notifierKey(name)] == nil && !slices.ContainsFunc(g.Agents, func(a slots.Status) bool { return a.Notifies }) {
@@ -166,7 +179,7 @@ type reviewer struct {
 func (r *reviewer) review(ctx context.Context, group string) (*ledger, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	l, err := r.load(ctx, group)
+	l, err := r.load(ctx, r.reader.Client(), group)
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +210,7 @@ func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) 
 			l.Told[scope] = []string{started, over} // the others are of no use now
 			continue
 		}
-		status, err := report.NewReader(r.Client, r.Prefix).ReadWith(ctx, record, r.fleet, found.now)
+		status, err := r.reader.ReadWith(ctx, record, r.fleet, found.now)
 		if _, isDamaged := errors.AsType[*slots.DamagedError](err); isDamaged || errors.Is(err, rollout.ErrNotFound) {
 			continue
 		}
@@ -207,15 +220,18 @@ func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) 
 		if l.hasTold(scope, over) && !status.State.IsOver() { // a retry has revived it
 			l.Told[scope] = []string{started}
 		}
-		// The parts of a report are of different revisions, and agents need a moment after a retry. So two rounds must agree.
+		// Agents need a moment after a retry. So two rounds must agree, and the second must have all news.
 		r.halted[record.ID] = status.State.IsOutcome()
+		if r.halted[record.ID] && !r.wasHalted[record.ID] {
+			r.live.Expire()
+		}
 		found.addRollout(status, len(l.Told[scope]) > 0, r.wasHalted[record.ID])
 	}
 	return nil
 }
 
 func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) error {
-	g, err := slots.NewGroup(r.Client, r.Prefix, found.group)
+	g, err := slots.NewGroup(r.reader.Client(), r.Prefix, found.group)
 	if err != nil || unitname.IsGroup(found.group) { // a stray key; or failed restarts, which keep their slots
 		return nil
 	}

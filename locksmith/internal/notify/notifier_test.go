@@ -115,10 +115,17 @@ func (w *world) notifier(group string) *Notifier {
 	return n
 }
 
+// round runs a round that sees all earlier writes.
+func (w *world) round(n *Notifier) (time.Duration, error) {
+	n.standby.Expire()
+	n.live.Expire()
+	return n.round(w.Context())
+}
+
 // expect runs a round. Each text is the kind of one event, and a part of its message.
 func (w *world) expect(n *Notifier, want ...string) []Event {
 	w.Helper()
-	_, err := n.round(w.Context())
+	_, err := w.round(n)
 	testenv.Must(w, err)
 	got := w.take()
 	if !slices.EqualFunc(got, want, func(e Event, text string) bool {
@@ -334,7 +341,7 @@ func testFailingWebhook(w *world) {
 	w.answer(http.StatusBadGateway)
 	w.missing("web", "web-1")
 	for range maxFailures {
-		if _, err := first.round(w.Context()); err == nil {
+		if _, err := w.round(first); err == nil {
 			w.Fatal("a round succeeds although the webhook fails")
 		}
 		w.alive("web-1", slots.Status{State: "idle"}) // the event must outlast its cause
@@ -355,6 +362,8 @@ func testUnrecorded(w *world) {
 	n := w.notifier("web")
 	w.expect(n)
 	w.missing("web", "web-1")
+	n.live.Expire()
+	testenv.Must(w, n.live.Sync(w.Context(), w.now))
 	ledgers, err := n.review(w.Context(), false)
 	testenv.Must(w, err)
 	w.put("/notifications/web", ledgers["web"])
@@ -388,11 +397,11 @@ func testManyMachines(w *world) {
 	const trickle = 40
 	for i := range trickle {
 		w.missing("web", fmt.Sprint("web-", i))
-		_, err := n.round(w.Context())
+		_, err := w.round(n)
 		testenv.Must(w, err)
 	}
 	w.now = w.now.Add(time.Hour)
-	_, err := n.round(w.Context())
+	_, err := w.round(n)
 	testenv.Must(w, err)
 	events, machines := w.take(), 0
 	for _, e := range events {

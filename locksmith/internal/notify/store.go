@@ -23,15 +23,15 @@ func (c *Config) ledgerKey(group string) string {
 	return c.Prefix + "/notifications/" + url.QueryEscape(group)
 }
 
-func (c *Config) txn(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+func txn(ctx context.Context, client *clientv3.Client, conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	return slots.Txn(ctx, c.Client, "notifications", conditions, ops...)
+	return slots.Txn(ctx, client, "notifications", conditions, ops...)
 }
 
 // notifiers returns the keys of the elected notifiers of all groups.
-func (c *Config) notifiers(ctx context.Context) (map[string]*mvccpb.KeyValue, error) {
-	resp, err := c.txn(ctx, nil, clientv3.OpGet(c.notifierKey(""), clientv3.WithPrefix()))
+func (c *Config) notifiers(ctx context.Context, from *clientv3.Client) (map[string]*mvccpb.KeyValue, error) {
+	resp, err := txn(ctx, from, nil, clientv3.OpGet(c.notifierKey(""), clientv3.WithPrefix()))
 	if err != nil {
 		return nil, err
 	}
@@ -45,17 +45,25 @@ func (c *Config) notifiers(ctx context.Context) (map[string]*mvccpb.KeyValue, er
 // campaign makes this agent the notifier of its group if there is none. isFirst says that it was elected before those of all
 // other groups.
 func (n *Notifier) campaign(ctx context.Context) (isFirst bool, err error) {
-	all, err := n.notifiers(ctx)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if n.session == nil || n.session.Valid() != nil {
+		n.resign()
+		if err := n.electIfVacant(ctx); err != nil || n.session == nil {
+			return false, err
+		}
+	}
+	if n.reader, err = n.live.Reader(ctx, n.now()); err != nil {
+		return false, err
+	}
+	all, err := n.notifiers(ctx, n.reader.Client())
 	if err != nil {
 		return false, err
 	}
 	own := all[n.notifierKey(n.Group)]
-	if n.session == nil || n.session.Valid() != nil || own.GetLease() != int64(n.session.Lease()) {
+	if own.GetLease() != int64(n.session.Lease()) {
 		n.resign()
-		if own != nil {
-			return false, nil
-		}
-		return len(all) == 0, n.elect(ctx)
+		return false, nil
 	}
 	for _, kv := range all {
 		if kv.CreateRevision < own.CreateRevision {
@@ -65,15 +73,17 @@ func (n *Notifier) campaign(ctx context.Context) (isFirst bool, err error) {
 	return true, nil
 }
 
-// elect writes the notifier's key, unless another agent is faster.
-func (n *Notifier) elect(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
+// electIfVacant writes the notifier's key, unless another agent has it or is faster.
+func (n *Notifier) electIfVacant(ctx context.Context) (err error) {
+	if err := n.standby.Sync(ctx, n.now()); err != nil || n.standby.Len() > 0 {
+		return err
+	}
+	n.standby.Stop()
 	if n.session, err = recipes.NewSession(ctx, n.Client, &recipes.SessionOptions{TTLSeconds: leaseTTLSeconds}); err != nil {
 		return fmt.Errorf("elect the notifier: %w", err)
 	}
 	key := n.notifierKey(n.Group)
-	resp, err := n.txn(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)},
+	resp, err := txn(ctx, n.Client, []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)},
 		clientv3.OpPut(key, n.Name, clientv3.WithLease(n.session.Lease())))
 	if err != nil || !resp.Succeeded {
 		n.resign()
@@ -88,12 +98,13 @@ func (n *Notifier) resign() {
 	if n.session != nil {
 		_ = n.session.Close() // otherwise the lease expires
 	}
+	n.live.Stop()
 	n.session, n.failures, n.halted = nil, 0, nil
 }
 
 // load reads the ledger of a group.
-func (c *Config) load(ctx context.Context, group string) (*ledger, error) {
-	resp, err := c.txn(ctx, nil, clientv3.OpGet(c.ledgerKey(group)))
+func (c *Config) load(ctx context.Context, from *clientv3.Client, group string) (*ledger, error) {
+	resp, err := txn(ctx, from, nil, clientv3.OpGet(c.ledgerKey(group)))
 	if err != nil {
 		return nil, err
 	}
@@ -125,9 +136,10 @@ func (l *ledger) encode() string {
 var errOvertaken = errors.New("the notifications in the store have changed meanwhile")
 
 // save writes a ledger, unless another notifier has changed it since it was read.
-func (c *Config) save(ctx context.Context, group string, l *ledger) error {
-	key := c.ledgerKey(group)
-	resp, err := c.txn(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", l.modified)}, clientv3.OpPut(key, l.encode()))
+func (n *Notifier) save(ctx context.Context, group string, l *ledger) error {
+	n.live.Expire() // the next round must see this write
+	key := n.ledgerKey(group)
+	resp, err := txn(ctx, n.Client, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", l.modified)}, clientv3.OpPut(key, l.encode()))
 	if err != nil {
 		return err
 	}
@@ -140,11 +152,11 @@ func (c *Config) save(ctx context.Context, group string, l *ledger) error {
 
 // State returns the name of the machine that sends the events of the group, or "", and how many events wait.
 func (c *Config) State(ctx context.Context) (sender string, waiting int, err error) {
-	all, err := c.notifiers(ctx)
+	all, err := c.notifiers(ctx, c.Client)
 	if err != nil {
 		return "", 0, err
 	}
-	l, err := c.load(ctx, c.Group)
+	l, err := c.load(ctx, c.Client, c.Group)
 	if err != nil {
 		return "", 0, err
 	}

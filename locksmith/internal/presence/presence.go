@@ -25,6 +25,7 @@ type Presence struct {
 
 	groupName  groupName
 	reportedAt time.Time // when the store last confirmed the status
+	isCompared bool      // the last report has only compared
 	memberAt   time.Time // when the store last confirmed Member
 }
 
@@ -68,6 +69,16 @@ func (p *Presence) DoubtMember() { p.memberAt = time.Time{} }
 // ReportPoll is how often the agent compares a status that has not changed with the store, which may have been restored.
 const ReportPoll = time.Minute
 
+// Expire makes the next report compare the status with the store.
+func (p *Presence) Expire() { p.reportedAt, p.isCompared = time.Time{}, false }
+
+// Confirm says that the machine's keys have not changed. That replaces a comparison, if there has been one since the last write.
+func (p *Presence) Confirm(now time.Time) {
+	if p.isCompared {
+		p.reportedAt = now
+	}
+}
+
 // Report writes the status to the store, and with it the machine's entry in the list of its group. If the store cannot tell which
 // member runs here, Report writes everything else and returns the error.
 func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (err error) {
@@ -75,10 +86,12 @@ func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (e
 		err = p.FindMember(ctx, now, setup.StoreTimeout)
 	}
 	s.Member = p.Member
-	if p.Waiter.HasReported(s) && now.Sub(p.reportedAt).Abs() < ReportPoll {
+	isSame := p.Waiter.HasReported(s)
+	if isSame && now.Sub(p.reportedAt).Abs() < ReportPoll {
 		return err
 	}
 	reportErr := p.InStore(ctx, func(ctx context.Context) error { return p.Waiter.Report(ctx, s) })
+	p.isCompared = isSame && reportErr == nil
 	if reportErr == nil {
 		p.reportedAt = now
 	}

@@ -37,6 +37,10 @@ type Member struct {
 
 // ReadRoster reads the members of a store and, unless fleet is nil, their claims.
 func ReadRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope) (*Roster, error) {
+	return readRoster(ctx, store, fleet, new(slots.ClaimCache))
+}
+
+func readRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope, cache *slots.ClaimCache) (*Roster, error) {
 	list, err := listMembers(ctx, store)
 	if err != nil {
 		return nil, err
@@ -49,7 +53,7 @@ func ReadRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope)
 		return r, nil
 	}
 	var claims []slots.MemberClaim
-	if claims, r.Required, err = fleet.MemberClaims(ctx); err != nil {
+	if claims, r.Required, err = cache.Read(ctx, fleet); err != nil {
 		return nil, err
 	}
 	for _, c := range claims {

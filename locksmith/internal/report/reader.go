@@ -35,6 +35,9 @@ func (rd *Reader) KnowingUsers(has bool) *Reader {
 // DryRun is [rollout.Store.DryRun].
 func (rd *Reader) DryRun() *Reader { return &Reader{rd.client, rd.prefix, rd.store.DryRun(), true} }
 
+// Client returns the client through which the reader reads.
+func (rd *Reader) Client() *clientv3.Client { return rd.client }
+
 // Store returns the store of the rollouts.
 func (rd *Reader) Store() *rollout.Store { return rd.store }
 

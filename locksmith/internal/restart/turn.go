@@ -18,9 +18,11 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/presence"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes"
 )
 
 // lockInterval is how often lockMachine retries while another process holds the lock.
@@ -204,6 +206,9 @@ func (c *Config) whyBusy(ctx context.Context) reason.List {
 func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
 	w, reported := &slots.Waiter{Group: c.Group, Foreign: c.foreign}, ""
 	defer w.Unwatch()
+	if c.Way == rules.RolloutRestart { // thousands may wait for hours, so they renew their leases as seldom as their agents
+		w.Options = &recipes.SessionOptions{TTLSeconds: presence.SessionTTLSeconds}
+	}
 	for slot == nil && err == nil && ctx.Err() == nil {
 		slot, err = c.poll(ctx, w, &reported)
 	}
@@ -230,7 +235,7 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 	case <-time.After(pollInterval):
 	case <-ctx.Done():
 	}
-	if ctx.Err() != nil || w.CanSleep(time.Now()) {
+	if w.Snooze(ctx, c.Want(), time.Now()) || ctx.Err() != nil {
 		return nil, nil
 	}
 	slot, err := w.Acquire(ctx, c.Want(), time.Now())
@@ -238,8 +243,10 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 	if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return slot, err
 	}
-	if isRefused && whyNot(c.Group, refused).String() != *reported {
-		why := whyNot(c.Group, refused)
+	if !isRefused {
+		return nil, nil
+	}
+	if why := w.Why(whyNot(c.Group, refused)); why.String() != *reported {
 		*reported = why.String()
 		c.waits(why)
 	}

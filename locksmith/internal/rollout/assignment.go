@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/changes"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
@@ -50,51 +52,77 @@ func (in *Inbox) Read(ctx context.Context, as func(id string) *Target) (all []As
 		if in.others[r.ID] {
 			others[r.ID] = true
 		} else if t := as(r.ID); t != nil {
-			asked = append(asked, Assignment{Rollout: *r, Target: Target{ID: t.ID, Hostname: t.Hostname}})
+			asked = append(asked, Assignment{Rollout: *r, Target: *t})
 		}
 	}
 	in.others = others
-	for batch := range slices.Chunk(asked, maxOps/readsPerAssignment) {
-		own, err := in.complete(ctx, batch)
-		if err != nil {
+	all, _, err = in.Reread(ctx, asked)
+	return all, l.revision, err
+}
+
+// Reread is Read for assignments that the caller knows. It returns those that still exist.
+func (in *Inbox) Reread(ctx context.Context, known []Assignment) (all []Assignment, revision int64, err error) {
+	for batch := range slices.Chunk(known, maxOps/readsPerAssignment) {
+		var own []Assignment
+		if own, revision, err = in.complete(ctx, batch); err != nil {
 			return nil, 0, err
 		}
 		all = append(all, own...)
 	}
-	return all, l.revision, nil
+	return all, revision, nil
 }
 
-// complete reads some assignments, and returns those that exist.
-func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assignment, err error) {
+// complete is Reread for one transaction.
+func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assignment, revision int64, err error) {
 	s := in.store
 	reads := []clientv3.Op{clientv3.OpGet(recipes.EpochKey)}
 	for _, a := range asked {
 		id, path := a.Rollout.ID, a.Target.path()
 		reads = append(reads, clientv3.OpGet(s.recordKey(&a.Rollout)), clientv3.OpGet(s.targets(id)+path), clientv3.OpGet(s.progress(id)+path),
-			clientv3.OpGet(s.pending(id), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)))
+			s.firstPending(id))
 	}
 	resp, err := s.read(ctx, reads...)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	for i, a := range asked {
+	for i := range asked {
+		a := Assignment{Rollout: asked[i].Rollout, Target: Target{ID: asked[i].Target.ID, Hostname: asked[i].Target.Hostname}}
 		at := 1 + i*readsPerAssignment
 		r, target := s.decodeRecord(first(resp, at), epochOf(resp)), first(resp, at+1)
 		if r == nil || target == nil || decode(target, &a.Target) != nil || a.Target.LeftOut != "" {
 			in.others[a.Rollout.ID] = target == nil || a.Target.LeftOut != ""
 			continue
 		}
-		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, slots.MaxStage
+		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, s.stageOf(r.ID, first(resp, at+3))
 		if report := first(resp, at+2); report != nil && decode(report, &a.Reported) != nil {
 			a.Reported = Progress{}
 		}
-		if pending := first(resp, at+3); pending != nil {
-			stage, _, _ := strings.Cut(strings.TrimPrefix(string(pending.Key), s.pending(r.ID)), "/")
-			a.Stage, _ = strconv.Atoi(stage) // a damaged key holds back all later stages
-		}
 		own = append(own, a)
 	}
-	return own, nil
+	return own, resp.Header.Revision, nil
+}
+
+// Stage reads only the field Stage of an assignment.
+func (in *Inbox) Stage(ctx context.Context, id string) (int, error) {
+	resp, err := in.store.read(ctx, in.store.firstPending(id))
+	if err != nil {
+		return 0, err
+	}
+	return in.store.stageOf(id, first(resp, 0)), nil
+}
+
+func (s *Store) firstPending(id string) clientv3.Op {
+	return clientv3.OpGet(s.pending(id), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1))
+}
+
+// stageOf returns the stage of a rollout, given its first pending key or nil.
+func (s *Store) stageOf(id string, pending *mvccpb.KeyValue) int {
+	if pending == nil {
+		return slots.MaxStage
+	}
+	digits, _, _ := strings.Cut(strings.TrimPrefix(string(pending.Key), s.pending(id)), "/")
+	stage, _ := strconv.Atoi(digits) // a damaged key holds back all later stages
+	return stage
 }
 
 // Report stores the machine's progress. It returns false if the target has changed or is gone: then read it again.
@@ -124,7 +152,7 @@ const rewatchDelay = 10 * time.Second
 func (in *Inbox) Watch(ctx context.Context, changed func()) {
 	s := in.store
 	retry.Until(ctx, rewatchDelay, func() bool {
-		watching, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+		watching, cancel := context.WithCancel(changes.NewStream(ctx))
 		defer cancel()
 		for resp := range s.client.Watch(watching, s.records(in.group), clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 			if resp.Err() == nil {

@@ -77,7 +77,7 @@ func (s *Store) Binding(ctx context.Context, self slots.Record, now time.Time) (
 func (s *Store) includes(ctx context.Context, r *Rollout, self machine.Identity) (bool, error) {
 	withID := (&Target{ID: self.ID}).path()
 	resp, err := s.read(ctx,
-		clientv3.OpGet(s.pending(r.ID), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)),
+		s.firstPending(r.ID),
 		clientv3.OpGet(s.targets(r.ID)+withID, clientv3.WithPrefix()),
 		clientv3.OpGet(s.progress(r.ID)+withID, clientv3.WithPrefix()))
 	if err != nil || first(resp, 0) == nil {

@@ -73,6 +73,11 @@ func (s *Store) records(group string) string {
 	return s.records("") + url.QueryEscape(group) + "/"
 }
 
+// Records returns a read of the keys that change with each rollout of a group or, with "", of any group.
+func (s *Store) Records(group string) clientv3.Op {
+	return clientv3.OpGet(s.records(group), clientv3.WithPrefix())
+}
+
 // recordKey returns the key of a record. Earlier releases would take an update for a reboot. They pass over its key, because
 // that is not the one which they expect for its ID.
 func (s *Store) recordKey(r *Rollout) string {

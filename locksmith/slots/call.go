@@ -1,0 +1,115 @@
+package slots
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// The monitor has a copy of the whole fleet, so it knows whose turn it is without a request. It calls that machine: it writes its
+// key in the queue again, unchanged. In a long queue, waiters watch their own key and ask for a slot only then: see oncall.go.
+//
+// A call grants nothing. The machine decides by the same rules as always, so a wrong call only costs a few reads.
+
+const (
+	// callsKey exists while the monitor calls. It has the monitor's lease. Monitors of earlier releases do not write it.
+	callsKey = "/monitor-calls"
+	// shortQueue is the longest queue in which all machines watch the group.
+	shortQueue = 8
+	// recallInterval is how long the monitor waits for a machine before it calls again.
+	recallInterval = 10 * time.Second
+)
+
+// caller is what a monitor remembers about the queue of one group.
+type caller struct {
+	group    *Group
+	calledAt map[int64]time.Time // of the machines whose turn it is, by position
+	lastCall time.Time
+}
+
+// calls returns the writes that keep the queues of a snapshot moving. It converts the timestamps in s to the monitor's clock.
+func (m *monitor) calls(s *Snapshot) (due []monitorWrite) {
+	callers, now := map[string]*caller{}, m.now()
+	for name, view := range s.Groups {
+		c := m.callers[name]
+		if c == nil {
+			c = &caller{group: groupOf(m.fleet.client, m.fleet.prefix, name), lastCall: now}
+			c.group.skew.correctReturns(view, now) // so the present holders count from now, whatever this machine's clock says
+		}
+		callers[name], view.Standing.Returned = c, c.group.skew.correct(view, now)
+	}
+	m.callers, m.hasQueue = callers, false
+	for name, c := range callers {
+		if len(s.Groups[name].Queue) > 0 && s.Stops(name) == nil {
+			due, m.hasQueue = append(due, c.review(s, now)...), true
+		}
+	}
+	return due
+}
+
+// review returns the writes for a queue that is not empty.
+func (c *caller) review(s *Snapshot, now time.Time) (due []monitorWrite) {
+	view, turns := s.Groups[c.group.group], s.Turns(c.group.group, now)
+	calledAt := map[int64]time.Time{}
+	isQuiet := len(view.Queue) > shortQueue && now.Sub(c.lastCall) >= farPoll
+	for i := range view.Queue {
+		r := &view.Queue[i]
+		leftOver, refused := turns.Next(r)
+		if isQuiet && dependsOnClock(refused) && turns.Refuses(r) == nil { // the monitor's clock may be wrong
+			isQuiet, refused = false, nil
+		}
+		if leftOver || refused != nil {
+			continue
+		}
+		calledAt[r.Fence] = c.calledAt[r.Fence]
+		if now.Sub(calledAt[r.Fence]) >= recallInterval {
+			due, calledAt[r.Fence], c.lastCall = append(due, c.call(*r)), now, now
+		}
+	}
+	c.calledAt = calledAt
+	if slices.ContainsFunc(view.Holders, func(r Record) bool { return view.looksDead(r, now) }) {
+		due = append(due, c.releaseDead(now))
+	}
+	return due
+}
+
+// dependsOnClock reports whether a machine with another time may judge a refusal differently.
+func dependsOnClock(refused error) bool {
+	e, ok := errors.AsType[*RefusedError](refused)
+	return ok && (e.Kind == RefusedClosed || e.Kind == RefusedTooSoon || e.Kind == RefusedStage && e.kernel == "")
+}
+
+// looksDead reports whether the dead-holder policy would release a slot.
+func (v *GroupView) looksDead(r Record, now time.Time) bool {
+	hasStatus := func(s Status) bool { return s.ID == r.ID }
+	return v.Policy.isDead(r, now) && (v.Policy.DeadHolder != ReleaseIfAbsent || !slices.ContainsFunc(v.Agents, hasStatus))
+}
+
+// call wakes a machine, if it still has its position.
+func (c *caller) call(r Record) monitorWrite {
+	return func(ctx context.Context) error {
+		t, key := c.group.begin(ctx, "call "+r.Name()), c.group.queueKey(r)
+		t.require(clientv3.Compare(clientv3.CreateRevision(key), "=", r.Fence))
+		_, err := t.commit([]clientv3.Op{clientv3.OpPut(key, "", clientv3.WithIgnoreValue(), clientv3.WithIgnoreLease())})
+		return err
+	}
+}
+
+// releaseDead applies the dead-holder policy, as a machine does that is refused a slot. Those that wait for a call do not ask.
+func (c *caller) releaseDead(now time.Time) monitorWrite {
+	return func(ctx context.Context) error {
+		g := c.group
+		t := g.begin(ctx, "release the slot of a dead machine")
+		return t.change(func() ([]clientv3.Op, error) {
+			v, err := t.view(g.HoldersPrefix())
+			if err != nil {
+				return nil, err
+			}
+			g.skew.correct(v.group(g.group), now)
+			return g.releaseDead(t, v, now)
+		})
+	}
+}

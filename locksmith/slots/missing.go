@@ -1,0 +1,170 @@
+package slots
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// review returns the writes that bring the lists of a snapshot up to date.
+func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
+	c, heard, unsaved := s.census(), map[string]time.Time{}, map[int64]time.Time{}
+	for _, name := range c.names {
+		g, view := groupOf(m.fleet.client, m.fleet.prefix, name), s.Groups[name]
+		entries := map[string]Machine{}
+		for _, entry := range view.Machines {
+			entries[entry.path()], heard[entry.path()] = entry, m.heard[entry.path()]
+			if !c.isAlive(&entry) && c.isSuperseded(&entry) {
+				due = append(due, m.remove(g, entry))
+			}
+		}
+		for _, a := range view.Agents {
+			alive := Machine{}.after(&a)
+			heard[alive.path()] = m.now()
+			if entry := entries[alive.path()]; entry.after(&a) != entry {
+				due = append(due, m.list(g, alive))
+			}
+		}
+		due = append(due, m.reviewAbsent(g, view, c.absent(name), unsaved)...)
+		due = append(due, orphans(g, view, c.holders)...)
+	}
+	m.heard, m.unsaved = heard, unsaved
+	return due
+}
+
+// reviewAbsent returns the writes that make the marks of a group agree with its absent machines. It fills unsaved.
+func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsaved map[int64]time.Time) (due []monitorWrite) {
+	isAbsent := map[string]bool{}
+	period := time.Duration(view.Policy.ForgetAfterSeconds) * time.Second
+	for _, a := range absent {
+		isAbsent[a.path()] = true
+		if !m.isTrusted() || m.now().Sub(m.heard[a.path()]) < minSilence {
+			continue
+		}
+		if !a.Missing {
+			due = append(due, m.confirm(g, a.Machine))
+			continue
+		}
+		mark := view.marks[a.path()]
+		since, known := m.unsaved[mark.modified]
+		if !known {
+			since = m.now()
+		}
+		unsaved[mark.modified] = since
+		passed, saved := m.now().Sub(since), time.Duration(mark.ObservedSeconds)*time.Second
+		switch {
+		case period == 0:
+		case saved+passed >= period && !view.mustRemember(&a.Machine):
+			due = append(due, m.forget(g, a.Machine, mark, view.Policy))
+		case saved < period && passed >= min(max(minSaveInterval, period/savesPerPeriod), maxSaveInterval):
+			due = append(due, m.save(g, mark, passed))
+		}
+	}
+	for path, mark := range view.marks {
+		if !isAbsent[path] {
+			due = append(due, m.unmark(g, mark))
+		}
+	}
+	return due
+}
+
+// mustRemember reports whether only an operator may forget a missing machine: it has failed, or later stages may wait for it.
+func (v *GroupView) mustRemember(m *Machine) bool {
+	return m.Failed || slices.ContainsFunc(v.Machines, func(later Machine) bool {
+		return later.Stage > m.Stage && (m.Wanted != "" || m.Unhealthy || later.Wanted != "")
+	})
+}
+
+// write returns a change that commits what decide returns, if the keys of the machine stay as decide has seen them.
+func (m *monitor) write(g *Group, of *Machine, decide func(*operation, *machineKeys) ([]clientv3.Op, error), done string) monitorWrite {
+	return func(ctx context.Context) error {
+		t := g.begin(ctx, "update the entry of "+of.Name())
+		err := t.change(func() ([]clientv3.Op, error) {
+			k, err := g.readMachine(t, of)
+			if err != nil {
+				return nil, err
+			}
+			return decide(t, &k)
+		})
+		if t.wrote != 0 && done != "" {
+			m.log.Warn(done, "other", of.Name(), "other_group", of.Group)
+		}
+		return err
+	}
+}
+
+// list records a machine whose agent has not done that.
+func (m *monitor) list(g *Group, alive Machine) monitorWrite {
+	return m.write(g, &alive, func(t *operation, k *machineKeys) (soak []clientv3.Op, err error) {
+		s := k.status(&alive)
+		if s == nil {
+			return nil, nil
+		}
+		if k.entry.recoveredBy(s) {
+			soak, err = g.beginSoak(t, s.Stage, m.now().UTC())
+		}
+		return append(g.listAlive(k, s, m.now()), soak...), err
+	}, "")
+}
+
+// remove deletes an entry that is superseded.
+func (m *monitor) remove(g *Group, old Machine) monitorWrite {
+	return m.write(g, &old, func(_ *operation, k *machineKeys) ([]clientv3.Op, error) {
+		if k.status(&old) != nil || k.entry.modified != old.modified {
+			return nil, nil
+		}
+		return []clientv3.Op{clientv3.OpDelete(g.entryKey(&old)), clientv3.OpDelete(g.markKey(&old))}, nil
+	}, "")
+}
+
+// confirm marks a silent machine as missing.
+func (m *monitor) confirm(g *Group, silent Machine) monitorWrite {
+	if alive := m.heard[silent.path()].Add(-statusTTL); alive.After(silent.Seen) {
+		silent.Seen = alive.UTC()
+	}
+	return m.write(g, &silent, func(_ *operation, k *machineKeys) ([]clientv3.Op, error) {
+		if k.whyNotForget(&silent) != "" || k.mark != nil || !m.isTrusted() {
+			return nil, nil
+		}
+		return []clientv3.Op{putJSON(g.markKey(&silent), missingMark{Machine: silent})}, nil
+	}, "a machine is missing")
+}
+
+// replace commits one write if a mark has not changed.
+func (m *monitor) replace(g *Group, mark missingMark, op clientv3.Op) monitorWrite {
+	return m.write(g, &mark.Machine, func(_ *operation, k *machineKeys) ([]clientv3.Op, error) {
+		if k.mark.GetModRevision() != mark.modified {
+			return nil, nil
+		}
+		return []clientv3.Op{op}, nil
+	}, "")
+}
+
+func (m *monitor) unmark(g *Group, mark missingMark) monitorWrite {
+	return m.replace(g, mark, clientv3.OpDelete(g.markKey(&mark.Machine)))
+}
+
+// save adds to the time for which a machine has been missing, so that the next monitor continues from there.
+func (m *monitor) save(g *Group, mark missingMark, passed time.Duration) monitorWrite {
+	mark.ObservedSeconds += int64(passed / time.Second)
+	return m.replace(g, mark, putJSON(g.markKey(&mark.Machine), mark))
+}
+
+// forget removes a machine that has been missing for as long as the policy says.
+func (m *monitor) forget(g *Group, missing Machine, mark missingMark, policy Policy) monitorWrite {
+	return m.write(g, &missing, func(t *operation, k *machineKeys) ([]clientv3.Op, error) {
+		if k.whyNotForget(&missing) != "" || k.mark.GetModRevision() != mark.modified || !m.isTrusted() {
+			return nil, nil
+		}
+		rule, err := t.get(g.missingPolicyKey())
+		if err != nil || string(rule.GetValue()) != encodeJSON(policy.forMissing()) {
+			return nil, err
+		}
+		t.trim()
+		why := fmt.Sprintf("missing for %v", time.Duration(policy.ForgetAfterSeconds)*time.Second)
+		return g.forgets(t, &missing, "forget-after", why, m.now())
+	}, "a missing machine is forgotten")
+}
