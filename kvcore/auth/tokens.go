@@ -1,13 +1,14 @@
 package auth
 
 import (
+	"container/heap"
 	"container/list"
 	"sync"
 	"time"
 )
 
-// MaxTokens limits the memory for tokens. Beyond it, a token of a user with many tokens ends: one who logs in often does
-// not log out the others.
+// MaxTokens limits the memory for tokens. Beyond it, a token of the user with the most tokens ends: one who logs in often
+// does not log out the others.
 const MaxTokens = 64 << 10
 
 // TokenHash is the SHA-256 of a token. Only the user has the token itself.
@@ -23,13 +24,45 @@ type Tokens struct {
 	mu     sync.Mutex
 	byHash map[TokenHash]*list.Element
 	order  list.List // of *token: sorted by deadline; those without a deadline are last
-	ofUser map[string]int
+	ofUser map[string]*owner
+	owners owners
 }
 
 type token struct {
 	hash     TokenHash
-	user     string
-	deadline time.Time // zero until the next Expire or Use
+	owner    *owner
+	ofOwner  *list.Element // in owner.tokens
+	deadline time.Time     // zero until the next Expire or Use
+}
+
+// owner is a user with tokens.
+type owner struct {
+	name   string
+	tokens list.List // of TokenHash, the least recently used first
+	index  int       // in owners
+}
+
+// owners is a heap whose first user has the most tokens.
+type owners []*owner
+
+func (o *owners) Len() int           { return len(*o) }
+func (o *owners) Less(i, j int) bool { return (*o)[i].tokens.Len() > (*o)[j].tokens.Len() }
+
+func (o *owners) Swap(i, j int) {
+	all := *o
+	all[i], all[j] = all[j], all[i]
+	all[i].index, all[j].index = i, j
+}
+
+func (o *owners) Push(x any) {
+	added := x.(*owner)
+	added.index, *o = len(*o), append(*o, added)
+}
+
+func (o *owners) Pop() any {
+	last := (*o)[len(*o)-1]
+	*o = (*o)[:len(*o)-1]
+	return last
 }
 
 // Assign stores a token for a user.
@@ -37,25 +70,22 @@ func (t *Tokens) Assign(hash TokenHash, user string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byHash == nil {
-		t.byHash, t.ofUser = map[TokenHash]*list.Element{}, map[string]int{}
+		t.byHash, t.ofUser = map[TokenHash]*list.Element{}, map[string]*owner{}
 	}
 	if e := t.byHash[hash]; e != nil {
 		t.remove(e) // the log entry is applied again
 	}
-	t.byHash[hash] = t.order.PushBack(&token{hash: hash, user: user})
-	t.ofUser[user]++
-	if t.order.Len() > MaxTokens {
-		t.remove(t.surplus())
+	if t.order.Len() == MaxTokens {
+		t.removeOldestOf(t.owners[0])
 	}
-}
-
-// surplus returns the least recently used token of the users who have at least an equal share.
-func (t *Tokens) surplus() *list.Element {
-	e := t.order.Front()
-	for t.ofUser[e.Value.(*token).user]*len(t.ofUser) < t.order.Len() {
-		e = e.Next()
+	o := t.ofUser[user]
+	if o == nil {
+		o = &owner{name: user}
+		t.ofUser[user] = o
+		heap.Push(&t.owners, o)
 	}
-	return e
+	t.byHash[hash] = t.order.PushBack(&token{hash: hash, owner: o, ofOwner: o.tokens.PushBack(hash)})
+	heap.Fix(&t.owners, o.index)
 }
 
 // Expire removes the tokens that were not used for ttl. Call it regularly.
@@ -86,17 +116,16 @@ func (t *Tokens) Use(hash TokenHash, now time.Time, ttl time.Duration) (user str
 	used := e.Value.(*token)
 	used.deadline = now.Add(ttl)
 	t.order.MoveToBack(e)
-	return used.user, true
+	used.owner.tokens.MoveToBack(used.ofOwner)
+	return used.owner.name, true
 }
 
 // Drop removes all tokens of a user.
 func (t *Tokens) Drop(user string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, e := range t.byHash {
-		if e.Value.(*token).user == user {
-			t.remove(e)
-		}
+	for t.ofUser[user] != nil {
+		t.removeOldestOf(t.ofUser[user])
 	}
 }
 
@@ -107,12 +136,19 @@ func (t *Tokens) Clear() {
 	clear(t.byHash)
 	clear(t.ofUser)
 	t.order.Init()
+	t.owners = nil
 }
 
 func (t *Tokens) remove(e *list.Element) {
 	old := t.order.Remove(e).(*token)
 	delete(t.byHash, old.hash)
-	if t.ofUser[old.user]--; t.ofUser[old.user] == 0 {
-		delete(t.ofUser, old.user)
+	old.owner.tokens.Remove(old.ofOwner)
+	if old.owner.tokens.Len() > 0 {
+		heap.Fix(&t.owners, old.owner.index)
+		return
 	}
+	heap.Remove(&t.owners, old.owner.index)
+	delete(t.ofUser, old.owner.name)
 }
+
+func (t *Tokens) removeOldestOf(o *owner) { t.remove(t.byHash[o.tokens.Front().Value.(TokenHash)]) }

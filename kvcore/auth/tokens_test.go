@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"strconv"
 	"testing"
 	"time"
 )
@@ -103,4 +104,20 @@ func TestOneUserLogsOutNobody(t *testing.T) {
 	wantUser(t, &tokens, 0, TokenHash{3}, "carol")
 	wantUser(t, &tokens, 0, hash(0), "")
 	wantUser(t, &tokens, 0, hash(2*MaxTokens-1), "alice")
+}
+
+// TestFleetKeepsItsLastTokens: thousands of users log in again and again, as after an outage.
+func TestFleetKeepsItsLastTokens(t *testing.T) {
+	const users, logins = 5000, 30
+	var tokens Tokens
+	hash := func(user, login int) TokenHash { return TokenHash{byte(user), byte(user >> 8), byte(login)} }
+	for user := range users {
+		for login := range logins {
+			tokens.Assign(hash(user, login), strconv.Itoa(user))
+		}
+	}
+	for user := range users {
+		wantUser(t, &tokens, 0, hash(user, 0), "")
+		wantUser(t, &tokens, 0, hash(user, logins-MaxTokens/users), strconv.Itoa(user))
+	}
 }
