@@ -7,13 +7,8 @@ package hedging
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
@@ -93,30 +88,4 @@ func Race[T any](
 			}
 		}
 	}
-}
-
-// Logins returns a dial option that hedges the logins of a client with a number of endpoints.
-func Logins(endpoints int) grpc.DialOption {
-	return grpc.WithChainUnaryInterceptor(func(
-		ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
-	) error {
-		token, isLogin := reply.(*pb.AuthenticateResponse)
-		if !isLogin {
-			return invoke(ctx, method, request, reply, conn, opts...)
-		}
-		opts = slices.DeleteFunc(slices.Clone(opts), isPeerOption) // all calls would write their member to one variable
-		answer, err := Send(ctx, endpoints, DefaultDelay, func(ctx context.Context) (*pb.AuthenticateResponse, error) {
-			own := new(pb.AuthenticateResponse)
-			return own, invoke(ctx, method, request, own, conn, opts...)
-		})
-		if err == nil {
-			proto.Merge(token, answer)
-		}
-		return err
-	})
-}
-
-func isPeerOption(o grpc.CallOption) bool {
-	_, is := o.(grpc.PeerCallOption)
-	return is
 }
