@@ -200,7 +200,15 @@ func (s *site) measureReturn(b *testing.B, name string, leases []clientv3.LeaseI
 	missing := 0
 	s.await("come back", func() bool {
 		missing = max(missing, len(read("/missing/").Responses[0].GetResponseRange().Kvs))
-		return len(read("/agents/", clientv3.WithMinModRev(before.Revision+1)).Responses[0].GetResponseRange().Kvs) == len(s.machines)
+		back := len(read("/agents/", clientv3.WithMinModRev(before.Revision+1)).Responses[0].GetResponseRange().Kvs)
+		if testing.Verbose() {
+			var sent cost
+			for _, m := range s.machines {
+				sent = sent.plus(m.take())
+			}
+			b.Logf("%s: %d machines are back after %.0f s and another %v", name, back, time.Since(began).Seconds(), sent)
+		}
+		return back == len(s.machines)
 	})
 	b.ReportMetric(time.Since(began).Seconds(), "s/"+name)
 	time.Sleep(3 * applicationTTLSeconds * time.Second)
