@@ -11,6 +11,7 @@
 //	POST /locksmith/v1/groups   {}                                                  all groups
 //	POST /locksmith/v1/plan     {"group":"web"}                                     locksmithctl plan
 //	POST /locksmith/v1/watch    {"group":"web"}                                     locksmithctl watch
+//	POST /locksmith/v1/changes  {}                                                  when to ask again
 //	POST /locksmith/v1/turns    {"group":"web"}                                     when machines get a slot
 //	POST /locksmith/v1/explain  {"group":"web","machine":"web-7"}                   locksmithctl explain
 //	POST /locksmith/v1/history  {"group":"web","lines":50}                          locksmithctl history
@@ -93,6 +94,11 @@
 // watch returns one plan per line: the present one at once, and a new one after each change. Many
 // changes in a short time give one plan. The stream ends when the client closes it or the member stops;
 // connect again then. If it fails after the first line, its last line is {"error":{"code":14,"message":"…"}}.
+//
+// After each read of the fleet, watch and rollout/wait rest ten times as long as the read took, at most 20 s.
+//
+// changes is a stream like watch, but reads no machines. It returns {"revision":81} at once, and a quarter of a second after
+// a key about reboots or rollouts has changed.
 //
 // turns returns when the next machines, at most 1,000, will probably get a slot. each_ns is how long a reboot usually
 // takes; it is missing until one has succeeded. A machine is missing if its turn depends on a person or a blocker:
@@ -180,6 +186,37 @@
 //
 //	{…, "warnings":["…"],
 //	 "unaffected":{"groups":["db"], "begun":[…], "own_requests":[…], "earlier_agents":[…], "not_following":[…], "fleetlock":[…]}}
+//
+// # Excerpts
+//
+// With limit or find, plan and rollout/status return an excerpt, which has only some of the machines. A dry run of rollout/start
+// accepts limit too. An excerpt is compressed if the client accepts gzip.
+//
+//	POST /locksmith/v1/plan            {"group":"web","limit":50}
+//	POST /locksmith/v1/rollout/status  {"group":"web","limit":50,"find":"web-7"}
+//
+//	find   a machine id, or a part of a name in upper or lower case; without it, all machines match
+//	limit  how many of the machines that match to return, at least 0; without it, all. One whose whole name is find is never cut off
+//
+// An excerpt also has every machine that is rebooting or updating, is on hold, or needs a person, such as a failed or missing one.
+// Such a machine has "unmatched":true if it does not match. "more" counts the machines that match and were cut off. "groups"
+// says how many slots of each group are taken, except in a dry run.
+//
+// The excerpt of a plan has the first machines that match, and the head of the queue. "counts" has all machines by standing, and
+// "awaiting_rollout" counts those with the reason awaits-rollout. "expected" and "each_ns" are from turns. "outdated",
+// "unscheduled" and "shared_members" are left out:
+//
+//	{"group":"web", …, "machines":[{"id":"77ab", …, "expected":"2026-03-01T02:14:00Z"}, …], "more":4950,
+//	 "counts":{"holds":1, "waits":4999}, "awaiting_rollout":0, "each_ns":240000000000, "groups":[{"group":"web", "taken":1}]}
+//
+// The excerpt of a report has limit machines of each stage, spread evenly over its order; "position" is the index in that order.
+// It also has the first limit machines with an update, beginning with those that have untried packages. "stages" and "updates"
+// count the machines that match. "counts" and "problems" are complete, and "unaffected" is left out. The lists of names in
+// "unforeseen", "untried", "kernels" and "left_out" have a count and the first 20:
+//
+//	{"id":"4f2e81a06f", …, "targets":[{"name":"web-101", …, "position":100}, …], "more":4950, "updates":0,
+//	 "stages":[{"stage":0, "machines":5000, "counts":{"done":12, "stuck":1, "waiting":4987}}],
+//	 "left_out":[{"why":"it needs no reboot", "machines":{"count":300, "first":["web-2", …]}}]}
 //
 // # Errors
 //

@@ -67,8 +67,9 @@ type route struct {
 // routes maps the path after base to its route. Those without a function take longer than one read.
 var routes = map[string]route{
 	"groups":  {"GET, POST", "", (*request).groups},
-	"plan":    {"GET, POST", "group", (*request).plan},
+	"plan":    {"GET, POST", "group limit find", (*request).plan},
 	"watch":   {"GET, POST", "group", nil},
+	"changes": {"GET, POST", "", nil},
 	"turns":   {"GET, POST", "group", (*request).turns},
 	"explain": {"GET, POST", "group machine", (*request).explain},
 	"history": {"GET, POST", "group cluster lines", (*request).history},
@@ -82,9 +83,9 @@ var routes = map[string]route{
 	"unhold":       {"POST", "group machine", (*request).unhold},
 	"set-schedule": {"POST", "group windows blackouts pause_between", (*request).setSchedule},
 
-	"rollout/start":  {"POST", "group machines zones kernel restart update needed reason at expires stuck_after dry_run", (*request).startRollout},
+	"rollout/start":  {"POST", "group machines zones kernel restart update needed reason at expires stuck_after dry_run limit", (*request).startRollout},
 	"rollout/list":   {"GET, POST", "group", (*request).listRollouts},
-	"rollout/status": {"GET, POST", "group id", (*request).rolloutStatus},
+	"rollout/status": {"GET, POST", "group id limit find", (*request).rolloutStatus},
 	"rollout/wait":   {"GET, POST", "group id", nil},
 	"rollout/pause":  {"POST", "group id reason dry_run", (*request).pauseRollout},
 	"rollout/resume": {"POST", "group id dry_run", (*request).resumeRollout},
@@ -110,6 +111,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	if err := h.serve(w, r); err != nil {
 		f := apiErrorOf(err)
+		w.Header().Del("Content-Encoding") // of a document that could not be sent
 		w.WriteHeader(f.status)
 		_ = h.send(w, encode(f)) // an error means that the client has gone
 	}
@@ -140,6 +142,8 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	switch name {
 	case "watch":
 		return h.watch(r.Context(), w, q)
+	case "changes":
+		return h.changes(r.Context(), w)
 	case "rollout/wait":
 		return h.waitForRollout(w, r, q)
 	}
@@ -147,7 +151,11 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		if err := h.identify(r, q); err != nil {
 			return nil, err
 		}
-		return route.handle(q, ctx)
+		document, err := route.handle(q, ctx)
+		if q.wantsExcerpt() && acceptsGzip(r) {
+			return gzipped{document}, err
+		}
+		return document, err
 	})
 }
 
@@ -181,7 +189,13 @@ func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer fun
 	if err != nil || document == nil {
 		return err
 	}
-	text := encode(document)
+	var text []byte
+	if g, ok := document.(gzipped); ok {
+		w.Header().Set("Content-Encoding", "gzip")
+		text = g.encode()
+	} else {
+		text = encode(document)
+	}
 	release() // a slow client must not hold up others
 	return h.send(w, text)
 }

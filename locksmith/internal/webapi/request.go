@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -24,6 +25,7 @@ type request struct {
 	Max     *int   `json:"max"`
 	Fence   int64  `json:"fence"`
 	Force   bool   `json:"force"`
+	selection
 	scheduleFields
 	rolloutFields
 
@@ -53,7 +55,7 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if fields["group"] != nil && fields["cluster"] != nil {
 		return nil, invalid("give group or cluster, not both")
 	}
-	q := &request{Group: slots.DefaultGroup, Lines: 50, fields: fields}
+	q := &request{Group: slots.DefaultGroup, Lines: 50, selection: selection{Limit: math.MaxInt}, fields: fields}
 	text, err := json.Marshal(fields)
 	if err == nil {
 		err = json.Unmarshal(text, q)
@@ -69,6 +71,9 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	}
 	if machine, err := setting.Clean(q.Machine); err == nil { // the id in a damaged record can have any character
 		q.Machine = machine
+	}
+	if err := q.validate(); err != nil {
+		return nil, err
 	}
 	return q, q.rejectEmpty()
 }
@@ -108,7 +113,7 @@ func fieldsOfQuery(r *http.Request) (map[string]json.RawMessage, error) {
 			return nil, invalid("%s is in the query more than once", name)
 		}
 		fields[name] = json.RawMessage(all[0])
-		if name == "group" || name == "machine" || name == "id" || !json.Valid(fields[name]) {
+		if name == "group" || name == "machine" || name == "id" || name == "find" || !json.Valid(fields[name]) {
 			fields[name] = encode(all[0])
 		}
 	}

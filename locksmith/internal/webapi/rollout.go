@@ -71,6 +71,9 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 	if !q.has("group") || string(q.fields["group"]) == "null" { // an empty body must not reboot machines
 		return nil, invalid("group is missing: name the group whose machines are meant")
 	}
+	if q.wantsExcerpt() && !q.DryRun { // nobody must take it for the number of machines that reboot
+		return nil, invalid("limit only shortens the answer of a dry run: choose machines with machines or zones")
+	}
 	wanted := rollout.Request{
 		Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Update: q.Update, Needed: q.Needed,
 		Reason: q.Reason, By: q.by,
@@ -83,7 +86,11 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 			return nil, invalid("stuck_after: %.40q is not a duration such as 30m", q.StuckAfter)
 		}
 	}
-	return q.reports().Start(ctx, wanted)
+	started, err := q.reports().Start(ctx, wanted)
+	if err != nil || !q.wantsExcerpt() {
+		return started, err
+	}
+	return q.cutReport(started), nil
 }
 
 // period reads at and expires. The server does not know the time zone of its client, so a time that depends on it is refused.
@@ -122,7 +129,17 @@ func (q *request) rolloutStatus(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Read(ctx, r)
+	fleet, err := q.in.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	status, err := q.reports().ReadWith(ctx, r, fleet, time.Now())
+	if err != nil || !q.wantsExcerpt() {
+		return status, err
+	}
+	e := q.cutReport(status)
+	e.Groups = usageOf(fleet)
+	return e, nil
 }
 
 func (q *request) pauseRollout(ctx context.Context) (any, error) {
@@ -174,7 +191,11 @@ func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *requ
 	defer cancel()
 	defer context.AfterFunc(h.Client.Ctx(), cancel)()
 	var chosen *rollout.Rollout
+	var rested time.Time
 	outcome, err := report.Wait(ctx, func() (last *report.Report, err error) {
+		if time.Now().Before(rested) {
+			return nil, nil
+		}
 		err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
 			err := h.identify(r, q)
 			if err != nil {
@@ -185,7 +206,11 @@ func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *requ
 					return nil, err
 				}
 			}
+			began := time.Now()
 			last, err = q.reports().Read(ctx, chosen)
+			if err == nil && !last.State.IsOutcome() { // Wait confirms an outcome by consecutive reads
+				rested = endOfRest(began)
+			}
 			return nil, err
 		})
 		if chosen != nil && errors.Is(err, context.DeadlineExceeded) {

@@ -27,6 +27,9 @@ func (q *request) groups(ctx context.Context) (any, error) {
 }
 
 func (q *request) plan(ctx context.Context) (any, error) {
+	if q.wantsExcerpt() {
+		return q.readPlanExcerpt(ctx)
+	}
 	return q.reports().Plan(ctx, q.in)
 }
 

@@ -6,22 +6,68 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
-const minPlanInterval = 500 * time.Millisecond // at least, between two plans of a stream: many changes give one plan
+const (
+	minPlanInterval = 500 * time.Millisecond // at least, between two plans of a stream: many changes give one plan
+	changeDelay     = 250 * time.Millisecond // between a change and its line: a burst of writes gives one line
 
-// watch sends the plan of a group now and after each change, until the client or the member ends the stream. It only
-// returns errors from before the first plan; it sends later ones to the client.
-func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) (err error) {
+	restFactor = 10
+	maxRest    = 20 * time.Second
+)
+
+// endOfRest returns when a request may read the fleet again, if its last read began at some time and ends now. The rest is in
+// proportion to the work, which bounds the request's share of the CPU.
+func endOfRest(began time.Time) time.Time {
+	return time.Now().Add(min(restFactor*time.Since(began), maxRest))
+}
+
+// watch sends the plan of a group now, and whenever it has changed.
+func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) error {
+	var shown string // digest of the last plan that was sent
+	var began, rested time.Time
+	read := func(ctx context.Context) (any, error) {
+		began = time.Now()
+		p, err := q.reports().Plan(ctx, q.in)
+		if err != nil {
+			return nil, err
+		}
+		digest := p.Digest()
+		rested = endOfRest(began)
+		if digest == shown {
+			return nil, nil
+		}
+		shown = digest
+		return p, nil
+	}
+	return h.stream(ctx, w, read, func() time.Duration { return max(minPlanInterval-time.Since(began), time.Until(rested)) })
+}
+
+// changes sends the revision of the store now, and after each change. It does not read the fleet.
+func (h *Handler) changes(ctx context.Context, w http.ResponseWriter) error {
+	read := func(ctx context.Context) (any, error) {
+		found, err := h.Client.Get(ctx, keys)
+		if err != nil {
+			return nil, err
+		}
+		return map[string]int64{"revision": found.Header.Revision}, nil
+	}
+	return h.stream(ctx, w, read, func() time.Duration { return changeDelay })
+}
+
+// stream sends a document now, and with a delay after each change, until the client or the member ends it. It only returns
+// errors from before the first document; it sends later ones to the client.
+func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, read func(context.Context) (any, error), delay func() time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.Client.Ctx(), cancel)()
-	shown := "" // digest of the last plan that was sent
-	for err == nil {
-		err = h.next(ctx, w, q, &shown)
-	}
-	if ctx.Err() == nil && shown == "" {
+	err := h.next(ctx, w, read)
+	if err != nil && ctx.Err() == nil {
 		return err
+	}
+	for err == nil && retry.Sleep(ctx, delay()) {
+		err = h.next(ctx, w, read)
 	}
 	if ctx.Err() == nil {
 		_ = h.send(w, encode(map[string]apiError{"error": apiErrorOf(err)}))
@@ -29,37 +75,19 @@ func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) 
 	return nil
 }
 
-// next sends the plan if it has changed since shown, and returns after the next change.
-func (h *Handler) next(ctx context.Context, w http.ResponseWriter, q *request, shown *string) error {
-	changed, stop, err := h.Changed(slots.DefaultPrefix) // with the rollouts; before the plan is read, so that no change is missed
+// next sends a document, unless that is nil, and returns after the next change.
+func (h *Handler) next(ctx context.Context, w http.ResponseWriter, read func(context.Context) (any, error)) error {
+	changed, stop, err := h.Changed(slots.DefaultPrefix) // with the rollouts; before the read, so that no change is missed
 	if err != nil {
 		return err
 	}
 	defer stop()
-	intervalOver := time.After(minPlanInterval)
-	var digest string
-	err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
-		p, err := q.reports().Plan(ctx, q.in)
-		if err != nil {
-			return nil, err
-		}
-		digest = p.Digest()
-		if digest == *shown {
-			return nil, nil
-		}
-		return p, nil
-	})
-	if err != nil {
+	if err := h.respond(ctx, w, read); err != nil {
 		return err
 	}
-	*shown = digest
 	_ = http.NewResponseController(w).Flush() // an error means that the client has gone
 	select {
 	case <-changed:
-	case <-ctx.Done():
-	}
-	select {
-	case <-intervalOver:
 	case <-ctx.Done():
 	}
 	return ctx.Err()

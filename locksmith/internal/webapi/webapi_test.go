@@ -270,6 +270,12 @@ func TestRefusals(t *testing.T) {
 		{`plan {"group":"` + strings.Repeat("a", 300) + `"}`, 400, 3, "at most 256"},
 		{`plan {"group":"` + strings.Repeat("a", 1<<20) + `"}`, 413, 3, "too large"},
 		{"GET plan?group=a&group=b", 400, 3, "more than once"},
+		{`plan {"limit":-1}`, 400, 3, "at least 0"},
+		{`plan {"limit":1.5}`, 400, 3, "limit cannot be a number 1.5"},
+		{"GET rollout/status?limit=few", 400, 3, "limit cannot be a string"},
+		{`rollout/status {"find":7}`, 400, 3, "find cannot be a number"},
+		{`plan {"find":"` + strings.Repeat("a", 300) + `"}`, 400, 3, "at most 256"},
+		{`rollout/start {"group":"web","limit":1}`, 400, 3, "dry run"},
 		{"GET history?lines=many", 400, 3, "lines cannot be a string"},
 		{`history {"lines":0}`, 400, 3, "at least 1"},
 		{`explain {"group":"web"}`, 400, 3, "machine is missing"},
@@ -335,6 +341,23 @@ func TestWatch(t *testing.T) {
 	}
 }
 
+func TestStreamOfChanges(t *testing.T) {
+	m := start(t, nil)
+	next := lines(t, m.open(t, "", "GET changes"))
+	next()
+	for _, key := range []string{"locksmith/a", "locksmith-rollouts/a"} {
+		put, err := m.client.Put(t.Context(), key, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for seen := (struct{ Revision int64 }{}); seen.Revision < put.Header.Revision; {
+			if line, _ := next(); json.Unmarshal([]byte(line), &seen) != nil {
+				t.Fatalf("after a change of %s, the stream sent %q", key, line)
+			}
+		}
+	}
+}
+
 // switchUsersOn creates root, a reader with read permission for the keys about
 // reboots only, and a stranger without permissions.
 func (m *member) switchUsersOn(t testing.TB) {
@@ -386,6 +409,10 @@ func TestUsers(t *testing.T) {
 		{"a wrong token", "x", "plan", 401, "log in again"},
 		{"stranger", stranger, "plan", 403, "permission denied"},
 		{"stranger", stranger, "GET watch", 403, "permission denied"},
+		{"stranger", stranger, "GET changes", 403, "permission denied"},
+		{"stranger", stranger, "GET plan?limit=1", 403, "permission denied"},
+		{"reader", reader, "GET plan?limit=1", 200, `"machines":[]`},
+		{"reader", reader, "GET rollout/status?limit=1", 403, "permission denied"},
 		{"stranger", stranger, pause, 403, "permission denied"},
 		{"reader", reader, "plan", 200, `"machines":[]`},
 		{"reader", reader, pause, 403, "permission denied"},

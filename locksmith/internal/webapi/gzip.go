@@ -1,0 +1,30 @@
+package webapi
+
+import (
+	"bytes"
+	"compress/gzip"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+// gzipped wraps a document that is sent compressed.
+type gzipped struct{ document any }
+
+func (g gzipped) encode() []byte {
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, _ = w.Write(encode(g.document)) // a buffer never fails
+	_ = w.Close()
+	return packed.Bytes()
+}
+
+func acceptsGzip(r *http.Request) bool {
+	for coding := range strings.SplitSeq(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ",") {
+		if name, weight, hasWeight := strings.Cut(coding, ";q="); name == "gzip" {
+			q, _ := strconv.ParseFloat(weight, 64) // 0 if it is malformed
+			return !hasWeight || q > 0
+		}
+	}
+	return false
+}
