@@ -144,7 +144,7 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	p.photograph("rollout-canceled")
 }
 
-// testLargeRollout checks that each of 500 machines has a row, and that those with a problem have names.
+// testLargeRollout checks that each of 500 machines can get a row, and that those with a problem have names.
 func testLargeRollout(t *testing.T, member string, store *clientv3.Client) {
 	g, now := &stagedGroup{T: t, store: store, name: "farm"}, time.Now()
 	g.add(500, 3)
@@ -167,6 +167,10 @@ func testLargeRollout(t *testing.T, member string, store *clientv3.Client) {
 	}
 	g.flush()
 	p.sees("205 of 500 done, 1 stuck, 4 in progress, 290 waiting")
+	p.sees("Stage 1 · 202 done, 1 stuck, 4 down, 290 waiting")
+	p.await(`document.querySelectorAll(".lane rect.expected").length === 29`)
+	p.press("Show more")
+	p.press("Show more")
 	p.await(`document.querySelectorAll(".lane rect.expected").length === 290 && document.querySelectorAll("tr[data-key]").length === 8`)
 	p.photograph("rollout-500")
 	p.fill("find", "farm-49")

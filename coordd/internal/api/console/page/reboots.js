@@ -4,12 +4,13 @@ import {call} from "./api.js";
 import {fromText, label, toText} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
+import {above, firstLimit, followFleet, matching, restFactor, selection} from "./excerpt.js";
 import {readCount, readDuration} from "./fields.js";
 import {duration, many, moment, since, when} from "./format.js";
 import {start} from "./rollouts.js";
 import {link} from "./route.js";
 import {operatorRole, rebootKeys} from "./reserved.js";
-import {begin, empty, listen, load, orRole, toRead} from "./state.js";
+import {begin, empty, load, orRole, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf} from "./timeline.js";
 
@@ -17,6 +18,7 @@ export const title = "Reboots";
 export const letter = "r";
 
 const historyLines = 30; // at first, and with each further page
+const newestLines = 4; // the events of one reboot
 const standings = {
   holds: ["slot", "good", "It has a slot, so it may be down."],
   next: ["next", "warn", "It gets the next free slot."],
@@ -47,28 +49,35 @@ export function show(main, {place, options: {machine}}) {
   const signal = begin(draw);
   const needs = () => [toRead(rebootKeys), orRole(operatorRole)];
   const read = (what, request = {}) => call(`locksmith/v1/${what}`, {group, ...request}, signal);
-  let plan;
   let lines = historyLines;
 
-  const planned = listen({path: "locksmith/v1/watch", request: {group}, needs, receive: (next) => {
-    plan = next;
-    draw();
-    return plan.revision;
-  }});
-  const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
-  const history = load(() => read("history", {lines: lines + 1}), {needs, everyMillis: 4000}); // the stream does not notice a lost permission
-  const forecast = load(() => read("turns"), {everyMillis: 30_000}); // a machine that does not return changes it too
-  const explained = machine && load(() => read("explain", {machine: toText(machine)}), {needs});
+  const changes = followFleet(needs);
+  const shown = selection(`reboots/${group}`, () => planned.reload());
+  const planned = load(() => read("plan", shown.fields), {needs, restFactor, everyMillis: 30_000}); // a machine that does not return changes the turns
+  const history = load(readHistory, {needs, everyMillis: 4000}); // the stream does not notice a lost permission
+  const explained = machine && load(() => read("explain", {machine: toText(machine)}), {needs, restFactor});
+
+  // readHistory reads only the newest events, if they continue a full page.
+  async function readHistory(known = []) {
+    if (known.length > lines) {
+      const newest = await read("history", {lines: newestLines + 1});
+      const overlap = known.findIndex((event) => JSON.stringify(event) === JSON.stringify(newest[0]));
+      if (overlap >= 0) return [...known.slice(0, overlap), ...newest].slice(-lines - 1);
+    }
+    return read("history", {lines: lines + 1});
+  }
 
   function draw() {
     render(main,
-      el("div", {class: "title"}, el("h1", {}, title), plan && actions(group, plan)),
+      el("div", {class: "title"}, el("h1", {}, title), planned.value && actions(group, planned.value)),
       el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up."),
-      planned.view(() => [choice("reboots", groups.value ?? [], group),
-        !plan.machines?.length && !history.value?.length && !pauseOf(plan) ? history.view(nobody) : [
-          summary(plan), needed(plan), damaged(plan),
-          el("div", {class: machine ? "split" : ""}, machines(plan, machine, forecast), machine && panel(explained, group)),
-          el("h2", {}, "History"), history.view((all) => [list(all.slice(-lines)), all.length > lines && button("Earlier events", earlier, "more")])]]));
+      changes.view(() => planned.view((plan) => [above(choice("reboots", plan.groups, group)),
+        sizeOf(plan) === 0 && !history.value?.length && !pauseOf(plan) ? history.view(nobody) : [
+          above(summary(plan), needed(plan), damaged(plan)),
+          shown.search(sizeOf(plan) > firstLimit),
+          el("div", {class: machine ? "split" : ""}, machines(plan, machine), machine && panel(explained, group)),
+          shown.rest(matching(plan.machines), plan.more),
+          el("h2", {}, "History"), history.view((all) => [list(all.slice(-lines)), all.length > lines && button("Earlier events", earlier, "more")])]])));
   }
 
   function earlier() {
@@ -83,26 +92,27 @@ const nobody = () => empty("No machine takes part yet. Start the agent on each m
 
 // choice links to a screen of each group.
 export function choice(screen, groups, group) {
-  return groups.some((g) => g.group !== group) && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
+  return groups?.some((g) => g.group !== group) && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
     el("a", {href: link(screen, fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, label(g.group)),
-      g.holders?.length > 0 && el("span", {class: "note"}, ` ${many(g.holders.length, "slot")} taken`))));
+      g.taken > 0 && el("span", {class: "note"}, ` ${many(g.taken, "slot")} taken`))));
 }
 
 const pauseOf = ({standing, cluster}) => standing?.pause ?? cluster?.standing?.pause;
+const sizeOf = ({counts}) => Object.values(counts).reduce((sum, n) => sum + n, 0);
 const limitOf = ({policy}) => policy?.max ?? 1;
 const isAbsent = ({standing}) => standing === "missing" || standing === "silent";
 const hasReason = ({reasons: all = []}, wanted) => all.some(({code}) => code === wanted);
 const awaitsRollout = (m) => m.standing === "kept" && hasReason(m, "awaits-rollout");
 
 function summary(plan) {
-  const {machines: all = []} = plan;
+  const {machines: all, counts: {next = 0, waits = 0, silent = 0}} = plan;
   const of = (standing) => all.filter((m) => m.standing === standing);
   const down = of("holds");
   const waiting = [...of("next"), ...of("waits")];
   const missing = of("missing");
   const paused = (who, pause) => pause && el("p", {class: "summary warn"}, `${who} paused since ${moment(pause.since)}, by ${pause.by}: ${pause.reason}`);
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
-  const later = waiting.length === 0 ? `None waits${all.some(awaitsRollout) ? " for one" : ""}.` : `${many(waiting.length, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
+  const later = waiting.length === 0 ? `None waits${plan.awaiting_rollout > 0 ? " for one" : ""}.` : `${many(next + waits, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return [
     paused("The whole cluster is", plan.cluster?.standing?.pause), paused("Reboots are", plan.standing?.pause),
     plan.rollouts?.filter(awaitsCancel).map(({id, action}) => el("p", {class: "summary warn"},
@@ -110,13 +120,13 @@ function summary(plan) {
       " has expired while it was paused. Its machines do not reboot until you cancel it.")),
     missing.length > 0 && el("p", {class: "summary warn"}, `${many(missing.length, "machine is", "machines are")} missing. `,
       `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`),
+    silent > matching(of("silent")).length && el("p", {class: "summary warn"}, `${many(silent, "agent does", "agents do")} not respond. That may be due to the store.`),
     el("p", {class: "summary"}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once. `, stopOf(plan)),
   ];
 }
 
 // needed says whether the group reboots only in rollouts, and offers one to the machines that wait for it.
-function needed({group, policy, machines: all = []}) {
-  const {length} = all.filter(awaitsRollout);
+function needed({group, policy, awaiting_rollout: length}) {
   return (policy?.rollouts_only || length > 0) && el("div", {class: "summary bar"},
     el("p", {class: "grow"}, policy?.rollouts_only && ["This group reboots ", term("rolloutsOnly", "only in rollouts"), ". "],
       length > 0 ? el("strong", {}, `${many(length, "machine needs", "machines need")} a reboot.`) : "No machine waits for one."),
@@ -129,11 +139,9 @@ function damaged({damaged: records = []}) {
 
 const isInLine = (m) => ["next", "waits", "kept"].includes(m.standing) && m.state !== "updating";
 
-function machines({group, machines: all = []}, chosen, forecast) {
-  const turns = new Map(forecast.value?.turns.map((turn) => [`${turn.id} ${turn.hostname}`, turn.at]));
-  const turnOf = (m) => awaitsRollout(m) ? el("span", {class: "note"}, "needs a rollout") : isInLine(m) &&
-    forecast.view(({each_ns: each}) => expected(turns.get(`${m.id} ${m.hostname}`), each));
-  return table("cards", ["Machine", "Now", "Why", term("turn", "Expected turn"), ""], all.map((m) => {
+function machines({group, machines: all, each_ns: each}, chosen) {
+  const turnOf = (m) => awaitsRollout(m) ? el("span", {class: "note"}, "needs a rollout") : isInLine(m) && expected(m.expected, each);
+  return table("cards", ["Machine", "Now", "Why", term("turn", "Expected turn"), ""], matching(all).map((m) => {
     const [text, kind, meaning] = standingOf(m);
     const began = awaitsRollout(m) && m.wanted_since || m.since;
     const isPlain = awaitsRollout(m) && m.reasons.length === 1; // the line above the table gives that reason
@@ -146,7 +154,7 @@ function machines({group, machines: all = []}, chosen, forecast) {
         m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
       cell("Expected turn", turnOf(m)),
       el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger"),
-        isAbsent(m) && button("Forget…", () => forget(group, m, all), "quiet danger"),
+        isAbsent(m) && button("Forget…", () => forget(group, m), "quiet danger"),
         (m.hold || m.standing !== "holds" && !isAbsent(m)) && holdButton(group, m, m.hold)));
   }));
 }
@@ -206,7 +214,8 @@ function actions(group, plan) {
     button("Set the limit…", () => setLimit(group, limitOf(plan))));
 }
 
-export const planOf = (group) => call("locksmith/v1/plan", {group});
+// planOf returns an excerpt of a plan that includes the machines with an id or name, if one is given.
+export const planOf = (group, find) => call("locksmith/v1/plan", find ? {group, find} : {group, limit: 0});
 
 export const awaitsCancel = ({binds}) => binds?.code === "rollout-expired";
 export const notesOf = ({warnings = []}) => warnings.map((warning) => `Note: ${warning}.`);
@@ -228,10 +237,10 @@ export function stopOf(plan) {
 // the change, and the change's answer.
 const changing = (group, what, request, isDone, news) => (fields, {change}) => change({
   send: () => call(`locksmith/v1/${what}`, {...request, ...fields}),
-  check: async () => isDone(await planOf(group), fields),
+  check: async () => isDone(await planOf(group, request.machine), fields),
   news: async (answer) => {
-    const plan = await planOf(group);
-    const isEmpty = request.group && !request.machine && !plan.machines?.length; // its name may be mistyped
+    const plan = await planOf(group, request.machine);
+    const isEmpty = request.group && !request.machine && sizeOf(plan) === 0; // its name may be mistyped
     return [news(plan, answer), stopOf(plan), isEmpty && `The group ${label(group)} has no machines.`].filter(Boolean).join(" ");
   },
 });
@@ -289,12 +298,12 @@ export function holdButton(group, m, isHeld) {
   return isHeld ? button("End hold…", end, "quiet") : button("Hold…", hold, "quiet");
 }
 
-function forget(group, m, all) {
-  const hasClone = all.some((other) => other !== m && other.id === m.id);
-  return ask({
-    title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true, fields: {reason: reasonField},
-    text: "No other machine waits for it then. If its agent returns, it is listed again.",
-    run: changing(group, "forget", {group, machine: hasClone ? m.hostname : m.id}, (plan) => !machineIn(plan, m),
-      (plan) => machineIn(plan, m) ? `${nameOf(m)} is listed again.` : "The machine is forgotten."),
-  });
-}
+const forget = (group, m) => ask({
+  title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true, fields: {reason: reasonField},
+  text: "No other machine waits for it then. If its agent returns, it is listed again.",
+  async run(fields, question) {
+    const hasClone = (await planOf(group, m.id)).machines.some(({id, hostname}) => id === m.id && hostname !== m.hostname);
+    return changing(group, "forget", {group, machine: hasClone ? m.hostname : m.id}, (plan) => !machineIn(plan, m),
+      (plan) => machineIn(plan, m) ? `${nameOf(m)} is listed again.` : "The machine is forgotten.")(fields, question);
+  },
+});

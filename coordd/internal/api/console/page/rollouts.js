@@ -4,19 +4,20 @@ import {call} from "./api.js";
 import {fromText, label, toText} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
+import {above, followFleet, matching, restFactor, selection} from "./excerpt.js";
 import {readFuture, readList} from "./fields.js";
 import {count, many, moment, when} from "./format.js";
 import {awaitsCancel, choice, holdButton, notesOf, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
-import {begin, empty, followChanges, load, orRole, toRead} from "./state.js";
+import {begin, empty, load, orRole, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf, timeline} from "./timeline.js";
 
 export const title = "Rollouts";
 export const letter = "o";
 
-const mostListed = 20; // problems, and names in a sentence
+const mostListed = 20; // rows of a table at first, and names in a sentence
 const kinds = {done: "good", paused: "warn", stuck: "warn", refused: "warn", missing: "warn", failed: "bad", expired: "bad"};
 const reasonField = {label: "Reason", required: true, maxlength: 200};
 const results = {running: ["running", ""], failed: ["failed", "bad"], succeeded: ["succeeded", ""], "needs-reboot": ["needs reboot", "warn"]};
@@ -26,18 +27,21 @@ export function show(main, {place, options}) {
   const group = toText(place) || "default";
   const signal = begin(draw);
   const needs = () => [toRead(rebootKeys), toRead(rolloutKeys), orRole(operatorRole)];
-  let wanted = ""; // part of the names of the machines in the picture
-  let mostUpdates = mostListed; // rows
+  const most = {problems: mostListed, updates: mostListed}; // rows
 
-  followChanges();
-  const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
-  const all = load(() => call("locksmith/v1/rollout/list", {group}, signal), {needs, everyMillis: 30_000});
-  const chosen = load(read, {needs, everyMillis: 4000}); // a machine that does not return changes no key
+  const changes = followFleet(needs);
+  const shown = selection(`rollouts/${group}/${options.id}`, () => chosen.reload());
+  const chosen = load(read, {needs, restFactor, everyMillis: 4000}); // a machine that does not return changes no key
+  // The member reads the whole fleet for each piece. So only the chosen rollout follows every change, and brings the groups along.
+  const chosenID = () => chosen.problem ? null : chosen.value && chosen.value.id; // undefined until that is known
+  const all = load(() => call("locksmith/v1/rollout/list", {group}, signal), {needs, restFactor, everyMillis: 30_000, versionOf: chosenID});
+  const groups = load(async () => (await call("locksmith/v1/plan", {group, limit: 0}, signal)).groups,
+    {restFactor, versionOf: (version) => chosenID() === null || groups.problem ? version : undefined});
 
   // read returns the rollout of the address. Without an ID, that is the newest one that is not over, or else the newest. Without
   // a group, it may be of any.
   async function read() {
-    const status = (request) => call("locksmith/v1/rollout/status", request, signal);
+    const status = (request) => call("locksmith/v1/rollout/status", {...request, ...shown.fields}, signal);
     const where = place ? {group} : {};
     if (options.id) return status({...where, id: options.id});
     const found = await status(where).catch(async (error) => {
@@ -53,32 +57,32 @@ export function show(main, {place, options}) {
   // changing returns the run of a question that changes a rollout. isDone gets its status.
   const changing = (route, request, isDone, done) => (fields, {change}) => change({
     send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
-    check: async () => isDone(await statusOf(request.id)),
+    check: async () => isDone(await statusOf(request.id, request.machines?.[0])),
     news: async (answer) => {
       chosen.reload();
-      all.reload();
       return [await news(request.id, done), ...notesOf(answer)].join(" ");
     },
   });
 
-  function find(event) {
-    wanted = event.target.value.trim().toLowerCase();
+  function showProblems() {
+    most.problems = Infinity;
     draw();
   }
 
-  function showAll() {
-    mostUpdates = Infinity;
-    draw();
+  function showUpdates() {
+    most.updates *= 4;
+    shown.change({limit: Math.max(shown.fields.limit, most.updates)});
   }
 
   function draw() {
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), actions(group, chosen.value, changing)),
       el("p", {class: "lead"}, "A rollout reboots or updates machines of a ", term("group"), ", or restarts a service on them, within the group's limits."),
-      choice("rollouts", groups.value ?? [], group),
-      chosen.view((rollout) => rollout ? [summary(rollout), problems(rollout, changing), picture(rollout, wanted, find, changing),
-        updates(rollout, wanted, mostUpdates, showAll), outcome(rollout)]
-        : empty("This group has had no rollout. Start one here, or with:", "locksmithctl rollout start --reason 'a new kernel' --wait")),
+      above(choice("rollouts", chosen.value?.groups ?? groups.value, group)),
+      changes.view(() => chosen.view((rollout) => rollout ? [summary(rollout),
+        above(problems(rollout, most.problems, showProblems, changing)),
+        picture(rollout, shown, changing), updates(rollout, most.updates, showUpdates), outcome(rollout)]
+        : empty("This group has had no rollout. Start one here, or with:", "locksmithctl rollout start --reason 'a new kernel' --wait"))),
       all.value?.length > 1 && [el("h2", {}, "Rollouts of this group"), list(all.value, chosen.value)]);
   }
 
@@ -88,10 +92,9 @@ export function show(main, {place, options}) {
 const tag = (state) => el("span", {class: `tag ${kinds[state] ?? ""}`}, state);
 const actionOf = ({unit, update}) => update ? "Update" : unit ? `Restart of ${unit}` : "Reboot";
 const nounOf = (r) => r?.update ? "update" : "rollout";
-const matching = ({targets}, wanted) => targets.filter((m) => nameOf(m).toLowerCase().includes(wanted));
 const decided = (what, {by, reason}) => el("bdi", {}, `${what} by ${by}`, reason && `: ${reason}`);
 const machineLink = ({group}, m) => el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)}), title: nameOf(m)}, el("bdi", {}, nameOf(m)));
-const few = (names) => names.slice(0, mostListed).join(", ") + (names.length > mostListed ? ` and ${names.length - mostListed} more` : "");
+const few = ({count: all, first}) => first.join(", ") + (all > first.length ? ` and ${count(all - first.length)} more` : "");
 
 function expectedEnd({expected_end: end, unforeseen}) {
   return unforeseen ? el("bdi", {}, `The end is unknown, because of ${few(unforeseen)}. At the earliest ${when(end)}.`) : `Expected end: ${when(end)}.`;
@@ -99,49 +102,48 @@ function expectedEnd({expected_end: end, unforeseen}) {
 
 function summary(r) {
   const {done, skipped} = r.counts;
-  const untried = r.targets.filter((m) => m.update?.untried).map(nameOf);
+  const {untried} = r;
   return el("section", {class: "panel", "aria-label": "Rollout"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]), tag(r.state)),
     el("progress", {max: r.machines, value: done + skipped, "aria-label": "Machines that are done"}),
     el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && expectedEnd(r),
       r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Canceled", r.canceled),
       r.restored && r.state === "canceled" && "The store was restored since it began."),
-    untried.length > 0 && el("p", {class: "warn"}, `${many(untried.length, "machine")} got a version of a package that no canary has run: `, el("bdi", {}, few(untried))),
+    untried && el("p", {class: "warn"}, `${many(untried.count, "machine")} got a version of a package that no canary has run: `, el("bdi", {}, few(untried))),
     el("div", {class: "facts note"}, el("code", {}, r.id), el("span", {}, "by ", el("bdi", {}, r.by)), el("span", {}, `from ${moment(r.begins)}`),
       el("span", {}, r.ended ? `until ${moment(r.ended)}` : `expires ${when(r.expires)}`)));
 }
 
-function problems(r, changing) {
+function problems(r, most, showAll, changing) {
   const {problems: all = []} = r;
   const machineOf = (p) => r.targets.find((m) => m.id === p.id && m.hostname === p.hostname);
-  return all.length > 0 && [table("cards", ["Needs a person", "Why", "What helps", ""], all.slice(0, mostListed).map((p) => el("tr", {},
+  return all.length > 0 && [table("cards", ["Needs a person", "Why", "What helps", ""], all.slice(0, most).map((p) => el("tr", {},
     el("th", {scope: "row"}, p.id ? machineLink(r, p) : el("a", {href: link("reboots", fromText(r.group))}, "The group"), tag(p.kind)),
     cell("Why", el("bdi", {}, p.why)),
     cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
     el("td", {}, machineOf(p) && machineActions(r, machineOf(p), changing))))),
-  all.length > mostListed && el("p", {class: "note"}, `${many(all.length - mostListed, "more machine needs", "more machines need")} a person.`)];
+  all.length > most && el("div", {class: "bar"}, button("Show all", showAll),
+    el("span", {class: "note"}, `${many(all.length - most, "more machine needs", "more machines need")} a person.`))];
 }
 
-function picture(r, wanted, find, changing) {
+function picture(r, shown, changing) {
   const head = (m) => machineLink(r, m);
   const details = (m) => el("div", {class: "bar"}, el("span", {title: m.why}, tag(m.stuck ? "stuck" : m.state)),
     m.state === "done" && !r.unit ? el("bdi", {class: "note wide"}, m.kernel) : m.held && el("span", {class: "note"}, "held"),
     m.state === "waiting" && !m.stuck && machineActions(r, m, changing));
-  return [
-    r.targets.length > mostListed && el("input", {type: "search", name: "find", value: wanted, placeholder: "Show only machines whose name contains…",
-      "aria-label": "Part of a machine's name", autocomplete: "off", spellcheck: "false", oninput: find}),
-    timeline(r, matching(r, wanted), {head, details})];
+  const machines = matching(r.targets);
+  return [shown.search(r.machines > mostListed), timeline(r, machines, {head, details, find: shown.fields.find}), shown.rest(machines, r.more)];
 }
 
 // updates says what the update has changed on each machine. Failures come first, then packages that no canary has run.
-function updates(r, wanted, most, showAll) {
+function updates(r, most, showMore) {
   const rank = ({state, update}) => state === "failed" || update.result === "failed" ? 0 : update.untried ? 1 : 2;
-  const all = matching(r, wanted).filter(({update}) => update).sort((a, b) => rank(a) - rank(b));
+  const all = matching(r.targets).filter(({update}) => update).sort((a, b) => rank(a) - rank(b));
   return all.length > 0 && [el("h2", {}, "What has changed"),
     table("cards updates", ["Machine", "Update", term("packages", "Packages"), "Kernel", "Rebooted"], all.slice(0, most).map((m) =>
       el("tr", {"data-key": `${m.id} ${m.hostname}`}, el("th", {scope: "row"}, machineLink(r, m)),
         cell("Update", resultOf(m)), cell("Packages", packagesOf(m.update)), cell("Kernel", kernelOf(m)), cell("Rebooted", rebootOf(m.update))))),
-    all.length > most && button(`Show all ${count(all.length)} machines`, showAll, "more")];
+    r.updates > Math.min(most, all.length) && button(`Show more of the ${count(r.updates)} machines`, showMore, "more")];
 }
 
 // word quotes a text for a shell, if it needs that.
@@ -169,19 +171,20 @@ const rebootOf = ({rebooted, result}) => rebooted ? "yes" : result === "needs-re
 function outcome({kernels = [], left_out: leftOut = []}) {
   return [
     kernels.length > 0 && [el("h2", {}, "Kernels"), kernels.map(({kernel, machines}) =>
-      el("p", {}, el("code", {}, el("bdi", {}, kernel || "unknown")), ` on ${many(machines.length, "machine")}: `, el("bdi", {class: "note"}, few(machines))))],
+      el("p", {}, el("code", {}, el("bdi", {}, kernel || "unknown")), ` on ${many(machines.count, "machine")}: `, el("bdi", {class: "note"}, few(machines))))],
     leftOut.length > 0 && [el("h2", {}, "Left out"), leftOut.map(({why, machines}) =>
       el("p", {}, el("bdi", {}, few(machines)), ": ", el("bdi", {class: "note"}, why)))]];
 }
 
-function list(rollouts, chosen) {
+function list(listed, chosen) {
+  const rollouts = listed.map((r) => r.id === chosen?.id ? chosen : r);
   return table("cards", ["Rollout", "What", "State", "Machines", "From"], rollouts.map((r) => el("tr", {class: r.id === chosen?.id && "chosen"},
     el("th", {scope: "row"}, el("a", {href: link("rollouts", fromText(r.group), {id: r.id})}, el("code", {}, r.id))),
     cell("What", el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]),
     cell("State", tag(r.state)), cell("Machines", el("bdi", {}, r.summary)), cell("From", moment(r.begins)))));
 }
 
-const statusOf = (id) => call("locksmith/v1/rollout/status", {id});
+const statusOf = (id, find) => call("locksmith/v1/rollout/status", find ? {id, find} : {id, limit: 0});
 
 // news says how a rollout is after a change, and what stops its machines.
 async function news(id, done = "") {
@@ -254,7 +257,7 @@ export async function start(group, {needed} = {}) {
     },
     async run(fields) {
       request = requestOf(group, fields);
-      preview = await call("locksmith/v1/rollout/start", {...request, dry_run: true});
+      preview = await call("locksmith/v1/rollout/start", {...request, dry_run: true, limit: mostListed});
       earlier = (await listed()).map(({id}) => id);
     },
   });
@@ -262,7 +265,7 @@ export async function start(group, {needed} = {}) {
   if (preview.state === "done") return ask({title: "Nothing to do", text: `No rollout was started: ${preview.summary}.`});
   await ask({
     title: `${preview.unit ? `Restart ${preview.unit} on` : actionOf(preview)} ${many(preview.machines, "machine")}?`, action: "Start", danger: true,
-    text: [few(preview.targets.map(nameOf)), `It begins ${when(preview.begins)}.`,
+    text: [few({count: preview.machines, first: preview.targets.slice(0, mostListed).map(nameOf)}), `It begins ${when(preview.begins)}.`,
       preview.update && "Each machine is drained, runs its update, and reboots only if it then needs that.",
       ...(preview.left_out ?? []).map(({why, machines}) => el("p", {class: "note"}, el("bdi", {}, `Left out: ${few(machines)}: ${why}.`))),
       ...notesOf(preview),

@@ -14,6 +14,7 @@ import {diagnosis, findMembers, otherMembers, survey} from "./outage.js";
 
 const probeMillis = 5000; // between two questions whether the member still reaches the others
 const lateMillis = 2000; // after which a question without an answer shows
+const usualRestFactor = 5;
 
 let stream; // of the screen: {path, alone, heard, version, problem}
 let cutOff; // why the last probe has failed
@@ -82,10 +83,12 @@ export function followChanges() {
 
 // load returns a piece whose value comes from read. read gets the value so far, and a function that shows a part of
 // the new one. A piece with everyMillis also changes with the time. needs() says which permission read needs.
-export function load(read, {needs, everyMillis = Infinity, value} = {}) {
+// After a read, the piece rests restFactor times as long. versionOf turns the stream's version into that of the piece,
+// which is not read while that is undefined.
+export function load(read, {needs, everyMillis = Infinity, restFactor = usualRestFactor, versionOf = (same) => same, value} = {}) {
   const {ended: {signal}, pieces} = scope;
   let began; // the last read
-  let version; // of the stream at that time
+  let version; // at that time
   let busy = false; // it reads, or rests after that
   let hurried = false; // the user has changed something
   let wake;
@@ -94,13 +97,16 @@ export function load(read, {needs, everyMillis = Infinity, value} = {}) {
     Object.assign(piece, {value: part, problem: null});
     redraw();
   };
-  const isDue = () => stream?.version !== undefined && !document.hidden && !signal.aborted &&
-    (hurried || version !== stream.version || Date.now() - began > everyMillis);
+  const current = () => versionOf(stream.version);
+  // Not every stream tells of a new permission, so a refused piece that polls does so sooner.
+  const maxAge = () => isRefused(piece.problem) && everyMillis < Infinity ? Math.min(everyMillis, probeMillis) : everyMillis;
+  const isDue = () => stream?.version !== undefined && current() !== undefined && !document.hidden && !signal.aborted &&
+    (hurried || version !== current() || Date.now() - began > maxAge());
 
   async function run() {
     if (busy) return;
     for (busy = true; isDue();) {
-      [began, version, hurried] = [Date.now(), stream.version, false];
+      [began, version, hurried] = [Date.now(), current(), false];
       try {
         show(await read(piece.value, show) ?? null);
       } catch (error) {
@@ -110,8 +116,10 @@ export function load(read, {needs, everyMillis = Infinity, value} = {}) {
         if (isPassing(error)) version = undefined;
         redraw();
       }
+      if (!signal.aborted) refresh(); // the version of another piece may depend on this one
       // A busy store changes all the time. The rest keeps the page from adding much to its load.
-      if (!hurried) await new Promise((resolve) => setTimeout(wake = resolve, Math.min(1000 + 5 * (Date.now() - began), 10_000)));
+      const factor = piece.problem ? usualRestFactor : restFactor;
+      if (!hurried) await new Promise((resolve) => setTimeout(wake = resolve, Math.min(1000 + factor * (Date.now() - began), factor * 2000)));
     }
     busy = false;
   }

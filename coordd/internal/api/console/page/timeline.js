@@ -2,42 +2,47 @@
 
 import {label} from "./bytes.js";
 import {el, svg} from "./dom.js";
-import {duration, many, moment} from "./format.js";
+import {count, duration, many, moment} from "./format.js";
 
 const mostNamed = 40; // machines of a stage that get rows with names; more get thin rows
 const rowPixels = 22;
 const blockPixels = 420; // of all thin rows of a stage
 const tickSeconds = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400, 604800, 2592000];
 const mostTicks = 7;
+const stateOrder = ["done", "skipped", "failed", "stuck", "checking", "down", "updating", "draining", "refused", "waiting"];
 const shownSteps = ["waiting", "draining", "updating", "down", "checking", "failed", "stuck", "expected"];
 
 const millis = (time) => new Date(time).getTime();
 export const nameOf = ({hostname, id}) => label(hostname || id);
 
 // timeline draws machines of a rollout. head and details return the cells to the left and to the right of a machine's row.
-export function timeline(rollout, machines, {head, details}) {
+// A machine whose name is find has a row in any case.
+export function timeline(rollout, machines, {head, details, find}) {
   const axis = axisOf(rollout);
-  const stages = [...Map.groupBy(machines, ({stage}) => stage)].sort(([a], [b]) => a - b);
+  const {stages} = rollout;
+  const byStage = Map.groupBy(machines, ({stage}) => stage);
   const row = (m) => el("tr", {"data-key": `${m.id} ${m.hostname}`},
-    el("th", {scope: "row"}, head(m)), el("td", {class: "lane"}, lanes(axis, [m], rowPixels)), el("td", {}, details(m)));
-  const thin = (all) => [
-    el("tr", {}, el("th", {scope: "row", class: "note"}, many(all.length, "machine")),
-      el("td", {class: "lane"}, lanes(axis, all, Math.min(6, blockPixels / all.length))), el("td", {class: "note"}, tally(all).map((part) => el("div", {}, part)))),
-    all.filter(isNotable).slice(0, mostNamed).map(row)];
+    el("th", {scope: "row"}, head(m)), el("td", {class: "lane"}, lanes(axis, [m], rowPixels, () => 0)), el("td", {}, details(m)));
+  const isFound = ({hostname, id}) => (hostname || id).toLowerCase() === find.toLowerCase();
+  const thin = (stage, all) => [
+    el("tr", {}, el("th", {scope: "row", class: "note"}, many(stage.machines, "machine")),
+      el("td", {class: "lane"}, lanes(axis, all, Math.min(6, blockPixels / all.length), (m) => m.position * (all.length - 1) / (stage.machines - 1))),
+      el("td", {class: "note"}, tally(stage).map((part) => el("div", {}, part)))),
+    all.filter(isFound).map(row), all.filter((m) => isNotable(m) && !isFound(m)).slice(0, mostNamed).map(row)];
   return el("figure", {class: "timeline"},
     el("table", {},
       el("thead", {}, el("tr", {}, el("th", {}, "Machine"), el("th", {class: "lane"}, scale(axis)), el("th", {}, "State"))),
-      stages.map(([stage, all]) => el("tbody", {},
-        stages.length > 1 && el("tr", {class: "divider"}, el("td", {colspan: 3}, `Stage ${stage} · ${tally(all).join(", ")}`)),
-        all.length <= mostNamed ? all.map(row) : thin(all)))),
+      stages.map((stage) => el("tbody", {},
+        stages.length > 1 && el("tr", {class: "divider"}, el("td", {colspan: 3}, `Stage ${stage.stage} · ${tally(stage).join(", ")}`)),
+        stage.machines <= mostNamed ? byStage.get(stage.stage).map(row) : thin(stage, byStage.get(stage.stage))))),
     el("figcaption", {class: "facts note"}, shownSteps.filter((step) => rollout.update || step !== "updating").map((step) =>
       el("span", {}, svg("svg", {width: 14, height: 10, "aria-hidden": "true"}, svg("rect", {class: step, width: 14, height: 10})), ` ${step}`))));
 }
 
 const isNotable = ({state, stuck}) => stuck || !["waiting", "done", "skipped"].includes(state);
 
-function tally(machines) {
-  return [...Map.groupBy(machines, (m) => m.stuck ? "stuck" : m.state)].map(([state, all]) => `${all.length} ${state}`);
+function tally({counts}) {
+  return Object.keys(counts).sort((a, b) => stateOrder.indexOf(a) - stateOrder.indexOf(b)).map((state) => `${count(counts[state])} ${state}`);
 }
 
 // axisOf returns the time that the picture covers. The member's clock says when now is.
@@ -70,8 +75,8 @@ function scale(axis) {
     axis.end && text(axis.end, 12, "end", "expected end", "end"));
 }
 
-// lanes draws some machines below each other.
-function lanes(axis, machines, pixels) {
+// lanes draws some machines below each other. They may be a sample of their stage, so rowOf says where each one belongs.
+function lanes(axis, machines, pixels, rowOf) {
   const line = (at, kind) => at && svg("line", {class: kind, x1: `${axis.percent(at)}%`, x2: `${axis.percent(at)}%`, y2: "100%"});
   const isThin = pixels < rowPixels;
   const bar = (m, row, {step, from, to}) => {
@@ -82,7 +87,7 @@ function lanes(axis, machines, pixels) {
   };
   return svg("svg", {height: machines.length * pixels + 8, "aria-hidden": "true"},
     ticksOf(axis).map(({at}) => line(at, "tick")),
-    machines.map((m, row) => spansOf(axis, m).map((span) => bar(m, row, span))),
+    machines.map((m) => spansOf(axis, m).map((span) => bar(m, rowOf(m), span))),
     line(axis.now, "now"), line(axis.end, "end"));
 }
 
