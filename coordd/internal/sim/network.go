@@ -109,6 +109,7 @@ func (n *network) hangUp(gone *machine) {
 		m.after(n.delay(), func() {
 			if gone.node == nil && m.linkedTo(gone) {
 				m.node.ReportGone(gone.id)
+				m.after(n.delay(), m.node.RepeatPreVote)
 			}
 		})
 	}

@@ -202,7 +202,7 @@ func (n *Node) respondToReader(m *raftpb.Message) bool {
 //
 // Tests: TestLeaderWhoseProcessHasEndedIsReplacedAtOnce, TestSilentLeaderIsReplacedAfterOneElectionTimeout,
 // TestSecondTurnSucceeds, TestFalseReportDoesNotDeposeTheLeader, TestNoEarlyElectionWithoutPreVotes,
-// TestLearnerForgetsSilentLeader.
+// TestLearnerForgetsSilentLeader, TestSuccessorRepeatsItsPreVote, TestRepeatedPreVoteDisturbsNoElection.
 
 // leaderTracker is what a follower knows of the leader.
 type leaderTracker struct {
@@ -245,18 +245,37 @@ func (n *Node) succeed() {
 	switch since := s.ticksSinceContact - n.cfg.ElectionTicks; {
 	case since == 0:
 		n.forgetLeader()
-	case since > 0 && since <= n.cfg.ElectionTicks && s.turn(since, n.cfg.StateMachine.ConfState().GetVoters()) == n.cfg.ID:
+	case since > 0 && since <= n.cfg.ElectionTicks:
+		n.campaignInTurn(since)
+	}
+}
+
+// campaignInTurn campaigns if it is this member's turn, this many ticks after the leader was given up.
+func (n *Node) campaignInTurn(ticks int) {
+	if n.leaderTracker.turn(ticks, n.cfg.StateMachine.ConfState().GetVoters()) == n.cfg.ID {
 		_ = n.raw.Campaign() // Campaign returns no error here
 	}
 }
 
 // ReportGone reports that a member's process has ended. If it was the leader, the others need not
-// wait for the election timeout.
+// wait for the election timeout, and the voter with the first turn does not wait for its tick.
 func (n *Node) ReportGone(id uint64) {
 	n.do(func() {
-		if n.cfg.PreVote && n.raw.BasicStatus().Lead == id {
-			n.leaderTracker.ticksSinceContact = n.cfg.ElectionTicks
-			n.forgetLeader()
+		if !n.cfg.PreVote || n.raw.BasicStatus().Lead != id {
+			return
+		}
+		n.leaderTracker.ticksSinceContact = n.cfg.ElectionTicks
+		n.forgetLeader()
+		n.campaignInTurn(1)
+	})
+}
+
+// RepeatPreVote asks for pre-votes again if this member still waits for them. Call it a few times after ReportGone: a voter
+// ignores the request until it has noticed the leader's end itself.
+func (n *Node) RepeatPreVote() {
+	n.do(func() {
+		if n.raw.BasicStatus().RaftState == raft.StatePreCandidate {
+			_ = n.raw.Campaign() // Campaign returns no error here
 		}
 	})
 }

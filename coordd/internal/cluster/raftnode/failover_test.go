@@ -2,6 +2,7 @@ package raftnode_test
 
 import (
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -140,8 +141,8 @@ func TestLeaderWhoseProcessHasEndedIsReplacedAtOnce(t *testing.T) {
 		c := newClockwork(t, 3, true)
 		leader, _ := c.lead()
 		c.fall(leader, true)
-		if _, ticks := c.lead(); ticks != 1 {
-			t.Fatalf("a new leader after %d ticks, want 1", ticks)
+		if _, ticks := c.lead(); ticks != 0 {
+			t.Fatalf("a new leader after %d ticks, want 0", ticks)
 		}
 	}
 }
@@ -211,18 +212,78 @@ func TestSecondTurnSucceeds(t *testing.T) {
 	}
 }
 
-// If one member wrongly believes that the leader's process has ended, the leader stays leader.
-func TestFalseReportDoesNotDeposeTheLeader(t *testing.T) {
-	c := newClockwork(t, 3, true)
-	leader, _ := c.lead()
-	term := c.nodes[leader-1].Status().Term
-	for range 3 * electionTicks {
-		c.nodes[leader%3].ReportGone(leader)
-		c.tick()
+// The voter with the first turn may notice the leader's end before the others, which ignore its first request.
+func TestSuccessorRepeatsItsPreVote(t *testing.T) {
+	for _, size := range []uint64{3, 5} {
+		c := newClockwork(t, size, true)
+		leader, _ := c.lead()
+		successor := c.nodes[leader%size]
+		c.down[leader] = true
+		successor.ReportGone(leader)
+		c.settle()
+		c.fall(leader, true)
+		if successor.Status().IsLeader() {
+			t.Fatalf("%d voters: members that had a leader have answered a pre-vote", size)
+		}
+		successor.RepeatPreVote()
+		c.settle()
+		if !successor.Status().IsLeader() {
+			t.Errorf("%d voters: the successor does not lead before its next tick", size)
+		}
 	}
-	for i, n := range c.nodes {
-		if s := n.Status(); s.Term != term || s.Leader != leader {
-			t.Errorf("member %d is in term %d with leader %d, want term %d with leader %d", i+1, s.Term, s.Leader, term, leader)
+}
+
+// Between distant members, or with slow disks, the repetitions come in the middle of the election.
+func TestRepeatedPreVoteDisturbsNoElection(t *testing.T) {
+	for _, size := range []uint64{3, 5} {
+		c := newClockwork(t, size, true)
+		leader, _ := c.lead()
+		term, successor := c.nodes[leader-1].Status().Term, leader%size+1
+		c.down[leader] = true
+		others := slices.Delete(slices.Clone(c.nodes), int(leader-1), int(leader))
+		for _, n := range others {
+			n.ReportGone(leader)
+		}
+		for range 10 {
+			for _, n := range others {
+				n.RepeatPreVote()
+				n.Loop()
+				n.WriteLog()
+			}
+		}
+		c.settle()
+		for _, n := range others {
+			if s := n.Status(); s.Term != term+1 || s.Leader != successor {
+				t.Errorf("%d voters: member %d is in term %d with leader %d, want %d and %d", size, s.ID, s.Term, s.Leader, term+1, successor)
+			}
+		}
+	}
+}
+
+// If a minority wrongly believes that the leader's process has ended, the leader stays leader.
+func TestFalseReportDoesNotDeposeTheLeader(t *testing.T) {
+	for _, test := range []struct {
+		size     uint64
+		mistaken []uint64 // by their turns, from 0
+	}{{3, []uint64{0}}, {3, []uint64{1}}, {5, []uint64{0}}, {5, []uint64{0, 1}}, {5, []uint64{2, 3}}} {
+		c := newClockwork(t, test.size, true)
+		leader, _ := c.lead()
+		term := c.nodes[leader-1].Status().Term
+		for range 3 * electionTicks {
+			for _, turn := range test.mistaken {
+				c.nodes[(leader+turn)%test.size].ReportGone(leader)
+			}
+			c.settle()
+			for _, n := range c.nodes {
+				n.RepeatPreVote()
+			}
+			c.settle()
+			c.tick()
+		}
+		for _, n := range c.nodes {
+			if s := n.Status(); s.Term != term || s.Leader != leader {
+				t.Errorf("%+v: member %d is in term %d with leader %d, want %d and %d", test, s.ID, s.Term, s.Leader, term, leader)
+			}
 		}
 	}
 }

@@ -127,9 +127,17 @@ func (r *Replica) calledBy(id uint64, o peer.Origin) {
 // hungUp is called when a member has broken off its stream. If the leader's process has ended, an
 // election can start at once.
 func (r *Replica) hungUp(id uint64) {
-	if r.Node.Status().Leader == id && r.Transport.Gone(r.ctx, id) {
-		r.Logger.Warn("the leader's process ended", "member", fmt.Sprintf("%x", id))
-		r.Node.ReportGone(id)
+	if r.Node.Status().Leader != id || !r.Transport.Gone(r.ctx, id) {
+		return
+	}
+	r.Node.ReportGone(id)
+	r.Logger.Warn("the leader's process ended", "member", fmt.Sprintf("%x", id))
+	// Together the pauses are shorter than a tick, so they end before the next voter's turn.
+	for pause := time.Millisecond; pause <= r.Raft.Tick/2; pause *= 2 {
+		if !retry.Sleep(r.ctx, pause) {
+			return
+		}
+		r.Node.RepeatPreVote()
 	}
 }
 

@@ -168,10 +168,9 @@ func dialPlain(ctx context.Context, u *url.URL) (net.Conn, error) {
 	return conn, err
 }
 
-// goneAttempts is how often Gone tests whether a member still listens, with a delay of
-// redialDelay before each test. One test is not enough: a process that ends closes its
-// connections before its listeners.
-const goneAttempts = 10
+// goneAttempts is how often Gone tests whether a member still listens: at once, and then after pauses that double from
+// 1 ms to 128 ms. One test is not enough: a process that ends may close its connections before its listeners.
+const goneAttempts = 9
 
 // Gone reports whether the process of the member id has ended, after the member closed its
 // connection. That is so if each of its URLs refuses a new connection. Gone returns false if
@@ -181,10 +180,12 @@ func (t *Transport) Gone(ctx context.Context, id uint64) bool {
 	if s == nil {
 		return false
 	}
+	var pause time.Duration
 	for range goneAttempts {
-		if retry.Sleep(ctx, redialDelay) && !slices.ContainsFunc(s.urls, func(url string) bool { return !refuses(ctx, url) }) {
+		if retry.Sleep(ctx, pause) && !slices.ContainsFunc(s.urls, func(url string) bool { return !refuses(ctx, url) }) {
 			return true
 		}
+		pause = max(2*pause, time.Millisecond)
 	}
 	return false
 }
