@@ -35,7 +35,25 @@ func (s *Session) perform(ctx context.Context, what string, call func(context.Co
 const (
 	minBackoff = 20 * time.Millisecond
 	maxBackoff = 500 * time.Millisecond
+	// minElectionBackoff is shorter, because coordd replaces a leader whose process has ended within milliseconds. If the
+	// store stays without a leader, a request costs it three more tries.
+	minElectionBackoff = minBackoff / 8
 )
+
+// nextBackoff returns the backoff after a try that has failed. last is the backoff before that try, or 0.
+func nextBackoff(last time.Duration, failed error) time.Duration {
+	least := minBackoff
+	if isElection(failed) {
+		least = minElectionBackoff
+	}
+	return min(max(2*last, least), maxBackoff)
+}
+
+// isElection reports whether a member has answered that it has no leader, or a new one.
+func isElection(err error) bool {
+	err = rpctypes.Error(err)
+	return errors.Is(err, rpctypes.ErrNoLeader) || errors.Is(err, rpctypes.ErrLeaderChanged)
+}
 
 // retry repeats a request until it is answered, refused permanently or finds ownership lost, or until ctx ends. op must be
 // safe to repeat.
@@ -47,7 +65,8 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 		}
 		return err
 	}
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	var backoff time.Duration
+	for {
 		err := s.try(ctx, op)
 		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			s.end(ErrLeaseGone)
@@ -56,6 +75,7 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 		if err == nil || storeerr.IsPermanent(err) || isDefinite(err) {
 			return err
 		}
+		backoff = nextBackoff(backoff, err)
 		if err := s.backoffAfter(ctx, backoff, err); err != nil {
 			return err
 		}
@@ -102,11 +122,13 @@ func (s *Session) backoff(ctx context.Context, d time.Duration) error {
 // untilAnswered repeats a request only after a transient error, for example because the member hangs or has no
 // leader. op must be safe to repeat.
 func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) error) error {
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	var backoff time.Duration
+	for {
 		err := s.try(ctx, op)
 		if !storeerr.IsTransient(err) {
 			return err
 		}
+		backoff = nextBackoff(backoff, err)
 		if err := s.backoffAfter(ctx, backoff, err); err != nil {
 			return err
 		}
