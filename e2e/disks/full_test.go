@@ -51,8 +51,9 @@ func TestNoSpaceForTheNextSegment(t *testing.T) {
 	l := startLoad(t, 2, r.Endpoints()...)
 	l.await(t, 20)
 	r.Members[0].Stop() // so that it has no next segment yet
-	fault := disks.Fault{Op: "write", Path: "*.tmp", Error: "ENOSPC"}
+	fault := disks.Fault{Op: "allocate", Path: "*.tmp", Error: "ENOSPC"}
 	inject(t, d, fault)
+	inject(t, d, disks.Fault{Op: "write", Path: "*.tmp", Error: "ENOSPC"})
 	r.start(t, 0)
 	go fill(t, r.Cluster, 80)
 	checkLastWords(t, awaitExit(t, r.Members[0]), fault)

@@ -30,7 +30,7 @@ var allKinds = []kind{
 	{"torn write", func(f fault, m *machine) { m.damage = endedWrite(f.random, true) }},
 	{"killed write", func(f fault, m *machine) { m.damage = endedWrite(f.random, false) }},
 	{"sync error", failing(disk.Sync, disk.SyncDir)},
-	{"write error", failing(disk.Write, disk.Create, disk.Rename)},
+	{"write error", failing(disk.Write, disk.Allocate, disk.Create, disk.Rename)},
 	// A process is killed, or loses power, while it installs a snapshot.
 	{"installing", func(f fault, _ *machine) {
 		for _, m := range f.hosts() {

@@ -34,8 +34,9 @@ type pending struct {
 	number int
 
 	// For a file. Without data, the change is a truncation.
-	at   int64
-	data []byte
+	at        int64
+	data      []byte
+	onlyGrows bool // the truncation is an allocation
 
 	// For a directory: name gets the node what, or is removed if what is nil. old is removed.
 	name, old string
@@ -154,10 +155,11 @@ func (d *crashDisk) do(op sysop) error {
 		}
 		p.old, p.name, p.what = p.name, path.Base(op.to), n
 		parent.pending = append(parent.pending, p)
-	case "pwrite64", "ftruncate":
+	case "pwrite64", "ftruncate", "fallocate":
 		if n == nil {
 			return fmt.Errorf("%s to %s: the file does not exist", op.name, op.path)
 		}
+		p.onlyGrows = op.name == "fallocate"
 		n.pending = append(n.pending, p)
 	case "fdatasync", "fsync":
 		n.sync()
@@ -256,7 +258,7 @@ func (n *node) survivor(f fate) image {
 				left.write(p.data[from:to], p.at+int64(from))
 			}
 		})
-		if kept && p.data == nil {
+		if kept && p.data == nil && (!p.onlyGrows || p.at > left.size) {
 			left.truncate(p.at)
 		}
 	}

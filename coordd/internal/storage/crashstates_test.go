@@ -599,6 +599,9 @@ func TestCrashStates(t *testing.T) {
 			t.Errorf("the workload does not use a file %s", part)
 		}
 	}
+	if !slices.ContainsFunc(ops, func(op sysop) bool { return op.name == "fallocate" }) {
+		t.Error("the workload allocates no segment; TMPDIR needs a file system with fallocate")
+	}
 	failed := tryAll(t, ops, root, *crashStates, 10)
 	for _, err := range failed {
 		t.Error(err)

@@ -18,7 +18,7 @@ type sysop struct {
 	name string // the call, or "mark"
 	path string // of a file or directory; of a mark the text
 	to   string // of a rename
-	at   int64  // of a write the offset, of a truncation the size
+	at   int64  // of a write the offset, of a truncation or an allocation the size
 	data []byte
 }
 
@@ -119,6 +119,11 @@ func parseCall(name string, args []string, root, marks string) (op sysop, ours b
 		}
 	case "ftruncate":
 		op.at, err = strconv.ParseInt(args[1], 10, 64)
+	case "fallocate":
+		if args[1] != "0" || args[2] != "0" {
+			return op, false, fmt.Errorf("this test supports only mode 0 and offset 0")
+		}
+		op.at, err = strconv.ParseInt(args[3], 10, 64)
 	case "fdatasync", "fsync", "renameat", "renameat2", "rename", "unlinkat", "unlink", "mkdirat", "mkdir":
 	default:
 		err = fmt.Errorf("this test does not support the call")

@@ -13,7 +13,7 @@ import (
 
 // Fault is a fault of some operations on some files.
 type Fault struct {
-	// Op is read, write, truncate, sync, syncdir, create, mkdir, rename, remove, open, or "" for all. A
+	// Op is read, write, truncate, allocate, sync, syncdir, create, mkdir, rename, remove, open, or "" for all. A
 	// failed operation has no effect. A failed sync loses its data, as on Linux: programs still read them,
 	// and later syncs succeed without storing them. Reads from the kernel's cache do not fail.
 	Op string

@@ -61,6 +61,9 @@ type File interface {
 	io.Closer
 	// Size returns the file's length in bytes.
 	Size() (int64, error)
+	// Allocate reserves disk space for the first size bytes without writing them (fallocate). A shorter file grows, and
+	// its new part reads as zeros. If the file system cannot do that, the error matches [errors.ErrUnsupported].
+	Allocate(size int64) error
 	// Sync makes the file's content and length durable (fdatasync). Only SyncDir makes its name
 	// durable.
 	Sync() error
@@ -81,6 +84,7 @@ const (
 	Lock     Kind = "lock"
 	Read     Kind = "read"
 	Write    Kind = "write"
+	Allocate Kind = "allocate"
 	Size     Kind = "size"
 	Sync     Kind = "sync"
 	Close    Kind = "close"

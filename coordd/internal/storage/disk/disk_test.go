@@ -48,10 +48,11 @@ func TestContract(t *testing.T) {
 }
 
 var contract = map[string]func(t *testing.T, f FS, dir string){
-	"files":  contractFiles,
-	"names":  contractNames,
-	"locks":  contractLocks,
-	"errors": contractErrors,
+	"files":    contractFiles,
+	"allocate": contractAllocate,
+	"names":    contractNames,
+	"locks":    contractLocks,
+	"errors":   contractErrors,
 }
 
 func contractFiles(t *testing.T, f FS, dir string) {
@@ -81,6 +82,27 @@ func contractFiles(t *testing.T, f FS, dir string) {
 	wantContent(t, again, "w\x00\x00hello")
 	if err := again.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func contractAllocate(t *testing.T, f FS, dir string) {
+	name := path.Join(dir, "x")
+	file := create(t, f, name)
+	defer file.Close()
+	write(t, file, "hello", 0)
+	const size = 1 << 20
+	for _, n := range []int64{size, 2} { // the second call must not shorten the file
+		err := file.Allocate(n)
+		if errors.Is(err, errors.ErrUnsupported) {
+			return
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantContent(t, file, "hello"+strings.Repeat("\x00", size-len("hello")))
+	}
+	if got := f.Allocated(name); got != 0 && got < size {
+		t.Errorf("the file takes %d bytes of the disk, want %d", got, size)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // Memory is a simulated file system that can lose power, as package [memfs] describes. Its operations can be made to
-// fail: a failed write writes the first half of its data, and after a failed Sync no later one makes its writes durable.
+// fail: a failed write or allocation does its first half, and after a failed Sync no later one makes its writes durable.
 // Safe for concurrent use.
 type Memory struct {
 	mu      sync.Mutex

@@ -53,6 +53,16 @@ func (f *memoryFile) WriteAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
+func (f *memoryFile) Allocate(size int64) error {
+	return f.do(Allocate, func(injected error) error {
+		if injected != nil {
+			size /= 2
+		}
+		f.node.Grow(size)
+		return injected
+	})
+}
+
 func (f *memoryFile) Size() (size int64, err error) {
 	err = f.do(Size, func(injected error) error {
 		size = f.node.Reader().Size()

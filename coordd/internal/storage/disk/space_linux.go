@@ -3,6 +3,7 @@ package disk
 import (
 	"math"
 	"os"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,7 +25,19 @@ func Preallocate(name string, offset, bytes int64) error {
 		return err
 	}
 	defer file.Close() // nothing was written
-	return retryInterrupted(func() error { return unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, offset, bytes) })
+	return fallocate(file, unix.FALLOC_FL_KEEP_SIZE, offset, bytes)
+}
+
+func (f osFile) Allocate(size int64) error {
+	if err := fallocate(f.File, 0, 0, size); err != nil {
+		return &os.PathError{Op: "allocate", Path: f.Name(), Err: err}
+	}
+	return nil
+}
+
+func fallocate(f *os.File, mode uint32, offset, bytes int64) error {
+	defer runtime.KeepAlive(f)
+	return retryInterrupted(func() error { return unix.Fallocate(int(f.Fd()), mode, offset, bytes) })
 }
 
 func (osFS) Allocated(name string) int64 {

@@ -79,9 +79,10 @@ func (m logModel) explains(r *content, released uint64) error {
 
 // crasher runs a log through random saves and crashes.
 type crasher struct {
-	rng  *rand.Rand
-	disk *disk.Memory
-	term uint64
+	rng        *rand.Rand
+	disk       *disk.Memory
+	term       uint64
+	noAllocate bool // the file system has no fallocate
 	// states are the possible contents of the log: the last acknowledged one, and those attempted since.
 	states   []logModel
 	released uint64
@@ -91,9 +92,12 @@ type crasher struct {
 
 // cutPower makes the n-th operation from now, and every one after it, fail.
 func (c *crasher) cutPower(n int) {
-	c.disk.SetFault(func(disk.Op) error {
+	c.disk.SetFault(func(op disk.Op) error {
 		if n--; n < 0 {
 			return errPower
+		}
+		if c.noAllocate && op.Kind == disk.Allocate {
+			return errors.ErrUnsupported
 		}
 		return nil
 	})
@@ -243,10 +247,11 @@ func TestCrash(t *testing.T) {
 	seeds := testenv.Rounds(100, 500)
 	for seed := range uint64(seeds) {
 		c := &crasher{
-			rng:    rand.New(rand.NewPCG(seed, 1)),
-			disk:   disk.NewMemory(),
-			term:   1,
-			states: []logModel{{}},
+			rng:        rand.New(rand.NewPCG(seed, 1)),
+			disk:       disk.NewMemory(),
+			term:       1,
+			noAllocate: seed%4 == 0,
+			states:     []logModel{{}},
 		}
 		if err := c.run(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)

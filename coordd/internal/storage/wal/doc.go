@@ -9,11 +9,17 @@
 //
 //	0000000000000007-00000000000186a1.wal   sealed
 //	0000000000000008-0000000000030d41.wal   active: the last one, appended to
-//	0000000000000009.tmp                    zeros, prepared in the background
+//	0000000000000009.tmp                    blank, prepared in the background
 //
-// A segment has its full size from the start, filled with zeros by real writes. So the fdatasync
-// of an append finds allocated, written blocks and flushes no metadata. Zeros mark the end of
-// the log. All numbers are little-endian.
+// A segment has its full size from the start. fallocate reserves its space, which reads as zeros,
+// and zeros mark the end of the log. Without fallocate, real writes fill the segment.
+//
+// The first fdatasync of a reserved block also flushes metadata, which costs more than a small
+// frame does. So while frames are small, an append now and then writes 256 KiB of zeros behind its
+// frame. These bytes read as zeros before and after, whatever a crash keeps. Large frames get no
+// zeros, so their blocks are written once.
+//
+// All numbers are little-endian.
 //
 //	offset 0                 4096                                    size
 //	+------------------------+-------+-------+-----+-------+---------+

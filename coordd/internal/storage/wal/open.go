@@ -50,7 +50,12 @@ func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 	}
 	l := &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics()}
 	r := &reader{log: l}
-	err = r.replay(names, func(name string, read func(*io.SectionReader) error) error { return disk.ReadFile(fsys, name, read) })
+	err = r.replay(names, func(name string, read func(*io.SectionReader) error) error {
+		if name == names[len(names)-1] { // it gets the next frames
+			return disk.ReadFile(disk.WithoutReadahead(fsys), name, read)
+		}
+		return disk.ReadFile(fsys, name, read)
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -90,7 +95,10 @@ func (r *reader) syncEnd() error {
 	}
 	_, err := l.file.WriteAt(r.newest, l.end-int64(len(r.newest)))
 	if err == nil {
-		err = l.fillZeros(l.file, l.end, l.end+r.torn)
+		err = l.writeZeros(l.file, l.end, l.end+r.torn)
+	}
+	if err == nil {
+		err = l.file.Sync()
 	}
 	if err != nil {
 		return fmt.Errorf("wal: sync the end of %s: %w", l.name, err)

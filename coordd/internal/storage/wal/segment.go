@@ -12,11 +12,16 @@ import (
 const (
 	segmentExt    = ".wal"
 	unfinishedExt = ".tmp"
-	// zeroChunk is the size, in bytes, of the writes that fill a segment with zeros. The page
-	// cache keeps data together that was written together, and larger pieces make each later
-	// small write more expensive.
-	zeroChunk = 64 << 10
-	// firstSegmentSize is small, in bytes, because a new member waits until that segment is filled.
+	// zeroChunk is the size, in bytes, of a write of zeros. The page cache keeps data together that was written
+	// together, and accounts all of a larger piece to each later small write.
+	zeroChunk = 4 << 10
+	// zeroAheadBytes is how many zeros zeroAhead adds to one sync.
+	zeroAheadBytes = 256 << 10
+	// largeFrame is the mean size of frames, in bytes, from which zeros cost the disk more than the metadata that they save.
+	largeFrame = 8 << 10
+	// recentFrames is about how many frames that mean covers.
+	recentFrames = 16
+	// firstSegmentSize is small, in bytes, because a new member may have to wait until that segment is filled.
 	firstSegmentSize = 2 << 20
 )
 
@@ -26,10 +31,11 @@ func (l *Log) segmentSize(sequence uint64) int64 {
 	return l.fs.Space(l.dir).Fit(min(l.options.SegmentSize, firstSegmentSize<<min(sequence-1, 16)))
 }
 
-// blankSegment is a file of durable zeros, under a temporary name.
+// blankSegment is a durable file that reads as zeros, under a temporary name.
 type blankSegment struct {
 	*disk.PendingFile
-	size int64 // bytes
+	size   int64 // bytes
+	filled bool  // the zeros were written, not just allocated
 }
 
 func segmentName(sequence, first uint64) string {
@@ -47,25 +53,52 @@ func (l *Log) prepare(sequence uint64) (*blankSegment, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := l.segmentSize(sequence)
-	if err := l.fillZeros(pending, 0, size); err != nil {
+	blank := &blankSegment{PendingFile: pending}
+	if err := l.grow(blank, l.segmentSize(sequence)); err != nil {
 		return nil, errors.Join(err, pending.Abort())
 	}
-	return &blankSegment{pending, size}, nil
+	return blank, nil
 }
 
-// fillZeros writes zeros between two offsets and syncs the file. Close interrupts it.
-func (l *Log) fillZeros(file disk.File, from, to int64) error {
-	zeros := make([]byte, min(zeroChunk, to-from))
-	for off := from; off < to; off += zeroChunk {
+// grow durably extends a blank segment, and reserves its space on the disk.
+func (l *Log) grow(blank *blankSegment, size int64) error {
+	// File systems and sandboxes refuse fallocate with various errors. If the disk is full or broken, the writes fail too.
+	if err := blank.Allocate(size); err != nil {
+		if err := l.writeZeros(blank, blank.size, size); err != nil {
+			return err
+		}
+		blank.filled = true
+	}
+	blank.size = size
+	return blank.Sync()
+}
+
+// writeZeros writes zeros between two offsets. Close interrupts it.
+func (l *Log) writeZeros(file disk.File, from, to int64) error {
+	zeros := make([]byte, zeroChunk)
+	for from < to {
 		if l.closed.Load() {
 			return ErrClosed
 		}
-		if _, err := file.WriteAt(zeros[:min(zeroChunk, to-off)], off); err != nil {
+		end := min(from-from%zeroChunk+zeroChunk, to)
+		if _, err := file.WriteAt(zeros[:end-from], from); err != nil {
 			return err
 		}
+		from = end
 	}
-	return file.Sync()
+	return nil
+}
+
+// zeroAhead writes zeros behind the place of the next frame, if frames are small and have used up the last zeros. The sync of
+// that frame then flushes the metadata of all these blocks, and the following syncs flush none.
+func (l *Log) zeroAhead(frameSize int64) error {
+	l.meanFrame += (frameSize - l.meanFrame) / recentFrames
+	end := l.end + frameSize
+	if end <= l.zeroedTo || l.meanFrame >= largeFrame {
+		return nil
+	}
+	l.zeroedTo = min(end-end%zeroChunk+zeroAheadBytes, l.header.Size)
+	return l.writeZeros(l.file, end, l.zeroedTo)
 }
 
 // prepareNext lets a goroutine prepare the next segment as soon as the log uses the active one. So the log can go on when
@@ -104,12 +137,15 @@ func (l *Log) roll(frameSize int64) error {
 		Chain:       l.chain,
 	}}
 	name := path.Join(l.dir, segmentName(h.Sequence, h.Before.Index+1))
-	file, err := l.createSegment(name, h)
+	file, filled, err := l.createSegment(name, h)
 	if err != nil {
 		return fmt.Errorf("wal: begin segment %s: %w", name, err)
 	}
 	old := l.file
-	l.file = file
+	l.file, l.zeroedTo = file, 0
+	if filled {
+		l.zeroedTo = h.Size
+	}
 	l.use(name, h)
 	if old == nil { // in Create
 		return nil
@@ -117,29 +153,30 @@ func (l *Log) roll(frameSize int64) error {
 	return old.Close()
 }
 
-// createSegment gives a segment its zeros, then its header, and then its name, each durably. It raises h.Size to the
-// size of the file.
-func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
+// createSegment gives a segment its space, then its header, and then its name, each durably. It raises h.Size to the
+// size of the file, and reports whether the file is filled with written zeros.
+func (l *Log) createSegment(name string, h *header) (file disk.File, filled bool, err error) {
 	pending := l.takeNext()
 	if pending == nil {
 		if pending, err = l.prepare(h.Sequence); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
 	defer pending.Abort()
 	h.Size = max(h.Size, pending.size)
 	if h.Size > pending.size {
-		if err := l.fillZeros(pending, pending.size, h.Size); err != nil {
-			return nil, err
+		if err := l.grow(pending, h.Size); err != nil {
+			return nil, false, err
 		}
 	}
 	if _, err := pending.WriteAt(h.encode(), 0); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if err := pending.Commit(name); err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	return l.fs.Open(name)
+	file, err = l.fs.Open(name)
+	return file, pending.filled, err
 }
 
 // use makes an empty segment the active one.

@@ -66,6 +66,8 @@ type Log struct {
 	written, pending state
 	buf              []byte      // the next frame: space for its header, then the records so far
 	unwritten        []unwritten // the entries in buf
+	zeroedTo         int64       // offset up to which the active segment is known to have written zeros
+	meanFrame        int64       // moving average of the bytes of a frame
 }
 
 // state is the state of the log after some frame.
@@ -281,6 +283,9 @@ func (l *Log) writeFrame() error {
 	}
 	next := l.seal(l.buf, length)
 	begin := time.Now()
+	if err := l.zeroAhead(size); err != nil {
+		return fmt.Errorf("wal: append to %s: %w", l.name, err)
+	}
 	if _, err := l.file.WriteAt(l.buf, l.end); err != nil {
 		return fmt.Errorf("wal: append to %s: %w", l.name, err)
 	}

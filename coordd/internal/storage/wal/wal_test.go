@@ -255,6 +255,9 @@ func TestCreateAndExists(t *testing.T) {
 func TestSaveWithoutSyncWaitsForTheNext(t *testing.T) {
 	m := disk.NewMemory()
 	l := newLog(t, m, small)
+	if err := l.Save(hardOf(1, 0, 0), nil, true); err != nil { // the first frame comes with zeros
+		t.Fatal(err)
+	}
 	m.SetFault(func(op disk.Op) error {
 		if op.Kind == disk.Write || op.Kind == disk.Sync {
 			return errors.New("the disk was used")

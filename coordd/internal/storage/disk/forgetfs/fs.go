@@ -134,6 +134,14 @@ func (i *inode) Write(_ context.Context, _ fs.FileHandle, data []byte, off int64
 	return uint32(len(data)), i.do("write", "", func() { i.node.Write(data, off) })
 }
 
+// Allocate supports only the plain mode of fallocate, in which the file grows.
+func (i *inode) Allocate(_ context.Context, _ fs.FileHandle, off, size uint64, mode uint32) syscall.Errno {
+	if mode != 0 {
+		return syscall.EOPNOTSUPP
+	}
+	return i.do("allocate", "", func() { i.node.Grow(int64(off + size)) })
+}
+
 func (i *inode) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	op := "sync"
 	if i.IsDir() {

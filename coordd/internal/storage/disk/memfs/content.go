@@ -41,6 +41,13 @@ func (c *content) Write(data []byte, at int64) { c.edit(edit{at: at, data: data}
 // Truncate changes the size. A new part reads as zeros.
 func (c *content) Truncate(size int64) { c.edit(edit{at: size, truncate: true}) }
 
+// Grow is Truncate if the file is shorter than size.
+func (c *content) Grow(size int64) {
+	if size > int64(len(c.data)) {
+		c.Truncate(size)
+	}
+}
+
 func (c *content) edit(e edit) {
 	c.data = e.apply(c.data)
 	if !c.volatile {
