@@ -188,7 +188,7 @@ HOURS ?= 1
 soak: build disks ## faults drawn by one seed after the other, for HOURS (needs root)
 	$(GO) run ./e2e/faults -hours $(HOURS)
 
-bench: build peers ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd
+bench: build peers bin/released/$(RELEASED) ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd (needs the git history)
 	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html -markdown bin/bench.md -chart bin/bench.svg
 
 pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes

@@ -25,7 +25,7 @@ type workload struct {
 	measure measure
 	targets []target
 
-	etcd, coordd int         // number of measurements: once or never; 0: as many as -pairs says
+	etcd, coordd int         // number of measurements, or once, or never; 0: as many as -pairs says
 	zookeeper    zkOperation // nil: ZooKeeper is not measured
 
 	Results map[string][]result // by the name of the system

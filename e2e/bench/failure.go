@@ -2,18 +2,63 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// writeGap measures the longest time without an acknowledged write after a signal to the leader. Then it restarts the
-// leader and waits until all members are healthy.
+// failoverSetup returns the workloads in which the leader fails.
+func failoverSetup() setup {
+	const kills = 9
+	soon := []target{atMost(took, 1.0/40)}
+	return setup{members: 3, keys: 1000, secure: true, workloads: []*workload{
+		{Name: "failover: no writes after the leader was killed", measure: writeGap(syscall.SIGKILL), etcd: kills, coordd: kills, targets: soon},
+		{Name: "failover: no lock after the leader was killed", measure: lockDelay, etcd: kills, coordd: kills, targets: soon},
+		{Name: "failover: no writes after the leader hung", measure: writeGap(syscall.SIGSTOP), targets: []target{alone(took, 1.2)}},
+	}}
+}
+
+// lockDelay kills the leader, and measures how long a client of a follower then needs for a free lock of package recipes.
+// The client asks for one more lock every 100 ms, because etcd lets a request that was lost with the leader time out.
+func lockDelay(t *experiment.T, s *system) result {
+	leader := s.leader(t)
+	session := newSession(t, s.only(s.followers(t)[0]).client(t))
+	defer session.Close()
+	t.Sleep(500 * time.Millisecond)
+	waiting, locked := context.WithCancel(t)
+	defer locked()
+	begin := time.Now()
+	leader.Signal(syscall.SIGKILL)
+	for i := 0; waiting.Err() == nil; i++ {
+		go func() {
+			if _, err := recipes.NewMutex(session, fmt.Sprint("failover-", i), nil).Lock(waiting); err == nil {
+				locked()
+			}
+		}()
+		retry.Sleep(waiting, 100*time.Millisecond)
+	}
+	delay := time.Since(begin)
+	t.Check(context.Cause(t))
+	s.revive(t, leader)
+	return result{took: delay.Seconds()}
+}
+
+// revive restarts a member that was killed or stopped, and waits until all members agree on a leader.
+func (s *system) revive(t *experiment.T, m *cluster.Member) {
+	m.Kill()
+	launch(t, m)
+	s.leader(t)
+}
+
+// writeGap measures the longest time without an acknowledged write after a signal to the leader.
 func writeGap(signal syscall.Signal) measure {
 	return func(t *experiment.T, s *system) result {
 		leader := s.leader(t)
@@ -31,9 +76,7 @@ func writeGap(signal syscall.Signal) measure {
 			sent = receive(t, acknowledged)
 			gap = max(gap, time.Since(last))
 		}
-		leader.Kill()
-		launch(t, leader)
-		s.leader(t)
+		s.revive(t, leader)
 		return result{took: gap.Seconds()}
 	}
 }

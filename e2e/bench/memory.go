@@ -19,22 +19,35 @@ const (
 	settleTime = 15 * time.Second
 )
 
-// memorySetup returns the workloads that compare memory. Each has a new cluster, and sends both systems the same number of
-// calls at the same rate, which etcd must be able to follow.
+// fixedLoad sends both systems the same number of calls at the same rate, which etcd must be able to follow.
+type fixedLoad struct {
+	name    string
+	on      setup
+	measure measure
+}
+
+// typicalLoads returns the loads under which memory and disk writes are compared.
+func typicalLoads(shrink int) (locks, puts, kubernetes fixedLoad) {
+	locks = fixedLoad{"leases, locks, watches", setup{members: 1}, locksAndWatches(20_000/shrink, 1000)}
+	puts = fixedLoad{"production puts", setup{members: 3, secure: true}, productionPuts(100_000/shrink, 60_000/shrink)}
+	kubernetes = fixedLoad{"like Kubernetes", setup{members: 1}, likeKubernetes(2000/shrink, 10_000/shrink, 600)}
+	return locks, puts, kubernetes
+}
+
+// memorySetup returns the workloads that compare memory. Each has a new cluster and a fixed load.
 func memorySetup(shrink int) setup {
 	one := setup{members: 1}
 	large := calls{2, 2, putting(10, 1_000_000)}.atRate(max(230/shrink, 1), 30)
+	locks, puts, kubernetes := typicalLoads(shrink)
 	loads := []struct {
-		name    string
-		on      setup
-		measure measure
-		most    float64 // times etcd's peak
+		fixedLoad
+		most float64 // times etcd's peak
 	}{
-		{"idle", one, idle, 1},
-		{"leases, locks, watches", one, locksAndWatches(20_000/shrink, 1000), 0.8},
-		{"production puts", setup{members: 3, secure: true}, productionPuts(100_000/shrink, 60_000/shrink), 0.6},
-		{"like Kubernetes", one, likeKubernetes(2000/shrink, 10_000/shrink, 600), 0.25},
-		{"ten values of 1 MB", one, large, 0.15},
+		{fixedLoad{"idle", one, idle}, 1},
+		{locks, 0.8},
+		{puts, 0.6},
+		{kubernetes, 0.25},
+		{fixedLoad{"ten values of 1 MB", one, large}, 0.15},
 	}
 	var compared, limited []*workload
 	for _, l := range loads {

@@ -31,6 +31,11 @@ const (
 	segments   metric = "TCP segments/s"      // of one observer
 	membersCPU metric = "members' CPU, cores" // that observers add
 
+	deviceWrites  metric = "written to the device, MB" // the metrics of the rows "disk"
+	countedWrites metric = "written as counted, MB"    // in /proc/PID/io
+	syncTime      metric = "mean sync, ms"             // of the log
+	syncRatio     metric = "mean sync ÷ last release's"
+
 	ofPeak     metric = "of the peak, %" // the metrics of -overload
 	recovered  metric = "back after, s"
 	highWater  metric = "peak RSS, MiB"
@@ -45,7 +50,8 @@ const (
 
 // metrics defines the order of output.
 var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, slower, lost, received, peakMemory, resident, failed, clientCPU,
-	segments, membersCPU, ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
+	segments, membersCPU, deviceWrites, countedWrites, syncTime, syncRatio,
+	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
 
 // result is one measurement.
 type result map[metric]float64

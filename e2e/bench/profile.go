@@ -2,13 +2,10 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
 )
@@ -37,18 +34,11 @@ func (b *bench) profile(t *experiment.T, setups []setup, file string) {
 // profile repeats a workload for the system's duration, and adds a profile of each member to dir.
 func (s *system) profile(t *experiment.T, w *workload, dir string) {
 	progress("%s", w.Name)
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}
-	defer client.CloseIdleConnections()
 	fetch := func(i int) {
-		url := fmt.Sprintf("%s/debug/pprof/profile?seconds=%d", s.Members[i].ClientURL, max(s.duration/time.Second, 1))
-		response := must.Get(client.Do(must.Get(http.NewRequestWithContext(t, http.MethodGet, url, nil))))
-		defer response.Body.Close()
-		if response.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %s", url, response.Status)
-		}
+		profile := httpGet(t, fmt.Sprintf("%s/debug/pprof/profile?seconds=%d", s.Members[i].ClientURL, max(s.duration/time.Second, 1)))
 		part := must.Get(os.CreateTemp(dir, ""))
 		defer part.Close()
-		must.Get(io.Copy(part, response.Body))
+		must.Get(part.Write(profile))
 	}
 	profiled := make(chan error, 1)
 	go func() { profiled <- must.Catch(func() { t.Each(len(s.Members), fetch) }) }()

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"slices"
 	"time"
 
@@ -126,4 +128,16 @@ func (s *system) dial(t *experiment.T, i int) *wire.Conn {
 	conn := must.Get(dialer.Dial(s.server(i).ClientURL))
 	context.AfterFunc(t, func() { conn.Close() })
 	return conn
+}
+
+// httpGet returns a page of a member.
+func httpGet(t *experiment.T, url string) []byte {
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}
+	defer client.CloseIdleConnections()
+	response := must.Get(client.Do(must.Get(http.NewRequestWithContext(t, http.MethodGet, url, nil))))
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s", url, response.Status)
+	}
+	return must.Get(io.ReadAll(response.Body))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
@@ -14,7 +13,7 @@ func production(shrink int) setup {
 	return setup{members: 3, keys: keys, secure: true, workloads: []*workload{
 		{Name: headlinePuts, measure: calls{300, 30, putting(keys, valueBytes)}.drive, targets: []target{atMost(cpuPerOp, 0.22), atLeast(perSecond, 3)}},
 		{Name: "production: get, 300 clients", measure: calls{300, 30, getting(keys)}.drive, targets: []target{atMost(cpuPerOp, 0.11), atLeast(perSecond, 4)}},
-		{Name: "production: put, 1 client", measure: calls{1, 1, putting(keys, valueBytes)}.drive, targets: []target{atMost(p99, 1)}},
+		{Name: "production: put, 1 client", measure: calls{1, 1, putting(keys, valueBytes)}.drive, targets: []target{atMost(p99, 0.8)}},
 		{Name: "production: event, 1,000 watches", measure: events{100, 10, nil}.withEtcdClient},
 		{Name: "production: lease keepalive, 300 clients", measure: calls{300, 30, renewing}.drive},
 		{Name: "production: lock handoffs, 10 contenders", measure: ownLocks(10)},
@@ -68,10 +67,6 @@ func plainSetups(shrink int) []setup {
 			{Name: "put, 1,000 clients, 3 members", measure: puts.drive, targets: []target{atLeast(perSecond, 1.8), atMost(cpuPerOp, 0.33)}},
 		}},
 		{members: 1, keys: 2 * million, workloads: large},
-		{members: 3, keys: 1000, workloads: []*workload{
-			{Name: "no writes after the leader was killed", measure: writeGap(syscall.SIGKILL), targets: []target{alone(took, 0.5)}},
-			{Name: "no writes after the leader hung", measure: writeGap(syscall.SIGSTOP), targets: []target{alone(took, 1.2)}},
-		}},
 		{workloads: []*workload{
 			{Name: "10,000 connections with an idle watch each", measure: idleWatches(10_000/shrink, 1), etcd: once, coordd: once, targets: []target{atMost(resident, 0.5)}},
 			{Name: "a follower missed 1 % of 500 MB", measure: behind(1_700_000/shrink, false), etcd: never, coordd: once, targets: []target{alone(received, 2)}},
