@@ -32,6 +32,7 @@ type output struct {
 	soon           bool            // a goroutine will flush soon
 	responseFrames int64           // response frames so far
 	lastReset      uint32          // highest stream id that the server has reset
+	bdpAck         *time.Timer     // not nil while an answer is delayed: see delayBDPAck
 
 	sendable int64 // send window of the connection
 	initial  int64 // initial send window of a stream
@@ -155,6 +156,7 @@ func (c *conn) flushSoon() {
 
 // takeQueue removes the queue and returns it. The caller holds c.mu.
 func (c *conn) takeQueue() (data []byte, buffer *[]byte) {
+	c.queueBDPAck()
 	data, buffer = c.queue, c.buffer
 	c.queue, c.buffer = nil, nil
 	return data, buffer

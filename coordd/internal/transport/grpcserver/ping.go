@@ -32,7 +32,11 @@ func (c *conn) ping(f *http2.PingFrame) error {
 		}
 		return nil
 	}
-	c.control(func(framer *http2.Framer) error { return framer.WritePing(true, f.Data) })
+	if f.Data == bdpPing {
+		c.delayBDPAck()
+	} else {
+		c.control(func(framer *http2.Framer) error { return framer.WritePing(true, f.Data) })
+	}
 	if c.secure != nil {
 		return nil // etcd counts pings only on connections without TLS
 	}
@@ -55,6 +59,37 @@ func (c *conn) ping(f *http2.PingFrame) error {
 		return errTooManyPings
 	}
 	return nil
+}
+
+// bdpPing is the ping with which grpc-go estimates the bandwidth-delay product, to size its windows. It sends one after
+// each response, unless the last one is unanswered. No call waits for the answer.
+var bdpPing = [8]byte{2, 4, 16, 16, 9, 14, 7, 7}
+
+// bdpAckDelay is how long the answer to a bdpPing waits for other frames.
+const bdpAckDelay = 20 * time.Millisecond
+
+// delayBDPAck lets the answer to a bdpPing leave with the next write. Writes of their own would double the packets that a
+// busy client gets.
+func (c *conn) delayBDPAck() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queueBDPAck() // only one answer waits
+	c.bdpAck = time.AfterFunc(bdpAckDelay, func() {
+		c.mu.Lock()
+		c.queueBDPAck()
+		c.mu.Unlock()
+		c.flush()
+	})
+}
+
+// queueBDPAck appends the delayed answer to a bdpPing, if there is one.
+func (o *output) queueBDPAck() {
+	if o.bdpAck == nil {
+		return
+	}
+	o.bdpAck.Stop()
+	o.bdpAck = nil
+	_ = o.framer.WritePing(true, bdpPing) // the queue accepts every frame
 }
 
 // keepalive detects clients that do not respond.
