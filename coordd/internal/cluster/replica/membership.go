@@ -130,8 +130,8 @@ func (r *Replica) hungUp(id uint64) {
 	if r.Node.Status().Leader != id || !r.Transport.Gone(r.ctx, id) {
 		return
 	}
-	r.Node.ReportGone(id)
 	r.Logger.Warn("the leader's process ended", "member", fmt.Sprintf("%x", id))
+	r.Node.ReportGone(id)
 	// Together the pauses are shorter than a tick, so they end before the next voter's turn.
 	for pause := time.Millisecond; pause <= r.Raft.Tick/2; pause *= 2 {
 		if !retry.Sleep(r.ctx, pause) {
