@@ -28,7 +28,8 @@ import (
 // site is a crowd on three members with TLS and users. Each machine has a user and an address of its own.
 type site struct {
 	*crowd
-	store *cluster.Cluster
+	store      *cluster.Cluster
+	hasConsole bool
 
 	mu       sync.Mutex
 	conns    []net.Conn // of the machines
@@ -42,7 +43,7 @@ func onEachSite(b *testing.B, n int, run func(*testing.B, *site)) {
 			members, err := cluster.Start(b.Context(), cluster.Spec{Program: "../../../" + store.program, Size: 3, Dir: b.TempDir()})
 			testenv.Must(b, err)
 			b.Cleanup(members.Kill)
-			s := &site{store: members}
+			s := &site{store: members, hasConsole: store.name == "coordd"}
 			s.crowd = &crowd{TB: b, webhook: startWebhook(b), configure: s.configOf}
 			s.addUsers(n)
 			s.start(n)
@@ -144,9 +145,12 @@ func BenchmarkRollout(b *testing.B) {
 	for _, n := range []int{50, 500, 5000} {
 		onEachSite(b, n, func(b *testing.B, s *site) {
 			cpu, began := s.cpuSeconds(), time.Now()
+			if s.hasConsole {
+				s.openConsole()
+			}
 			found := s.measure()
 			b.ReportMetric((s.cpuSeconds()-cpu)/time.Since(began).Seconds(), "store-cores")
-			for unit, c := range map[string]cost{"idle-minute": found.idle, "join": found.join, "turn": found.turn} {
+			for unit, c := range map[string]cost{"idle-minute": found.idle, "join": found.join, "turn": found.turn, "console": found.console} {
 				b.ReportMetric(c.requests, "requests/"+unit)
 				b.ReportMetric(c.kB, "kB/"+unit)
 				b.ReportMetric(c.writes, "writes/"+unit)

@@ -15,9 +15,10 @@ import (
 
 // costs are those of a fleet in a rollout.
 type costs struct {
-	idle cost // of one machine in one minute, with its share of the monitor and the notifier
-	join cost // of one machine from the start of the rollout until it is in the queue, above its idle cost
-	turn cost // of all machines and of 'rollout wait' for each reboot, above their idle cost
+	idle    cost // of one machine in one minute, with its share of the monitor and the notifier
+	join    cost // of one machine from the start of the rollout until it is in the queue, above its idle cost
+	turn    cost // of all machines and of 'rollout wait' for each reboot, above their idle cost
+	console cost // of an open console for each reboot
 
 	rollout *rollout.Rollout
 }
@@ -56,12 +57,13 @@ func (c *crowd) measure() (found costs) {
 		time.Sleep(time.Minute + downtime/2) // until each machine has compared its new status
 	})
 	early := c.reboots()
+	c.console.take()
 	found.turn = aboveIdle(func() { time.Sleep(period) })
 	reboots := float64(c.reboots() - early)
 	if reboots == 0 {
 		c.Fatal("no machine has rebooted")
 	}
-	found.turn = found.turn.times(1 / reboots)
+	found.turn, found.console = found.turn.times(1/reboots), c.console.take().times(1/reboots)
 	found.join = beginning.above(found.turn.times(float64(early - crowdZones))).times(1 / n) // one in each zone is not back
 	return found
 }

@@ -50,6 +50,7 @@ type crowd struct {
 	operator *clientv3.Client // its requests are not counted
 	group    *slots.Group
 	machines []*crowdMachine
+	console  meter // of a browser, if one is open
 	running  sync.WaitGroup
 }
 
@@ -77,7 +78,7 @@ func (c *crowd) start(n int) {
 	_, err = roster.DeclareExternal(c.Context(), roster.Unclaimed())
 	testenv.Must(c, err)
 
-	dir := memoryDir(c)
+	dir, began := memoryDir(c), time.Now()
 	c.Cleanup(c.running.Wait) // the context ends before that
 	for i := range n {
 		m := &crowdMachine{index: i}
@@ -85,7 +86,7 @@ func (c *crowd) start(n int) {
 		stateDir, err := os.MkdirTemp(dir, "")
 		testenv.Must(c, err)
 		c.running.Go(func() { c.run(m, host.StateDir(stateDir)) })
-		time.Sleep(time.Minute / time.Duration(n))
+		retry.Sleep(c.Context(), time.Until(began.Add(time.Minute*time.Duration(i+1)/time.Duration(n))))
 	}
 	c.await("started", func() bool { return c.count(Idle) == n })
 }
@@ -141,7 +142,6 @@ func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *sim
 	}
 	var settings config.Config
 	settings.Defaults()
-	settings.Machine.ID, settings.Machine.Hostname = self.ID, self.Hostname
 	settings.Rollouts = config.Rollouts{Reboot: true, WithoutUsers: client.Username == ""}
 	settings.Notify.Format, settings.Notify.URL = config.FormatJSON, config.Secret(c.webhook)
 	log := slog.New(slog.DiscardHandler)
@@ -159,40 +159,26 @@ func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *sim
 	New(Config{
 		Setup: setup.Setup{
 			Settings: &settings, Group: group, Rollouts: rollout.NewStore(client, slots.DefaultPrefix), Schedule: schedule, Self: self, StateDir: dir, Log: log,
-			Machine: guarded{machine, &host.Host{Settings: &settings, Store: withRemoteMembers(ctx, client), Log: log}},
+			Machine: guarded{machine, &quorum.Guard{Store: client, Prefix: slots.DefaultPrefix, Machine: self, IsRemote: true, Claims: &slots.ClaimCache{}}},
 		},
 		Metrics: NewMetrics(prometheus.NewRegistry(), schedule), ChecksGroupName: true,
 		OnStatus: func(s slots.Status, _ time.Duration) { m.state.Store(s.State) },
 	}).Run(ctx)
 }
 
-// guarded is a simulated machine that asks the store about its members, as a real one does.
+// guarded is a simulated machine that asks the store about its members, as a real one does. Its guard takes it for a remote
+// machine: otherwise it would find the members on this one.
 type guarded struct {
 	*simulated
-	host *host.Host
+	guard *quorum.Guard
 }
 
-func (m guarded) Member(ctx context.Context) (string, error) { return m.host.Member(ctx) }
-func (m guarded) Quorum(ctx context.Context) reason.List     { return m.host.Quorum(ctx) }
+func (m guarded) Member(ctx context.Context) (string, error) { return m.guard.Member(ctx) }
 
-// withRemoteMembers returns a client to which the members seem to run on other machines. It cannot dial them.
-func withRemoteMembers(ctx context.Context, client *clientv3.Client) *clientv3.Client {
-	remote := clientv3.NewCtxClient(ctx)
-	remote.KV, remote.Cluster = client.KV, remoteMembers{client.Cluster}
-	return remote
-}
-
-type remoteMembers struct{ clientv3.Cluster }
-
-func (r remoteMembers) MemberList(ctx context.Context, opts ...clientv3.OpOption) (*clientv3.MemberListResponse, error) {
-	list, err := r.Cluster.MemberList(ctx, opts...)
-	if err != nil {
-		return nil, err
-	}
-	for i, m := range list.Members {
-		m.ClientURLs, m.PeerURLs = nil, []string{fmt.Sprintf("https://[2001:db8::%d]:2380", i)}
-	}
-	return list, nil
+func (m guarded) Quorum(ctx context.Context) reason.List {
+	uncached := *m.guard
+	uncached.Claims = nil
+	return uncached.Check(ctx)
 }
 
 // await polls until done is true.

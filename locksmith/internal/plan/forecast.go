@@ -36,11 +36,20 @@ func (t *Turn) Identity() machine.Identity { return machine.Identity{ID: t.ID, H
 // ones, that a machine's own window stays open once it has opened, and that other groups keep the slots that they have. It leaves out
 // the machines whose turn depends on a person or a blocker, such as those behind a pause or a failed machine.
 func ReadForecast(ctx context.Context, g *slots.Group, now time.Time) (*Forecast, error) {
-	snapshot, events, err := readWithHistory(ctx, g)
+	fleet, err := g.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return forecast(snapshot, g.Name(), usualReboot(events), now), nil
+	return ReadForecastWith(ctx, g, fleet, now)
+}
+
+// ReadForecastWith is [ReadForecast] for a caller that has just read the fleet.
+func ReadForecastWith(ctx context.Context, g *slots.Group, fleet *slots.Snapshot, now time.Time) (*Forecast, error) {
+	usual, err := ReadUsual(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	return forecast(fleet, g.Name(), usual, now), nil
 }
 
 func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now time.Time) *Forecast {

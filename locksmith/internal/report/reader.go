@@ -124,15 +124,20 @@ func (rd *Reader) InEffect(ctx context.Context, group string, now time.Time) ([]
 
 // Plan is [plan.Read] with the rollouts of the group. A user who may not read those gets the plan without them.
 func (rd *Reader) Plan(ctx context.Context, g *slots.Group) (*plan.Plan, error) {
-	p, err := plan.Read(ctx, g)
+	fleet, err := g.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
-	open, err := rd.InEffect(ctx, g.Name(), now)
+	return rd.PlanWith(ctx, g.Name(), fleet, time.Now())
+}
+
+// PlanWith is [Reader.Plan] for a caller that has just read the fleet.
+func (rd *Reader) PlanWith(ctx context.Context, group string, fleet *slots.Snapshot, now time.Time) (*plan.Plan, error) {
+	open, err := rd.InEffect(ctx, group, now)
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, err
 	}
+	p := plan.Of(fleet, group, now)
 	for _, r := range open {
 		why, _ := r.Binds(now)
 		p.Rollouts = append(p.Rollouts, plan.OpenRollout{ID: r.ID, Action: r.Action(), Binds: why})

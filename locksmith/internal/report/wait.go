@@ -10,8 +10,8 @@ import (
 const (
 	minInterval = 500 * time.Millisecond // between two reads of a wait
 	maxInterval = 10 * time.Second
-	// restFactor is how much longer than its last read a wait rests. A report of thousands of machines is work for the store.
-	restFactor = 5
+	// restFactor is how much longer than its last read a wait rests. A report of thousands of machines takes much CPU time.
+	restFactor = 10
 	// settleTime is how long a rollout must be failed or stuck before a wait ends. The parts of a report are of different revisions,
 	// and agents need a moment after a retry or an unlock.
 	settleTime = 3 * time.Second

@@ -191,11 +191,7 @@ func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *requ
 	defer cancel()
 	defer context.AfterFunc(h.Client.Ctx(), cancel)()
 	var chosen *rollout.Rollout
-	var rested time.Time
 	outcome, err := report.Wait(ctx, func() (last *report.Report, err error) {
-		if time.Now().Before(rested) {
-			return nil, nil
-		}
 		err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
 			err := h.identify(r, q)
 			if err != nil {
@@ -206,11 +202,7 @@ func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *requ
 					return nil, err
 				}
 			}
-			began := time.Now()
 			last, err = q.reports().Read(ctx, chosen)
-			if err == nil && !last.State.IsOutcome() { // Wait confirms an outcome by consecutive reads
-				rested = endOfRest(began)
-			}
 			return nil, err
 		})
 		if chosen != nil && errors.Is(err, context.DeadlineExceeded) {
