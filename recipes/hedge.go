@@ -17,13 +17,21 @@ import (
 //
 // The request must be safe to repeat: the store can apply each copy, also after Hedge has returned.
 func Hedge[T any](ctx context.Context, client *clientv3.Client, send func(context.Context) (T, error)) (T, error) {
-	return hedging.Send(ctx, endpointsOf(client), hedging.DefaultDelay, send)
+	return hedging.Send(ctx, connectionOf(client), endpointsOf(client), hedging.DefaultDelay, send)
 }
 
 // HedgeLogins returns a dial option for a client with a password and these endpoints. Such a client logs in when it is
 // created and before each stream. With the option, no degraded member stops that. Clients of [Connect] and of package
 // connection have it already.
 func HedgeLogins(endpoints []string) grpc.DialOption { return hedging.Logins(len(endpoints)) }
+
+// connectionOf returns the connection of kv, or nil if that is unknown.
+func connectionOf(kv clientv3.KV) *grpc.ClientConn {
+	if c, ok := kv.(*clientv3.Client); ok {
+		return c.ActiveConnection()
+	}
+	return nil
+}
 
 // endpointsOf returns at how many endpoints the requests of kv take turns; 1 if that is unknown.
 func endpointsOf(kv clientv3.KV) int {

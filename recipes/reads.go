@@ -39,7 +39,7 @@ func (h *hedgedReads) read(ctx context.Context, reads ...clientv3.Op) (*clientv3
 }
 
 func hedgeRead[T any](ctx context.Context, h *hedgedReads, read func(context.Context) (T, error)) (T, error) {
-	return hedging.Send(ctx, h.endpoints, time.Duration(h.delay.Load()), func(ctx context.Context) (T, error) {
+	return hedging.Send(ctx, connectionOf(h.KV), h.endpoints, time.Duration(h.delay.Load()), func(ctx context.Context) (T, error) {
 		sent := time.Now()
 		answer, err := read(ctx)
 		if err == nil {

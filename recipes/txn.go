@@ -41,7 +41,7 @@ type sender func(context.Context, transaction) (resp *clientv3.TxnResponse, repe
 func sendHedged(kv clientv3.KV) sender {
 	return func(ctx context.Context, t transaction) (*clientv3.TxnResponse, bool, error) {
 		var copies atomic.Int32
-		resp, err := hedging.Send(ctx, endpointsOf(kv), hedging.DefaultDelay, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		resp, err := hedging.Send(ctx, connectionOf(kv), endpointsOf(kv), hedging.DefaultDelay, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 			copies.Add(1)
 			return t.commit(ctx, kv)
 		})

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -197,4 +198,35 @@ func TestNamedUserDoesNotBecomeRootByTheSecret(t *testing.T) {
 			t.Errorf("%+v is root: %t, %v; want %t", c.id, isRoot, err, c.want)
 		}
 	}
+}
+
+// TestSimultaneousLoginsShareOne: after an outage, each stream of a client logs in.
+func TestSimultaneousLoginsShareOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logins atomic.Int64
+		slow := func(context.Context) error {
+			logins.Add(1)
+			time.Sleep(100 * time.Millisecond)
+			return nil
+		}
+		a, b := &member{answer: slow}, &member{answer: slow}
+		a.isDown.Store(true)
+		b.isDown.Store(true)
+		client := connect(t, connection.Identity{}, map[string]*member{"127.0.0.1:1": a, "127.0.0.1:2": b})
+		var calls sync.WaitGroup
+		for _, user := range []string{"ann", "ann", "ann", "ann", "ann", "bob"} {
+			calls.Go(func() {
+				if answer, err := client.Authenticate(t.Context(), user, "password"); err != nil || answer.Token == "" {
+					t.Errorf("the login of %s returns %v, %v", user, answer, err)
+				}
+			})
+		}
+		time.Sleep(time.Minute)
+		a.isDown.Store(false)
+		calls.Wait()
+		time.Sleep(time.Second) // for a copy that was canceled
+		if n := logins.Load(); n < 2 || n > 4 {
+			t.Errorf("the member has got %d logins, want one for each user, and at most one copy of it", n)
+		}
+	})
 }

@@ -10,6 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -26,8 +29,8 @@ const (
 const triesPerEndpoint = 3
 
 // Send calls send. With several endpoints, it calls it again while earlier calls are unanswered, and after transient errors.
-// delay is the time until the second call.
-func Send[T any](ctx context.Context, endpoints int, delay time.Duration, send func(context.Context) (T, error)) (T, error) {
+// delay is the time until the second call. conn is the connection of send, or nil if that is unknown.
+func Send[T any](ctx context.Context, conn *grpc.ClientConn, endpoints int, delay time.Duration, send func(context.Context) (T, error)) (T, error) {
 	if endpoints < 2 {
 		return send(ctx)
 	}
@@ -36,8 +39,10 @@ func Send[T any](ctx context.Context, endpoints int, delay time.Duration, send f
 		left--
 		return left >= 0
 	}
+	// While no member is connected, copies would only pile up, and hit the first one that comes back.
+	anotherCopy := func() bool { return (conn == nil || conn.GetState() == connectivity.Ready) && another() }
 	for {
-		value, err := Race(ctx, delay, MaxDelay, another, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
+		value, err := Race(ctx, delay, MaxDelay, anotherCopy, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
 		if !storeerr.IsTransient(err) || !another() || !retry.Sleep(ctx, MinDelay) {
 			return value, err
 		}

@@ -28,7 +28,7 @@ func Logins(endpoints int) grpc.DialOption {
 		}
 		who, _ := request.(*pb.AuthenticateRequest)
 		answer, err := shared.do(ctx, loginKey{conn, who.GetName(), who.GetPassword()}, func() (*pb.AuthenticateResponse, error) {
-			return Send(ctx, endpoints, DefaultDelay, send)
+			return Send(ctx, conn, endpoints, DefaultDelay, send)
 		})
 		if err == nil {
 			proto.Merge(token, answer)
