@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/locksmith/internal/pacing"
 	"github.com/coordd/coordd/recipes/connection"
 )
 
@@ -33,6 +34,9 @@ type ClientConfig struct {
 	// Username does.
 	Credentials string // a folder of `coordctl credentials new`; it also has Endpoints, if those are empty
 	SecretFile  string // the cluster's secret; its holder is root
+
+	// Paced is for a program that runs on thousands of machines: while its requests time out, it sends only one at a time.
+	Paced bool
 }
 
 // NewClient returns a client that notices dead members and switches to others.
@@ -47,6 +51,9 @@ func NewClient(c ClientConfig) (*clientv3.Client, error) {
 	}
 	config.DialTimeout = c.Timeout
 	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError))
+	if c.Paced {
+		config.DialOptions = append(config.DialOptions, pacing.DialOption())
+	}
 	client, err := connection.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("slots: open client of %s: %w", strings.Join(config.Endpoints, ","), err)

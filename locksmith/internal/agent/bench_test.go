@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,7 +20,8 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/connection"
@@ -31,20 +33,27 @@ type site struct {
 	store      *cluster.Cluster
 	hasConsole bool
 
-	mu       sync.Mutex
-	conns    []net.Conn // of the machines
-	isCutOff bool
+	mu      sync.Mutex
+	conns   []net.Conn      // of the machines
+	network []chan struct{} // by machine: closed when its network is back; nil before the first outage
 }
 
-// onEachSite runs a benchmark with n idle machines on coordd and on etcd. Run make build and make peers before.
+func newSite(b *testing.B, program string) *site {
+	members, err := cluster.Start(b.Context(), cluster.Spec{Program: program, Size: 3, Dir: b.TempDir()})
+	testenv.Must(b, err)
+	b.Cleanup(members.Kill)
+	s := &site{store: members}
+	s.crowd = &crowd{TB: b, webhook: startWebhook(b), configure: s.configOf}
+	return s
+}
+
+// onEachSite runs a benchmark with n idle machines on coordd and on etcd. Run make test-programs before.
 func onEachSite(b *testing.B, n int, run func(*testing.B, *site)) {
 	for _, store := range []struct{ name, program string }{{"coordd", "bin/coordd"}, {"etcd", testenv.Etcd}} {
 		b.Run(fmt.Sprintf("%s/%d", store.name, n), func(b *testing.B) {
-			members, err := cluster.Start(b.Context(), cluster.Spec{Program: "../../../" + store.program, Size: 3, Dir: b.TempDir()})
-			testenv.Must(b, err)
-			b.Cleanup(members.Kill)
-			s := &site{store: members, hasConsole: store.name == "coordd"}
-			s.crowd = &crowd{TB: b, webhook: startWebhook(b), configure: s.configOf}
+			defer debug.SetGCPercent(debug.SetGCPercent(400)) // a collection delays all machines at once
+			s := newSite(b, "../../../"+store.program)
+			s.hasConsole = store.name == "coordd"
 			s.addUsers(n)
 			s.start(n)
 			run(b, s)
@@ -67,19 +76,23 @@ func (s *site) addUsers(n int) {
 		_, err = root.RoleGrantPermission(s.Context(), role, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite))
 		testenv.Must(s, err)
 	}
-	var adding errgroup.Group
-	adding.SetLimit(8)
-	for i := range n {
-		adding.Go(func() error {
-			name, password := userOf(i)
-			if _, err := root.UserAdd(s.Context(), name, password); err != nil {
-				return err
-			}
-			_, err := root.UserGrantRole(s.Context(), name, role)
+	s.forEach(n, func(i int) error {
+		name, password := userOf(i)
+		if _, err := root.UserAdd(s.Context(), name, password); err != nil {
 			return err
-		})
+		}
+		_, err := root.UserGrantRole(s.Context(), name, role)
+		return err
+	})
+}
+
+func (s *site) forEach(n int, do func(machine int) error) {
+	var all errgroup.Group
+	all.SetLimit(16)
+	for i := range n {
+		all.Go(func() error { return do(i) })
 	}
-	testenv.Must(s, adding.Wait())
+	testenv.Must(s, all.Wait())
 }
 
 func (s *site) configOf(machine int) clientv3.Config {
@@ -88,20 +101,25 @@ func (s *site) configOf(machine int) clientv3.Config {
 	config.TLS, config.Username, config.Password, config.DialTimeout = root.TLS, root.Username, root.Password, root.DialTimeout
 	if machine >= 0 {
 		config.Username, config.Password = userOf(machine)
+		config.DialKeepAliveTimeout = time.Minute // the machines wait for each other's CPU time, and would blame the members
 		from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(machine/250), byte(1+machine%250))}}
 		config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return s.dial(ctx, &from, address)
+			return s.dial(ctx, machine, &from, address)
 		}))
 	}
 	return config
 }
 
-func (s *site) dial(ctx context.Context, from *net.Dialer, address string) (net.Conn, error) {
+func (s *site) dial(ctx context.Context, machine int, from *net.Dialer, address string) (net.Conn, error) {
 	s.mu.Lock()
-	isCutOff := s.isCutOff
+	network := s.network
 	s.mu.Unlock()
-	if isCutOff {
-		return nil, errors.New("the network is down")
+	if network != nil {
+		select {
+		case <-network[machine]:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	conn, err := from.DialContext(ctx, "tcp", address)
 	if err == nil {
@@ -112,14 +130,28 @@ func (s *site) dial(ctx context.Context, from *net.Dialer, address string) (net.
 	return conn, err
 }
 
-// setCutOff takes the network between the machines and the store down, or brings it back.
-func (s *site) setCutOff(isCutOff bool) {
+// cutOff takes the network between the machines and the store down. heal brings it back: for 500 machines at once, and for
+// the others as fast as this process can run them.
+func (s *site) cutOff() (heal func()) {
+	const atOnce = 500
+	var network []chan struct{}
+	for range s.machines {
+		network = append(network, make(chan struct{}))
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, conn := range s.conns {
 		conn.Close()
 	}
-	s.conns, s.isCutOff = nil, isCutOff
+	s.conns, s.network = nil, network
+	return func() {
+		for i, link := range network {
+			if i >= atOnce {
+				awaitCPU()
+			}
+			close(link)
+		}
+	}
 }
 
 // cpuSeconds returns the CPU time of all members.
@@ -139,8 +171,7 @@ func (s *site) cpuSeconds() (sum float64) {
 
 // BenchmarkRollout measures in real time what an idle fleet and a rollout cost: see [costs]. Each run takes 20 minutes.
 //
-// The targets at each size are 10 requests, 3 kB and no write for an idle minute, 100 requests and 120 kB for a turn, and
-// one second for the status.
+// The targets at each size are 10 requests, 3 kB and no write for an idle minute, and 100 requests and 120 kB for a turn.
 func BenchmarkRollout(b *testing.B) {
 	for _, n := range []int{50, 500, 5000} {
 		onEachSite(b, n, func(b *testing.B, s *site) {
@@ -155,12 +186,51 @@ func BenchmarkRollout(b *testing.B) {
 				b.ReportMetric(c.kB, "kB/"+unit)
 				b.ReportMetric(c.writes, "writes/"+unit)
 			}
-			began = time.Now()
-			_, err := report.NewReader(s.connectOperator(&meter{}), slots.DefaultPrefix).Read(b.Context(), found.rollout)
-			testenv.Must(b, err)
-			b.ReportMetric(time.Since(began).Seconds(), "s/status")
 		})
 	}
+}
+
+// BenchmarkStatus runs 'locksmithctl rollout status' while 5,000 machines wait, beside the last release. The target is one second.
+func BenchmarkStatus(b *testing.B) {
+	for name, dir := range map[string]string{"now": "../../../bin/", "released": "../../../bin/released/"} {
+		b.Run(name, func(b *testing.B) {
+			s := newSite(b, dir+"coordd")
+			s.start(0)
+			s.writeRollout(5000)
+			environ, err := cluster.Environ(b.TempDir())
+			testenv.Must(b, err)
+			for b.Loop() {
+				status := exec.Command(dir+"locksmithctl", "--endpoint", s.store.Endpoints()[0], "rollout", "status")
+				status.Env = environ
+				if out, _ := status.CombinedOutput(); !strings.Contains(string(out), "5000") { // its exit code says that the rollout goes on
+					b.Fatalf("the status is %s", out)
+				}
+			}
+		})
+	}
+}
+
+// writeRollout writes the keys of n machines that wait in the queue for a rollout.
+func (s *site) writeRollout(n int) {
+	ctx := s.Context()
+	lease, err := s.operator.Grant(ctx, 3600)
+	testenv.Must(s, err)
+	s.forEach(n, func(i int) error {
+		r, why := recordOf(i), reason.List{{Code: reason.LongQueue, Subject: crowdGroup}}
+		return errors.Join(s.group.Enqueue(ctx, lease.ID, r), s.group.Report(ctx, lease.ID, slots.Status{
+			ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, BootID: r.ID, State: Queued.String(), Since: time.Now(), Wanted: "a new kernel",
+			Kernel: oldRelease.Kernel, OS: oldRelease.OS, Reasons: why, Blocked: why.Sentences(), Rollouts: &slots.Consent{Reboot: true},
+		}))
+	})
+	s.startRollout()
+	s.forEach(n, func(i int) error {
+		r, inbox := recordOf(i), rollout.NewStore(s.operator, slots.DefaultPrefix).Inbox(crowdGroup)
+		own, _, err := inbox.Read(ctx, func(string) *rollout.Target { return &rollout.Target{ID: r.ID, Hostname: r.Hostname} })
+		if err == nil {
+			_, err = inbox.Report(ctx, &own[0], rollout.Progress{Attempt: 1, State: rollout.Waiting, Waiting: time.Now(), BootID: r.ID})
+		}
+		return err
+	})
 }
 
 // BenchmarkOutage measures how long all machines need to connect, log in and report after an outage that has outlasted their
@@ -188,9 +258,9 @@ func BenchmarkOutage(b *testing.B) {
 	}
 }
 
-// measureReturn cuts all machines off during an outage, lets them come back at once, and reports the harm.
+// measureReturn cuts all machines off during an outage, lets them come back, and reports the harm.
 func (s *site) measureReturn(b *testing.B, name string, leases []clientv3.LeaseID, outage func()) {
-	s.setCutOff(true)
+	heal := s.cutOff()
 	outage()
 	client := s.connectOperator(&meter{})
 	read := func(part string, options ...clientv3.OpOption) *clientv3.TxnResponse {
@@ -200,7 +270,7 @@ func (s *site) measureReturn(b *testing.B, name string, leases []clientv3.LeaseI
 		return resp
 	}
 	before, began := read("/missing/").Header, time.Now()
-	s.setCutOff(false)
+	s.running.Go(heal)
 	missing := 0
 	s.await("come back", func() bool {
 		missing = max(missing, len(read("/missing/").Responses[0].GetResponseRange().Kvs))

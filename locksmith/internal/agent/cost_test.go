@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"flag"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,8 +20,6 @@ type costs struct {
 	join    cost // of one machine from the start of the rollout until it is in the queue, above its idle cost
 	turn    cost // of all machines and of 'rollout wait' for each reboot, above their idle cost
 	console cost // of an open console for each reboot
-
-	rollout *rollout.Rollout
 }
 
 // measure lets the crowd idle for a period, starts a rollout, and watches its reboots for another one. Machines that only wait
@@ -51,8 +50,7 @@ func (c *crowd) measure() (found costs) {
 	}
 
 	beginning := aboveIdle(func() {
-		found.rollout = c.startRollout()
-		c.follow(found.rollout, wait)
+		c.follow(c.startRollout(), wait)
 		c.awaitQueue()
 		time.Sleep(time.Minute + downtime/2) // until each machine has compared its new status
 	})
@@ -79,12 +77,15 @@ func inCrowd(t *testing.T, n int, test func(*crowd, *coordtest.Server)) {
 	})
 }
 
-// TestCostIsFlat counts requests and bytes in a fleet and in one of twice its size.
+var largeFleet = flag.Int("machines", 72, "the size of the larger fleet in TestCostIsFlat")
+
+// TestCostIsFlat counts requests and bytes in a small fleet and in a larger one.
 func TestCostIsFlat(t *testing.T) {
 	t.Parallel()
 	var small, large costs
 	inCrowd(t, 36, func(c *crowd, _ *coordtest.Server) { small = c.measure() })
-	inCrowd(t, 72, func(c *crowd, _ *coordtest.Server) { large = c.measure() })
+	inCrowd(t, *largeFleet, func(c *crowd, _ *coordtest.Server) { large = c.measure() })
+	t.Logf("an idle minute: %v\njoining the queue: %v\na turn: %v", large.idle, large.join, large.turn)
 	for _, test := range []struct {
 		what       string
 		got, limit cost

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/notify"
+	"github.com/coordd/coordd/locksmith/internal/pacing"
 	"github.com/coordd/coordd/locksmith/internal/quorum"
 	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -47,11 +49,12 @@ type crowd struct {
 	configure func(machine int) clientv3.Config // -1: an operator
 	webhook   string
 
-	operator *clientv3.Client // its requests are not counted
-	group    *slots.Group
-	machines []*crowdMachine
-	console  meter // of a browser, if one is open
-	running  sync.WaitGroup
+	operator   *clientv3.Client // its requests are not counted
+	group      *slots.Group
+	machines   []*crowdMachine
+	console    meter // of a browser, if one is open
+	bottleneck bottleneck
+	running    sync.WaitGroup
 }
 
 type crowdMachine struct {
@@ -68,7 +71,7 @@ func startWebhook(tb testing.TB) string {
 	return server.URL
 }
 
-// start boots n machines within a minute, and waits until all are idle.
+// start boots n machines over a minute or more, and waits until all are idle.
 func (c *crowd) start(n int) {
 	c.operator = c.connectOperator(&meter{})
 	c.group, _ = slots.NewGroup(c.operator, slots.DefaultPrefix, crowdGroup) // the name is valid
@@ -87,8 +90,26 @@ func (c *crowd) start(n int) {
 		testenv.Must(c, err)
 		c.running.Go(func() { c.run(m, host.StateDir(stateDir)) })
 		retry.Sleep(c.Context(), time.Until(began.Add(time.Minute*time.Duration(i+1)/time.Duration(n))))
+		awaitCPU()
 	}
-	c.await("started", func() bool { return c.count(Idle) == n })
+	c.await("reported", func() bool {
+		statuses, err := c.operator.Get(c.Context(), slots.DefaultPrefix+"/agents/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		return err == nil && statuses.Count == int64(n) && c.count(Idle) == n
+	})
+}
+
+// awaitCPU returns when this process keeps up with its work. Real machines have CPUs of their own. Thousands that connect from
+// one process would wait for each other until all their requests time out.
+func awaitCPU() {
+	const pause, maxDelay = 20 * time.Millisecond, 5 * time.Millisecond
+	for {
+		began := time.Now()
+		time.Sleep(pause)
+		runtime.Gosched() // behind all goroutines that wait
+		if time.Since(began) < pause+maxDelay {
+			return
+		}
+	}
 }
 
 func memoryDir(tb testing.TB) string {
@@ -101,6 +122,9 @@ func memoryDir(tb testing.TB) string {
 func (c *crowd) connect(machine int, m *meter) (*clientv3.Client, error) {
 	config := c.configure(machine)
 	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithStatsHandler(m))
+	if machine >= 0 {
+		config.DialOptions = append(config.DialOptions, pacing.DialOption(), grpc.WithChainUnaryInterceptor(c.bottleneck.intercept))
+	}
 	return connection.New(config)
 }
 
@@ -134,12 +158,16 @@ func (c *crowd) run(m *crowdMachine, dir host.StateDir) {
 	}
 }
 
+func recordOf(machine int) slots.Record {
+	return slots.Record{
+		ID: fmt.Sprintf("%08x%024d", uint32(machine)*2654435761, machine), Hostname: fmt.Sprintf("web-%04d", machine),
+		Zone: fmt.Sprint("zone-", machine%crowdZones), Stage: min(1, machine/crowdZones),
+	}
+}
+
 // runDaemon returns when the machine goes down.
 func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *simulated, dir host.StateDir) {
-	self := slots.Record{
-		ID: fmt.Sprintf("%08x%024d", uint32(m.index)*2654435761, m.index), Hostname: fmt.Sprintf("web-%04d", m.index),
-		Zone: fmt.Sprint("zone-", m.index%crowdZones), Stage: min(1, m.index/crowdZones),
-	}
+	self := recordOf(m.index)
 	var settings config.Config
 	settings.Defaults()
 	settings.Rollouts = config.Rollouts{Reboot: true, WithoutUsers: client.Username == ""}

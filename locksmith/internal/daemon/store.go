@@ -33,6 +33,7 @@ func loginOf(c *config.Config) (l login, err error) {
 		l.authorities = sha256.Sum256(pem)
 	}
 	l.client, err = c.Store.ClientConfig()
+	l.client.Paced = true
 	return l, err
 }
 

@@ -1,0 +1,79 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/coordtest"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// bottleneck makes a store slow. It serves one request after another, also those whose client has given up. If too many wait, further
+// ones get no answer.
+type bottleneck struct {
+	each time.Duration // 0: there is no bottleneck
+
+	mu        sync.Mutex
+	busyUntil time.Time
+}
+
+func (b *bottleneck) intercept(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	if b.each > 0 && !retry.Sleep(ctx, b.enqueue()) {
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	return invoke(ctx, method, request, reply, conn, opts...)
+}
+
+func (b *bottleneck) enqueue() (wait time.Duration) {
+	const maxWait = 10 * time.Second
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if wait = max(0, time.Until(b.busyUntil)) + b.each; wait > maxWait {
+		return time.Minute
+	}
+	b.busyUntil = time.Now().Add(wait)
+	return wait
+}
+
+// TestOverloadEnds: all machines come back at once to a store that can serve each of them one request in two seconds. For 5,000
+// machines, that would be 2,500 requests a second.
+func TestOverloadEnds(t *testing.T) {
+	t.Parallel()
+	const n = 30
+	webhook := startWebhook(t)
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		c := &crowd{TB: t, webhook: webhook, bottleneck: bottleneck{each: 2 * time.Second / n}, configure: func(int) clientv3.Config {
+			config := server.NewLine().Config()
+			config.Endpoints = slices.Repeat(config.Endpoints, 3) // so that clients hedge
+			return config
+		}}
+		c.start(n)
+		server.Pause()
+		time.Sleep(2 * time.Minute)
+		server.Resume()
+		time.Sleep(time.Second)                  // the old leases end
+		limit := time.Now().Add(3 * time.Minute) // then the monitor takes silent machines for missing
+		c.await("come back", func() bool {
+			fleet, err := c.group.Snapshot(c.Context())
+			testenv.Must(c, err)
+			absent := fleet.Absent(crowdGroup)
+			if time.Now().After(limit) || slices.ContainsFunc(absent, func(a slots.Absence) bool { return a.Missing }) {
+				c.Fatalf("these living machines are silent or missing: %+v", absent)
+			}
+			return len(absent) == 0
+		})
+	})
+}
