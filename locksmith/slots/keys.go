@@ -10,6 +10,8 @@ type MachineReads struct {
 	Slot   []clientv3.Op // its slot in the group
 	Terms  []clientv3.Op // the limits, the soak time, Policy.RolloutsOnly and the schedule
 	Status []clientv3.Op // what [Group.Report] compares
+
+	Schedule clientv3.Op // the part of Terms with windows and holds
 }
 
 // ReadsOf returns the reads for one machine.
@@ -22,9 +24,10 @@ func (g *Group) ReadsOf(id, hostname string) MachineReads {
 	}
 	m := &Machine{Group: g.group, ID: id, Hostname: hostname}
 	return MachineReads{
-		Client: g.client,
-		Slot:   gets(g.holderKey(id)),
-		Terms:  gets(g.policyKey(), g.scheduleKey()), // each change of a part of the policy writes its main key too
-		Status: gets(g.agentKey(id), g.cloneKey(id, hostname), g.markKey(m), g.entryKey(m)),
+		Client:   g.client,
+		Schedule: clientv3.OpGet(g.scheduleKey()),
+		Slot:     gets(g.holderKey(id)),
+		Terms:    gets(g.policyKey(), g.scheduleKey()), // each change of a part of the policy writes its main key too
+		Status:   gets(g.agentKey(id), g.cloneKey(id, hostname), g.markKey(m), g.entryKey(m)),
 	}
 }

@@ -181,7 +181,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 3, 28 // per step, at most: see reconcile and wait
+	const checks, exchanges = 3, 30 // per step, at most: see reconcile and wait
 	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
 	if a.follower.Follows() { // the same again: see [follower.Follower.Step]
 		d *= 2

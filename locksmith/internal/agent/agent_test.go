@@ -194,6 +194,7 @@ func (w *world) restart() {
 // kill ends the agent like a crash: the agent does not tell the store.
 func (w *world) kill() {
 	if w.agent != nil {
+		w.agent.stopPolls()
 		w.agent.presence.Waiter.Detach()
 	}
 }

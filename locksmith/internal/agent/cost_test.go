@@ -134,3 +134,22 @@ func TestCrowd(t *testing.T) {
 		}
 	})
 }
+
+// TestEndOfAHoldNeedsNoPoll: an operator who ends a hold sees the machine go at its next step.
+func TestEndOfAHoldNeedsNoPoll(t *testing.T) {
+	t.Parallel()
+	inCrowd(t, 1, func(c *crowd, _ *coordtest.Server) {
+		now := time.Now()
+		hold := slots.MachineHold{ID: recordOf(0).ID, By: "ann", Reason: "a repair", Since: now, Until: now.Add(time.Hour)}
+		testenv.Must(c, c.group.PutOnHold(c.Context(), hold))
+		c.startRollout()
+		time.Sleep(2*fullPoll + time.Second)
+		_, _, err := c.group.ChangeTerms(c.Context(), func(_ *slots.Policy, s *slots.Schedule) { *s = slots.Schedule{} })
+		testenv.Must(c, err)
+		before := c.reboots()
+		time.Sleep(6 * time.Second)
+		if before != 0 || c.reboots() != 1 {
+			c.Errorf("the machine has rebooted %d times on hold, and %d times in all", before, c.reboots())
+		}
+	})
+}

@@ -10,6 +10,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/changes"
+	"github.com/coordd/coordd/locksmith/internal/mirror"
+	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
@@ -34,6 +37,7 @@ type subject struct {
 // poller has the state of the polls in one group.
 type poller struct {
 	client            *clientv3.Client
+	schedule          *mirror.Mirror // runs while the schedule of the group keeps the machine waiting
 	subjects          []subject
 	ofSlots           int // so many subjects come first, and have only keys below the prefix of the slots
 	polled, polledAll time.Time
@@ -47,6 +51,7 @@ func (a *Agent) newPoller() *poller {
 		{changes.Track(reads.Terms...), true, a.expireTerms, func(_, until time.Time) { a.canary.Confirm(until) }},
 		{changes.Track(reads.Status...), false, a.presence.Expire, func(now, _ time.Time) { a.presence.Confirm(now) }},
 	}}
+	p.schedule = mirror.New(mirror.Config{Store: p.client, Read: p.read, Keys: reads.Schedule, MaxAge: mirror.StandbyMaxAge})
 	p.ofSlots = len(p.subjects)
 	if a.Rollouts != nil {
 		records := changes.Track(a.Rollouts.Records(a.Group.Name()))
@@ -90,6 +95,7 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 	if a.poller == nil {
 		a.poller = a.newPoller()
 	}
+	a.watchSchedule(ctx, now)
 	p := a.poller
 	isFull := now.Sub(p.polledAll).Abs() >= fullPoll
 	if !isFull && now.Sub(p.polled).Abs() < min(p.interval, a.pollInterval()) {
@@ -112,13 +118,39 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 	}
 }
 
+// watchSchedule lets a machine go in the step after an operator has ended its hold, or opened the window of its group.
+func (a *Agent) watchSchedule(ctx context.Context, now time.Time) {
+	schedule := a.poller.schedule
+	if !a.why.Has(reason.GroupWindow, reason.NoCommonWindow, reason.OnHold) {
+		schedule.Stop()
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+	if before := schedule.Revision(); schedule.Sync(ctx, now) == nil && schedule.Revision() != before { // after an error, the polls remain
+		a.terms.Expire()
+	}
+}
+
+// stopPolls forgets what the polls have seen.
+func (a *Agent) stopPolls() {
+	if a.poller != nil {
+		a.poller.schedule.Stop()
+	}
+	a.poller = nil
+}
+
+func (p *poller) read(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	return slots.Txn(ctx, p.client, "poll", nil, reads...)
+}
+
 func (p *poller) ask(ctx context.Context, due []subject, now time.Time) error {
 	var reads []clientv3.Op
 	var firsts []int // of each subject in reads
 	for _, s := range due {
 		firsts, reads = append(firsts, len(reads)), append(reads, s.keys.Reads()...)
 	}
-	resp, err := slots.Txn(ctx, p.client, "poll", nil, reads...)
+	resp, err := p.read(ctx, reads...)
 	if err != nil {
 		return err
 	}

@@ -120,5 +120,5 @@ func (a *Agent) useStoreOf(next *Config) {
 	a.Group, a.Rollouts, a.follower.Units = next.Group, next.Rollouts, next.Units
 	a.presence.Join(a.foreignInQueue)
 	a.follower.Leave()
-	a.poller = nil
+	a.stopPolls()
 }

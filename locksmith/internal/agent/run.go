@@ -98,6 +98,7 @@ const shutdownTimeout = 3 * time.Second
 // end cleans up in the store: the machine leaves the queue at once. If it goes down or has a slot, its status remains
 // until the lease ends, because a holder without one may lose its slot. The placeholder remains for the next agent.
 func (a *Agent) end() {
+	a.stopPolls()
 	a.pipeline.Close()
 	a.follower.End(shutdownTimeout)
 	if a.presence.Waiter.Session == nil || a.state == Gone || a.slot() != nil {

@@ -67,6 +67,9 @@ func (m *Mirror) Client() *clientv3.Client { return m.client }
 // Len returns how many keys the mirror follows.
 func (m *Mirror) Len() int64 { return m.count }
 
+// Revision returns the revision of the copy. It changes with each change of the keys, and seldom without one.
+func (m *Mirror) Revision() int64 { return m.revision }
+
 // Stop ends the watch and drops the copy. The next Sync starts again.
 func (m *Mirror) Stop() {
 	if m.feed != nil {

@@ -8,19 +8,29 @@ import (
 )
 
 const (
-	minInterval = 500 * time.Millisecond // between two reads of a wait
-	maxInterval = 10 * time.Second
-	// restFactor is how much longer than its last read a wait rests. A report of thousands of machines takes much CPU time.
-	restFactor = 10
-	// settleTime is how long a rollout must be failed or stuck before a wait ends. The parts of a report are of different revisions,
+	minRest, maxRest = 500 * time.Millisecond, 10 * time.Second
+	restFactor       = 10
+	// settleTime is how long a rollout must be failed or stuck before a wait ends. The parts of a report may be of different revisions,
 	// and agents need a moment after a retry or an unlock.
 	settleTime = 3 * time.Second
 )
+
+// Rest bounds the share of the CPU of a loop that reads the whole fleet.
+type Rest struct{ last time.Duration }
+
+// After returns the pause after a read. It is in proportion to the shorter of the last two: one slow read may only have waited
+// for an election.
+func (r *Rest) After(took time.Duration) time.Duration {
+	work := min(took, r.last)
+	r.last = took
+	return min(max(minRest, restFactor*work), maxRest)
+}
 
 // Wait calls read until the rollout has an outcome, and returns the last report. read returns nil if the store does not answer:
 // a rollout may reboot its members. Wait returns the first error of read, or that of ctx.
 func Wait(ctx context.Context, read func() (*Report, error)) (*Report, error) {
 	var halted time.Time // since when it is failed or stuck
+	var rest Rest
 	for {
 		began := time.Now()
 		r, err := read()
@@ -34,7 +44,7 @@ func Wait(ctx context.Context, read func() (*Report, error)) (*Report, error) {
 		case halted.IsZero():
 			halted = began
 		}
-		if !retry.Sleep(ctx, min(max(minInterval, restFactor*time.Since(began)), maxInterval)) {
+		if !retry.Sleep(ctx, rest.After(time.Since(began))) {
 			return nil, ctx.Err()
 		}
 	}

@@ -95,7 +95,7 @@
 // changes in a short time give one plan. The stream ends when the client closes it or the member stops;
 // connect again then. If it fails after the first line, its last line is {"error":{"code":14,"message":"…"}}.
 //
-// After each read of the fleet, watch and rollout/wait rest ten times as long as the read took, at most 20 s.
+// After each read of the fleet, watch and rollout/wait rest ten times as long as a read takes, from 0.5 s to 10 s.
 //
 // changes is a stream like watch, but reads no machines. It returns {"revision":81} at once, and a quarter of a second after
 // a key about reboots or rollouts has changed.

@@ -5,43 +5,33 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-const (
-	minPlanInterval = 500 * time.Millisecond // at least, between two plans of a stream: many changes give one plan
-	changeDelay     = 250 * time.Millisecond // between a change and its line: a burst of writes gives one line
-
-	restFactor = 10
-	maxRest    = 20 * time.Second
-)
-
-// endOfRest returns when a request may read the fleet again, if its last read began at some time and ends now. The rest is in
-// proportion to the work, which bounds the request's share of the CPU.
-func endOfRest(began time.Time) time.Time {
-	return time.Now().Add(min(restFactor*time.Since(began), maxRest))
-}
+const changeDelay = 250 * time.Millisecond // between a change and its line: a burst of writes gives one line
 
 // watch sends the plan of a group now, and whenever it has changed.
 func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) error {
 	var shown string // digest of the last plan that was sent
-	var began, rested time.Time
+	var rest report.Rest
+	var rested time.Time
 	read := func(ctx context.Context) (any, error) {
-		began = time.Now()
+		began := time.Now()
 		p, err := q.reports().Plan(ctx, q.in)
 		if err != nil {
 			return nil, err
 		}
 		digest := p.Digest()
-		rested = endOfRest(began)
+		rested = time.Now().Add(rest.After(time.Since(began)))
 		if digest == shown {
 			return nil, nil
 		}
 		shown = digest
 		return p, nil
 	}
-	return h.stream(ctx, w, read, func() time.Duration { return max(minPlanInterval-time.Since(began), time.Until(rested)) })
+	return h.stream(ctx, w, read, func() time.Duration { return time.Until(rested) })
 }
 
 // changes sends the revision of the store now, and after each change. It does not read the fleet.

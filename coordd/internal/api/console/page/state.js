@@ -14,7 +14,6 @@ import {diagnosis, findMembers, otherMembers, survey} from "./outage.js";
 
 const probeMillis = 5000; // between two questions whether the member still reaches the others
 const lateMillis = 2000; // after which a question without an answer shows
-const usualRestFactor = 5;
 
 let stream; // of the screen: {path, alone, heard, version, problem}
 let cutOff; // why the last probe has failed
@@ -85,10 +84,11 @@ export function followChanges() {
 // the new one. A piece with everyMillis also changes with the time. needs() says which permission read needs.
 // After a read, the piece rests restFactor times as long. versionOf turns the stream's version into that of the piece,
 // which is not read while that is undefined.
-export function load(read, {needs, everyMillis = Infinity, restFactor = usualRestFactor, versionOf = (same) => same, value} = {}) {
+export function load(read, {needs, everyMillis = Infinity, restFactor = 5, versionOf = (same) => same, value} = {}) {
   const {ended: {signal}, pieces} = scope;
   let began; // the last read
   let version; // at that time
+  let took = 0; // milliseconds
   let busy = false; // it reads, or rests after that
   let hurried = false; // the user has changed something
   let wake;
@@ -118,8 +118,10 @@ export function load(read, {needs, everyMillis = Infinity, restFactor = usualRes
       }
       if (!signal.aborted) refresh(); // the version of another piece may depend on this one
       // A busy store changes all the time. The rest keeps the page from adding much to its load.
-      const factor = piece.problem ? usualRestFactor : restFactor;
-      if (!hurried) await new Promise((resolve) => setTimeout(wake = resolve, Math.min(1000 + factor * (Date.now() - began), factor * 2000)));
+      // One slow read may only have waited for an election, so the shorter of two counts.
+      const work = Math.min(took, Date.now() - began, 2000);
+      took = piece.problem ? 0 : Date.now() - began;
+      if (!hurried) await new Promise((resolve) => setTimeout(wake = resolve, 1000 + restFactor * work));
     }
     busy = false;
   }
