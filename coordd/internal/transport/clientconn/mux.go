@@ -10,6 +10,7 @@ import (
 	"math"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -24,6 +25,9 @@ const (
 	// maxPending bounds the connections whose protocol is not known yet. Further clients wait in
 	// the kernel's backlog, for example while a whole fleet reconnects.
 	maxPending = 1024
+	// Above burstPending such connections, a pause within these bounds follows each new one.
+	burstPending              = 32
+	burstPause, maxBurstPause = 100 * time.Microsecond, 50 * time.Millisecond
 	// acceptRetryInterval is the delay after a temporary error, such as a lack of file descriptors.
 	acceptRetryInterval = 50 * time.Millisecond
 	// rejectionInterval is the minimum time between log lines about rejected connections, because anyone
@@ -146,6 +150,7 @@ func (s *Mux) Run() error {
 			if assigned := s.assignSlot(conn); assigned != nil {
 				s.track(assigned)
 				routing.Go(func() { s.route(assigned) })
+				s.yieldInBurst()
 			}
 			continue
 		}
@@ -159,6 +164,20 @@ func (s *Mux) Run() error {
 		time.Sleep(acceptRetryInterval)
 	}
 	return nil
+}
+
+// yieldInBurst lets the member's other work go first if many handshakes are in progress. A thousand of them take seconds of
+// CPU time, and Raft's heartbeats would wait behind them. The busier the member is, the longer this takes.
+func (s *Mux) yieldInBurst() {
+	s.mu.Lock()
+	isBurst := len(s.pending) > burstPending
+	s.mu.Unlock()
+	if isBurst {
+		began := time.Now()
+		time.Sleep(burstPause) // an idle thread polls the network
+		runtime.Gosched()
+		time.Sleep(min(time.Since(began), maxBurstPause))
+	}
 }
 
 // reject closes a connection before it is served. Clients that disconnect or send nothing are logged only at debug
