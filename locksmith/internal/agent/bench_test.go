@@ -32,10 +32,11 @@ type site struct {
 	*crowd
 	store      *cluster.Cluster
 	hasConsole bool
+	isBalanced bool // each machine knows one member, as behind a load balancer: one process cannot drive 15,000 connections
 
 	mu      sync.Mutex
-	conns   []net.Conn      // of the machines
-	network []chan struct{} // by machine: closed when its network is back; nil before the first outage
+	conns   []net.Conn    // of the machines
+	network chan struct{} // closed when the network is back; nil before the first outage
 }
 
 func newSite(b *testing.B, program string) *site {
@@ -51,9 +52,9 @@ func newSite(b *testing.B, program string) *site {
 func onEachSite(b *testing.B, n int, run func(*testing.B, *site)) {
 	for _, store := range []struct{ name, program string }{{"coordd", "bin/coordd"}, {"etcd", testenv.Etcd}} {
 		b.Run(fmt.Sprintf("%s/%d", store.name, n), func(b *testing.B) {
-			defer debug.SetGCPercent(debug.SetGCPercent(400)) // a collection delays all machines at once
+			defer debug.SetGCPercent(debug.SetGCPercent(200)) // a collection delays all machines at once
 			s := newSite(b, "../../../"+store.program)
-			s.hasConsole = store.name == "coordd"
+			s.hasConsole, s.isBalanced = store.name == "coordd", n > 1000
 			s.addUsers(n)
 			s.start(n)
 			run(b, s)
@@ -101,22 +102,25 @@ func (s *site) configOf(machine int) clientv3.Config {
 	config.TLS, config.Username, config.Password, config.DialTimeout = root.TLS, root.Username, root.Password, root.DialTimeout
 	if machine >= 0 {
 		config.Username, config.Password = userOf(machine)
+		if s.isBalanced {
+			config.Endpoints = config.Endpoints[machine%len(config.Endpoints):][:1]
+		}
 		config.DialKeepAliveTimeout = time.Minute // the machines wait for each other's CPU time, and would blame the members
 		from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(machine/250), byte(1+machine%250))}}
 		config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return s.dial(ctx, machine, &from, address)
+			return s.dial(ctx, &from, address)
 		}))
 	}
 	return config
 }
 
-func (s *site) dial(ctx context.Context, machine int, from *net.Dialer, address string) (net.Conn, error) {
+func (s *site) dial(ctx context.Context, from *net.Dialer, address string) (net.Conn, error) {
 	s.mu.Lock()
 	network := s.network
 	s.mu.Unlock()
 	if network != nil {
 		select {
-		case <-network[machine]:
+		case <-network:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -130,28 +134,16 @@ func (s *site) dial(ctx context.Context, machine int, from *net.Dialer, address 
 	return conn, err
 }
 
-// cutOff takes the network between the machines and the store down. heal brings it back: for 500 machines at once, and for
-// the others as fast as this process can run them.
+// cutOff takes the network between the machines and the store down. heal brings it back for all at once.
 func (s *site) cutOff() (heal func()) {
-	const atOnce = 500
-	var network []chan struct{}
-	for range s.machines {
-		network = append(network, make(chan struct{}))
-	}
+	network := make(chan struct{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, conn := range s.conns {
 		conn.Close()
 	}
 	s.conns, s.network = nil, network
-	return func() {
-		for i, link := range network {
-			if i >= atOnce {
-				awaitCPU()
-			}
-			close(link)
-		}
-	}
+	return func() { close(network) }
 }
 
 // cpuSeconds returns the CPU time of all members.
@@ -270,7 +262,7 @@ func (s *site) measureReturn(b *testing.B, name string, leases []clientv3.LeaseI
 		return resp
 	}
 	before, began := read("/missing/").Header, time.Now()
-	s.running.Go(heal)
+	heal()
 	missing := 0
 	s.await("come back", func() bool {
 		missing = max(missing, len(read("/missing/").Responses[0].GetResponseRange().Kvs))

@@ -2,7 +2,7 @@
 //
 // A client repeats and hedges a request that gets no answer. If thousands do so, as after an outage, every answer comes too late,
 // and the overload never ends. So a paced client whose requests time out sends only one at a time, and pauses after each for
-// as long as it has taken. A few prompt answers in a row end that. Streams and renewals of leases are never held back.
+// as long as it has taken. A few prompt answers in a row end that. Open streams, which renew leases, are not held back.
 package pacing
 
 import (
@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -43,7 +42,7 @@ func newPacer() *pacer { return &pacer{changed: make(chan struct{})} }
 func (p *pacer) intercept(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	if !p.paces(conn) || method == pb.Lease_LeaseKeepAlive_FullMethodName {
+	if !p.paces(conn) {
 		return invoke(ctx, method, request, reply, conn, opts...)
 	}
 	if err := p.awaitTurn(ctx); err != nil {

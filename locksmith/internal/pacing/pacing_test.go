@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -28,10 +27,10 @@ type client struct {
 }
 
 // call makes a request with a timeout of three seconds, whose answer takes some time.
-func (c *client) call(conn *grpc.ClientConn, method string, latency time.Duration) error {
+func (c *client) call(conn *grpc.ClientConn, latency time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
-	return c.intercept(ctx, method, nil, nil, conn, func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+	return c.intercept(ctx, "", nil, nil, conn, func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
 		c.sent.Add(1)
 		select {
 		case <-time.After(latency):
@@ -43,12 +42,12 @@ func (c *client) call(conn *grpc.ClientConn, method string, latency time.Duratio
 }
 
 // sendsAtOnce returns how many of five simultaneous requests leave without a delay.
-func (c *client) sendsAtOnce(method string, latency time.Duration) int64 {
+func (c *client) sendsAtOnce(latency time.Duration) int64 {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	c.sent.Store(0)
 	for range 5 {
-		calls.Go(func() { _ = c.call(&c.own, method, latency) })
+		calls.Go(func() { _ = c.call(&c.own, latency) })
 	}
 	synctest.Wait()
 	return c.sent.Load()
@@ -58,17 +57,16 @@ func TestPacesUntilAnswersArePrompt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &client{pacer: newPacer()}
 		for _, step := range []struct {
-			when, method string
-			latency      time.Duration
-			want         int64
+			when    string
+			latency time.Duration
+			want    int64
 		}{
-			{"at first", "", never, 5},
-			{"as renewals", pb.Lease_LeaseKeepAlive_FullMethodName, never, 5},
-			{"after a timeout", "", 2 * promptAnswer, 1},
-			{"after slow answers", "", time.Millisecond, 1},
-			{"after prompt answers", "", time.Second, 5},
+			{"at first", never, 5},
+			{"after a timeout", 2 * promptAnswer, 1},
+			{"after slow answers", time.Millisecond, 1},
+			{"after prompt answers", time.Second, 5},
 		} {
-			if got := c.sendsAtOnce(step.method, step.latency); got != step.want {
+			if got := c.sendsAtOnce(step.latency); got != step.want {
 				t.Errorf("%s, %d requests leave at once, want %d", step.when, got, step.want)
 			}
 			time.Sleep(maxInterval)
@@ -80,7 +78,7 @@ func TestKeepsTryingAndSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &client{pacer: newPacer()}
 		for end := time.Now().Add(100 * maxInterval); time.Now().Before(end); {
-			if err := c.call(&c.own, "", never); status.Convert(err).Message() != status.Convert(errUnreachable).Message() {
+			if err := c.call(&c.own, never); status.Convert(err).Message() != status.Convert(errUnreachable).Message() {
 				t.Fatalf("a request ends with %v", err)
 			}
 		}
@@ -93,10 +91,10 @@ func TestKeepsTryingAndSaysWhy(t *testing.T) {
 func TestOneSlowMemberPacesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &client{pacer: newPacer()}
-		go func() { _ = c.call(&c.own, "", time.Second) }()
-		_ = c.call(&c.own, "", never)
-		_ = c.call(new(grpc.ClientConn), pb.Maintenance_Status_FullMethodName, never)
-		if got := c.sendsAtOnce("", time.Second); got != 5 {
+		go func() { _ = c.call(&c.own, time.Second) }()
+		_ = c.call(&c.own, never)
+		_ = c.call(new(grpc.ClientConn), never)
+		if got := c.sendsAtOnce(time.Second); got != 5 {
 			t.Errorf("%d requests leave at once, want all", got)
 		}
 	})

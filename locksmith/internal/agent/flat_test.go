@@ -1,0 +1,34 @@
+//go:build !race
+
+package agent
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/coordd/coordd/recipes/coordtest"
+)
+
+var largeFleet = flag.Int("machines", 72, "the size of the larger fleet in TestCostIsFlat")
+
+// TestCostIsFlat counts requests and bytes in a small fleet and in a larger one.
+func TestCostIsFlat(t *testing.T) {
+	t.Parallel()
+	var small, large costs
+	inCrowd(t, 36, func(c *crowd, _ *coordtest.Server) { small = c.measure() })
+	inCrowd(t, *largeFleet, func(c *crowd, _ *coordtest.Server) { large = c.measure() })
+	t.Logf("an idle minute: %v\njoining the queue: %v\na turn: %v", large.idle, large.join, large.turn)
+	for _, test := range []struct {
+		what       string
+		got, limit cost
+	}{
+		{"an idle minute", large.idle, cost{requests: 10, kB: 3}},
+		{"joining the queue", large.join, cost{requests: 50, kB: 70, writes: 10}},
+		{"a turn", large.turn, cost{requests: 120, kB: 150, writes: 25}},
+		{"a turn in the larger fleet", large.turn, small.turn.times(1.25)},
+	} {
+		if test.got.above(test.limit) != (cost{}) {
+			t.Errorf("%s costs %v, want at most %v", test.what, test.got, test.limit)
+		}
+	}
+}
