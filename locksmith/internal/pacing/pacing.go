@@ -2,7 +2,8 @@
 //
 // A client repeats and hedges a request that gets no answer. If thousands do so, as after an outage, every answer comes too late,
 // and the overload never ends. So a paced client whose requests time out sends only one at a time, and pauses after each for
-// as long as it has taken. A few prompt answers in a row end that. Open streams, which renew leases, are not held back.
+// as long as it has taken. A few prompt answers in a row end that, or many slow ones: the link may just be slow.
+// Open streams, which renew leases, are not held back.
 package pacing
 
 import (
@@ -19,9 +20,10 @@ import (
 )
 
 const (
-	promptAnswer = 250 * time.Millisecond
-	minTimeout   = 2 * time.Second // a shorter one says nothing about the store
-	maxLatency   = 3 * time.Second
+	promptAnswer    = 250 * time.Millisecond
+	minTimeout      = 2 * time.Second // a shorter one says nothing about the store
+	maxLatency      = 3 * time.Second
+	maxPacedAnswers = 60 // well above what an agent needs to report after an outage
 )
 
 // DialOption paces one client.
@@ -33,6 +35,7 @@ type pacer struct {
 	answered time.Time        // when the store last did
 	timeout  error            // of the last request that had one; nil: requests are not paced
 	latency  time.Duration    // that the store is expected to have; each answer can halve it
+	answers  int              // since that timeout
 	next     time.Time        // when the next request may leave
 	changed  chan struct{}    // is closed when that may be sooner
 }
@@ -97,12 +100,12 @@ func (p *pacer) record(sent time.Time, err error) {
 	switch code := status.Code(err); {
 	case code == codes.DeadlineExceeded:
 		if took >= minTimeout && p.answered.Before(sent) { // otherwise only one member is slow
-			p.timeout, p.latency = err, maxLatency
+			p.timeout, p.latency, p.answers = err, maxLatency, 0
 		}
 		return
 	case code != codes.Canceled && !storeerr.IsTransient(err):
 		p.answered, p.latency = now, min(max(took, p.latency/2), maxLatency)
-		if p.latency < promptAnswer {
+		if p.answers++; p.latency < promptAnswer || p.answers >= maxPacedAnswers {
 			p.timeout = nil
 		}
 	}

@@ -99,3 +99,17 @@ func TestOneSlowMemberPacesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowLinkIsNotPacedForEver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &client{pacer: newPacer()}
+		_ = c.call(&c.own, never)
+		time.Sleep(maxInterval)
+		for range maxPacedAnswers {
+			_ = c.call(&c.own, 2*promptAnswer)
+		}
+		if got := c.sendsAtOnce(2 * promptAnswer); got != 5 {
+			t.Errorf("%d requests leave at once, want all", got)
+		}
+	})
+}

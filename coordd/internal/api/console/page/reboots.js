@@ -53,7 +53,7 @@ export function show(main, {place, options: {machine}}) {
 
   const changes = followFleet(needs);
   const shown = selection(`reboots/${group}`, () => planned.reload());
-  const planned = load(() => read("plan", shown.fields), {needs, restFactor, everyMillis: 30_000}); // a machine that does not return changes the turns
+  const planned = load(() => read("plan", shown.fields), {needs, restFactor, everyMillis: 4000}); // the stream of a frozen member is silent
   const history = load(readHistory, {needs, everyMillis: 4000}); // the stream does not notice a lost permission
   const explained = machine && load(() => read("explain", {machine: toText(machine)}), {needs, restFactor});
 
