@@ -109,7 +109,7 @@ func (h *host) awaitVote() (id uint64) {
 func (h *host) put(key string) {
 	h.t.Helper()
 	h.until("a write", func(s *Server) bool {
-		if s.replica == nil {
+		if s.replica == nil || s.storage.Store.EpochDue() { // as for clients; the epoch dates a forced start
 			return false
 		}
 		_, err := s.replica.Node.Propose(h.t.Context(), &pb.PutRequest{Key: []byte(key)})
