@@ -70,7 +70,7 @@ func inCrowd(t *testing.T, n int, test func(*crowd, *coordtest.Server)) {
 	webhook := startWebhook(t)
 	synctest.Test(t, func(t *testing.T) {
 		server := coordtest.Start(t)
-		c := &crowd{TB: t, webhook: webhook, configure: func(int) clientv3.Config { return server.NewLine().Config() }}
+		c := &crowd{TB: t, webhook: webhook, reportTime: 500 * time.Millisecond, configure: func(int) clientv3.Config { return server.NewLine().Config() }}
 		c.start(n)
 		test(c, server)
 	})

@@ -48,6 +48,8 @@ type crowd struct {
 	testing.TB
 	configure func(machine int) clientv3.Config // -1: an operator
 	webhook   string
+	// reportTime is what a report takes in simulated time. Without it, 'rollout wait' would never rest, and use most of the CPU time.
+	reportTime time.Duration
 
 	operator   *clientv3.Client // its requests are not counted
 	group      *slots.Group
@@ -253,7 +255,10 @@ func (c *crowd) follow(r *rollout.Rollout, m *meter) {
 	c.running.Go(func() {
 		live := report.NewReader(client, slots.DefaultPrefix).Live()
 		defer live.Stop()
-		_, err := report.Wait(c.Context(), func() (*report.Report, error) { return live.Read(c.Context(), r) })
+		_, err := report.Wait(c.Context(), func() (*report.Report, error) {
+			retry.Sleep(c.Context(), c.reportTime)
+			return live.Read(c.Context(), r)
+		})
 		if err != nil && c.Context().Err() == nil {
 			c.Errorf("the wait has ended: %v", err)
 		}
