@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/recipes/retry"
@@ -37,12 +38,24 @@ func (m *Machine) Exec(ctx context.Context, argv ...string) (string, error) {
 	}
 	cmd := exec.CommandContext(ctx, "nsenter", append(args, argv...)...)
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
-	cmd.WaitDelay = time.Second
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return string(out), fmt.Errorf("machines: %s: %s: %w: %s", m.Name, strings.Join(argv, " "), err, out)
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, time.Second
+	if err := runNsenter(ctx, cmd); err != nil {
+		return out.String(), fmt.Errorf("machines: %s: %s: %w: %s", m.Name, strings.Join(argv, " "), err, &out)
 	}
-	return string(out), nil
+	return out.String(), nil
+}
+
+// runNsenter keeps nsenter running. It stops itself when its child is stopped, as all processes are for a moment in a shutdown.
+// Then it would never reap that child, and the machine could not end.
+func runNsenter(ctx context.Context, cmd *exec.Cmd) error {
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go retry.Until(ctx, time.Second, func() bool { return cmd.Process.Signal(syscall.SIGCONT) != nil })
+	return cmd.Wait()
 }
 
 // Journal returns the log of a unit from all boots, or of all units if unit is empty. The machine may be off.
