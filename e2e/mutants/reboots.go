@@ -22,7 +22,7 @@ var reboots = []mutant{
 		edit{"locksmith/slots/decision.go", `	if !matters {`, `	if !matters || d.inTurn {`}),
 	mutate("slots/outage-is-absence", "after an outage of the store, machines that have yet to report are missing",
 		test{unitTest, "./locksmith/slots", "TestList"},
-		edit{"locksmith/slots/monitor.go", `now.Sub(m.answered) > maxSilence`, `false`}),
+		edit{"locksmith/slots/monitor.go", `at.Sub(m.answered) > maxSilence`, `false`}),
 	mutate("slots/hold-only-before-grant", "a machine that has its slot reboots although it has just been put on hold",
 		test{unitTest, "./locksmith/internal/agent", "TestBrakes"},
 		edit{"locksmith/slots/slot.go", `return rules.at(time.Now()).forbids(&s.Record)`, `return nil`}),
