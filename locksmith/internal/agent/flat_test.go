@@ -25,7 +25,8 @@ func TestCostIsFlat(t *testing.T) {
 		{"an idle minute", large.idle, cost{requests: 10, kB: 3}},
 		{"joining the queue", large.join, cost{requests: 50, kB: 70, writes: 10}},
 		{"a turn", large.turn, cost{requests: 120, kB: 150, writes: 25}},
-		{"a turn in the larger fleet", large.turn, small.turn.times(1.25)},
+		// When the monitor or the notifier happens to reboot, its successor lists the fleet: about 10 kB for each turn here.
+		{"a turn in the larger fleet", large.turn, small.turn.times(1.25).plus(cost{kB: 30})},
 	} {
 		if test.got.above(test.limit) != (cost{}) {
 			t.Errorf("%s costs %v, want at most %v", test.what, test.got, test.limit)
