@@ -39,6 +39,9 @@ const (
 	minLoad = 1 << 20
 	// loadDrop is the factor by which allocation has fallen when a load has ended.
 	loadDrop = 8
+	// After giving memory back, the collector rests one second for each restBytes of the heap that have pointers. With
+	// thousands of clients a collection takes seconds, and each report for an open console is a load that ends.
+	restBytes = 1 << 20
 )
 
 // heapState is what the runtime reports, in bytes.
@@ -91,15 +94,22 @@ func runtimeLimit(limit, live int64) (bytes int64, fits bool) {
 
 // loadMeter notices when a load has ended.
 type loadMeter struct {
-	allocated int64 // at the last call
-	peak      int64 // the most in one interval since the last load ended
+	allocated int64         // at the last call
+	peak      int64         // the most in one interval since the last load ended
+	resting   time.Duration // until the next load may end
+}
+
+// rest delays the next end of a load, given the live bytes that have pointers.
+func (m *loadMeter) rest(scannable int64) {
+	m.resting = time.Duration(scannable/restBytes) * time.Second
 }
 
 // ended is called once per loadInterval.
 func (m *loadMeter) ended(allocated int64) bool {
 	recent := allocated - m.allocated
 	m.allocated, m.peak = allocated, max(m.peak, recent)
-	if m.peak < minLoad || recent > m.peak/loadDrop {
+	m.resting = max(0, m.resting-loadInterval)
+	if m.resting > 0 || m.peak < minLoad || recent > m.peak/loadDrop {
 		return false
 	}
 	m.peak = 0
@@ -137,6 +147,7 @@ func (c *collector) run(ctx context.Context) {
 			if loadFrom = now.at; load.ended(now.allocated) {
 				runtime.GC() // pools keep their buffers for one collection
 				debug.FreeOSMemory()
+				load.rest(readHeap().scannable)
 			}
 		}
 		interval := idleInterval

@@ -68,3 +68,24 @@ func TestLoadEnds(t *testing.T) {
 		t.Errorf("loads ended in the intervals %v, want %v", ends, want)
 	}
 }
+
+// A console's report is a load every 15 s, here for six minutes. Memory is given back after the last one in any case.
+func TestLargeHeapIsGivenBackRarely(t *testing.T) {
+	for heapMiB, want := range map[int64]int{4: 24, 300: 3} {
+		var meter loadMeter
+		var allocated int64
+		ends := 0
+		for i := range 400 {
+			if i < 120 && i%5 == 0 {
+				allocated += 100 << 20
+			}
+			if meter.ended(allocated) {
+				ends++
+				meter.rest(heapMiB << 20)
+			}
+		}
+		if ends != want {
+			t.Errorf("with a heap of %d MiB, memory is given back %d times, want %d", heapMiB, ends, want)
+		}
+	}
+}
