@@ -102,6 +102,9 @@ func DecodeStatus(kv *mvccpb.KeyValue) (s Status, err error) {
 	return s, err
 }
 
+// StatusPrefix returns the prefix of the keys that have the statuses of a group's agents, given the prefix of the slots.
+func StatusPrefix(prefix, group string) string { return groupOf(nil, prefix, group).keysOf(agents) }
+
 func (g *Group) agentKey(id string) string { return g.keysOf(agents) + url.QueryEscape(id) }
 
 func (g *Group) cloneKey(id, hostname string) string {

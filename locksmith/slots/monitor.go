@@ -96,7 +96,8 @@ func newMonitor(g *Group, name string, log *slog.Logger, now func() time.Time) *
 	return &monitor{
 		own: g, fleet: g.Fleet, log: log, now: now, answered: now(), trustedAt: now().Add(statusTTL),
 		candidate: election.New(election.Config{
-			Client: g.client, Txn: txn("elect the monitor"), Key: g.prefix + monitorKey, Name: name, Flags: []string{g.prefix + callsKey}, IsCutOff: g.IsCutOff,
+			Client: g.client, Txn: txn("elect the monitor"), Key: g.prefix + monitorKey, Name: name, Flags: []string{g.prefix + callsKey},
+			Peers: g.prefix + agents, IsCutOff: g.IsCutOff,
 		}),
 		mirror: mirror.New(mirror.Config{
 			Store: g.client, Read: txn("follow the fleet"), Keys: clientv3.OpGet(g.prefix+"/", clientv3.WithPrefix()), MaxAge: mirror.DefaultMaxAge,

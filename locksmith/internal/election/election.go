@@ -8,6 +8,8 @@ package election
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -22,6 +24,10 @@ const (
 	// TTLSeconds is how long an agent that has crashed stays elected.
 	TTLSeconds    = 20
 	revokeTimeout = time.Second
+
+	// Of the standbys that find the key gone, about firstCampaigns campaign. Each further look lets campaignGrowth times as many
+	// do so: not every peer is a candidate.
+	firstCampaigns, campaignGrowth = 32, 4
 )
 
 // Config describes a candidate.
@@ -33,6 +39,8 @@ type Config struct {
 	Key, Name string
 	// Flags are empty keys that come and go with Key.
 	Flags []string
+	// Peers is a prefix that has one key for each agent that may be a candidate.
+	Peers string
 	// IsCutOff, if not nil, reports whether the agent has yet to report after an outage. That comes first.
 	IsCutOff func() bool
 }
@@ -43,11 +51,28 @@ type Candidate struct {
 	watched  *mirror.Mirror   // of the key, while another agent has it
 	session  *recipes.Session // of the key, while this one has it
 	revision int64            // at which this one was last elected
+
+	peers     int64 // at the last read of the key
+	campaigns int64 // how many of them should campaign; 0 while the key exists
 }
 
 // New returns a candidate that is not elected. The caller stops it.
-func New(c Config) *Candidate {
-	return &Candidate{config: c, watched: mirror.New(mirror.Config{Store: c.Client, Read: c.Txn, Keys: clientv3.OpGet(c.Key), MaxAge: mirror.StandbyMaxAge})}
+func New(config Config) *Candidate {
+	c := &Candidate{config: config}
+	c.watched = mirror.New(mirror.Config{Store: config.Client, Read: c.readWithPeers, Keys: clientv3.OpGet(config.Key), MaxAge: mirror.StandbyMaxAge})
+	return c
+}
+
+// readWithPeers executes reads, and counts the peers in the same request.
+func (c *Candidate) readWithPeers(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	count := clientv3.OpGet(c.config.Peers, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	resp, err := c.config.Txn(ctx, append(slices.Clip(reads), count)...)
+	if err != nil {
+		return nil, err
+	}
+	c.peers = resp.Responses[len(reads)].GetResponseRange().GetCount()
+	resp.Responses = resp.Responses[:len(reads)]
+	return resp, nil
 }
 
 // IsElected reports whether the candidate has won, and its lease has lasted since. It does no I/O.
@@ -61,14 +86,25 @@ func (c *Candidate) Owns(kv *mvccpb.KeyValue) bool {
 // Revision returns the revision at which the candidate was last elected.
 func (c *Candidate) Revision() int64 { return c.revision }
 
-// StandsBy reports whether the candidate need not campaign: its watch shows that the key exists, or its agent is cut off. Most
-// calls make no request.
+// StandsBy reports whether the candidate need not campaign: its watch shows that the key exists, its agent is cut off, or
+// enough others campaign. Most calls make no request.
 func (c *Candidate) StandsBy(ctx context.Context, now time.Time) bool {
 	if c.config.IsCutOff != nil && c.config.IsCutOff() {
 		c.watched.Stop() // or the client would resume the watch before the report
 		return true
 	}
-	return c.watched.Sync(ctx, now) == nil && c.watched.Len() > 0
+	if c.watched.Sync(ctx, now) == nil && c.watched.Len() > 0 {
+		c.campaigns = 0
+		return true
+	}
+	return !c.isDrawn()
+}
+
+// isDrawn decides by chance whether this standby campaigns. If all did, the reboot of one machine would cost as much as the fleet
+// is large: each campaign makes the store slower, and so lets more standbys find the key gone.
+func (c *Candidate) isDrawn() bool {
+	c.campaigns = min(max(firstCampaigns, campaignGrowth*c.campaigns), c.peers)
+	return c.peers == 0 || rand.N(c.peers) < c.campaigns
 }
 
 // Expire makes the next StandsBy ask the store.
@@ -76,8 +112,7 @@ func (c *Candidate) Expire() { c.watched.Expire() }
 
 // Campaign elects the candidate if the key does not exist. IsElected has the result.
 //
-// Many may find the key gone at the same moment, and the more the slower the store is. So a campaign that is lost costs at most
-// three requests: only the winner starts a session, whose streams need logins.
+// A campaign that is lost costs at most three requests: only the winner starts a session, whose streams need logins.
 func (c *Candidate) Campaign(ctx context.Context) error {
 	c.Resign()
 	if kv, err := c.commit(ctx); err != nil || kv != nil {

@@ -47,7 +47,7 @@ func newAgent(t *testing.T, server *coordtest.Server, name string) *agent {
 		}
 		return client.Txn(ctx).Then(ops...).Commit()
 	}
-	a.Candidate = New(Config{Client: client, Txn: txn, Key: "duty", Name: name, Flags: []string{"duty-flag"}, IsCutOff: func() bool { return a.isCutOff }})
+	a.Candidate = New(Config{Client: client, Txn: txn, Key: "duty", Peers: "agents/", Name: name, Flags: []string{"duty-flag"}, IsCutOff: func() bool { return a.isCutOff }})
 	t.Cleanup(a.Stop)
 	return a
 }
@@ -113,6 +113,41 @@ func TestStandbyTakesOver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestFewOfManyCampaign: 50 standbys are among 2,000 peers. One of them should campaign at once, and all if the others never do.
+func TestFewOfManyCampaign(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		client := server.NewClient(t)
+		for i := range 2000 {
+			_, err := client.Put(t.Context(), fmt.Sprint("agents/", i), "")
+			testenv.Must(t, err)
+		}
+		var standbys []*agent
+		for i := range 50 {
+			standbys = append(standbys, newAgent(t, server, fmt.Sprint(i)))
+		}
+		look := func() (campaigns int) {
+			time.Sleep(time.Second)
+			for _, a := range standbys {
+				if !a.StandsBy(t.Context(), time.Now()) {
+					campaigns++
+				}
+			}
+			return campaigns
+		}
+		for range 2 {
+			if got := []int{look(), look(), look(), look()}; got[0] > 15 || got[3] != len(standbys) {
+				t.Errorf("at four looks, %v standbys campaign; want few at first, and then all", got)
+			}
+			testenv.Must(t, standbys[0].Campaign(t.Context()))
+			if got := look(); got != 0 {
+				t.Errorf("%d standbys campaign although the key exists", got)
+			}
+			standbys[0].Resign()
+		}
+	})
 }
 
 func TestCutOffAgentStandsBy(t *testing.T) {

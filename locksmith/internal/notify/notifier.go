@@ -71,8 +71,10 @@ func New(c Config) *Notifier {
 	}
 	return &Notifier{
 		Config: c, now: time.Now, lastIn: machine.Index[time.Time]{}, accepted: map[string]string{}, warned: map[string]string{},
-		candidate: election.New(election.Config{Client: c.Client, Txn: commit, Key: c.notifierKey(c.Group), Name: c.Name, IsCutOff: c.IsCutOff}),
-		live:      report.NewReader(c.Client, c.Prefix).Live(),
+		candidate: election.New(election.Config{
+			Client: c.Client, Txn: commit, Key: c.notifierKey(c.Group), Name: c.Name, Peers: slots.StatusPrefix(c.Prefix, c.Group), IsCutOff: c.IsCutOff,
+		}),
+		live: report.NewReader(c.Client, c.Prefix).Live(),
 	}
 }
 
