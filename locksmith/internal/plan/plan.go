@@ -204,7 +204,7 @@ type builder struct {
 func newBuilder(g *slots.GroupView) *builder {
 	b := &builder{
 		group: g, agents: map[string][]*slots.Status{}, entries: map[string][]*slots.Machine{},
-		taken: map[*slots.Status]bool{}, machines: []Machine{},
+		taken: map[*slots.Status]bool{}, machines: make([]Machine, 0, max(len(g.Agents), len(g.Machines))),
 	}
 	for i, a := range g.Agents {
 		b.agents[a.ID] = append(b.agents[a.ID], &g.Agents[i])

@@ -177,6 +177,7 @@ func (s *Store) addTargets(v *View, targets, progress []*mvccpb.KeyValue) error 
 	for _, kv := range progress {
 		reports[strings.TrimPrefix(string(kv.Key), s.progress(v.ID))] = kv
 	}
+	v.Targets = slices.Grow(v.Targets, len(targets))
 	for _, kv := range targets {
 		t := Target{modified: kv.ModRevision}
 		if err := decode(kv, &t); err != nil {
