@@ -30,7 +30,7 @@ func (s *site) openConsole() {
 		}
 		read(resp.Body)
 	}
-	// load is that of state.js.
+	// load is that of state.js, and of health.js.
 	load := func(path string, every time.Duration, changed <-chan struct{}) {
 		for s.Context().Err() == nil {
 			began, due := time.Now(), time.After(every)
@@ -61,7 +61,8 @@ func (s *site) openConsole() {
 			get("/locksmith/v1/changes", follow)
 		}
 	})
+	s.running.Go(func() { load("/status/v1", 4*time.Second, nil) })
 	s.running.Go(func() { load("/console/status", 5*time.Second, nil) })
 	s.running.Go(func() { load("/locksmith/v1/rollout/list?group="+crowdGroup, 30*time.Second, nil) })
-	s.running.Go(func() { load("/locksmith/v1/rollout/status?limit=50&group="+crowdGroup, 5*time.Second, changed) })
+	s.running.Go(func() { load("/locksmith/v1/rollout/status?limit=50&group="+crowdGroup, 4*time.Second, changed) })
 }

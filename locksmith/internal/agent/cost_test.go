@@ -43,11 +43,13 @@ func (c *crowd) measure(period time.Duration) (found costs) {
 		return sum.plus(waiting.above(waitingIfIdle)).plus(wait.take())
 	}
 	aboveIdle(func() { time.Sleep(time.Minute) }) // the last machine has just booted
+	c.tell("counting the idle cost for %v", period)
 	time.Sleep(period)
 	for i, m := range c.machines {
 		idle[i] = m.take().times(1 / period.Minutes())
 		found.idle = found.idle.plus(idle[i].times(1 / n))
 	}
+	c.tell("an idle minute costs %v; starting the rollout", found.idle)
 	beginning := aboveIdle(func() {
 		c.follow(c.startRollout(), wait)
 		c.awaitQueue()
@@ -55,6 +57,7 @@ func (c *crowd) measure(period time.Duration) (found costs) {
 	})
 	early := c.reboots()
 	c.console.take()
+	c.tell("counting the cost of reboots for %v", period)
 	found.turn = aboveIdle(func() { time.Sleep(period) })
 	reboots := float64(c.reboots() - early)
 	if reboots == 0 {

@@ -48,6 +48,7 @@ type crowd struct {
 	testing.TB
 	configure func(machine int) clientv3.Config // -1: an operator
 	webhook   string
+	progress  io.Writer // nil: the crowd is silent
 	// reportTime is what a report takes in simulated time. Without it, 'rollout wait' would never rest, and use most of the CPU time.
 	reportTime time.Duration
 
@@ -74,8 +75,9 @@ func startWebhook(tb testing.TB) string {
 	return server.URL
 }
 
-// start boots n machines over a minute or more, and waits until all are idle.
+// start boots n machines over whole minutes, so that their timers are spread evenly. It waits until all are idle.
 func (c *crowd) start(n int) {
+	c.tell("booting %d machines", n)
 	c.operator = c.connectOperator(&meter{})
 	c.group, _ = slots.NewGroup(c.operator, slots.DefaultPrefix, crowdGroup) // the name is valid
 	c.setPolicy(func(p *slots.Policy) { *p = slots.Policy{Max: new(crowdZones), PerZone: 1, CountMissing: true} })
@@ -84,7 +86,8 @@ func (c *crowd) start(n int) {
 	_, err = roster.DeclareExternal(c.Context(), roster.Unclaimed())
 	testenv.Must(c, err)
 
-	dir, began := memoryDir(c), time.Now()
+	const bootsPerMinute = 2000
+	dir, began, bootTime := memoryDir(c), time.Now(), time.Duration(1+n/bootsPerMinute)*time.Minute
 	c.Cleanup(c.running.Wait) // the context ends before that
 	for i := range n {
 		m := &crowdMachine{index: i}
@@ -92,7 +95,7 @@ func (c *crowd) start(n int) {
 		stateDir, err := os.MkdirTemp(dir, "")
 		testenv.Must(c, err)
 		c.running.Go(func() { c.run(m, host.StateDir(stateDir)) })
-		retry.Sleep(c.Context(), time.Until(began.Add(time.Minute*time.Duration(i+1)/time.Duration(n))))
+		retry.Sleep(c.Context(), time.Until(began.Add(bootTime*time.Duration(i+1)/time.Duration(n))))
 		if i%16 == 0 {
 			awaitCPU(50 * time.Millisecond)
 		}
@@ -228,10 +231,22 @@ func (m guarded) Quorum(ctx context.Context) reason.List {
 	return uncached.Check(ctx)
 }
 
+// tell shows the progress of a benchmark. Its log would appear only at its end.
+func (c *crowd) tell(format string, args ...any) {
+	if c.progress != nil {
+		fmt.Fprintln(c.progress, time.Now().Format(time.TimeOnly), c.Name()+":", fmt.Sprintf(format, args...))
+	}
+}
+
 // await polls until done is true.
 func (c *crowd) await(what string, done func() bool) {
 	c.Helper()
-	for end := time.Now().Add(20 * time.Minute); !done(); time.Sleep(time.Second) {
+	told := time.Now()
+	for end := told.Add(20 * time.Minute); !done(); time.Sleep(time.Second) {
+		if time.Since(told) >= time.Minute {
+			told = time.Now()
+			c.tell("waiting until the machines have %s: %d are idle, and %d queued", what, c.count(Idle), c.count(Queued))
+		}
 		if time.Now().After(end) || c.Failed() {
 			c.Fatalf("the machines have not %s: %d are idle, and %d queued", what, c.count(Idle), c.count(Queued))
 		}
