@@ -30,6 +30,7 @@ var sentences = map[Code]string{
 	Cancelled:    "somebody has cancelled the reboot with shutdown -c; the agent waits until {until}",
 
 	RolloutScheduled: "rollout {subject} begins at {until}",
+	RolloutStaggered: "rollout {subject} is large, so its machines join the queue one after another; this one joins at {until}",
 	RolloutPaused:    "rollout {subject} is paused",
 	RolloutExpired:   "rollout {subject} has expired while it was paused; to let its machines reboot, run: locksmithctl rollout cancel {subject}",
 	AwaitsRollout:    "the group reboots only in rollouts; to start one, run: locksmithctl rollout start --group '{subject}' --needed",

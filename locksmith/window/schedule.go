@@ -23,6 +23,7 @@ type Schedule struct {
 	blackouts []span
 	expected  time.Duration
 	jitter    time.Duration
+	spread    time.Duration // the least jitter, if there are windows
 }
 
 type recurrence struct {
@@ -70,13 +71,28 @@ func (s *Schedule) Within(outer *Schedule) *Schedule {
 	return &both
 }
 
+// SpreadOver returns the schedule with a jitter of at least d after a window opens. That includes the windows which
+// [Schedule.Within] adds later. Without windows, it has no effect.
+func (s *Schedule) SpreadOver(d time.Duration) *Schedule {
+	spread := *s
+	spread.spread = max(s.spread, d)
+	return &spread
+}
+
+func (s *Schedule) maxDelay() time.Duration {
+	if len(s.windows) == 0 {
+		return s.jitter
+	}
+	return max(s.jitter, s.spread)
+}
+
 // At says whether a reboot may start at now. wantedSince is when the reboot was
 // first requested. It only matters for the jitter of a schedule without
 // windows; zero disables that jitter.
 func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 	now = now.Round(0) // the wall clock decides, not the monotonic one
 	// The jitter of earlier openings is over, so their exact start does not matter.
-	from := now.Add(-s.jitter)
+	from := now.Add(-s.maxDelay())
 	reason := ""
 	for range maxChunks {
 		to := from.Add(chunk)
@@ -123,7 +139,7 @@ func (s *Schedule) jittered(o span, now, wantedSince time.Time) (first, end time
 	if length <= 0 || !now.Before(end) {
 		return first, end, false
 	}
-	return first.Add(s.delay(key, min(s.jitter, length))), end, true
+	return first.Add(s.delay(key, min(s.maxDelay(), length))), end, true
 }
 
 // delay returns whole seconds below limit, evenly distributed over machines and keys.

@@ -295,3 +295,36 @@ func TestYear(t *testing.T) {
 		t.Errorf("%d windows, open at %d checks, want 52 and %d", openings, ticks, 52*24)
 	}
 }
+
+func TestSpreadOver(t *testing.T) {
+	opens := time.Date(2027, 1, 1, 2, 0, 0, 0, time.UTC)
+	window := func(length time.Duration) Config { return Config{Windows: []Window{{Start: "02:00", Length: length}}} }
+	for name, test := range map[string]struct {
+		own, outer Config
+		longest    time.Duration
+	}{
+		"no window":       {},
+		"its own window":  {own: window(time.Hour), longest: 10 * time.Minute},
+		"an outer window": {outer: window(time.Hour), longest: 10 * time.Minute},
+		"a short window":  {own: window(2 * time.Minute), longest: 2 * time.Minute},
+		"a longer jitter": {own: Config{Jitter: 30 * time.Minute}, outer: window(time.Hour), longest: 30 * time.Minute},
+	} {
+		outer, err := New(test.outer, "", time.UTC)
+		testenv.Must(t, err)
+		var longest time.Duration
+		for i := range 100 {
+			own, err := New(test.own, fmt.Sprint(i), time.UTC)
+			testenv.Must(t, err)
+			spread := own.SpreadOver(10 * time.Minute).Within(outer)
+			if v := spread.At(opens, opens); !v.Open {
+				longest = max(longest, v.Next.Sub(opens))
+				if !spread.At(v.Next, opens).Open {
+					t.Errorf("with %s, machine %d is closed at %v", name, i, v.Next)
+				}
+			}
+		}
+		if longest > test.longest || longest < test.longest*9/10 {
+			t.Errorf("with %s, the last machine waits %v, want nearly %v", name, longest, test.longest)
+		}
+	}
+}

@@ -35,6 +35,8 @@ type Controller struct {
 
 	// Binding returns the rollouts that keep a machine from rebooting.
 	Binding func(context.Context, slots.Record, time.Time) (reason.List, error)
+	// Staggered has the large rollouts in which the machine joins the queue later.
+	Staggered reason.List
 	// Blocks asks the blockers of some rules.
 	Blocks func(context.Context, []rules.Rule) reason.List
 	// Quorum returns why the store cannot spare what goes down.
@@ -144,7 +146,7 @@ func (c *check) findRepair(ctx context.Context) bool {
 // schedules checks rollouts and windows.
 func (c *check) schedules(ctx context.Context) reason.List {
 	c.readTerms(ctx)
-	binding := c.terms.binding
+	binding := slices.Concat(c.terms.binding, c.Staggered)
 	if len(binding) == 0 { // otherwise the machine has its rollout
 		binding = c.awaitsRollout(&c.terms.policy)
 	}

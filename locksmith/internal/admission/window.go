@@ -63,7 +63,7 @@ func Window(own *window.Schedule, group *slots.Schedule, id string, now, since t
 func Opens(why reason.List) (at time.Time, isScheduled bool) {
 	for _, r := range why {
 		switch r.Code {
-		case reason.Window, reason.GroupWindow, reason.NoCommonWindow, reason.OnHold, reason.RolloutScheduled:
+		case reason.Window, reason.GroupWindow, reason.NoCommonWindow, reason.OnHold, reason.RolloutScheduled, reason.RolloutStaggered:
 		default:
 			return time.Time{}, false
 		}

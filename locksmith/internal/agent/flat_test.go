@@ -5,7 +5,11 @@ package agent
 import (
 	"flag"
 	"testing"
+	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -32,4 +36,41 @@ func TestCostIsFlat(t *testing.T) {
 			t.Errorf("%s costs %v, want at most %v", test.what, test.got, test.limit)
 		}
 	}
+}
+
+// TestLargeRolloutHasNoBurst counts the machines that write in the second after a change of their rollout.
+func TestLargeRolloutHasNoBurst(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	const n, front = 160, 100
+	inCrowd(t, n, func(c *crowd, _ *coordtest.Server) {
+		writersAfter := func(change func()) (writers int) {
+			for _, m := range c.machines {
+				m.take()
+			}
+			change()
+			time.Sleep(time.Second)
+			for _, m := range c.machines {
+				writers += int(number(m.take().writes > 0))
+			}
+			return writers
+		}
+		var r *rollout.Rollout
+		if got := writersAfter(func() { r = c.startRollout() }); got > n/5 {
+			c.Errorf("%d machines write at the start", got)
+		}
+		c.awaitQueue()
+		got := writersAfter(func() {
+			_, err := rollout.NewStore(c.operator, slots.DefaultPrefix).Pause(c.Context(), r.ID, rollout.Decision{At: time.Now()})
+			testenv.Must(c, err)
+		})
+		if got < front-20 || got > front+20 {
+			c.Errorf("%d machines write at the pause, want about %d", got, front)
+		}
+		before := c.reboots()
+		time.Sleep(fullPoll + 5*time.Second)
+		if c.reboots() != before || c.count(Queued) > 0 {
+			c.Errorf("in a minute of the pause, %d machines have rebooted, and %d are still queued", c.reboots()-before, c.count(Queued))
+		}
+	})
 }

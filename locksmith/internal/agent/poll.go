@@ -29,7 +29,7 @@ const (
 // subject is what one part of the agent reads.
 type subject struct {
 	keys    *changes.Tracker
-	isQuick bool
+	isQuick func() bool                // otherwise only full polls ask
 	expire  func()                     // the part must read
 	confirm func(now, until time.Time) // it need not read before the next poll
 }
@@ -46,16 +46,18 @@ type poller struct {
 
 func (a *Agent) newPoller() *poller {
 	reads := a.Group.ReadsOf(a.Self.ID, a.Self.Hostname)
+	always, never := func() bool { return true }, func() bool { return false }
 	p := &poller{client: reads.Client, subjects: []subject{
-		{changes.Track(reads.Slot...), true, a.expireComparison, func(_, until time.Time) { a.sameSlotUntil = until }},
-		{changes.Track(reads.Terms...), true, a.expireTerms, func(_, until time.Time) { a.canary.Confirm(until) }},
-		{changes.Track(reads.Status...), false, a.presence.Expire, func(now, _ time.Time) { a.presence.Confirm(now) }},
+		{changes.Track(reads.Slot...), always, a.expireComparison, func(_, until time.Time) { a.sameSlotUntil = until }},
+		{changes.Track(reads.Terms...), always, a.expireTerms, func(_, until time.Time) { a.canary.Confirm(until) }},
+		{changes.Track(reads.Status...), never, a.presence.Expire, func(now, _ time.Time) { a.presence.Confirm(now) }},
 	}}
 	p.schedule = mirror.New(mirror.Config{Store: p.client, Read: p.read, Keys: reads.Schedule, MaxAge: mirror.StandbyMaxAge})
 	p.ofSlots = len(p.subjects)
 	if a.Rollouts != nil {
 		records := changes.Track(a.Rollouts.Records(a.Group.Name()))
-		p.subjects = append(p.subjects, subject{records, true, a.expireRollouts, func(now, _ time.Time) { a.follower.Confirm(now) }})
+		unlessDeferred := func() bool { return !a.follower.HasDeferred() }
+		p.subjects = append(p.subjects, subject{records, unlessDeferred, a.expireRollouts, func(now, _ time.Time) { a.follower.Confirm(now) }})
 	}
 	others := p.subjects
 	expireAll := func() { // the store was restored
@@ -63,7 +65,7 @@ func (a *Agent) newPoller() *poller {
 			s.expire()
 		}
 	}
-	p.subjects = append(p.subjects, subject{changes.Track(clientv3.OpGet(recipes.EpochKey)), false, expireAll, func(_, _ time.Time) {}})
+	p.subjects = append(p.subjects, subject{changes.Track(clientv3.OpGet(recipes.EpochKey)), never, expireAll, func(_, _ time.Time) {}})
 	return p
 }
 
@@ -87,6 +89,13 @@ func (a *Agent) pollInterval() time.Duration {
 	return min(quickPoll, stepsPerPoll*a.Settings.Poll)
 }
 
+// mayDeferNews reports whether the next full poll is soon enough to learn that a rollout has changed. It is not for a machine with
+// an obstacle of its own: an operator who skips that machine expects the rollout to go on.
+func (a *Agent) mayDeferNews() bool {
+	awaitsRollout := a.state == Blocked && a.why.Has(reason.AwaitsRollout, reason.RolloutPaused)
+	return a.Settings.Poll <= quickPoll && (a.state == Idle || a.state == Closed || a.state == Queued || awaitsRollout)
+}
+
 // poll asks for changes if that is due, and tells the parts.
 func (a *Agent) poll(ctx context.Context, now time.Time) {
 	if a.Group == nil {
@@ -105,7 +114,7 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 	if isFull {
 		p.polledAll = now
 	}
-	due := slices.DeleteFunc(slices.Clone(p.subjects), func(s subject) bool { return !isFull && !s.isQuick })
+	due := slices.DeleteFunc(slices.Clone(p.subjects), func(s subject) bool { return !isFull && !s.isQuick() })
 	err := a.InStore(ctx, func(ctx context.Context) error { return p.ask(ctx, due, now) })
 	if errors.Is(err, rpctypes.ErrPermissionDenied) { // a machine that follows no rollouts needs only the keys of its slots
 		p.subjects = p.subjects[:p.ofSlots]

@@ -27,7 +27,7 @@ func (a *Agent) Run(ctx context.Context) {
 		if a.reload(ctx, time.Now()) {
 			continue
 		}
-		a.follower.Watch(ctx)
+		a.follower.Watch(ctx, a.mayDeferNews())
 		was, lastError := a.state, a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {

@@ -60,7 +60,7 @@ func (a *Agent) reasons() (why reason.List) {
 
 // progress returns the state as rollouts see it.
 func (a *Agent) progress() follower.Reboot {
-	r := follower.Reboot{State: rollout.Waiting, Why: a.why}
+	r := follower.Reboot{State: rollout.Waiting, Why: a.why, HasJoined: a.state == Queued || !a.state.isWithoutSlot()}
 	switch a.state {
 	case Draining:
 		r.State = rollout.Draining

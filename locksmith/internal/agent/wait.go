@@ -105,6 +105,7 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 		a.announceWish(ctx, now)
 	}
 	p := a.current()
+	a.follower.Stagger(&p.Admission, now)
 	if a.state == Queued && a.isAsleep { // it asks when it wakes, before it takes a slot
 		p.Admission.Quorum = nil
 	}
@@ -121,6 +122,7 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 		}
 		return err
 	}
+	a.requests.Since = a.follower.Backdate(a.requests.Since)
 	if a.requests.Wanted == "" && a.state == Idle && now.Sub(a.since) >= trigger.QuietPeriod {
 		a.journal.EndRow()
 	}

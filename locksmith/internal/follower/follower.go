@@ -47,7 +47,8 @@ type Follower struct {
 	nextJob   time.Time       // no restart begins earlier
 
 	isStale   atomic.Bool // a rollout has changed since the last read
-	stopWatch func()      // nil: there is no watch
+	deferral  deferral
+	stopWatch func() // nil: there is no watch
 	running   sync.WaitGroup
 }
 
@@ -56,8 +57,8 @@ func (f *Follower) Load() { f.load(f.StateDir) }
 
 // Intervals and limits.
 const (
-	InboxPoll = time.Minute // between two reads, unless a rollout changes or [Follower.Confirm] saves one
-	maxWhy    = 1000        // bytes
+	InboxPoll = rollout.NoticeTime // between two reads, unless a rollout changes or [Follower.Confirm] saves one
+	maxWhy    = 1000               // bytes
 )
 
 func (f *Follower) wakeUp() {
@@ -131,13 +132,15 @@ func (f *Follower) whyNot(t *task, now time.Time) (rollout.State, reason.List) {
 	if why := r.Refusal(f.Consent(now), f.hasUsers); why != "" && t.isCurrent {
 		return rollout.Refused, because(reason.RolloutRefused, why)
 	}
-	switch {
+	switch staggered := f.whyStaggered(t, now); {
 	case !t.isCurrent:
 		return rollout.Waiting, because(reason.RolloutEnded, "the store does not have the rollout")
 	case t.Target.Skipped != nil:
 		return rollout.Waiting, because(reason.RolloutEnded, "the machine was skipped")
 	case r.Paused != nil:
 		return rollout.Waiting, because(reason.RolloutPaused, "")
+	case len(staggered) > 0 && !t.awaitsStage():
+		return rollout.Waiting, staggered
 	case now.Before(r.NotBefore):
 		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
 	case t.turnSince.IsZero() && !(r.Update && f.Journal.Update.NeedsRepair): // the canaries may need the slot that it keeps

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/reason"
 )
 
 func (f *Follower) openInbox() *rollout.Inbox {
@@ -19,32 +20,6 @@ func (f *Follower) openInbox() *rollout.Inbox {
 		f.inbox = f.Rollouts.Inbox(f.Group.Name())
 	}
 	return f.inbox
-}
-
-// Watch starts or stops the watch of the inbox. After an outage, the machine's report comes first.
-func (f *Follower) Watch(ctx context.Context) {
-	if !f.Follows() || f.Group.IsCutOff() {
-		f.unwatch()
-		return
-	}
-	if f.stopWatch != nil {
-		return
-	}
-	ctx, f.stopWatch = context.WithCancel(ctx)
-	inbox := f.openInbox()
-	f.running.Go(func() {
-		inbox.Watch(ctx, func() {
-			f.isStale.Store(true)
-			f.wakeUp()
-		})
-	})
-}
-
-func (f *Follower) unwatch() {
-	if f.stopWatch != nil {
-		f.stopWatch()
-	}
-	f.stopWatch = nil
 }
 
 // Leave forgets what was read from a store or a group that the agent leaves.
@@ -78,6 +53,7 @@ func (f *Follower) Confirm(now time.Time) {
 // Read brings the tasks up to date with the store, linearizably.
 func (f *Follower) Read(ctx context.Context, now time.Time) error {
 	f.isStale.Store(false)
+	f.deferral.hasNews.Store(false)
 	f.nextRead, f.hasRead = now.Add(setup.MaxBackoff), false
 	if f.damage != nil {
 		f.load(f.StateDir)
@@ -198,8 +174,11 @@ func (f *Follower) stageInterval(t *task) time.Duration {
 	return min(InboxPoll, time.Duration(t.Rollout.Machines)*f.Settings.Poll/stageChecksPerPoll)
 }
 
-// IsFarFromTurn reports whether the machine waits for an earlier stage of a large rollout, or with a restart in a long queue.
+// IsFarFromTurn reports whether the machine waits in a large rollout for an earlier stage or its time to join, or with
+// a restart in a long queue.
 func (f *Follower) IsFarFromTurn() bool {
-	isFar := func(t *task) bool { return t.awaitsStage() && f.stageInterval(t) >= InboxPoll/3 }
+	isFar := func(t *task) bool {
+		return t.awaitsStage() && f.stageInterval(t) >= InboxPoll/3 || t.Progress.Reason.Code == reason.RolloutStaggered
+	}
 	return f.job != nil && f.job.isOnCall() || slices.ContainsFunc(f.Tasks, isFar)
 }

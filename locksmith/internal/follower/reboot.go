@@ -70,6 +70,7 @@ func (f *Follower) Fail(why reason.Reason, now time.Time) {
 type Reboot struct {
 	State     rollout.State // Waiting if the machine is not on its way down or back
 	Why       reason.List
+	HasJoined bool        // the machine is in the queue, or further
 	MayGoDown bool        // logind may still act on a request
 	Refused   reason.List // why it has not, if this agent has asked it
 }

@@ -90,6 +90,7 @@ func (f *Follower) whyNotRestart(ctx context.Context, t *task, now time.Time) (r
 	}
 	controller := f.Admission(&f.terms)
 	controller.Quorum = nil
+	f.stagger(&controller, t, now)
 	return rollout.Waiting, controller.Refusals(ctx, f.restartRequest(t), now)
 }
 

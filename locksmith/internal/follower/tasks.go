@@ -28,6 +28,7 @@ type task struct {
 	jobError  string    // why the last job of a restart did not get as far as the queue
 	stageAt   time.Time // when Stage was last read
 	turnSince time.Time // since when no earlier stage is pending; zero: one is
+	release   release   // the last one
 }
 
 // isReboot reports whether the task may reboot the machine. An update may.
@@ -58,6 +59,9 @@ func (t *task) purpose() string {
 
 // update takes over what the store says now.
 func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
+	isFirstRead := t.stageAt.IsZero()                               // of this agent
+	hasPaused := t.Rollout.Paused != nil || a.Rollout.Paused != nil // in a pause, the delay tells who must hear of its end at once
+	isReleased := isFirstRead || hasPaused || t.Target.Attempt != a.Target.Attempt
 	t.Assignment, t.isCurrent, t.stageAt = *a, true, now
 	switch {
 	case t.Progress.Attempt >= a.Target.Attempt:
@@ -73,7 +77,10 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 	if a.Stage < a.Target.Stage {
 		t.turnSince = time.Time{}
 	} else if t.turnSince.IsZero() {
-		t.turnSince = now
+		t.turnSince, isReleased = now, true
+	}
+	if isReleased {
+		t.release = release{seen: now, delay: a.JoinDelay()}
 	}
 }
 

@@ -32,9 +32,9 @@ func (m *Machine) note(texts ...string) {
 	}
 }
 
-// IsBound reports whether the machine waits for a rollout that is scheduled or paused, or that nobody has started.
+// IsBound reports whether the machine waits for a rollout that is scheduled, staggered or paused, or that nobody has started.
 func (m *Machine) IsBound() bool {
-	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout)
+	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutStaggered, reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout)
 }
 
 // AwaitsRollout reports whether the machine needs a reboot, and its group reboots only in rollouts.

@@ -52,6 +52,9 @@ func Beginning(w io.Writer, r *report.Report, title string) {
 		begins = fromNow(r.Begins, r.Now) + ","
 	}
 	fmt.Fprintf(w, "It begins %s and expires %s.\n", begins, r.Expires.Local().Format(minuteLayout))
+	if r.IsLarge() {
+		fmt.Fprintln(w, "To spare the store, its machines notice it within a minute, and join the queue one after another.")
+	}
 	printBinding(w, r)
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "Warning: %s\n", line.Printable(warning))

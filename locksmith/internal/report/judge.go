@@ -52,7 +52,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
 		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{}, pending: machine.Index[*Machine]{},
 	}
-	j.scenario = plan.Scenario{Group: slotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual)}
+	j.scenario = plan.Scenario{Group: slotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual), Asking: make([]slots.Record, 0, v.Pending)}
 	j.openings = firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires)
 	if v.Unit != "" {
 		j.scenario.Home = v.Group
@@ -288,7 +288,11 @@ func stepOf(m *Machine) string {
 
 // diagnoseWait finds a machine that will not ask for a slot.
 func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.Machine) *Problem {
-	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: later(j.Started, seen.Since).Add(j.stuckAfter)}
+	noticed := j.Started
+	if j.IsLarge() {
+		noticed = noticed.Add(rollout.NoticeTime)
+	}
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: later(noticed, seen.Since).Add(j.stuckAfter)}
 	if !progress.Blocked.IsZero() { // a restart; the agent's status tells only of reboots
 		p.Since = progress.Blocked.Add(j.stuckAfter)
 	}

@@ -94,6 +94,7 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 			in.others[a.Rollout.ID] = target == nil || a.Target.LeftOut != ""
 			continue
 		}
+		r.Pending = int(resp.Responses[at+3].GetResponseRange().GetCount())
 		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, s.stageOf(r.ID, first(resp, at+3))
 		if report := first(resp, at+2); report != nil && decode(report, &a.Reported) != nil {
 			a.Reported = Progress{}
@@ -149,17 +150,23 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 const rewatchDelay = 10 * time.Second
 
 // Watch calls changed when it has started, and after each change of a rollout of the group, until ctx ends. It reports no errors:
-// Read has the same.
-func (in *Inbox) Watch(ctx context.Context, changed func()) {
+// Read has the same. isLargeStart says that the change is the start of a rollout whose machines are too many to act at once.
+func (in *Inbox) Watch(ctx context.Context, changed func(isLargeStart bool)) {
 	s := in.store
 	retry.Until(ctx, rewatchDelay, func() bool {
 		watching, cancel := context.WithCancel(connection.WithWatchStream(ctx, rand.Text()))
 		defer cancel()
 		for resp := range s.client.Watch(watching, s.records(in.group), clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 			if resp.Err() == nil {
-				changed()
+				changed(len(resp.Events) == 1 && s.startsLarge(resp.Events[0]))
 			}
 		}
 		return false
 	})
+}
+
+// startsLarge reports whether an event is the start of a large rollout.
+func (s *Store) startsLarge(e *clientv3.Event) bool {
+	r := s.decodeRecord(e.Kv, Epoch{})
+	return e.IsCreate() && r != nil && r.IsLarge()
 }

@@ -114,6 +114,7 @@ func (q *Request) view(fleet *slots.Snapshot, now time.Time) (*View, error) {
 		return nil, q.nothingToDo(v.LeftOut)
 	}
 	v.Machines, v.FirstStage, v.LastStage = len(v.Targets), v.Targets[0].Stage, v.Targets[len(v.Targets)-1].Stage
+	v.rank(fleet.Holders())
 	return v, nil
 }
 
@@ -167,7 +168,7 @@ func listed(fleet *slots.Snapshot, group string) (all []Target) {
 		}
 	}
 	for _, a := range g.Agents {
-		add(Target{ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Kernel: a.Kernel, BootID: a.BootID})
+		add(Target{ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Kernel: a.Kernel, BootID: a.BootID, priority: a.Priority})
 	}
 	counts := machine.Index[bool]{} // other entries are of machines that have another name or group now
 	for _, a := range fleet.Absent(group) {
@@ -177,7 +178,7 @@ func listed(fleet *slots.Snapshot, group string) (all []Target) {
 		counts.Set(r.Identity(), true)
 	}
 	for _, m := range g.Machines {
-		if t := (Target{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Kernel: m.Kernel}); counts.Get(t.Identity()) {
+		if t := (Target{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Kernel: m.Kernel, priority: m.Priority}); counts.Get(t.Identity()) {
 			add(t)
 		}
 	}

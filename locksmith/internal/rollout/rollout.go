@@ -42,7 +42,7 @@ type Rollout struct {
 	// The other fields are not stored. They are set by each read.
 
 	Restored bool  `json:"restored,omitempty"` // the store has another cluster ID or epoch now
-	Pending  int   `json:"-"`                  // machines that are neither done nor skipped; not set for agents
+	Pending  int   `json:"-"`                  // machines that are neither done nor skipped
 	Created  int64 `json:"-"`                  // create revision of the record; it orders rollouts
 	modified int64 // mod revision of the record
 }
@@ -114,11 +114,13 @@ type Target struct {
 	Stage    int    `json:"stage,omitempty"`
 	Kernel   string `json:"kernel,omitempty"`
 	BootID   string `json:"boot_id,omitempty"` // when the attempt was requested; "": the agent did not respond
+	Rank     int    `json:"rank,omitempty"`    // from 1, in the order of joining the queue; 0: it joins at once
 
 	Attempt int       `json:"attempt"` // from 1; a retry raises it
 	Skipped *Decision `json:"skipped,omitempty"`
 	LeftOut string    `json:"left_out,omitempty"` // why the machine was selected, but has nothing to do
 
+	priority int   // known only at the start, for Rank
 	modified int64 // mod revision of the key
 }
 

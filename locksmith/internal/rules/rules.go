@@ -125,7 +125,7 @@ func Of(code reason.Code) Rule {
 		return GroupWindow
 	case reason.Window:
 		return Window
-	case reason.RolloutScheduled, reason.RolloutPaused, reason.RolloutExpired:
+	case reason.RolloutScheduled, reason.RolloutStaggered, reason.RolloutPaused, reason.RolloutExpired:
 		return Rollout
 	case reason.AwaitsRollout:
 		return RolloutsOnly
