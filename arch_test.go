@@ -38,7 +38,7 @@ var startsGoroutines = []string{
 	"coordd/local/proxy.go",
 	"coordd/local/server.go",
 	"locksmith/internal/daemon/services.go",
-	"locksmith/internal/follower/inbox.go",
+	"locksmith/internal/follower/watch.go",
 	"locksmith/internal/leader/candidate.go",
 	"locksmith/internal/leader/lead.go",
 	"locksmith/internal/leader/term.go",

@@ -38,7 +38,7 @@ func TestCostIsFlat(t *testing.T) {
 	}
 }
 
-// TestLargeRolloutHasNoBurst counts the machines that write in the second after a change of their rollout.
+// TestLargeRolloutHasNoBurst counts the machines that write right after a change of their rollout.
 func TestLargeRolloutHasNoBurst(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -49,15 +49,19 @@ func TestLargeRolloutHasNoBurst(t *testing.T) {
 				m.take()
 			}
 			change()
-			time.Sleep(time.Second)
+			time.Sleep(50 * time.Millisecond) // later, the monitor calls further machines, a few in each round
 			for _, m := range c.machines {
 				writers += int(number(m.take().writes > 0))
 			}
+			c.Logf("%d machines write", writers)
 			return writers
 		}
 		var r *rollout.Rollout
-		if got := writersAfter(func() { r = c.startRollout() }); got > n/5 {
-			c.Errorf("%d machines write at the start", got)
+		if got := writersAfter(func() { r = c.startRollout() }); got < front || got > front+20 {
+			c.Errorf("%d machines write at the start, want the first %d", got, front)
+		}
+		if idle := c.count(Idle); idle != n-crowdZones {
+			c.Errorf("%d machines are idle, want all but the canaries", idle)
 		}
 		c.awaitQueue()
 		got := writersAfter(func() {

@@ -523,3 +523,21 @@ func TestRolloutBindsTheSentinel(t *testing.T) {
 		w.rebooted(1)
 	})
 }
+
+// TestSentinelDoesNotPassScheduledCanary: when the rollout begins, the machine with the file takes its step before the canary.
+func TestSentinelDoesNotPassScheduledCanary(t *testing.T) {
+	inRollouts(t, func(canary *world) {
+		later, begins := canary.peer("later", 1), canary.now.Add(time.Hour)
+		canary.startRollout(rollout.Request{NotBefore: begins})
+		canary.rebooted(0)
+		later.machine.wanted = []string{"a new kernel"}
+		later.rebooted(0)
+		later.now = begins.Add(setup.MaxBackoff)
+		later.rebooted(0)
+		canary.now = later.now
+		canary.rebooted(1)
+		later.now = begins.Add(time.Minute)
+		later.rebooted(0)
+		later.waiting(1)
+	})
+}

@@ -3,6 +3,8 @@ package follower
 import (
 	"context"
 	"sync/atomic"
+
+	"github.com/coordd/coordd/locksmith/internal/rollout"
 )
 
 // A change of a rollout reaches all machines of the group in the same moment. Thousands must not all read it then. So a machine
@@ -10,9 +12,18 @@ import (
 
 // deferral says which changes wait for that poll. The agent's goroutine shares it with that of the watch.
 type deferral struct {
-	largeStarts atomic.Bool // the start of a large rollout
-	allChanges  atomic.Bool
-	hasNews     atomic.Bool // a change has been deferred since the last read
+	sortKey      atomic.Pointer[string] // the start of a rollout whose front ends before this key; nil: no start
+	otherChanges atomic.Bool
+	hasNews      atomic.Bool // a change has been deferred since the last read
+}
+
+// applies reports whether a change can wait. For front, see [rollout.Inbox.Watch].
+func (d *deferral) applies(front string) bool {
+	if front == "" {
+		return d.otherChanges.Load()
+	}
+	own := d.sortKey.Load()
+	return own != nil && *own > front
 }
 
 // Watch starts or stops the watch of the inbox. After an outage, the machine's report comes first. Call it before each step.
@@ -22,8 +33,12 @@ func (f *Follower) Watch(ctx context.Context, mayDefer bool) {
 		f.unwatch()
 		return
 	}
-	f.deferral.largeStarts.Store(mayDefer)
-	f.deferral.allChanges.Store(mayDefer && f.isAtBack())
+	var sortKey *string
+	if mayDefer {
+		sortKey = new(rollout.SortKey(f.Self.ID, f.Self.Stage, f.Self.Priority))
+	}
+	f.deferral.sortKey.Store(sortKey)
+	f.deferral.otherChanges.Store(mayDefer && f.isAtBack())
 	if !mayDefer && f.deferral.hasNews.Load() {
 		f.Expire()
 	}
@@ -38,9 +53,9 @@ func (f *Follower) Watch(ctx context.Context, mayDefer bool) {
 // HasDeferred reports whether a change waits for the next full poll. The quicker polls must pass over it.
 func (f *Follower) HasDeferred() bool { return f.deferral.hasNews.Load() }
 
-func (f *Follower) onChange(isLargeStart bool) {
-	if d := &f.deferral; d.allChanges.Load() || isLargeStart && d.largeStarts.Load() {
-		d.hasNews.Store(true)
+func (f *Follower) onChange(front string) {
+	if f.deferral.applies(front) {
+		f.deferral.hasNews.Store(true)
 		return
 	}
 	f.Expire()

@@ -396,7 +396,7 @@ func alive(a slots.Status, standing Progress) Machine {
 	if a.State == "gone" && standing == Kept { // the status outlasts the agent
 		m.because(reason.New(reason.SlotLost, "it has gone down for its reboot and is not back, but has no slot anymore"))
 	}
-	if (a.State == "idle" || a.State == "queued") && standing == Kept && len(m.Why) == 0 { // that takes seconds beside a dead member
+	if m.IsJoining() && len(m.Why) == 0 { // that takes seconds beside a dead member
 		m.note("its agent is still asking the blockers")
 	}
 	return m

@@ -42,6 +42,11 @@ func (m *Machine) AwaitsRollout() bool {
 	return m.Standing == Kept && m.Reasons.Has(reason.AwaitsRollout)
 }
 
+// IsJoining reports whether the machine wants a reboot, and is on its way to the queue.
+func (m *Machine) IsJoining() bool {
+	return m.Standing == Kept && (m.State == "idle" || m.State == "queued") && !m.Reasons.Has(reason.StepFailed)
+}
+
 // AwaitsKernel reports whether the machine waits for a kernel that no canary runs or is about to boot.
 func (m *Machine) AwaitsKernel() bool {
 	return m.Standing == Waits && slices.ContainsFunc(m.Reasons, func(r reason.Reason) bool { return r.Code == reason.Canary && r.Subject != "" })

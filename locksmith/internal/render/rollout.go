@@ -53,7 +53,7 @@ func Beginning(w io.Writer, r *report.Report, title string) {
 	}
 	fmt.Fprintf(w, "It begins %s and expires %s.\n", begins, r.Expires.Local().Format(minuteLayout))
 	if r.IsLarge() {
-		fmt.Fprintln(w, "To spare the store, its machines notice it within a minute, and join the queue one after another.")
+		fmt.Fprintln(w, "To spare the store, its machines join the queue one after another. The later ones notice it within a minute.")
 	}
 	printBinding(w, r)
 	for _, warning := range r.Warnings {

@@ -189,7 +189,7 @@ func (j *judge) isUnforeseen(m *Machine, progress *rollout.Progress, seen *plan.
 	if m.IsActive() || seen.Holder != nil {
 		return j.Usual > 0 && j.Now.Sub(j.beginning(m, seen)) > plan.Overdue*j.Usual
 	}
-	isBlocked := seen.Standing == plan.Kept && seen.Opens.IsZero() && !seen.AwaitsRollout() // it has this rollout
+	isBlocked := seen.Standing == plan.Kept && !seen.IsJoining() && seen.Opens.IsZero() && !seen.AwaitsRollout() // it has this rollout
 	return seen.IsAbsent() || !progress.Blocked.IsZero() || j.Unit == "" && (seen.AwaitsKernel() || isBlocked)
 }
 

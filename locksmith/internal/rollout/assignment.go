@@ -150,23 +150,28 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 const rewatchDelay = 10 * time.Second
 
 // Watch calls changed when it has started, and after each change of a rollout of the group, until ctx ends. It reports no errors:
-// Read has the same. isLargeStart says that the change is the start of a rollout whose machines are too many to act at once.
-func (in *Inbox) Watch(ctx context.Context, changed func(isLargeStart bool)) {
+// Read has the same. front is Rollout.Front if the change is the start of a rollout, and otherwise "".
+func (in *Inbox) Watch(ctx context.Context, changed func(front string)) {
 	s := in.store
 	retry.Until(ctx, rewatchDelay, func() bool {
 		watching, cancel := context.WithCancel(connection.WithWatchStream(ctx, rand.Text()))
 		defer cancel()
 		for resp := range s.client.Watch(watching, s.records(in.group), clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 			if resp.Err() == nil {
-				changed(len(resp.Events) == 1 && s.startsLarge(resp.Events[0]))
+				changed(s.frontOf(resp.Events))
 			}
 		}
 		return false
 	})
 }
 
-// startsLarge reports whether an event is the start of a large rollout.
-func (s *Store) startsLarge(e *clientv3.Event) bool {
-	r := s.decodeRecord(e.Kv, Epoch{})
-	return e.IsCreate() && r != nil && r.IsLarge()
+// frontOf returns Rollout.Front if the only event is the start of a rollout, and otherwise "".
+func (s *Store) frontOf(events []*clientv3.Event) string {
+	if len(events) != 1 || !events[0].IsCreate() {
+		return ""
+	}
+	if r := s.decodeRecord(events[0].Kv, Epoch{}); r != nil {
+		return r.Front
+	}
+	return ""
 }

@@ -45,6 +45,10 @@ func (r *Rollout) AwaitsCancel(now time.Time) bool {
 // IsInEffect reports whether the rollout may still make a machine act, or keeps one from it.
 func (r *Rollout) IsInEffect(now time.Time) bool { return r.IsActive(now) || r.AwaitsCancel(now) }
 
+// headStart is how much longer a scheduled rollout binds its later stages. They wait only for canaries that want a reboot, and a
+// canary says so at its first step after the beginning. A machine with a trigger of its own would be faster.
+const headStart = 15 * time.Second
+
 // Binding returns a reason for each rollout that binds a machine, the longest wait first. It is linearizable. A user who may not
 // read rollouts gets none: agents of earlier releases did not need that permission.
 func (s *Store) Binding(ctx context.Context, self slots.Record, now time.Time) (reason.List, error) {
@@ -57,6 +61,9 @@ func (s *Store) Binding(ctx context.Context, self slots.Record, now time.Time) (
 	}
 	var all reason.List
 	for _, r := range l.rollouts {
+		if self.Stage > r.FirstStage && r.NotBefore.After(r.Started) {
+			r.NotBefore = r.NotBefore.Add(headStart)
+		}
 		why, binds := r.bindsIfPending(now)
 		if !binds {
 			continue

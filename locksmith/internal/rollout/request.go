@@ -160,15 +160,15 @@ func listed(fleet *slots.Snapshot, group string) (all []Target) {
 		return nil
 	}
 	seen := machine.Index[bool]{}
-	add := func(t Target) {
+	add := func(t Target, priority int) {
 		if !seen.Get(t.Identity()) {
 			seen.Set(t.Identity(), true)
-			t.Attempt = 1
+			t.Attempt, t.sortKey = 1, SortKey(t.ID, t.Stage, priority)
 			all = append(all, t)
 		}
 	}
 	for _, a := range g.Agents {
-		add(Target{ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Kernel: a.Kernel, BootID: a.BootID, priority: a.Priority})
+		add(Target{ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Kernel: a.Kernel, BootID: a.BootID}, a.Priority)
 	}
 	counts := machine.Index[bool]{} // other entries are of machines that have another name or group now
 	for _, a := range fleet.Absent(group) {
@@ -178,8 +178,8 @@ func listed(fleet *slots.Snapshot, group string) (all []Target) {
 		counts.Set(r.Identity(), true)
 	}
 	for _, m := range g.Machines {
-		if t := (Target{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Kernel: m.Kernel, priority: m.Priority}); counts.Get(t.Identity()) {
-			add(t)
+		if t := (Target{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Kernel: m.Kernel}); counts.Get(t.Identity()) {
+			add(t, m.Priority)
 		}
 	}
 	return all

@@ -34,6 +34,9 @@ type Rollout struct {
 	LastStage  int   `json:"last_stage,omitempty"` // the latest; earlier releases write none
 	Store      Epoch `json:"store"`                // in which it was started
 
+	// Front is the [SortKey] of the last machine that joins the queue at once, or "" if all do.
+	Front string `json:"front,omitempty"`
+
 	Paused   *Decision `json:"paused,omitempty"`
 	Canceled *Decision `json:"canceled,omitempty"`
 	// PauseLasts says that Paused outlasts the end of the rollout. Earlier releases promised the opposite, so their pauses lack it.
@@ -120,8 +123,8 @@ type Target struct {
 	Skipped *Decision `json:"skipped,omitempty"`
 	LeftOut string    `json:"left_out,omitempty"` // why the machine was selected, but has nothing to do
 
-	priority int   // known only at the start, for Rank
-	modified int64 // mod revision of the key
+	sortKey  string // known only at the start, for Rank
+	modified int64  // mod revision of the key
 }
 
 // Name returns the host name or, without one, the machine id.

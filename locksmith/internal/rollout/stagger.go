@@ -2,6 +2,8 @@ package rollout
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,7 +20,7 @@ const (
 	joinInterval = 100 * time.Millisecond // between each of the others and the next
 )
 
-// NoticeTime is how long a machine that only waits may take to notice the start or a change of a large rollout.
+// NoticeTime is how long a machine at the back of a large rollout may take to notice its start, or a change.
 const NoticeTime = time.Minute
 
 // IsLarge reports whether the machines of the rollout are too many to act at once.
@@ -41,34 +43,28 @@ func (a *Assignment) JoinDelay() time.Duration {
 	return delayAt(a.Target.Rank - done)
 }
 
-// rank gives each target of a large rollout its rank: by stage and priority, as in the queue. Among equals the zones take turns,
-// because each may have slots of its own. A holder gets no rank: the rollout may be its repair, for which all others wait.
+// SortKey orders the machines of a large rollout by stage and priority, as the queue does. A hash shuffles equals, so that all
+// zones are near the front. Agents compare their own key with Rollout.Front, so its form must not change.
+func SortKey(id string, stage, priority int) string {
+	hash := sha256.Sum256([]byte(id))
+	return fmt.Sprintf("%02d-%02d-%x", stage, slots.MaxPriority-priority, hash[:4])
+}
+
+// rank sets the ranks and the front of a large rollout. A holder gets no rank: the rollout may be its repair, for which all
+// others wait.
 func (v *View) rank(holders []slots.Record) {
 	if !v.IsLarge() {
 		return
 	}
-	type class struct {
-		stage, priority int
-		zone            string
-	}
-	type entry struct {
-		*Target
-		turn int // in its class
-	}
-	var entries []entry
-	sizes := map[class]int{}
+	var sorted []*Target
 	for i := range v.Targets {
-		t := &v.Targets[i].Target
-		c := class{t.Stage, t.priority, t.Zone}
-		entries = append(entries, entry{t, sizes[c]})
-		sizes[c]++
+		sorted = append(sorted, &v.Targets[i].Target)
 	}
-	slices.SortStableFunc(entries, func(a, b entry) int {
-		return cmp.Or(cmp.Compare(a.Stage, b.Stage), cmp.Compare(b.priority, a.priority), cmp.Compare(a.turn, b.turn))
-	})
-	for i, e := range entries {
-		if !slices.ContainsFunc(holders, func(r slots.Record) bool { return r.ID == e.ID }) {
-			e.Rank = i + 1
+	slices.SortStableFunc(sorted, func(a, b *Target) int { return cmp.Compare(a.sortKey, b.sortKey) })
+	v.Front = sorted[joinBurst-1].sortKey
+	for i, t := range sorted {
+		if !slices.ContainsFunc(holders, func(r slots.Record) bool { return r.ID == t.ID }) {
+			t.Rank = i + 1
 		}
 	}
 }

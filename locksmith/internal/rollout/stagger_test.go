@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -43,11 +44,12 @@ func TestTenMachinesJoinEachSecond(t *testing.T) {
 		}
 	}
 	check("map[0:100 1:10 2:10 3:10 4:10 5:10]")
+	slices.SortFunc(v.Targets, func(a, b Machine) int { return a.Rank - b.Rank })
 	testenv.Must(t, s.Skip(t.Context(), v, v.Targets[:30], Decision{At: noon}))
 	check("map[0:100 1:10 2:10]")
 }
 
-// TestWhoJoinsFirst changes the machine whose name is last.
+// TestWhoJoinsFirst changes the machine that would be last.
 func TestWhoJoinsFirst(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(*slots.GroupView, *slots.Status)
@@ -55,15 +57,16 @@ func TestWhoJoinsFirst(t *testing.T) {
 	}{
 		"nothing":    {func(*slots.GroupView, *slots.Status) {}, 5 * time.Second},
 		"a canary":   {func(_ *slots.GroupView, m *slots.Status) { m.Stage = 0 }, 0},
-		"a priority": {func(_ *slots.GroupView, m *slots.Status) { m.Priority = 1 }, 0},
-		"a zone":     {func(_ *slots.GroupView, m *slots.Status) { m.Zone = "rare" }, 0},
+		"a priority": {func(_ *slots.GroupView, m *slots.Status) { m.Priority = 2 }, 0},
 		"a slot":     {func(g *slots.GroupView, m *slots.Status) { g.Holders = append(g.Holders, m.Record()) }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := inMemory(t, 150)
 			web := s.fleet.Groups["web"]
+			for i := range 149 {
+				web.Agents[i].Priority = 1
+			}
 			last := &web.Agents[149]
-			last.Hostname = "zulu"
 			test.change(web, last)
 			s.start(Request{})
 			if got := s.assignment(Target{ID: last.ID, Hostname: last.Hostname}).JoinDelay(); got != test.want {
