@@ -179,3 +179,21 @@ func TestStaggeredRequestDatesFromRelease(t *testing.T) {
 		}
 	})
 }
+
+func TestPriorityNoticesItsStageAtNextStep(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		w.stage = 1
+		w.restart()
+		w.agent.Self.Priority = 2
+		w.settle()
+		r := w.startLarge(rollout.Request{}, true)
+		w.acted(0)
+		inbox := w.rollouts.Inbox(r.Group)
+		canary, _, err := inbox.Read(w.Context(), func(string) *rollout.Target { return &rollout.Target{ID: "canary"} })
+		testenv.Must(w, err)
+		_, err = inbox.Report(w.Context(), &canary[0], rollout.Progress{Attempt: 1, State: rollout.Done})
+		testenv.Must(w, err)
+		w.now = w.now.Add(w.agent.Settings.Poll)
+		w.steps(Queued)
+	})
+}

@@ -168,10 +168,15 @@ func (f *Follower) checkStages(ctx context.Context, now time.Time) {
 	}
 }
 
-// stageInterval grows with the rollout, so that about stageChecksPerPoll of its machines ask in each poll.
+// stageInterval grows with the rollout, so that about stageChecksPerPoll of its machines ask in each poll. At the front,
+// a machine with a priority asks in each: otherwise the others would pass it.
 func (f *Follower) stageInterval(t *task) time.Duration {
 	const stageChecksPerPoll = 10
-	return min(InboxPoll, time.Duration(t.Rollout.Machines)*f.Settings.Poll/stageChecksPerPoll)
+	interval := min(InboxPoll, time.Duration(t.Rollout.Machines)*f.Settings.Poll/stageChecksPerPoll)
+	if f.Self.Priority > 0 && t.release.delay == 0 {
+		return min(f.Settings.Poll, interval)
+	}
+	return interval
 }
 
 // IsFarFromTurn reports whether the machine waits in a large rollout for an earlier stage or its time to join, or with

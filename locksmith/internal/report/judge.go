@@ -31,6 +31,7 @@ type judge struct {
 	plan      *plan.Plan
 	planned   machine.Index[*plan.Machine]
 	pending   machine.Index[*Machine]  // the machines that are neither done nor skipped
+	stage     int                      // the earliest of them
 	openings  machine.Index[time.Time] // see firstOpenings
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
 
@@ -71,6 +72,9 @@ func (j *judge) run() {
 	members := j.members()
 	for i := range j.Targets {
 		if m := &j.Targets[i]; m.State != rollout.Done && m.State != Skipped {
+			if len(j.pending) == 0 {
+				j.stage = m.Stage
+			}
 			j.pending.Set(m.Identity(), m)
 			j.add(m, &j.view.Targets[i].Progress, members.Get(m.Identity()))
 		}
@@ -144,7 +148,9 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
 		return
 	}
-	if j.isUnforeseen(m, progress, seen) {
+	if j.IsLarge() && slices.ContainsFunc(m.Reasons, func(r reason.Reason) bool { return j.isOutdated(m, r) }) {
+		m.because(reason.Other, "its agent notices within a minute that the rollout goes on")
+	} else if j.isUnforeseen(m, progress, seen) {
 		j.Unforeseen = append(j.Unforeseen, m.Name)
 	}
 	if hasSlot := seen.Holder != nil && seen.Holder.Group == r.Group && seen.Holder.TakenBy != slots.TakenByOperator; hasSlot || m.IsActive() {
@@ -168,6 +174,11 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	j.scenario.Asking = append(j.scenario.Asking, r)
+}
+
+// isOutdated reports whether a machine's reason is a pause or an earlier stage of the rollout, and that is over.
+func (j *judge) isOutdated(m *Machine, r reason.Reason) bool {
+	return r.Subject != "" && r.Subject == j.ID && (r.Code == reason.RolloutPaused && j.Paused == nil || r.Code == reason.Canary && m.Stage == j.stage)
 }
 
 // awaitsCancel reports whether another rollout, which has expired while it was paused, keeps a machine from its reboot. It adds that
