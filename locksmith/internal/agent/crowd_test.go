@@ -57,7 +57,7 @@ type crowd struct {
 	machines   []*crowdMachine
 	console    meter // of a browser, if one is open
 	bottleneck bottleneck
-	watches    atomic.Int32 // that the machines have open
+	watches    sync.Map // that the machines have open: a *string with the key of each
 	running    sync.WaitGroup
 }
 
@@ -152,7 +152,7 @@ func (c *crowd) setPolicy(change func(*slots.Policy)) {
 func (c *crowd) run(m *crowdMachine, dir host.StateDir) {
 	for boot := 1000 * m.index; ; {
 		if client, err := c.connect(m.index, &m.meter); err == nil { // otherwise systemd starts the agent again
-			client.Watcher = countingWatcher{client.Watcher, &c.watches}
+			client.Watcher = listingWatcher{client.Watcher, &c.watches}
 			c.runDaemon(m, client, &simulated{running: oldRelease, boot: boot}, dir)
 			client.Close()
 			boot++
@@ -167,14 +167,14 @@ func (c *crowd) run(m *crowdMachine, dir host.StateDir) {
 	}
 }
 
-type countingWatcher struct {
+type listingWatcher struct {
 	clientv3.Watcher
-	open *atomic.Int32
+	open *sync.Map
 }
 
-func (w countingWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
-	w.open.Add(1)
-	context.AfterFunc(ctx, func() { w.open.Add(-1) })
+func (w listingWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
+	w.open.Store(&key, true)
+	context.AfterFunc(ctx, func() { w.open.Delete(&key) })
 	return w.Watcher.Watch(ctx, key, opts...)
 }
 

@@ -205,7 +205,7 @@ func (a *Agent) holdAgain(ctx context.Context, now time.Time) error {
 	if a.slot() != nil {
 		return a.InStore(ctx, func(ctx context.Context) error { return a.current().Redo(ctx, now) })
 	}
-	if err := a.presence.FindMember(ctx, now, setup.CheckTimeout); err != nil {
+	if err := a.presence.FindMember(ctx, now); err != nil {
 		return err
 	}
 	return a.InStore(ctx, func(ctx context.Context) error {

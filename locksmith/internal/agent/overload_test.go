@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,38 +83,59 @@ func TestOverloadEnds(t *testing.T) {
 }
 
 // TestReportComesFirst: once its status has ended, a machine asks for nothing but a new session, and has no watch that its client
-// would resume. That includes its monitor and its notifier.
+// would resume. That includes its monitor and its notifier. The outage begins at each request of a step in the queue.
 func TestReportComesFirst(t *testing.T) {
 	t.Parallel()
-	const n = 12
+	const requestsPerStep = 6
+	for request := int64(1); request <= requestsPerStep; request++ {
+		t.Run(fmt.Sprint("outage from request ", request), func(t *testing.T) { reportComesFirst(t, request) })
+	}
+}
+
+func reportComesFirst(t *testing.T, firstUnanswered int64) {
+	const n = crowdZones + 1
 	webhook := startWebhook(t)
 	synctest.Test(t, func(t *testing.T) {
 		server := coordtest.Start(t)
 		var others sync.Map // requests besides the first of a session, by their text
+		var countdown atomic.Int64
+		paused := make(chan struct{})
 		onCall := func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			if read, _ := request.(*pb.RangeRequest); string(read.GetKey()) != recipes.EpochKey {
 				others.Store(fmt.Sprint(method, " ", request), true)
 			}
 			return invoke(ctx, method, request, reply, conn, opts...)
 		}
-		c := &crowd{TB: t, webhook: webhook, configure: func(int) clientv3.Config {
+		onCanaryCall := func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if countdown.Add(-1) == 0 {
+				server.Pause()
+				close(paused)
+			}
+			return invoke(ctx, method, request, reply, conn, opts...)
+		}
+		c := &crowd{TB: t, webhook: webhook, configure: func(machine int) clientv3.Config {
 			config := server.NewLine().Config()
 			config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(onCall))
+			if machine == 1 { // machine 0 also makes the requests of the monitor
+				config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(onCanaryCall))
+			}
 			return config
 		}}
 		c.start(n)
 		testenv.Must(c, c.group.Pause(c.Context(), slots.Pause{By: "ann", Since: time.Now()}))
-		c.startRollout() // the canaries wait in the queue, and the others for them
+		c.startRollout() // the canaries wait in the queue, and the other machine for them
 		time.Sleep(time.Minute)
-		server.Pause()
+		synctest.Wait() // between two steps
+		countdown.Store(firstUnanswered)
+		<-paused
 		time.Sleep(2 * time.Minute)
 		others.Clear()
 		time.Sleep(2 * time.Minute)
 		for request := range others.Range {
 			t.Errorf("before its report, a machine sends %s", request)
 		}
-		if watches := c.watches.Load(); watches > 0 {
-			t.Errorf("before their reports, the machines have %d watches", watches)
+		for key := range c.watches.Range {
+			t.Errorf("before its report, a machine watches %s", *key.(*string))
 		}
 		server.Resume()
 		c.await("been resumed", func() bool { return c.group.Resume(c.Context(), "ann", time.Now()) == nil })

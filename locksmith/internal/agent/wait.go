@@ -138,7 +138,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	if err := a.presence.CheckGroupName(ctx); err != nil {
 		return 0, err
 	}
-	if err := a.presence.FindMember(ctx, now, setup.CheckTimeout); err != nil {
+	if err := a.presence.FindMember(ctx, now); err != nil {
 		return 0, err
 	}
 	want := a.current().Request.Record

@@ -52,8 +52,14 @@ func (p *Presence) Close() {
 // take a slot for this machine rely on the member in its status, and members come and go.
 const MemberPoll = time.Minute
 
-// FindMember updates Member. It does not use InStore: with machine.store_member it may ask nobody.
-func (p *Presence) FindMember(ctx context.Context, now time.Time, timeout time.Duration) error {
+// FindMember updates Member before the machine takes a slot. It may take as long as the blocker quorum, which makes the same
+// requests and resolves the same names.
+func (p *Presence) FindMember(ctx context.Context, now time.Time) error {
+	return p.findMember(ctx, now, max(setup.StoreTimeout, p.Settings.Blockers.Timeout))
+}
+
+// findMember does not use InStore: with machine.store_member it may ask nobody.
+func (p *Presence) findMember(ctx context.Context, now time.Time, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	member, err := p.Machine.Member(ctx)
@@ -84,7 +90,7 @@ func (p *Presence) Confirm(now time.Time) {
 func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (err error) {
 	isUrgent := !p.memberAt.IsZero() && p.Group != nil && p.Group.IsCutOff() // the next report finds the member
 	if now.Sub(p.memberAt) >= MemberPoll && !isUrgent {
-		err = p.FindMember(ctx, now, setup.StoreTimeout)
+		err = p.findMember(ctx, now, setup.StoreTimeout)
 	}
 	s.Member = p.Member
 	isSame := p.Waiter.HasReported(s)
