@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -308,6 +309,7 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	debug.SetGCPercent(400) // simulated fleets allocate much and keep little
 	dir, err := os.MkdirTemp("", "agent-test-")
 	if err != nil {
 		panic(err)
