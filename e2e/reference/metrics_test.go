@@ -1,3 +1,5 @@
+//go:build !race
+
 // Package reference generates the parts of docs/reference that no single package knows: the metrics of a running cluster,
 // and the shipped alerts.
 package reference

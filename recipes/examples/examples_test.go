@@ -1,3 +1,5 @@
+//go:build !race
+
 // Package examples tests the programs in its subdirectories against a member with a secret. Each has only the
 // credentials that docs/reference/recipes.md names.
 package examples
