@@ -46,7 +46,8 @@ func startSplitterIn(t *testing.T, limiter *ConnLimiter, protocols Protocols, se
 	})}
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		if err := rpc.Serve(s.GRPC()); err != nil && !errors.Is(err, net.ErrClosed) {
+		err := rpc.Serve(s.GRPC()) // a test that makes no call can end before this begins
+		if err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Errorf("gRPC server: %v", err)
 		}
 	})

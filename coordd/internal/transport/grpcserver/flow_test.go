@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
@@ -198,7 +199,7 @@ func TestWrongMessageEndsHandler(t *testing.T) {
 func TestResetCallsCount(t *testing.T) {
 	cfg := testConfig()
 	cfg.MaxStreams = 3
-	began, release := make(chan struct{}), make(chan struct{})
+	began, release := make(chan struct{}, 1), make(chan struct{})
 	_, address := listen(t, cfg, scripted{unary: func(context.Context, *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
 		began <- struct{}{}
 		<-release // ignores cancellation
@@ -213,20 +214,14 @@ func TestResetCallsCount(t *testing.T) {
 	if a := w.finish(w.unary(7, &grpc_testing.SimpleRequest{})); a.reset == nil || *a.reset != http2.ErrCodeRefusedStream {
 		t.Errorf("a call above the limit returned %v, want REFUSED_STREAM", a)
 	}
-	for range 3 {
-		release <- struct{}{}
-	}
-	for id := uint32(9); ; id += 2 { // the server notices a moment later that the handlers have returned
-		a := w.unary(id, &grpc_testing.SimpleRequest{})
-		seen := len(w.pongs)
-		w.WritePing(false, [8]byte{}) // a refusal arrives before the answer to this
-		w.await("the answer to a ping", func() bool { return len(w.pongs) > seen })
-		if a.done() {
+	close(release)
+	for id := uint32(9); ; id += 2 {
+		a := w.finish(w.unary(id, &grpc_testing.SimpleRequest{}))
+		if a.reset != nil && *a.reset == http2.ErrCodeRefusedStream { // the handlers have yet to return
+			time.Sleep(time.Millisecond)
 			continue
 		}
-		<-began
-		release <- struct{}{}
-		if got := w.finish(a).status(); got != "0" {
+		if got := a.status(); got != "0" {
 			t.Errorf("after the handlers had returned, a call ended with status %s, want 0", got)
 		}
 		return
