@@ -236,6 +236,7 @@ func (p *pair) restore() {
 // independently. The lagging one gets deltas from the other, and may advance after it has
 // reported what it holds.
 func TestFollowerWithDeltasIsLeader(t *testing.T) {
+	testenv.Sequential(t)
 	took := map[bool]int{}
 	for seed := range testenv.Rounds[uint64](5, 30) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -230,6 +231,7 @@ func (d *dated) journalBytes() (size int) {
 
 // TestJournalIsSmall writes each revision in an entry of its own, by users with long names who take turns.
 func TestJournalIsSmall(t *testing.T) {
+	testenv.Sequential(t)
 	const puts = 10_000
 	for _, users := range []int64{1, 20, 60} {
 		d := openDated(t, backend.NewMemory())

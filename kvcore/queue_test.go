@@ -53,6 +53,7 @@ func queueQuestions() map[string]*pb.RangeRequest {
 // TestQueueQuestionsDoNotCopyTheQueue checks that the memory of these ranges does not
 // grow with the queue: alone, in a read-only transaction, and in an applied one.
 func TestQueueQuestionsDoNotCopyTheQueue(t *testing.T) {
+	testenv.Sequential(t)
 	type cost struct{ allocs, bytes uint64 }
 	measure := func(n int) map[string]cost {
 		s, index := openQueue(t, n)

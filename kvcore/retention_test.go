@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -55,6 +56,7 @@ func (s *agingStore) after(d time.Duration) int64 {
 
 // TestNothingExpiresWithinTheRetention restarts a store with any clock, gives its entries any time, and changes the retention.
 func TestNothingExpiresWithinTheRetention(t *testing.T) {
+	testenv.Sequential(t)
 	random, s := rand.New(rand.NewPCG(1, 2)), newAgingStore(1000)
 	var now time.Duration
 	written, expiries := map[int64]time.Duration{}, 0

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -230,6 +231,7 @@ func TestListsDoNotGuessTheHolder(t *testing.T) {
 
 // A name may have any number of keys below it. A list reads few of them.
 func TestListsReadFewKeysBelowAName(t *testing.T) {
+	testenv.Sequential(t)
 	f := newOwnStoreFixture(t)
 	f.putKeys(numbered("flat/item-%d", 1000))
 	f.putKeys(append(numbered("nested/data/%d", 1000), "nested/state"))

@@ -50,12 +50,22 @@ func TestScripts(t *testing.T) {
 			for _, script := range scripts {
 				name := strings.TrimSuffix(strings.TrimPrefix(script, "testdata/"), ".txtar")
 				t.Run(server+"/"+name, func(t *testing.T) {
+					if !isConcurrent(t, script) {
+						testenv.Sequential(t)
+					}
 					t.Parallel()
 					runScript(t, script, server, strings.TrimPrefix(start(t), "http://"))
 				})
 			}
 		}
 	}
+}
+
+// isConcurrent reports whether a script runs a command in the background, or interrupts one.
+func isConcurrent(t *testing.T, script string) bool {
+	text, err := os.ReadFile(script)
+	testenv.Must(t, err)
+	return regexp.MustCompile(`(?m)&$|^lines `).Match(text)
 }
 
 func runScript(t *testing.T, script, server, endpoint string) {

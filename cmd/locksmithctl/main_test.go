@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -34,6 +35,7 @@ func TestScriptsAlone(t *testing.T) {
 }
 
 func runScripts(t *testing.T, pattern, endpoint string) {
+	testenv.Sequential(t)
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
 		t.Fatalf("the pattern %s matches %d scripts, %v", pattern, len(files), err)

@@ -50,6 +50,15 @@ func Slow(t testing.TB) {
 	}
 }
 
+// Sequential skips the test under the race detector. It is for a test that takes many steps, one after the other: the detector
+// makes it several times slower, and other tests run the same code concurrently.
+func Sequential(t testing.TB) {
+	t.Helper()
+	if hasRaceDetector() {
+		skip(t, "is sequential")
+	}
+}
+
 // Rounds returns how often a random test repeats: short with -short and under the race detector, and otherwise full.
 func Rounds[N int | int64 | uint64](short, full N) N {
 	if isAbridged() {

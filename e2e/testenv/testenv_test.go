@@ -36,8 +36,10 @@ func TestSkipsAreRecordedAndFailInCI(t *testing.T) {
 		t.Fatal(err)
 	}
 	slowEnd, slowReason := "passed", ""
+	sequentialEnd, sequentialReason := "passed", ""
 	if hasRaceDetector() {
 		slowEnd, slowReason = "skipped", "is slow"
+		sequentialEnd, sequentialReason = "skipped", "is sequential"
 	}
 	for _, c := range []struct {
 		name, ci    string
@@ -55,6 +57,8 @@ func TestSkipsAreRecordedAndFailInCI(t *testing.T) {
 		{"root, short", "true", true, NeedRoot, "skipped", "needs root"},
 		{"slow", "true", false, Slow, slowEnd, slowReason},
 		{"slow, short", "true", true, Slow, "skipped", "is slow"},
+		{"sequential", "true", false, Sequential, sequentialEnd, sequentialReason},
+		{"sequential, short", "true", true, Sequential, sequentialEnd, sequentialReason},
 		{"built", "true", false, func(t testing.TB) { NeedBuilt(t, "go.mod") }, "passed", ""},
 		{"built, short", "true", true, func(t testing.TB) { NeedBuilt(t, "go.mod") }, "skipped", "needs go.mod"},
 		{"not built", "", false, func(t testing.TB) { NeedBuilt(t, "bin/none") }, "skipped", "bin/none is missing; run 'make test-programs'"},

@@ -135,6 +135,7 @@ func depth(n *node) int {
 // TestAnyStopsAtTheFirst: Any reads one path to find a key, even if the bounds divide the
 // queue.
 func TestAnyStopsAtTheFirst(t *testing.T) {
+	testenv.Sequential(t)
 	s := queue(50_000, false).Snapshot()
 	e := s.explore(queueStart, queueEnd, search{query: ExtremeQuery{Bounds: Bounds{MaxCreate: s.newest / 2}}, any: true})
 	if !e.found || e.nodes > depth(s.top.node) {
@@ -147,6 +148,7 @@ func TestAnyStopsAtTheFirst(t *testing.T) {
 
 // TestFrontOfAQueue: the first machines of a queue cost a few paths each, wherever their names put them.
 func TestFrontOfAQueue(t *testing.T) {
+	testenv.Sequential(t)
 	const limit = 17
 	s := queue(50_000, false).Snapshot()
 	e := s.explore(queueStart, queueEnd, search{query: ExtremeQuery{Bounds: Bounds{MaxCreate: s.newest / 2}}, limit: limit})
@@ -158,6 +160,7 @@ func TestFrontOfAQueue(t *testing.T) {
 // TestCountReadsTheBorders: Count reads only the nodes at the borders of a range. The test
 // removes all nodes inside.
 func TestCountReadsTheBorders(t *testing.T) {
+	testenv.Sequential(t)
 	const n = 50_000
 	s := queue(n, false).Snapshot()
 	cut := 0

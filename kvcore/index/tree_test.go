@@ -141,6 +141,7 @@ func compactBoth(t *testing.T, tree *Tree, m *model, rev int64, limit int) {
 // TestDeepTree grows a tree of several levels and shrinks it to nothing, with
 // snapshots in between, and looks up every key each time.
 func TestDeepTree(t *testing.T) {
+	testenv.Sequential(t)
 	const keys = 20000
 	name := func(i int) []byte { return fmt.Appendf(nil, "%05d", i) }
 	rng := rand.New(rand.NewPCG(3, 3))

@@ -111,6 +111,7 @@ func countKeys(n *atomic.Int64) grpc.DialOption {
 
 // TestWaitingIsCheap: in a large group, a machine that is refused a second time reads neither the list nor the whole queue.
 func TestWaitingIsCheap(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	const size = 5000
 	var read atomic.Int64

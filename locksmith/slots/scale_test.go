@@ -89,6 +89,7 @@ func TestGrantReadsOnlyExceptions(t *testing.T) {
 
 // TestExceptionsDecideLikeTheList compares a machine's decision with that on a whole snapshot, while agents come, change and go.
 func TestExceptionsDecideLikeTheList(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	client, proven := coordtest.Start(t).NewClient(t).Client, 0
 	for seed := range testenv.Rounds[uint64](6, 20) {

@@ -81,6 +81,7 @@ func inCrowd(t *testing.T, n int, test func(*crowd, *coordtest.Server)) {
 
 // TestCrowd takes a long queue through a pause, an outage, and the reboot of its monitor.
 func TestCrowd(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const n = 24
 	inCrowd(t, n, func(c *crowd, server *coordtest.Server) {

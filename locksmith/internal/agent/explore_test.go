@@ -330,6 +330,7 @@ func play(base *world, open, shut *window.Schedule, run int, sequence []int) (e 
 // TestExplore tries every sequence of up to explored inputs from every situation of the
 // journeys, and checks each step of the agent against the rules.
 func TestExplore(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	inMemory(t, func(w *world) {
 		open, err := window.New(window.Config{}, "m1", time.UTC)

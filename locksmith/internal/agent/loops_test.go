@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/journal"
 	"github.com/coordd/coordd/locksmith/internal/trigger"
@@ -109,6 +110,7 @@ func (w *world) runFor(d, tick time.Duration, boot func()) {
 
 // TestRebootLoops: none of these requests looks like the one that the last reboot has completed.
 func TestRebootLoops(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	for name, boot := range map[string]func(w *world){
 		"the file is created at each boot": func(w *world) {
@@ -180,6 +182,7 @@ func TestRebootLoopOverTheNetwork(t *testing.T) {
 
 // TestNoRebootLoop: neither reboots with quiet times between them count as a loop, nor those that do not happen.
 func TestNoRebootLoop(t *testing.T) {
+	testenv.Sequential(t)
 	t.Parallel()
 	withState(t, func(w *world) {
 		w.machine.refuse = errRefused

@@ -176,6 +176,7 @@ func TestRolloutReboots(t *testing.T) {
 
 // TestRolloutsAreNoLoop: the guards against requests that repeat do not stop rollouts, and rollouts do not disarm them.
 func TestRolloutsAreNoLoop(t *testing.T) {
+	testenv.Sequential(t)
 	inRollouts(t, func(w *world) {
 		w.reason, w.machine.wanted = "updates", []string{"a file that stays"}
 		w.restart()
