@@ -124,7 +124,7 @@ mutants: peers ## known defects put back one at a time: how many are found, and 
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)
 
 sim: ## SEEDS=1000 simulated clusters with faults, from SEED=1 on or with FRESH=1 from one of its own; SEED alone is that one
-	$(GO) test -count=1 -timeout 24h ./coordd/internal/sim -run '^TestSim$$' -v -processes 0 -once \
+	$(GO) test -count=1 -vet=off -timeout 24h ./coordd/internal/sim -run '^TestSim$$' -v -processes 0 -once \
 		-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000)) $(if $(FRESH),-fresh) $(if $(FAULTS),-faults=$(FAULTS)) $(if $(LENGTH),-length=$(LENGTH))
 
 sim-night: ## simulated clusters from fresh seeds, for HOURS=8; what fails is made smaller
