@@ -83,11 +83,11 @@ func TestOverloadEnds(t *testing.T) {
 }
 
 // TestReportComesFirst: once its status has ended, a machine asks for nothing but a new session, and has no watch that its client
-// would resume. That includes its monitor and its notifier. The outage begins at each request of a step in the queue.
+// would resume. That includes its monitor and its notifier. The outage begins at each of the first requests of a step in the queue.
 func TestReportComesFirst(t *testing.T) {
 	t.Parallel()
-	const requestsPerStep = 6
-	for request := int64(1); request <= requestsPerStep; request++ {
+	const requests = 6
+	for request := int64(1); request <= requests; request++ {
 		t.Run(fmt.Sprint("outage from request ", request), func(t *testing.T) { reportComesFirst(t, request) })
 	}
 }
