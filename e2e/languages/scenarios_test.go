@@ -270,11 +270,7 @@ func testBadEndpoints(t *testing.T, s stage) {
 	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	t.Cleanup(func() { silent.Close() })
-	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.ThirdReleased), Flags: siteFlags})
-	harness.AddUser(t, harness.NewClient(t, older.Endpoints()...), "app", "/coordd/", authpb.READWRITE)
-	s.start(t, task{Credentials: newCredentials(t, "app", older.Endpoints()...)}).
-		expect(t, "RefusedError: "+older.Endpoints()[0]+": it does not know this call")
-	bad := []string{harness.FreeAddress(t), proxy, older.Endpoints()[0], "https://" + silent.Addr().String()}
+	bad := []string{harness.FreeAddress(t), proxy, "https://" + silent.Addr().String()}
 
 	folder := newCredentials(t, "app", append(bad, s.Endpoints()[0])...)
 	c := s.start(t, task{Credentials: folder})
@@ -294,6 +290,22 @@ func testBadEndpoints(t *testing.T, s stage) {
 	harness.Await(t, "the client does not call", func() bool { return len(asked) > 0 })
 	replace(t, folder, "endpoints", s.Endpoints()[1])
 	c.holds(t)
+}
+
+// TestLibrariesPassEarlierRelease checks that a client names a member that lacks its calls, and goes on to the next endpoint.
+func TestLibrariesPassEarlierRelease(t *testing.T) {
+	current := newSite(t)
+	older := harness.StartSpec(t, cluster.Spec{Program: harness.Program(t, harness.ThirdReleased), Flags: siteFlags}).Endpoints()[0]
+	harness.AddUser(t, harness.NewClient(t, older), "app", "/coordd/", authpb.READWRITE)
+	for _, l := range install(t) {
+		t.Run(l.name, func(t *testing.T) {
+			s := stage{site: current, language: l, lock: t.Name()}
+			s.start(t, task{Credentials: newCredentials(t, "app", older)}).expect(t, "RefusedError: "+older+": it does not know this call")
+			c := s.start(t, task{Credentials: newCredentials(t, "app", older, s.Endpoints()[0])})
+			c.holds(t)
+			c.ask(t, "return", "returned null")
+		})
+	}
 }
 
 // testServerNames: a certificate must be for coordd or for the host of the endpoint. A client that trusts a secret asks

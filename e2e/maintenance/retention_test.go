@@ -66,8 +66,8 @@ func TestFullStoreRecoversByItself(t *testing.T) {
 	harness.CheckChains(t, c, client)
 }
 
-// TestExistingClusterGetsNoRetention: neither its upgrade with the unit's setting nor a new member gives it one.
-func TestExistingClusterGetsNoRetention(t *testing.T) {
+// TestClusterOfEarlierReleaseGetsNoRetention: neither its upgrade with the unit's setting nor a new member gives it one.
+func TestClusterOfEarlierReleaseGetsNoRetention(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.ThirdReleased, Size: 1, Join: 1, Plain: true})
 	harness.Upgrade(t, c.Members[0])

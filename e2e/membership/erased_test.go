@@ -18,44 +18,42 @@ import (
 // advice makes it a member of the new cluster.
 func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
-		release  string
-		restored bool
-	}{
-		"erased":                  {harness.Coordd, false},
-		"erased after an upgrade": {harness.SecondReleased, false},
-		"restored from a backup":  {harness.Coordd, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := harness.StartSpec(t, cluster.Spec{Program: test.release, Size: 3, NoUsers: true})
-			backup := harness.SaveSnapshot(t, harness.Coordctl, c.Members[0])
-			harness.Put(t, harness.NewClient(t, c.Endpoints()...), "old", "")
-			if test.release == harness.SecondReleased {
-				for _, m := range c.Members {
-					harness.Upgrade(t, m)
-				}
-				awaitLogIDs(t, c.Members[2])
-			}
-			for _, m := range c.Members {
-				m.Stop()
-			}
-			renewed, old := c.Members[:2], c.Members[2]
-			harness.RemoveAll(t, renewed[0].DataDir, renewed[1].DataDir)
-			if test.restored {
-				harness.Restore(t, harness.Coordctl, backup, c, renewed)
-			}
-			harness.StartAll(t, renewed...)
-			harness.Put(t, harness.NewClient(t, renewed[0].ClientURL, renewed[1].ClientURL), "new", "")
+	t.Run("erased", func(t *testing.T) { testErasedCluster(t, harness.Coordd, false) })
+	t.Run("restored from a backup", func(t *testing.T) { testErasedCluster(t, harness.Coordd, true) })
+}
 
-			harness.ExpectRefusal(t, old, "move "+old.DataDir+" away and add "+harness.RebuildFlag)
-			testenv.Must(t, os.Rename(old.DataDir, old.DataDir+".old"))
-			harness.StartReady(t, old, harness.RebuildFlag)
-			client := harness.NewClient(t, old.ClientURL)
-			harness.WantKeys(t, client, "new", 1)
-			harness.WantKeys(t, client, "old", 0)
-		})
+func TestMemberOfErasedClusterOfEarlierReleaseStaysOut(t *testing.T) {
+	testErasedCluster(t, harness.SecondReleased, false)
+}
+
+func testErasedCluster(t *testing.T, release string, isRestored bool) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Program: release, Size: 3, NoUsers: true})
+	backup := harness.SaveSnapshot(t, harness.Coordctl, c.Members[0])
+	harness.Put(t, harness.NewClient(t, c.Endpoints()...), "old", "")
+	if release == harness.SecondReleased {
+		for _, m := range c.Members {
+			harness.Upgrade(t, m)
+		}
+		awaitLogIDs(t, c.Members[2])
 	}
+	for _, m := range c.Members {
+		m.Stop()
+	}
+	renewed, old := c.Members[:2], c.Members[2]
+	harness.RemoveAll(t, renewed[0].DataDir, renewed[1].DataDir)
+	if isRestored {
+		harness.Restore(t, harness.Coordctl, backup, c, renewed)
+	}
+	harness.StartAll(t, renewed...)
+	harness.Put(t, harness.NewClient(t, renewed[0].ClientURL, renewed[1].ClientURL), "new", "")
+
+	harness.ExpectRefusal(t, old, "move "+old.DataDir+" away and add "+harness.RebuildFlag)
+	testenv.Must(t, os.Rename(old.DataDir, old.DataDir+".old"))
+	harness.StartReady(t, old, harness.RebuildFlag)
+	client := harness.NewClient(t, old.ClientURL)
+	harness.WantKeys(t, client, "new", 1)
+	harness.WantKeys(t, client, "old", 0)
 }
 
 // awaitLogIDs waits until the store of a member knows the logs of three members.

@@ -117,9 +117,9 @@ func TestMaintainMembersThroughOthers(t *testing.T) {
 	views.await(asked.Name, func(m *coordv1.MemberView) bool { return m.State.Status.Leader == grown.Id })
 }
 
-// TestMembersOfTheFirstRelease checks that members of the first release are listed without their state, and that
+// TestMembersOfEarlierRelease checks that members of the first release are listed without their state, and that
 // requests for them are refused.
-func TestMembersOfTheFirstRelease(t *testing.T) {
+func TestMembersOfEarlierRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.FirstReleased, Size: 3})
 	leader, followers := harness.SplitLeader(t, c)

@@ -195,8 +195,8 @@ func killWhileRebuilding(t *testing.T, c *cluster.Cluster, m *cluster.Member) {
 	}
 }
 
-// TestRebuildDuringUpgrade rebuilds an upgraded member without any data from members of an earlier release.
-func TestRebuildDuringUpgrade(t *testing.T) {
+// TestRebuildFromEarlierRelease rebuilds an upgraded member without any data from members of an earlier release.
+func TestRebuildFromEarlierRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.ThirdReleased, Size: 3, Plain: true})
 	m := c.Members[2]

@@ -184,11 +184,11 @@ func TestEtcd(t *testing.T) {
 	await(t, status, "member_down "+unseen)
 }
 
-// TestUpgrade begins with members of the last release, which take no password with the request and do not report their disks.
-func TestUpgrade(t *testing.T) {
+// TestUpgradeFromEarlierRelease begins with members of release 4, which take no password with the request and do not report their disks.
+func TestUpgradeFromEarlierRelease(t *testing.T) {
 	t.Parallel()
 	file := harness.NewSecretFile(t)
-	store := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3, SecretFile: file, Flags: []string{smallQuota}})
+	store := harness.StartSpec(t, cluster.Spec{Program: harness.FourthReleased, Size: 3, SecretFile: file, Flags: []string{smallQuota}})
 	s := siteOf(t, &harness.Protected{Cluster: store, SecretFile: file, Dir: t.TempDir()})
 	s.await("space?")
 	for _, m := range s.Members {

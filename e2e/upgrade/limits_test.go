@@ -24,9 +24,9 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// TestLimitsAndReleases upgrades a cluster from a release without limits. A limit waits for the last member. After that, no
+// TestLimitsAndEarlierRelease upgrades a cluster from a release without limits. A limit waits for the last member. After that, no
 // member can go back until the limit ends: it would accept what the others refuse.
-func TestLimitsAndReleases(t *testing.T) {
+func TestLimitsAndEarlierRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.SecondReleased, Size: 3})
 	limit := func(m *cluster.Member) (string, error) {
@@ -64,9 +64,9 @@ func TestLimitsAndReleases(t *testing.T) {
 	harness.CheckChains(t, c, harness.NewClient(t, c.Endpoints()...))
 }
 
-// TestReserveAndReleases upgrades a cluster that is at a limit. The reserve waits for the last member.
+// TestReserveAndEarlierRelease upgrades a cluster that is at a limit. The reserve waits for the last member.
 // Then it works while a member is down, and a continuous backup has its writes. No member can go back while a key has a loan.
-func TestReserveAndReleases(t *testing.T) {
+func TestReserveAndEarlierRelease(t *testing.T) {
 	t.Parallel()
 	c, dir := harness.StartSpec(t, cluster.Spec{Program: harness.ThirdReleased, Size: 3}), filepath.Join(t.TempDir(), "backup")
 	observer, m := harness.StartObserver(t, c), c.Members[0]

@@ -29,10 +29,12 @@ type mixedGroup struct {
 }
 
 // TestMixedGroup checks that agents, commands and FleetLock servers of a release and new ones share their slots.
-func TestMixedGroup(t *testing.T) {
+func TestMixedGroup(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.Released)) }
+
+func TestMixedGroupWithEarlierReleases(t *testing.T) {
 	t.Parallel()
 	t.Run("third", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.ThirdReleased)) })
-	t.Run("last", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.Released)) })
+	t.Run("fourth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FourthReleased)) })
 }
 
 func testMixedGroup(t *testing.T, release string) {
@@ -224,19 +226,27 @@ func failDrain(t *testing.T, old, current *agenttest.Machine, meanwhile func()) 
 
 // TestMixedGroupWithReleasedCredentials checks that new agents need no more permissions than the last release has given them.
 func TestMixedGroupWithReleasedCredentials(t *testing.T) {
+	testReleasedCredentials(t, filepath.Dir(harness.Released))
+}
+
+func TestMixedGroupWithCredentialsOfEarlierRelease(t *testing.T) {
+	testReleasedCredentials(t, filepath.Dir(harness.FourthReleased))
+}
+
+func testReleasedCredentials(t *testing.T, release string) {
 	t.Parallel()
-	for name, program := range map[string]string{"coordd": harness.Coordd, "released coordd": harness.Released} {
+	for name, program := range map[string]string{"coordd": harness.Coordd, "released coordd": release + "/coordd"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			file := harness.NewSecretFile(t)
-			c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, SecretFile: file})
+			c := harness.StartSpec(t, cluster.Spec{Program: release + "/coordd", SecretFile: file})
 			p := harness.Protected{Cluster: c, SecretFile: file, Dir: t.TempDir()}
-			create := p.Command(t, "bin/released/coordctl", append(p.AsRoot(), "credentials", "new", "web", "--role", "reboots")...)
+			create := p.Command(t, release+"/coordctl", append(p.AsRoot(), "credentials", "new", "web", "--role", "reboots")...)
 			if out, err := create.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 			harness.RestartWith(t, c.Members[0], program)
-			testMixedAgents(t, fmt.Sprintf("{credentials: %q}", filepath.Join(p.Dir, "web")))
+			testMixedAgents(t, release, fmt.Sprintf("{credentials: %q}", filepath.Join(p.Dir, "web")))
 		})
 	}
 	t.Run("etcd", func(t *testing.T) {
@@ -245,14 +255,14 @@ func TestMixedGroupWithReleasedCredentials(t *testing.T) {
 		client := harness.NewClient(t, store)
 		harness.AddUser(t, client, "web", "locksmith/", authpb.READWRITE)
 		harness.EnableAuth(t, client)
-		testMixedAgents(t, fmt.Sprintf("{endpoints: [%q], username: web, password: web}", store))
+		testMixedAgents(t, release, fmt.Sprintf("{endpoints: [%q], username: web, password: web}", store))
 	})
 }
 
 // testMixedAgents runs an old and a new agent with these settings of the store. A drain fails, and then both reboot.
-func testMixedAgents(t *testing.T, store string) {
+func testMixedAgents(t *testing.T, release, store string) {
 	old, current := agenttest.New(t, "old"), agenttest.New(t, "new")
-	old.Program = "bin/released/locksmithd"
+	old.Program = release + "/locksmithd"
 	current.Configure(drainSettings)
 	current.Set("machine.store_member", "auto") // so it claims the member
 	for _, m := range []*agenttest.Machine{old, current} {

@@ -16,11 +16,11 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// TestReleaseBesideUpdates checks that the last release does not take an update for a reboot, free its slot, or reset the
+// TestEarlierReleaseBesideUpdates checks that release 4 does not take an update for a reboot, free its slot, or reset the
 // policy rollouts_only.
-func TestReleaseBesideUpdates(t *testing.T) {
+func TestEarlierReleaseBesideUpdates(t *testing.T) {
 	t.Parallel()
-	release := filepath.Dir(harness.Released)
+	release := filepath.Dir(harness.FourthReleased)
 	g := &mixedGroup{T: t, store: harness.StartSpec(t, cluster.Spec{Program: harness.Coordd, Plain: true}).Endpoints()[0]}
 	old := agenttest.New(t, "old")
 	old.Program = release + "/locksmithd"

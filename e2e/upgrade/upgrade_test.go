@@ -22,8 +22,18 @@ import (
 // TestRollingUpgrade upgrades the members of a cluster from a release, one after the other, while clients
 // write, read and watch. Nothing may be lost, and all members must end with the same store.
 func TestRollingUpgrade(t *testing.T) {
+	testRollingUpgrade(t, map[string]string{"last": harness.Released})
+}
+
+func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
+	testRollingUpgrade(t, map[string]string{
+		"first": harness.FirstReleased, "second": harness.SecondReleased, "third": harness.ThirdReleased, "fourth": harness.FourthReleased,
+	})
+}
+
+func testRollingUpgrade(t *testing.T, releases map[string]string) {
 	t.Parallel()
-	for name, release := range map[string]string{"first": harness.FirstReleased, "second": harness.SecondReleased, "third": harness.ThirdReleased, "last": harness.Released} {
+	for name, release := range releases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			hasFormat1 := release == harness.FirstReleased || release == harness.SecondReleased
@@ -47,8 +57,8 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-// TestRollingUpgradeWithUsers checks that users, tokens and permissions work while members of the first release and new ones run.
-func TestRollingUpgradeWithUsers(t *testing.T) {
+// TestUsersBesideEarlierRelease checks that users, tokens and permissions work while members of the first release and new ones run.
+func TestUsersBesideEarlierRelease(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{"simple": nil, "jwt": {"--auth-token", harness.JWTSetting(t)}} {
 		t.Run(name, func(t *testing.T) {
@@ -76,9 +86,9 @@ func TestRollingUpgradeWithUsers(t *testing.T) {
 	}
 }
 
-// TestHistoryAcrossReleases upgrades a cluster, takes it back to a release without a journal, and upgrades it again. The members always
+// TestHistoryAcrossEarlierRelease upgrades a cluster, takes it back to a release without a journal, and upgrades it again. The members always
 // agree. What the new version wrote keeps its time and user. What the release wrote has none: nothing is guessed.
-func TestHistoryAcrossReleases(t *testing.T) {
+func TestHistoryAcrossEarlierRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.SecondReleased, Size: 3})
 	put := func(m *cluster.Member, value string) { harness.Put(t, harness.NewClient(t, m.ClientURL), "k", value) }
@@ -108,10 +118,12 @@ func TestHistoryAcrossReleases(t *testing.T) {
 
 // TestFleetUpgrade upgrades the voters and observers of a cluster with --join from a release, one after the other, while
 // clients write, read and watch. That costs no vote. Then a vote goes to another machine, and all go back to the release.
-func TestFleetUpgrade(t *testing.T) {
+func TestFleetUpgrade(t *testing.T) { testFleetUpgrade(t, harness.Released) }
+
+func TestFleetUpgradeFromEarlierReleases(t *testing.T) {
 	t.Parallel()
 	t.Run("third", func(t *testing.T) { testFleetUpgrade(t, harness.ThirdReleased) })
-	t.Run("last", func(t *testing.T) { testFleetUpgrade(t, harness.Released) })
+	t.Run("fourth", func(t *testing.T) { testFleetUpgrade(t, harness.FourthReleased) })
 }
 
 func testFleetUpgrade(t *testing.T, release string) {

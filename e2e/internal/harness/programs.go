@@ -21,12 +21,14 @@ const (
 	Locksmithctl = "locksmithctl"
 )
 
-// The programs that 'make test-programs' builds for comparisons.
+// The programs that 'make test-programs' builds for comparisons. The name of a test that runs a release before the last one
+// must contain "EarlierRelease": only one stage of CI builds those.
 const (
 	Released       = "bin/released/coordd"
 	FirstReleased  = "bin/released/first/coordd"
 	SecondReleased = "bin/released/second/coordd"
-	ThirdReleased  = "bin/released/third/coordd" // the last without the reserve, the retention and the secret
+	ThirdReleased  = "bin/released/third/coordd"  // the last without the reserve, the retention and the secret
+	FourthReleased = "bin/released/fourth/coordd" // the last without updates, and without reports of disks
 	Etcd           = testenv.Etcd
 	Etcdctl        = testenv.Etcdctl
 	Etcdutl        = testenv.Etcdutl
