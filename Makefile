@@ -1,6 +1,6 @@
 # A target needs only Go and make, unless it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries released play demo test test-long test-programs repeat race mutants sim sim-night crash-states fuzz lint lint-libraries docs vuln gen reference prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries nfpm modules released earlier-releases play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -21,7 +21,7 @@ MODULES   = $(filter-out e2e/peers,$(patsubst %/go.mod,%,$(shell find $(SOURCE) 
 SOURCE   := cmd coordd e2e kvcore locksmith proto recipes
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## four static binaries in bin/
 	CGO_ENABLED=0 $(GO) build -pgo=$(PGO) -trimpath -buildvcs=$(if $(VERSION),false,auto) \
@@ -34,30 +34,39 @@ peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare w
 disks: ## the disk that forgets, on which tests run members: bin/forgetfs (they need root on Linux)
 	cd coordd/internal/storage/disk/forgetfs && $(GO) build -o '$(CURDIR)/bin/forgetfs' .
 
-clients: recipes/node/node_modules ## the clients in other languages and the proxies that tests run, and axe-core, from npm and Debian (the first time as root)
+clients: recipes/node/node_modules e2e/browser/node_modules ## the clients in other languages and the proxies that tests run, and axe-core, from npm and Debian (the first time as root)
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
-	cd e2e/browser && npm ci --ignore-scripts --loglevel=error
 	e2e/clients/packages.sh
 
 libraries: recipes/node/node_modules ## the Python wheel and the npm package in bin/libraries/ (needs flit and npm)
 	deploy/libraries.sh $(or $(VERSION),v0.0.0) bin/libraries
 
-recipes/node/node_modules: recipes/node/package-lock.json
-	cd recipes/node && npm ci --include=dev --ignore-scripts --prefer-offline --loglevel=error
+recipes/node/node_modules e2e/browser/node_modules: %/node_modules: %/package-lock.json
+	cd $* && npm ci --include=dev --ignore-scripts --prefer-offline --loglevel=error
 	touch $@
 
+# Compiles the tool that builds packages, so that no test waits for it.
+nfpm:
+	$(GO) -C .ci/nfpm tool -n nfpm >/dev/null
+
+modules:
+	@echo $(MODULES:%=./%)
+
 # The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
-RELEASED        ?= 8266758
+RELEASED        ?= 2aab5fdc
 RELEASED_first  := ba73dfb
 RELEASED_second := 0dd63a7
 RELEASED_third  := 750879d
+RELEASED_fourth := 8266758
 
-released: $(patsubst %,bin/released/%/coordd,first second third) ## the programs of all releases and the Go API of the last, with which tests compare (needs the git history)
+released: bin/released/$(RELEASED) ## the programs and the Go API of the last release, with which tests compare (needs the git history)
+
+earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth) ## the programs of all releases (needs the git history)
 
 bin/released/%/coordd: bin/released/$(RELEASED)
 	mkdir -p $(@D)/source
 	git archive $(RELEASED_$*) | tar x -C $(@D)/source
-	cd $(@D)/source && $(GO) build -buildvcs=false -o .. ./cmd/coordd ./cmd/locksmithd ./cmd/locksmithctl
+	cd $(@D)/source && $(GO) build -buildvcs=false -o .. $(BINARIES:%=./cmd/%)
 	rm -r $(@D)/source
 
 bin/released/$(RELEASED):
@@ -79,30 +88,50 @@ demo: ## a rollout with a canary and a machine that does not return, while the s
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo $(if $(PAUSE),-pause)
 
-# Each test says itself which of these targets runs it: see docs/contributing/testing.md. PACKAGES=./recipes and RUN=regexp choose some.
+# Each test says itself which of these targets runs it: see docs/contributing/testing.md. PACKAGES=./recipes and RUN=regexp choose some,
+# and SKIP=regexp leaves some out.
 PACKAGES := ./...
 RUN      :=
+SKIP     :=
 # Tests often wait for disks and processes, so more packages run at a time than there are CPUs.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # make lint has the checks of go vet. Tests that run make must not get our flags.
-TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) -run '$(subst ','\'',$(value RUN))'
+TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) -run '$(subst ','\'',$(value RUN))' -skip '$(value SKIP)'
 # Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
 programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
-test: ## the tests of each change: all packages, and each main use with real processes; under four minutes on two cores, after compiling
+test: ## the tests of each change: all packages, and each main use with real processes
 	@echo 'Compiling. The first time, this takes minutes.'
 	@$(call programs,bin/test)
 	@echo 'Testing. Each package prints a line when it is done.'
 	@TEST_BIN='$(CURDIR)/bin/test' .ci/summarize --short env $(TEST) -short $(PACKAGES)
 
-test-programs: released build peers disks ## all programs that make test-long runs and that Go can build (needs the git history)
+test-programs: earlier-releases build peers disks ## all programs that make test-long runs and that Go can build (needs the git history)
 
 # go test does not look into other modules, so PACKAGES is split.
 chosen-modules  = $(filter $(subst /...,/%,$(PACKAGES)) $(subst /...,,$(PACKAGES)),$(MODULES:%=./%))
 chosen-packages = $(filter-out $(MODULES:%=./%),$(PACKAGES))
 
-test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; half an hour (needs what .ci/run installs, and root)
+test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; half an hour (needs what .ci/run all installs, and root)
 	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 30m -tags long
+
+# The other tests of e2e/machines need programs that the trees lack, or show nothing new about a unit.
+UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
+
+test-systemd: test-systemd-bullseye test-systemd-trixie ## the tests of the units on systemd 247 and 257, of Debian 11 and 13 (needs mmdebstrap, systemd-nspawn and root)
+
+test-systemd-%: RUN := ^Test($(UNIT_TESTS))$$
+test-systemd-%: build bin/_debian/%
+	@echo 'Machines boot Debian $*.'
+	@E2E_SYSTEM='$(CURDIR)/bin/_debian/$*' TEST_BIN='$(CURDIR)/bin' .ci/summarize env $(TEST) -timeout 30m -tags long ./e2e/machines
+
+# Go does not look for packages in a directory whose name begins with an underscore.
+.PRECIOUS: bin/_debian/%
+bin/_debian/%:
+	e2e/machines/debian-tree.sh $* $@
+
+vet-darwin:
+	GOOS=darwin $(GO) vet ./cmd/coordctl
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs git, podman, runc, rpm, zip, make clients and root)
 	$(TEST) -timeout 30m -tags release ./e2e/release
@@ -154,7 +183,7 @@ export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
 # In this module, staticcheck and govet would also analyze all of the client of Kubernetes, for minutes.
 ADAPTERS := recipes/examples/adapters
 
-lint: lint-libraries ## golangci-lint, buf lint, whether messages are still those of the last release, and the linters of the libraries (needs the git history)
+lint: lint-libraries lint-scripts ## golangci-lint, buf lint, whether messages are still those of the last release, and the linters of libraries and scripts (needs the git history)
 	@$(GOLANGCI_LINT) fmt --diff $$(git ls-files '*.go')
 	for module in . $(filter-out $(ADAPTERS),$(MODULES)); do (cd $$module && $(GOLANGCI_LINT) run) || exit 1; done
 	cd $(ADAPTERS) && $(GOLANGCI_LINT) run --disable staticcheck,govet
@@ -172,6 +201,15 @@ lint-libraries: recipes/node/node_modules | $(PYTHON_TOOLS) ## mypy, ruff, tsc a
 	$(PYTHON_TOOLS)/ruff check --no-cache recipes/python
 	$(PYTHON_TOOLS)/mypy --config-file recipes/python/pyproject.toml --cache-dir bin/mypy-cache recipes/python
 	cd recipes/node && node_modules/.bin/tsc --noEmit && node_modules/.bin/biome ci --error-on-warnings
+
+# SHELLCHECK=path uses another build of the same version.
+SHELLCHECK ?= bin/shellcheck/bin/shellcheck
+
+bin/shellcheck/bin/shellcheck:
+	micromamba create -qy -p '$(CURDIR)/bin/shellcheck' --override-channels -c conda-forge shellcheck=0.11.0
+
+lint-scripts: recipes/node/node_modules | $(SHELLCHECK) ## ShellCheck for new shell scripts; Biome and tsc for new JavaScript of the console (needs the git history, npm and micromamba)
+	.ci/lint-scripts $(SHELLCHECK)
 
 # SITE_TOOLS=folder uses another installation of the same versions: bin/mkdocs and node_modules/iframe-worker.
 SITE_TOOLS ?= bin/site-tools

@@ -1,6 +1,7 @@
 // Package machines boots machines for tests. Each has systemd as its first process, logind, D-Bus, a
 // persistent journal, a network stack, a boot ID and its own files. All are on one bridge. They are containers
-// of systemd-nspawn that share the host's kernel, its /usr and a few files of /etc.
+// of systemd-nspawn that share the host's kernel, its /usr and a few files of /etc. With E2E_SYSTEM in the
+// environment, those files come from the tree at that absolute path, which may have another systemd.
 //
 // A machine that reboots through logind is booted again with another boot ID, the same files, and an empty /run.
 //

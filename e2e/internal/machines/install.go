@@ -12,7 +12,10 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-// hostFiles are the files of the host's /etc that a machine gets a copy of. They include no units, so
+// systemPath returns the path of a file in the system from which machines boot: the tree that E2E_SYSTEM names, or the host's.
+func systemPath(name string) string { return os.Getenv("E2E_SYSTEM") + name }
+
+// hostFiles are the files of that system's /etc that a machine gets a copy of. They include no units, so
 // services of the host do not start in a machine.
 var hostFiles = []string{
 	"alternatives", "dbus-1", "group", "gshadow", "ld.so.cache", "ld.so.conf", "ld.so.conf.d", "login.defs",
@@ -71,15 +74,15 @@ func (m *Machine) install() {
 	for _, name := range []string{"bin", "lib", "lib64", "sbin"} {
 		check(os.Symlink("usr/"+name, m.path(name)))
 	}
-	layers := fmt.Sprintf("lowerdir=/usr,upperdir=%s/upper,workdir=%[1]s/work", m.dir)
+	layers := fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%[2]s/work", systemPath("/usr"), m.dir)
 	check(syscall.Mount("overlay", m.path("usr"), "overlay", 0, layers))
 	if m.spec.Disk != "" {
 		m.mountDisk()
 	}
 	cp := exec.Command("cp", "-a", "-t", m.path("etc"))
 	for _, name := range hostFiles {
-		if _, err := os.Lstat("/etc/" + name); err == nil {
-			cp.Args = append(cp.Args, "/etc/"+name)
+		if _, err := os.Lstat(systemPath("/etc/" + name)); err == nil {
+			cp.Args = append(cp.Args, systemPath("/etc/"+name))
 		}
 	}
 	check(experiment.Exec(cp))

@@ -1,0 +1,110 @@
+# The stages of .ci/run. docs/contributing/testing.md says what each one shows.
+# shellcheck shell=bash
+# shellcheck disable=SC2034 # .ci/run reads the variables
+
+# Stages begin in this order, so the long ones come first.
+default_stages=(lint machines quick long race manual cluster compatibility libraries)
+other_stages=(simulation systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
+
+# The directories whose long tests a stage runs. The stage long has all others, and so each new package.
+declare -A directories=(
+  [machines]='e2e/machines'
+  [manual]='e2e/manual e2e/messages e2e/operations e2e/programs'
+  [cluster]='e2e/membership e2e/recovery e2e/secret e2e/status'
+  [compatibility]='e2e/packages e2e/upgrade'
+  [libraries]='e2e/languages'
+  [store]='coordd kvcore e2e/abuse e2e/api e2e/authz e2e/bench e2e/maintenance'
+  [faults]='e2e/degraded e2e/disks e2e/faults e2e/prove'
+  [conformance]='e2e/clients e2e/conformance e2e/keysv2'
+  [kubernetes]='e2e/kubernetes e2e/migration recipes/examples/adapters'
+  [databases]='e2e/databases'
+  [browser]='e2e/browser'
+)
+
+# What a stage needs: Debian's packages, conda:NAME of install_conda, and make:TARGET.
+programs='make:build make:peers'
+booting='make:build make:nfpm systemd systemd-container dbus iproute2 e2fsprogs mount'
+libraries='make:recipes/node/node_modules flit python3-pip'
+host_tools='dbus needrestart prometheus prometheus-alertmanager systemd'
+declare -A needs=(
+  [lint]='conda:golangci-lint conda:buf make:recipes/node/node_modules'
+  [machines]="$booting conda:kubernetes curl dnf dnf-plugins-core needrestart nginx prometheus-alertmanager rpm"
+  [quick]='make:build'
+  [long]="$programs $host_tools curl iproute2 jq"
+  [race]='make:peers gcc libc6-dev prometheus systemd'
+  [manual]="$programs $libraries $host_tools curl haproxy iproute2 jq libnginx-mod-stream mount nginx openssl sqlite3
+    patroni postgresql python3-etcd python3-etcd3"
+  [cluster]="$programs make:released iproute2 mount patroni postgresql python3-etcd"
+  [compatibility]="$programs make:released make:nfpm etcd-server lintian rpm systemd"
+  [libraries]="$programs $libraries make:released curl jq sqlite3"
+  [simulation]=''
+  [systemd]="$booting debian-archive-keyring mmdebstrap nginx"
+  [store]="$programs make:released curl jq openssl strace"
+  [faults]="$programs make:disks e2fsprogs iproute2 mount strace"
+  [conformance]="$programs make:clients etcd-server"
+  [kubernetes]="$programs $host_tools conda:kubernetes iproute2 mount openssl"
+  [databases]='conda:mysql mariadb-server-core postgresql redis-server sqlite3'
+  [browser]='make:build make:e2e/browser/node_modules chromium strace'
+  [earlier-releases]="$programs $libraries make:earlier-releases"
+  [race-rest]="make:peers $host_tools gcc libc6-dev strace"
+  [release]="$libraries locales podman rpm runc unzip zip"
+)
+
+# The packages of the stage race: locks and the agent.
+race_pattern='^\./(recipes|locksmith/slots|locksmith/internal/agent)$'
+# The tests that run programs of the releases before the last one.
+earlier_tests=EarlierRelease
+
+# tested_packages TAGS prints the packages of the main module that have tests.
+tested_packages() {
+  go list -e -tags "$1" -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | sed "s|^$(go list -m)|.|"
+}
+
+# stage_of PACKAGE prints the stage that runs the long tests of a package or a module.
+stage_of() {
+  local stage directory
+  for stage in "${!directories[@]}"; do
+    for directory in ${directories[$stage]}; do
+      if [[ $1/ == "./$directory/"* ]]; then
+        echo "$stage"
+        return
+      fi
+    done
+  done
+  echo long
+}
+
+packages_of() {
+  local package
+  for package in $(tested_packages long) $(make --silent modules); do
+    if [ "$(stage_of "$package")" = "$1" ]; then echo "$package"; fi
+  done
+}
+
+# test_packages TARGET [VARIABLE=VALUE...] tests the packages of its input. The programs are built, and other stages use them.
+test_packages() {
+  make --assume-old=test-programs --assume-old=peers "$@" JOBS="$(nproc)" PACKAGES="$(xargs)"
+}
+
+run_stage() {
+  case $1 in
+    lint)
+      GOGC=400 nice -n 19 make --keep-going lint docs \
+        BUF="$PWD/bin/buf/bin/buf" GOLANGCI_LINT="$PWD/bin/golangci-lint/bin/golangci-lint"
+      ;;
+    quick) # These settings save CPU time. The long tests run on the disk, and with the default garbage collector.
+      TMPDIR=/dev/shm GOGC=400 .ci/as-contributor make test JOBS="$(nproc)"
+      ;;
+    race) tested_packages race | grep -E "$race_pattern" | test_packages race ;;
+    race-rest) tested_packages race | grep -vE "$race_pattern" | test_packages race ;;
+    simulation) # Each tree gets seeds of its own. The same tree gets the same ones, so a failure repeats.
+      nice -n 19 make sim SEEDS=100 SEED=$((16#$(git rev-parse 'HEAD^{tree}' | cut -c1-8)))
+      ;;
+    systemd) make --keep-going --assume-old=build test-systemd ;;
+    earlier-releases)
+      git grep -l "^func Test.*$earlier_tests" | sed 's|^|./|; s|/[^/]*$||' | sort -u | test_packages test-long RUN=$earlier_tests
+      ;;
+    release) GOFLAGS='' PGO=auto make --keep-going vet-darwin test-release ;;
+    *) packages_of "$1" | test_packages test-long SKIP=$earlier_tests ;;
+  esac
+}

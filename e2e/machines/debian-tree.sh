@@ -1,0 +1,15 @@
+#!/bin/sh
+# Usage: e2e/machines/debian-tree.sh SUITE DIRECTORY
+#
+# Installs a release of Debian in a new directory, from which machines boot if E2E_SYSTEM names it. It needs root and mmdebstrap.
+set -eu
+suite=$1 tree=$2
+mkdir -p "$(dirname "$tree")"
+rm -rf --one-file-system "$tree.partial"
+# Machines get only /usr and parts of /etc, so /bin and /lib must be merged into /usr. That is the default since Debian 12.
+set --
+if [ "$suite" = bullseye ]; then set -- --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr; fi
+mmdebstrap --variant=apt --format=directory "$@" \
+  --include=systemd,systemd-sysv,libpam-systemd,dbus,iproute2,procps,curl,nginx-light,needrestart,python3-minimal \
+  "$suite" "$tree.partial"
+mv "$tree.partial" "$tree"
