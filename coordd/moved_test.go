@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/restore"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -202,6 +203,7 @@ func startHosts(hosts ...*host) {
 
 // TestMovedVoterShutsOutItsOldAddress starts a copy while the original is off, which looks like a move.
 func TestMovedVoterShutsOutItsOldAddress(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	startHosts(a, b, c)
 	was := c.awaitVote()
@@ -244,6 +246,7 @@ func TestCopyDoesNotVoteBesideItsOriginal(t *testing.T) {
 
 // TestVotersWithEachOthersAddresses has no majority at its old addresses, and two voters that know no address of each other.
 func TestVotersWithEachOthersAddresses(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	ofA, ofB := a.ListenPeerURLs, b.ListenPeerURLs
 	a.at(ofB)
@@ -264,6 +267,7 @@ func TestVotersWithEachOthersAddresses(t *testing.T) {
 
 // TestOperatorConfirmsAMove also checks that the old address is shut out, although the member keeps its ID.
 func TestOperatorConfirmsAMove(t *testing.T) {
+	testenv.Long(t)
 	a, _, original := threeVoters(t)
 	moved := original.clone()
 	moved.MovedTo = freeURL(t) // left from another move
@@ -281,6 +285,7 @@ func TestOperatorConfirmsAMove(t *testing.T) {
 }
 
 func TestMachinesThatRanAlone(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	unused, one, other := newHost(t, "unused"), newHost(t, "one"), newHost(t, "other")
 	startHosts(unused, one, other)
@@ -337,6 +342,7 @@ func TestOnlyVoterNeedsItsListOnce(t *testing.T) {
 }
 
 func TestOnlyVoterThatHasMoved(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	original := newHost(t, "a")
 	original.Join = original.ListenPeerURLs
@@ -409,6 +415,7 @@ func TestForgottenForceIsRefused(t *testing.T) {
 
 // TestOldVotersFollowAForcedMachine starts a majority of the old cluster beside the forced one. It must not serve in between.
 func TestOldVotersFollowAForcedMachine(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	c.ForceNewCluster = true
 	c.start()
@@ -422,6 +429,7 @@ func TestOldVotersFollowAForcedMachine(t *testing.T) {
 // TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which go on writing. They do not follow
 // it when they restart and have no leader. It yields to them instead.
 func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	c.ForceNewCluster = true
 	c.start()
@@ -451,6 +459,7 @@ func writeAndStop(a, b *host) {
 // TestRestoredMachineYieldsToTheMajority restores a machine that reaches nobody at its start, so that it serves. The others go on
 // writing.
 func TestRestoredMachineYieldsToTheMajority(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	c.restore(c.layout().Store())
 	c.start()
@@ -475,6 +484,7 @@ func TestRestoredMachineYieldsToTheMajority(t *testing.T) {
 // TestListedObserverKeepsItsCluster has a cluster that serves at two of three listed addresses only if its observer counts. The
 // restored machine yields to it, and the observer does not follow that machine while its own voter is off.
 func TestListedObserverKeepsItsCluster(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	voter, observer, restored := newHost(t, "voter"), newHost(t, "observer"), newHost(t, "restored")
 	voter.Join = voter.ListenPeerURLs
@@ -503,6 +513,7 @@ func TestListedObserverKeepsItsCluster(t *testing.T) {
 
 // TestOldVotersWaitBesideARestore restores a machine while the others are off. They must not overthrow it when they return.
 func TestOldVotersWaitBesideARestore(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	c.restore(c.layout().Store())
 	c.start()
@@ -548,6 +559,7 @@ func TestNewMachineExpectsTheListedOnes(t *testing.T) {
 // TestPlanFindsTheNewestObserver loses the majority. What is left is a voter that is behind, and an observer that is in no list and
 // has restarted. Both must name the observer.
 func TestPlanFindsTheNewestObserver(t *testing.T) {
+	testenv.Long(t)
 	a, b, c := threeVoters(t)
 	observer := newHost(t, "observer")
 	observer.Join = a.Join
@@ -571,6 +583,7 @@ func TestPlanFindsTheNewestObserver(t *testing.T) {
 
 // TestObserverFollowsARestore restores one machine without any flag about its cluster, twice: both get the same IDs.
 func TestObserverFollowsARestore(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	voter, observer := newHost(t, "voter"), newHost(t, "observer")
 	voter.Join, observer.Join = voter.ListenPeerURLs, voter.ListenPeerURLs

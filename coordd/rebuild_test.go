@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // failing is a file system whose operations fail after some have gone through, as
@@ -89,6 +90,7 @@ func rebuildInterrupted(t *testing.T, cfg Config, lost uint64) (times int) {
 // TestRebuildInterrupted interrupts a rebuild after each of its operations. The next attempt must
 // continue it.
 func TestRebuildInterrupted(t *testing.T) {
+	testenv.Long(t)
 	c := startTrio(t)
 	c.put(t, 0, "before")
 	id := c.servers[2].storage.MemberID

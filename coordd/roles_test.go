@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -97,6 +98,7 @@ func withLearner(t *testing.T) (voter, learner *joiner) {
 
 // TestMemberReturnsAsObserver has the reasons why the machine of a member must not continue as that member.
 func TestMemberReturnsAsObserver(t *testing.T) {
+	testenv.Long(t)
 	for name, meanwhile := range map[string]func(t *testing.T, voter, m *joiner, id uint64) error{
 		"it was removed, and no member is where it was": func(t *testing.T, voter, m *joiner, id uint64) error {
 			_, err := voter.server.replica.Node.ProposeConfChange(t.Context(), &pb.MemberRemoveRequest{ID: id})

@@ -27,6 +27,7 @@ import (
 	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
@@ -375,6 +376,7 @@ func TestGivenCertificateServesOnlyItsNames(t *testing.T) {
 
 // TestAnotherSecretFoundsNoSecondCluster starts a machine whose list names only itself, while a cluster calls it.
 func TestAnotherSecretFoundsNoSecondCluster(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	line, running, fresh := secret.New(), newHost(t, "running"), newHost(t, "fresh")
 	running.Config, fresh.Config = withSecret(t, running.Config, line), withSecret(t, fresh.Config, line)

@@ -9,10 +9,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestPutAtRate checks that the load has exactly the requested rate, and that every put is measured.
 func TestPutAtRate(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{coorddtest.Start(t)}})
 	if err != nil {

@@ -315,6 +315,7 @@ var endings = map[string]struct {
 // TestDescendantsEndWithTheHold tries each ending with each command and all kinds of descendant, with and without a
 // terminal. The tests of package supervisor check the times of TERM and KILL.
 func TestDescendantsEndWithTheHold(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for name, ending := range endings {
 		t.Run(name, func(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // startStuckMember returns the endpoint of a server that accepts connections and answers no call, like a member that
@@ -103,6 +104,7 @@ func firstCopies(methods ...string) func(method, request string) bool {
 // TestLockCommandsBesideAHangingDisk sends the first copy of each request to the member that is degraded. In a quiet
 // cluster, that still answers reads.
 func TestLockCommandsBesideAHangingDisk(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	writes := []string{"Txn", "LeaseGrant", "LeaseRevoke", "Authenticate"}
 	for name, methods := range map[string][]string{"quiet": writes, "busy": append(writes, "Range", "LeaseLeases", "LeaseTimeToLive")} {
@@ -138,6 +140,7 @@ func TestLockCommandsBesideAHangingDisk(t *testing.T) {
 }
 
 func TestLocksWhileNoMemberCanWrite(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	healthy := &tool{coordctl(t), coorddtest.Start(t)}
 	healthy.start(t, "lock", "report").line(t)
@@ -170,6 +173,7 @@ func TestSecondSignalLetsALeaderResign(t *testing.T) {
 }
 
 func TestLocksWatchOutlastsAnOutage(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	healthy := &tool{coordctl(t), coorddtest.Start(t)}
 	var hanging atomic.Int32 // how many requests still hang: more than the copies of one
@@ -198,6 +202,7 @@ func TestLocksWatchOutlastsAnOutage(t *testing.T) {
 // TestLockCommandsBesideAStuckMember checks that an operator can see and break locks, and use brakes, while the first
 // endpoint answers nothing.
 func TestLockCommandsBesideAStuckMember(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	x := &tool{coordctl(t), startStuckMember(t) + "," + coorddtest.Start(t)}
 	holder := x.start(t, "lock", "report", "--etcd-layout=false")
@@ -218,6 +223,7 @@ func TestLockCommandsBesideAStuckMember(t *testing.T) {
 }
 
 func TestListenerBesideAStuckMember(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	healthy := &tool{coordctl(t), coorddtest.Start(t)}
 	listener := (&tool{healthy.program, startStuckMember(t) + "," + healthy.endpoint}).start(t, "elect", "--listen", "scheduler")

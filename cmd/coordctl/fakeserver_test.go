@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // fakeServer is a server with the responses that a test needs.
@@ -138,6 +140,7 @@ func TestLongOperationsHaveNoDeadline(t *testing.T) {
 
 // TestDefragStops checks that defrag stops after a member that may still be busy, and continues after a refusal.
 func TestDefragStops(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	second := &fakeServer{}
 	secondEndpoint := second.start(t)

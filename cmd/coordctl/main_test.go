@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -39,6 +40,9 @@ var suites = []struct {
 	{"testdata/etcd/*.txtar", map[string]func(testing.TB) string{"etcd": startEtcd}},
 }
 
+// mainScripts are those that make test runs.
+var mainScripts = []string{"backup", "del", "get", "lease", "put", "run", "txn", "watch"}
+
 // TestScripts runs each script against a new server, so that revisions are the same in every run.
 func TestScripts(t *testing.T) {
 	for _, suite := range suites {
@@ -50,6 +54,9 @@ func TestScripts(t *testing.T) {
 			for _, script := range scripts {
 				name := strings.TrimSuffix(strings.TrimPrefix(script, "testdata/"), ".txtar")
 				t.Run(server+"/"+name, func(t *testing.T) {
+					if !slices.Contains(mainScripts, name) {
+						testenv.Long(t)
+					}
 					if !isConcurrent(t, script) {
 						testenv.Sequential(t)
 					}

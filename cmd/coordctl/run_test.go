@@ -200,6 +200,7 @@ func TestRunKillsTheGroupOfALostLock(t *testing.T) {
 // TestRunEndsBeforeAnotherMayHold stops the cluster. The command must get TERM and then KILL while the lock is still
 // valid by the local clock.
 func TestRunEndsBeforeAnotherMayHold(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	program := testenv.Program(t, "coordd")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -292,6 +293,7 @@ func TestRunOncePer(t *testing.T) {
 
 // TestInterruptedRunDoesNotCount stops the job of --once-per in its middle. The host that waits then runs it.
 func TestInterruptedRunDoesNotCount(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	x, _ := runner(t, coorddtest.Start(t))
 	for what, c := range map[string]struct {

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestHints checks that a hint names exactly the reason why no response comes.
@@ -38,6 +40,7 @@ func TestHints(t *testing.T) {
 
 // TestRefusedKeepsExitCode checks exit code 2, by which scripts recognize a failed login or lease request.
 func TestRefusedKeepsExitCode(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for line, want := range map[string]int{
 		"put a b": exitError, "--user u:p put a b": exitBadConnection, "lease timetolive 1": exitBadConnection,

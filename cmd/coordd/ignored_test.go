@@ -5,11 +5,14 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestDefaultsOfEtcd checks that coordd accepts every flag of etcd 3.0 to 3.7 with its default and with nothing, on the
 // command line, in the environment and in a file.
 func TestDefaultsOfEtcd(t *testing.T) {
+	testenv.Long(t)
 	defaults, err := os.ReadFile("testdata/etcd-defaults.txt")
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -69,6 +70,7 @@ func (l lines) Write(b []byte) (int, error) {
 }
 
 func TestWatchSurvivesAPauseOfTheStore(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	proxy, err := local.StartProxy(strings.TrimPrefix(coorddtest.Start(t), "http://"))
 	if err != nil {

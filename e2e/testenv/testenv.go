@@ -50,6 +50,12 @@ func Slow(t testing.TB) {
 	}
 }
 
+// Long leaves a test that waits for seconds, or a rare case of a long table, to make test-long and make race.
+func Long(t testing.TB) {
+	t.Helper()
+	skipIfShort(t, "is long")
+}
+
 // Sequential skips the test under the race detector. It is for a test that takes many steps, one after the other: the detector
 // makes it several times slower, and other tests run the same code concurrently.
 func Sequential(t testing.TB) {

@@ -57,6 +57,8 @@ func TestSkipsAreRecordedAndFailInCI(t *testing.T) {
 		{"root, short", "true", true, NeedRoot, "skipped", "needs root"},
 		{"slow", "true", false, Slow, slowEnd, slowReason},
 		{"slow, short", "true", true, Slow, "skipped", "is slow"},
+		{"long", "true", false, Long, "passed", ""},
+		{"long, short", "true", true, Long, "skipped", "is long"},
 		{"sequential", "true", false, Sequential, sequentialEnd, sequentialReason},
 		{"sequential, short", "true", true, Sequential, sequentialEnd, sequentialReason},
 		{"built", "true", false, func(t testing.TB) { NeedBuilt(t, "go.mod") }, "passed", ""},

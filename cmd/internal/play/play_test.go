@@ -167,6 +167,7 @@ func healthy(members int) func(Moment) bool {
 
 // TestMembers checks that the page shows every action on members, and that the cluster recovers.
 func TestMembers(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	u := startPlayground(t, 3)
 	u.await("the first election", func(m Moment) bool { return m.Election != nil })
@@ -266,6 +267,7 @@ func TestOnlyMember(t *testing.T) {
 
 // TestMembership checks that a new member gets all data, and that the leader can be removed.
 func TestMembership(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	u := startPlayground(t, 3)
 	u.await("a leader", healthy(3))
@@ -281,6 +283,7 @@ func TestMembership(t *testing.T) {
 // TestMinority checks that no write is acknowledged without a majority. Writes that reached no member count as refused;
 // the others stay unknown until the members are back.
 func TestMinority(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	u := startPlayground(t, 3)
 	all := view(u.await("a leader", healthy(3)).Members)
@@ -298,6 +301,7 @@ func TestMinority(t *testing.T) {
 
 // TestLinksAndDisks checks that a follower behind a cut link lags and catches up, and that a slow disk is really slow.
 func TestLinksAndDisks(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	u := startPlayground(t, 3)
 	now := view(u.await("a leader", healthy(3)).Members)
@@ -343,6 +347,7 @@ func TestLinksAndDisks(t *testing.T) {
 // TestPausedWorker checks that the ledger refuses a worker that was paused for longer than its lease lasts. Without
 // tokens, the same situation loses bookings.
 func TestPausedWorker(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	u := startPlayground(t, 1)
 	u.await("a leader", healthy(1))
@@ -386,6 +391,7 @@ func TestKilledWorker(t *testing.T) {
 // TestPausedMachine checks that a machine whose slot was freed stays up. If it does not compare the fence, the service
 // goes down.
 func TestPausedMachine(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for _, fences := range []bool{true, false} {
 		t.Run(fmt.Sprint("fences ", fences), func(t *testing.T) {

@@ -17,6 +17,7 @@ var largeFleet = flag.Int("machines", 72, "the size of the larger fleet in TestC
 
 // TestCostIsFlat counts requests and bytes in a small fleet and in a larger one.
 func TestCostIsFlat(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	var small, large costs
 	inCrowd(t, 36, func(c *crowd, _ *coordtest.Server) { small = c.measure(fullPeriod) })

@@ -54,6 +54,7 @@ func (b *bottleneck) enqueue() (wait time.Duration) {
 // TestOverloadEnds: all machines come back at once to a store that can serve each of them one request in two seconds. For 5,000
 // machines, that would be 2,500 requests a second.
 func TestOverloadEnds(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	const n = 30
 	webhook := startWebhook(t)
@@ -85,6 +86,7 @@ func TestOverloadEnds(t *testing.T) {
 // TestReportComesFirst: once its status has ended, a machine asks for nothing but a new session, and has no watch that its client
 // would resume. That includes its monitor and its notifier. The outage begins at each of the first requests of a step in the queue.
 func TestReportComesFirst(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	const requests = 6
 	for request := int64(1); request <= requests; request++ {

@@ -97,6 +97,7 @@ func (w *world) actsLast(release string, q rollout.Request, meanwhile func()) {
 }
 
 func TestLargeRolloutIsStaggered(t *testing.T) {
+	testenv.Long(t)
 	for release := range releases {
 		t.Run(release, func(t *testing.T) {
 			forEachAction(t, func(w *world, q rollout.Request) { w.actsLast(release, q, func() {}) })

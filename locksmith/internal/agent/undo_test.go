@@ -116,6 +116,7 @@ func TestUndrainThatBreaksTheMachine(t *testing.T) {
 }
 
 func TestDrainedMachineOutlastsTheStore(t *testing.T) {
+	testenv.Long(t)
 	inWorld(t, func(w *world) {
 		w.steps(Idle, Queued, Holding, Draining)
 		w.machine.did = func(string) { w.client.Close() }

@@ -556,6 +556,7 @@ func TestBootDoesNotReplaceAnUpdate(t *testing.T) {
 }
 
 func TestAgentRestartsAtEachStepOfAnUpdate(t *testing.T) {
+	testenv.Long(t)
 	testenv.Sequential(t)
 	for name, wanted := range map[string][]string{"without a reboot": nil, "with a reboot": {"kernel"}} {
 		t.Run(name, func(t *testing.T) {

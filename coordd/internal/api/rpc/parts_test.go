@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func putOf(key, value string) *pb.RequestOp {
@@ -18,6 +20,7 @@ func putOf(key, value string) *pb.RequestOp {
 // TestPartsAreCountedBeforeTheyAreDecoded checks that a request is refused before decoding if it would take many
 // times its size in memory.
 func TestPartsAreCountedBeforeTheyAreDecoded(t *testing.T) {
+	testenv.Long(t)
 	r := newHarness(t, nil)
 	const compareField, successField, failureField, opTxnField = 1, 2, 3, 4
 	emptyOps := bytes.Repeat([]byte{successField<<3 | 2, 0}, 1<<20)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore/lease"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -82,6 +83,7 @@ func TestTurnIsNotAwaitedWithoutLeader(t *testing.T) {
 
 // TestWaitsEndWithoutLeader checks the calls that wait for other clients.
 func TestWaitsEndWithoutLeader(t *testing.T) {
+	testenv.Long(t)
 	// Each function prepares a call that waits with a watch.
 	for name, prepare := range map[string]func(*testing.T, context.Context, *harness) (call func() error){
 		"coord.v1 lock": func(t *testing.T, ctx context.Context, r *harness) func() error {
