@@ -8,7 +8,10 @@ mkdir -p "$(dirname "$tree")"
 rm -rf --one-file-system "$tree.partial"
 # Machines get only /usr and parts of /etc, so /bin and /lib must be merged into /usr. That is the default since Debian 12.
 set --
-if [ "$suite" = bullseye ]; then set -- --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr; fi
+if [ "$suite" = bullseye ]; then
+  # shellcheck disable=SC2016 # the hook's shell expands them
+  set -- --setup-hook='for dir in bin sbin lib lib64; do mkdir -p "$1/usr/$dir" && ln -s "usr/$dir" "$1/$dir"; done'
+fi
 mmdebstrap --variant=apt --format=directory "$@" \
   --include=systemd,systemd-sysv,libpam-systemd,dbus,iproute2,procps,curl,nginx-light,needrestart,python3-minimal \
   "$suite" "$tree.partial"
