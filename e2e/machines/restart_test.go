@@ -247,3 +247,20 @@ func (r *restarts) testBesideReboots() {
 	r.awaitDone(1)
 	r.awaitFree()
 }
+
+// TestRestartRepairedByHand: in its sandbox, the agent runs the unit's check and releases the slot of lock-restart@.
+func TestRestartRepairedByHand(t *testing.T) {
+	r := newRestarts(t, 1)
+	m := r.Machines[0]
+	m.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_CHECK=touch /run/x-was-checked\n")
+	m.WriteFile(badRelease, "")
+	r.begin(m)
+	m.WaitJournal(harness.WithTimeout(t, rolloutTime), lockRestart, "keeps its slot of unit-x.service")
+	<-r.ends
+	execute(t, m, "rm", badRelease)
+	execute(t, m, "systemctl", "reset-failed", lockRestart)
+	execute(t, m, "systemctl", "start", "x.service")
+	m.WaitJournal(harness.WithTimeout(t, rolloutTime), "locksmithd.service", "healthy after its failed restart")
+	r.awaitFree()
+	execute(t, m, "test", "-e", "/run/x-was-checked")
+}

@@ -7,7 +7,7 @@ import clientv3 "go.etcd.io/etcd/client/v3"
 type MachineReads struct {
 	Client *clientv3.Client // of the group
 
-	Slot   []clientv3.Op // its slot in the group
+	Slot   []clientv3.Op // its slot in the group, and the stand-ins for the slots of its restarts
 	Terms  []clientv3.Op // the limits, the soak time, Policy.RolloutsOnly and the schedule
 	Status []clientv3.Op // what [Group.Report] compares
 
@@ -26,7 +26,7 @@ func (g *Group) ReadsOf(id, hostname string) MachineReads {
 	return MachineReads{
 		Client:   g.client,
 		Schedule: clientv3.OpGet(g.scheduleKey()),
-		Slot:     gets(g.holderKey(id)),
+		Slot:     append(gets(g.holderKey(id)), clientv3.OpGet(g.holderKey(id+" "), clientv3.WithPrefix())),
 		Terms:    gets(g.policyKey(), g.scheduleKey()), // each change of a part of the policy writes its main key too
 		Status:   gets(g.agentKey(id), g.cloneKey(id, hostname), g.markKey(m), g.entryKey(m)),
 	}

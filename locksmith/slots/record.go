@@ -72,6 +72,10 @@ type Record struct {
 	// Updated says that the machine has entered the phase Updating with this slot.
 	Updated bool `json:"updated,omitempty" yaml:"-"`
 
+	// Rechecking says that a restart has failed, and that the machine's agent releases the slot when the unit and the
+	// machine pass their checks. That agent sets it, and [Slot.SetPhase] clears it.
+	Rechecking bool `json:"rechecking,omitempty" yaml:"-"`
+
 	// PassesCanaries lets a machine in the queue go before earlier stages. Later stages still wait for it.
 	PassesCanaries bool `json:"passes_canaries,omitempty" yaml:"-"`
 	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.

@@ -159,6 +159,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 		was, err := s.read(t)
 		r := was
 		r.Phase, r.BootID, r.Note = next, bootID, note
+		r.Rechecking = false
 		switch {
 		case err != nil, r == was:
 			return nil, err

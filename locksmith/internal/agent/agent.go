@@ -152,6 +152,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		if moved, err := a.reconcile(ctx, now); moved || err != nil {
 			return 0, err
 		}
+		a.follower.Recheck(ctx, now)
 		a.canary.Step(ctx, now)
 		if moved, err := a.reviewSoak(ctx, now); moved || err != nil {
 			return 0, err

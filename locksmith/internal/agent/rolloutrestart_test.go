@@ -31,6 +31,10 @@ type simulatedUnits struct {
 	quorum    reason.List // why the store cannot spare the unit
 	onRestart func(context.Context) error
 	restarts  atomic.Int32
+
+	invocation string
+	isOneShot  bool
+	check      []string // in the files
 }
 
 func (u *simulatedUnits) group() *slots.Group {
@@ -54,12 +58,12 @@ func (u *simulatedUnits) Restart(ctx context.Context, _ string) error {
 
 func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
 	if u.isStopped {
-		return bus.Unit{Load: "loaded", Active: "inactive"}, nil
+		return bus.Unit{Load: "loaded", Active: "inactive", Result: "success", OneShot: u.isOneShot, Invocation: u.invocation}, nil
 	}
 	if u.isMissing {
 		return bus.Unit{Load: "not-found"}, nil
 	}
-	return bus.Unit{Load: "loaded", Active: "active"}, u.busErr
+	return bus.Unit{Load: "loaded", Active: "active", Invocation: u.invocation}, u.busErr
 }
 
 // awaitJob waits until the job has news.

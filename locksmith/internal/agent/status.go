@@ -18,6 +18,7 @@ import (
 func (a *Agent) status() slots.Status {
 	q, why := &a.requests, a.reasons()
 	notes := append(slices.Clone(a.Notes), a.foreign, a.notice.Scheduled, a.fellBack, a.presence.GroupNote())
+	notes = append(notes, a.follower.RecheckNotes()...)
 	s := slots.Status{
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.presence.Member, BootID: a.BootID, PreviousBoot: a.journal.BootBefore(a.BootID),

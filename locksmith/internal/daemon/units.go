@@ -28,14 +28,28 @@ func unitsOf(c *config.Config, s *store, log *slog.Logger) *units {
 	}}
 }
 
+// LockDir is the runtime directory, which the agent shares with lock-restart@.
+func (*units) LockDir() string { return cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) }
+
+// CheckOf reads the files of lock-restart@. The restart has shown their warnings.
+func (*units) CheckOf(unit string) ([]string, error) {
+	own, err := config.ReadRestart("/", unit)
+	return own.Check, err
+}
+
+// Group is [restart.Host.Group].
+func (u *units) Group(prefix, name string) (*slots.Group, error) {
+	return slots.NewGroup(u.site.Store, cmp.Or(prefix, u.site.Prefix), name)
+}
+
 // Prepare does what locksmithctl restart does without flags.
 func (u *units) Prepare(ctx context.Context, c *restart.Config) (err error) {
-	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // the unit sets it
+	c.LockDir = u.LockDir()
 	if err := u.followFiles(c); err != nil {
 		return err
 	}
 	c.Resolve(ctx, u)
-	if c.Group, err = slots.NewGroup(u.site.Store, u.site.Prefix, unitname.Group(c.Unit)); err != nil {
+	if c.Group, err = u.Group("", unitname.Group(c.Unit)); err != nil {
 		return err
 	}
 	if err := u.site.AddRules(ctx, c); err != nil {

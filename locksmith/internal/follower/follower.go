@@ -45,6 +45,7 @@ type Follower struct {
 	terms     admission.Cache // for restarts
 	isLeaving bool            // no restart begins: the agent waits for the end of one to leave its group
 	nextJob   time.Time       // no restart begins earlier
+	rechecks  rechecks
 
 	isStale   atomic.Bool // a rollout has changed since the last read
 	deferral  deferral

@@ -10,7 +10,7 @@ import (
 
 // Units restarts the units of a machine. It may be used concurrently.
 type Units interface {
-	restart.Systemd
+	restart.Host
 	// Prepare completes the configuration of a restart: its groups, its lock directory, the unit's check, and the rules for members of the store.
 	Prepare(ctx context.Context, c *restart.Config) error
 }

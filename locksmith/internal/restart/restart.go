@@ -11,7 +11,8 @@
 // A crash of this program or of the machine does not release the slot. The machine keeps it
 // unless the unit is known to be healthy. So a bad release stops at the first machine, and
 // the others report who holds the slot and why. The slot becomes free when another restart
-// of the unit on the same machine succeeds, or when an operator releases it.
+// of the unit on the same machine succeeds, when the machine's agent finds the unit healthy
+// after all (see [Recheck]), or when an operator releases it.
 package restart
 
 import (
@@ -80,6 +81,8 @@ type Config struct {
 	Former *slots.Group
 	// FormerPrefix is the prefix of Former, if that is not the one of Group.
 	FormerPrefix string
+	// Rollout is the ID of the rollout that asks for the restart.
+	Rollout string
 }
 
 var (
@@ -192,7 +195,10 @@ func (c *Config) CheckUnit(ctx context.Context, systemd Systemd) error {
 // begin restarts the unit, and releases the slots if the unit is healthy. It writes the
 // records first, so a machine that has lost a slot restarts nothing.
 func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
-	err := t.Record(ctx, slots.Rebooting, c.progressNote())
+	err := c.supersedeFailure(t.Slot())
+	if err == nil {
+		err = t.Record(ctx, slots.Rebooting, c.progressNote())
+	}
 	switch before := &t.Slot().Record; {
 	case err == nil:
 	case t.wasKept():
@@ -200,11 +206,11 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 	default:
 		return errors.Join(err, c.yield(ctx, t))
 	}
-	switch err := c.restartUnit(ctx, t, systemd); {
+	switch before, err := c.restartUnit(ctx, t, systemd); {
 	case errors.Is(err, ErrStandby):
 		return err
 	case err != nil:
-		return c.keep(ctx, t, err)
+		return c.keep(ctx, t, before, err)
 	}
 	err = c.release(ctx, func(ctx context.Context) error { return t.Release(ctx, time.Now()) })
 	if err != nil {
@@ -214,28 +220,30 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 	return nil
 }
 
-// restartUnit restarts the unit and watches it. nil means that it is healthy.
-func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) error {
+// restartUnit restarts the unit and watches it. Without an error it is healthy. before is its earlier state.
+func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (before bus.Unit, err error) {
 	c.Report(c.progressNote())
 	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
 	defer cancel()
-	before, _ := systemd.Unit(bounded, c.Unit) // without it, a skipped start may count as a failure
+	if u, err := systemd.Unit(bounded, c.Unit); err == nil { // without it, a skipped start may count as a failure
+		before = u
+	}
 	t.Touch()
-	err := systemd.Restart(bounded, c.Unit)
+	err = systemd.Restart(bounded, c.Unit)
 	if err == nil {
 		c.Report("watches " + c.Unit)
 		err = c.awaitHealthy(bounded, t, systemd)
 	}
 	if err != nil && c.hasMoved(bounded, systemd, before) {
-		return ErrStandby
+		return before, ErrStandby
 	}
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("interrupted before %s was healthy: %w", c.Unit, err)
+		return before, fmt.Errorf("interrupted before %s was healthy: %w", c.Unit, err)
 	}
-	return err
+	return before, err
 }
 
-func (c *Config) keep(ctx context.Context, t *turn, why error) error {
+func (c *Config) keep(ctx context.Context, t *turn, before bus.Unit, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	err := t.Fail(ctx, why.Error(), time.Now())
@@ -243,7 +251,10 @@ func (c *Config) keep(ctx context.Context, t *turn, why error) error {
 		return fmt.Errorf("%w; somebody had released the slot", why)
 	}
 	if err != nil { // the record still says that the restart is in progress, so no other machine continues
-		why = fmt.Errorf("%w (not recorded: %v)", why, err)
+		return c.kept(fmt.Errorf("%w (not recorded: %v)", why, err))
+	}
+	if err := c.saveFailure(ctx, t.Slot(), before); err != nil {
+		c.Report("no agent will release the slot: " + err.Error())
 	}
 	return c.kept(why)
 }
