@@ -60,7 +60,7 @@ func (c *clients) fleetLock() (http.Handler, error) {
 		return nil, nil
 	}
 	// An http URL next to an https one asks for no certificate. Without a token, such a request must not act as User.
-	h, metrics, err := f.Open(f, c.rpc.InProcess(f.User, f.TokenFile == ""), c.replica.Logger)
+	h, metrics, err := f.Open(f, c.rpc.InProcessWithMembers(f.User, f.TokenFile == ""), c.replica.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("%w: --fleet-lock-groups and --fleet-lock-token-file: %w", ErrConfig, err)
 	}

@@ -11,7 +11,11 @@
 // pre-reboot takes a slot for the id. It also succeeds if the id already holds a
 // slot, even one that another program took. steady-state releases a slot that
 // pre-reboot took. It keeps the slot of an agent or an operator, and succeeds.
-// Refused requests write nothing to the store.
+//
+// If the id has the claim of a voter, in a store of three or more voters, each
+// pre-reboot also needs the other voters to be a healthy majority. That is checked
+// before the grant and again after it. A client that fails the second check keeps
+// its slot. Other refused requests write nothing to the store.
 package fleetlock
 
 import (
@@ -32,6 +36,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/quorum"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -49,11 +54,11 @@ var groupName = regexp.MustCompile(`^[a-zA-Z0-9.-]+$`)
 
 // Config has the settings of a [Handler].
 type Config struct {
-	Client    *clientv3.Client // only its KV is used
+	Client    *clientv3.Client // its KV is enough, unless a FleetLock client has the claim of a member
 	Prefix    string           // of the slots' keys; empty: slots.DefaultPrefix
 	Groups    []string         // that may take slots; empty: slots.DefaultGroup. AnyGroup: all, and clients can create any number of keys
 	TokenFile string           // one token per line; a request must have one of them; empty: no token is needed
-	Timeout   time.Duration    // of one request; 0: defaultTimeout
+	Timeout   time.Duration    // of one request, without the check of the quorum; 0: defaultTimeout
 	Logger    *slog.Logger     // nil: nothing is logged
 }
 
@@ -140,13 +145,14 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, operation string
 	case err != nil:
 		return err
 	case operation == "pre-reboot":
-		return h.preReboot(ctx, group, id)
+		return h.preReboot(ctx, w, r, group, id)
 	default:
 		return h.steadyState(ctx, group, id)
 	}
 }
 
-func (h *Handler) preReboot(ctx context.Context, g *slots.Group, id string) error {
+// preReboot takes a slot. ctx is the context of r with the handler's timeout.
+func (h *Handler) preReboot(ctx context.Context, w http.ResponseWriter, r *http.Request, g *slots.Group, id string) error {
 	if !slices.Contains(h.Groups, g.Name()) && !slices.Contains(h.Groups, AnyGroup) {
 		return fmt.Errorf("%w: %q; this server has %s", errGroup, g.Name(), strings.Join(h.Groups, ", "))
 	}
@@ -154,11 +160,43 @@ func (h *Handler) preReboot(ctx context.Context, g *slots.Group, id string) erro
 		Request:   admission.Request{Way: rules.FleetLock, Record: slots.Record{ID: id, TakenBy: TakenBy, Since: time.Now().UTC()}},
 		Admission: admission.Controller{Group: g},
 	}
-	if err := p.Enter(ctx, h.Timeout); err != nil {
+	guard := quorum.Guard{Store: h.Client, Prefix: h.Prefix, Machine: p.Request.Record, IsRemote: true, Strict: true}
+	isVoter, err := guard.IsClaimedVoter(ctx)
+	if err != nil {
+		return err
+	}
+	if isVoter {
+		p.Admission.Quorum = guard.Check
+		err = h.enterAsVoter(r.Context(), w, &p)
+	} else {
+		err = p.Enter(ctx, h.Timeout)
+	}
+	if err != nil {
 		return withHolders(err)
 	}
 	h.Logger.Info("machine may reboot", "group", g.Name(), "id", id, "fence", p.Slot().Fence())
 	return nil
+}
+
+// enterAsVoter takes the slot between two checks of the quorum. The first keeps a voter that must wait from taking a
+// slot. Only the second is proof: until the grant, another voter can take a slot, go down and release it.
+//
+// A refusal never releases the slot. Another request of the client, perhaps to another server, may have succeeded with
+// the same slot, so the machine may be rebooting. A slot therefore proves no check, and each request repeats both.
+func (h *Handler) enterAsVoter(ctx context.Context, w http.ResponseWriter, p *pipeline.Pipeline) error {
+	// A silent member alone would use up h.Timeout, and that member may be the one which the reboot repairs.
+	deadline := time.Now().Add(quorum.DefaultTimeout + h.Timeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	_ = http.NewResponseController(w).SetWriteDeadline(deadline.Add(h.Timeout)) // fails only without a connection
+	if err := p.Enter(ctx, h.Timeout); err != nil {
+		return err
+	}
+	if why := p.Admit(ctx, time.Now()); len(why) > 0 {
+		return fmt.Errorf("this machine keeps its slot, but must not reboot yet: %w", &pipeline.RefusedError{Why: why})
+	}
+	_, err := p.Slot().Verify(ctx) // an operator may have unlocked it during the check
+	return err
 }
 
 // steadyState releases a slot that preReboot took. It accepts every group: a

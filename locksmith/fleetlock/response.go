@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/quorum"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"
@@ -28,7 +30,7 @@ func (a *response) Error() string { return a.Value }
 var (
 	// No slot is free. Zincati retries after five minutes.
 	errFull = &response{http.StatusConflict, "failed_lock_semaphore_full", ""}
-	// A rule such as a pause or a zone limit forbids the reboot now.
+	// A rule such as a pause, a zone limit or the store's quorum forbids the reboot now.
 	errRefused = &response{http.StatusConflict, "failed_lock_refused", ""}
 	// The store has no quorum, or does not answer. Try again.
 	errUnavailable = &response{http.StatusServiceUnavailable, "store_unavailable", ""}
@@ -65,6 +67,7 @@ const accessAdvice = "; the client's certificate, --fleet-lock-user of coordd or
 func responseFor(err error) response {
 	text := line.Of(err.Error(), maxValueBytes)
 	kind := storeerr.KindOf(err)
+	_, isNotAdmitted := errors.AsType[*pipeline.RefusedError](err)
 	switch refused, ok := errors.AsType[*response](err); {
 	case ok:
 		return refused.saying(text)
@@ -72,7 +75,8 @@ func responseFor(err error) response {
 		return errBody.saying(text)
 	case errors.Is(err, slots.ErrFull):
 		return errFull.saying(text)
-	case errors.Is(err, slots.ErrRefused):
+	case isNotAdmitted, errors.Is(err, slots.ErrRefused), errors.Is(err, slots.ErrNotHeld),
+		errors.Is(err, quorum.ErrMembersHidden):
 		return errRefused.saying(text)
 	case storeerr.IsAccess(err), storeerr.Is(err, rpctypes.ErrUserNotFound):
 		return errDenied.saying(text + accessAdvice)

@@ -28,7 +28,7 @@ const (
 	maxSlowRounds = 2
 )
 
-// observer asks the members of a store, each at its own URLs.
+// observer asks the members of a store, each at its own URLs or, inside a member, through a [relay].
 type observer struct {
 	store    *clientv3.Client
 	probeKey string        // a key that may be written, and does not exist
@@ -150,15 +150,22 @@ func (s observer) round(ctx context.Context, o observation) observation {
 		}
 	}
 	start := time.Now()
-	view := connection.AskMembers(ctx, s.store, ask, s.timeout)
+	view := s.askMembers(ctx, ask)
 	for _, m := range view.Members {
-		if m.State != nil {
+		if m.State != nil && m.State.Disk == nil {
 			m.State.Disk = o.disks[m.Id]
 		}
 	}
 	view.Members = append(view.Members, skipped...)
 	o.view, o.took = view, time.Since(start)
 	return o
+}
+
+func (s observer) askMembers(ctx context.Context, members []*pb.Member) *coordv1.ObserveMembersResponse {
+	if r, ok := s.relay(); ok {
+		return r.askMembers(ctx, members)
+	}
+	return connection.AskMembers(ctx, s.store, members, s.timeout)
 }
 
 // reportedMembers returns what the members of coordd say about themselves. It returns nil for etcd, and after an error.
@@ -168,12 +175,18 @@ func reportedMembers(ctx context.Context, store *clientv3.Client) []*coordv1.Mem
 	if conn == nil { // a client that was put together from its services
 		return nil
 	}
+	members, _ := readReport(ctx, coordv1.NewMembersClient(conn), timeout) // nil after an error
+	return members
+}
+
+// readReport asks one member of coordd for the state of all.
+func readReport(ctx context.Context, c coordv1.MembersClient, timeout time.Duration) ([]*coordv1.MemberView, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stream, err := coordv1.NewMembersClient(conn).Observe(ctx, &coordv1.ObserveMembersRequest{})
+	stream, err := c.Observe(ctx, &coordv1.ObserveMembersRequest{})
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	view, _ := stream.Recv() // nil after an error
-	return view.GetMembers()
+	view, err := stream.Recv()
+	return view.GetMembers(), err
 }

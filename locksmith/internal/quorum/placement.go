@@ -45,6 +45,33 @@ func (g *Guard) Locate(ctx context.Context) (*Placement, error) {
 	return g.locate(ctx, stops)
 }
 
+// ErrMembersHidden says that the client of the store cannot list the members, so the quorum cannot be checked.
+var ErrMembersHidden = errors.New("this machine runs a member of the store, but the members cannot be listed: " +
+	"connect to the store without a proxy")
+
+// IsClaimedVoter reports whether the machine has the claim of a voter, in a store of three or more voters. For a
+// machine without a claim, it makes one read and asks no member.
+func (g *Guard) IsClaimedVoter(ctx context.Context) (bool, error) {
+	claims, _, err := slots.NewFleet(g.Store, g.Prefix).MemberClaims(ctx)
+	if err != nil {
+		return false, err
+	}
+	if !slices.ContainsFunc(claims, func(c slots.MemberClaim) bool { return c.IsOf(&g.Machine) }) {
+		return false, nil
+	}
+	if g.Store.Cluster == nil {
+		return false, ErrMembersHidden
+	}
+	p, err := g.locate(ctx, stops)
+	if err != nil {
+		return false, err
+	}
+	if slices.Contains(votersOf(p.roster.listed), 0) { // a proxy lists itself, without an ID
+		return false, ErrMembersHidden
+	}
+	return len(p.voters) > 0 && p.roster.canSpare(1), nil
+}
+
 func (g *Guard) locate(ctx context.Context, e effect) (*Placement, error) {
 	r, err := g.readRoster(ctx)
 	if err != nil {

@@ -84,22 +84,35 @@ func (s observer) moveLeader(ctx context.Context, o observation, leader uint64) 
 	if !isReached || len(staying) == 0 {
 		return nil
 	}
-	err := s.call(ctx, o.member(leader), func(ctx context.Context, conn *grpc.ClientConn) error {
-		_, err := pb.NewMaintenanceClient(conn).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: staying[0].ID})
-		if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
-			return nil
-		}
-		return err
-	})
-	if err != nil {
+	if err := s.requestMove(ctx, o.member(leader), staying[0].ID); err != nil {
 		return fmt.Errorf("move the leader of the store to another machine: %w", err)
 	}
 	return nil
 }
 
+func (s observer) requestMove(ctx context.Context, leader *pb.Member, transferee uint64) error {
+	if r, ok := s.relay(); ok {
+		return unlessDenied(r.requestMove(ctx, transferee))
+	}
+	return s.call(ctx, leader, func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := pb.NewMaintenanceClient(conn).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: transferee})
+		return unlessDenied(err)
+	})
+}
+
+func unlessDenied(err error) error {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil
+	}
+	return err
+}
+
 // writeThrough commits a write through each member, and returns the faults of those that fail. The write is a deletion, which a
 // full store accepts too.
 func (s observer) writeThrough(ctx context.Context, members []*pb.Member) map[uint64]string {
+	if r, ok := s.relay(); ok {
+		return r.replicate(ctx, members)
+	}
 	faults := map[uint64]string{}
 	for _, m := range members {
 		write := func(ctx context.Context, conn *grpc.ClientConn) error {

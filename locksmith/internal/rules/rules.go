@@ -84,8 +84,8 @@ var waivers = map[Way]struct{ warns, ignores []Rule }{
 		warns:   []Rule{GroupWindow, Window, Rollout, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby},
 		ignores: []Rule{RolloutsOnly, Handover, Drain, Health},
 	},
-	FleetLock: { // the server knows only the client's ID and group
-		ignores: []Rule{Window, Rollout, RolloutsOnly, Canaries, Inhibitors, Blockers, Uptime, Quorum, Standby, Handover, Drain, Health},
+	FleetLock: { // the server knows only the client's ID, group and claims
+		ignores: []Rule{Window, Rollout, RolloutsOnly, Canaries, Inhibitors, Blockers, Uptime, Standby, Handover, Drain, Health},
 	},
 	WithoutSlot: { // the machine is in no group
 		ignores: []Rule{Limits, Pause, GroupWindow, Rollout, RolloutsOnly, Canaries},

@@ -125,6 +125,9 @@ func (s *site) stopOtherMember() func() {
 	s.set("machine.store_member", own.Name)
 	s.set("blockers.quorum", "true")
 	s.bootIdle()
+	if s.way == rules.FleetLock { // its clients have no agent that claims for them
+		s.must("members", "claim", own.Name, s.name)
+	}
 	return func() { testenv.Must(s.t, other.Start()) }
 }
 

@@ -27,7 +27,8 @@ const (
 var columns = []rules.Way{"trigger", "reboot rollout", "update rollout", "restart rollout", "restart", "reboot", "lock", "FleetLock", "strategy: reboot"}
 
 // expected must not be derived from package rules. What the agent does by itself waits for every rule that concerns it. A command
-// waits where release 8266758 made it wait, and otherwise warns. FleetLock knows only the group, strategy: reboot only the machine.
+// waits where release 8266758 made it wait, and otherwise warns. FleetLock knows only the group and the store,
+// strategy: reboot only the machine.
 var expected = map[rules.Rule][]outcome{
 	"limits":       {waits, waits, waits, waits, waits, waits, waits, waits, goes},
 	"pause":        {waits, waits, waits, waits, waits, waits, waits, waits, goes},
@@ -36,7 +37,7 @@ var expected = map[rules.Rule][]outcome{
 	"canaries":     {waits, waits, waits, waits, warns, warns, warns, goes, goes},
 	"inhibitors":   {waits, waits, waits, waits, warns, waits, warns, goes, waits},
 	"blockers":     {waits, waits, waits, waits, warns, warns, warns, goes, waits},
-	"quorum":       {waits, waits, waits, waits, waits, waits, warns, goes, waits},
+	"quorum":       {waits, waits, waits, waits, waits, waits, warns, waits, waits},
 	// These concern only reboots, and an update may need one.
 	"rollout": {waits, waits, waits, goes, goes, warns, warns, goes, goes},
 	"uptime":  {waits, waits, waits, goes, goes, warns, warns, goes, waits},

@@ -28,15 +28,40 @@ func (s *Server) Conn() grpc.ClientConnInterface {
 // identity of user if users are enabled. If user is empty, they have the identity in the certificate of the context's
 // peer. If onlyProven is set, calls for a peer without a commonName do not act as user. The client stops with the server.
 func (s *Server) InProcess(user string, onlyProven bool) *clientv3.Client {
-	conn := s.GRPC.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	return KVClient(s.Stopping, s.connAs(user, onlyProven))
+}
+
+// InProcessWithMembers is InProcess with a Cluster that is also a [coordv1.MembersClient]. The client cannot dial the
+// other members, so it learns their state from this member.
+func (s *Server) InProcessWithMembers(user string, onlyProven bool) *clientv3.Client {
+	conn := s.connAs(user, onlyProven)
+	c := KVClient(s.Stopping, conn)
+	c.Cluster = struct {
+		clientv3.Cluster
+		coordv1.MembersClient
+	}{clientv3.NewClusterFromClusterClient(pb.NewClusterClient(conn), c), coordv1.NewMembersClient(conn)}
+	return c
+}
+
+// connAs returns the connection of a client of InProcess.
+func (s *Server) connAs(user string, onlyProven bool) grpc.ClientConnInterface {
+	asUser := func(ctx context.Context) context.Context {
 		_, outside := peer.FromContext(ctx)
 		if _, proven := commonName(ctx); user != "" && (proven || !outside || !onlyProven) {
-			ctx = scope{identity: &streamIdentity{named: true, user: user, member: true}}.in(ctx)
+			return scope{identity: &streamIdentity{named: true, user: user, member: true}}.in(ctx)
 		}
+		return ctx
+	}
+	unary := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		c := &unaryCall{server: s, method: s.methods[info.FullMethod], request: req.(proto.Message)}
-		return c.respond(ctx, handler)
-	}, nil)
-	return KVClient(s.Stopping, conn)
+		return c.respond(asUser(ctx), handler)
+	}
+	stream := func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+		uncounted := new(method) // s.stream counts the messages
+		named := &servedStream{ServerStream: stream, ctx: asUser(stream.Context()), method: uncounted}
+		return s.stream(srv, named, info, handler)
+	}
+	return s.GRPC.InProcess(unary, stream)
 }
 
 // KVClient returns a client that has only the KV service of a connection, until ctx ends.
