@@ -195,6 +195,9 @@ func (h *Handler) enterAsVoter(ctx context.Context, w http.ResponseWriter, p *pi
 	if why := p.Admit(ctx, time.Now()); len(why) > 0 {
 		return fmt.Errorf("this machine keeps its slot, but must not reboot yet: %w", &pipeline.RefusedError{Why: why})
 	}
+	if err := p.CheckRoom(ctx); err != nil { // the slot may be that of a request that was refused long ago
+		return err
+	}
 	_, err := p.Slot().Verify(ctx) // an operator may have unlocked it during the check
 	return err
 }

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/quorum/quorumtest"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -83,11 +85,16 @@ func TestVoterThatNeedNotWait(t *testing.T) {
 func TestVoterRepeatsItsRequest(t *testing.T) {
 	runSite(t, "a b c", func(s *site) {
 		s.succeeds("pre-reboot", "a")
-		s.h.setMax(s.t, "default", 0) // stops no client that has its slot
 		s.succeeds("pre-reboot", "a")
 		s.states["c"] = quorumtest.Dead
 		s.isRefused("a", "c: does not answer", 1)
 		clear(s.states)
+		other, err := slots.NewGroup(s.h.Client, slots.DefaultPrefix, "default")
+		testenv.Must(s.t, err)
+		failed, err := other.FailWithoutSlot(s.t.Context(), slots.Record{ID: "x"}, "it has crashed meanwhile", time.Now())
+		testenv.Must(s.t, err)
+		check(s.t, s.h, request("POST", "/v1/pre-reboot", body("a", "default")), 409, "failed_lock_semaphore_full")
+		testenv.Must(s.t, failed.Release(s.t.Context()))
 		s.succeeds("pre-reboot", "a")
 	})
 }

@@ -62,7 +62,7 @@ const AwaitsRollout Code = "awaits-rollout" // machines of the group in the subj
 // Updates. The subject is the unit that updates the machine.
 const (
 	Updating     Code = "updating"      // the update runs
-	UpdateFailed Code = "update-failed" // the update has failed or was interrupted; the machine keeps its slot
+	UpdateFailed Code = "update-failed" // the update has failed or was interrupted
 	UpdateUnfit  Code = "update-unfit"  // the agent cannot start the update; also a label of locksmithd_blocked
 )
 

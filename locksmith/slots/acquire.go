@@ -8,6 +8,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
 )
 
 // AcquireInTurn is [Group.Acquire] for a machine in the queue. It also checks
@@ -16,7 +18,7 @@ import (
 // if the machine is not in the queue. Before it refuses, it releases slots that
 // the group's dead-holder policy ends.
 func (g *Group) AcquireInTurn(ctx context.Context, want Record, now time.Time) (*Slot, error) {
-	return g.acquire(ctx, want, now, true)
+	return g.acquire(ctx, &decision{group: g, want: want, now: now, inTurn: true})
 }
 
 // Acquire takes a slot for the machine want.ID, in phase Held, and ignores the
@@ -25,15 +27,21 @@ func (g *Group) AcquireInTurn(ctx context.Context, want Record, now time.Time) (
 // why no slot is granted now; [Group.Watch] reports when to try again. After any other
 // error the machine may have a slot: repeat Acquire or call Find.
 func (g *Group) Acquire(ctx context.Context, want Record) (*Slot, error) {
-	return g.acquire(ctx, want, time.Now(), false)
+	return g.AcquireAs(ctx, want, want.impliedWay())
 }
 
-func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn bool) (*Slot, error) {
+// AcquireAs is Acquire for the programs of locksmith, which know which rules their request obeys.
+func (g *Group) AcquireAs(ctx context.Context, want Record, way rules.Treatments) (*Slot, error) {
+	return g.acquire(ctx, &decision{group: g, want: want, now: time.Now(), way: way})
+}
+
+func (g *Group) acquire(ctx context.Context, d *decision) (*Slot, error) {
+	want := &d.want
 	if err := want.Check(); err != nil {
 		return nil, err
 	}
-	want.Group, want.Phase, want.PhaseSince, want.Fence = g.group, Held, now.UTC(), 0
-	t, d := g.begin(ctx, "acquire for "+want.ID), &decision{group: g, want: want, now: now, inTurn: inTurn}
+	want.Group, want.Phase, want.PhaseSince, want.Fence = g.group, Held, d.now.UTC(), 0
+	t := g.begin(ctx, "acquire for "+want.ID)
 	for {
 		var held *Record
 		err := t.change(func() (ops []clientv3.Op, err error) {

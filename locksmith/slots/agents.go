@@ -40,6 +40,12 @@ type Status struct {
 	Distribution string `json:"distribution,omitempty"`
 	// Unhealthy says that the machine's checks fail while it has no slot. Later stages wait, and their soak begins again when it ends.
 	Unhealthy bool `json:"unhealthy,omitempty"`
+	// KeepsFailing says that the checks of an unhealthy or failed machine have been failing for a while, without a break.
+	KeepsFailing bool `json:"keeps_failing,omitempty"`
+	// Forgotten is set by Report. It says that nobody waits for the machine although it is unhealthy: see [Group.Forget].
+	Forgotten bool `json:"forgotten,omitempty"`
+	// CountsUnhealthy is set by Report. An agent of an earlier release lacks it: that agent does not count unhealthy machines as down.
+	CountsUnhealthy bool `json:"counts_unhealthy,omitempty"`
 	// NextKernel is the kernel that the requested reboot is for, if the agent knows it.
 	NextKernel string `json:"next_kernel,omitempty"`
 	// PreviousBoot is the boot id before this one, if the agent knows it. By it the list recognizes a machine that has
@@ -121,6 +127,7 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 		return err
 	}
 	s.Group, s.Listing = g.group, true
+	s.CountsUnhealthy = true
 	t := g.begin(ctx, "report status of "+s.ID)
 	err := t.change(func() ([]clientv3.Op, error) {
 		status, lasting, err := g.reports(t, lease, s)
@@ -146,6 +153,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 	if s.Undecided && s.Wanted == "" && !(hasRebooted && holds) { // with a slot, that holds back later stages
 		s.Wanted = k.entry.Wanted
 	}
+	s.Forgotten = k.entry.after(&s).Forgotten
 	lasting = g.listAlive(&k, &s, time.Now())
 	var soak []clientv3.Op
 	switch now := time.Now().UTC(); {
@@ -159,7 +167,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 	}
 	lasting = append(lasting, soak...)
 	if status = g.putStatus(&k, lease, &s); len(status)+len(lasting) > 0 { // with the entry: the key says that there is one
-		lasting = append(lasting, clientv3.OpPut(g.presenceKey(&s), s.sample(), clientv3.WithLease(lease)))
+		lasting = append(lasting, g.putPresence(&s, lease))
 	}
 	return status, lasting, nil
 }

@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -9,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
 )
 
 // decision finds out whether one machine gets a slot. Thousands may ask after each release, so it reads only as much as it
@@ -19,12 +22,14 @@ type decision struct {
 	group    *Group
 	want     Record
 	now      time.Time
+	way      rules.Treatments // outside the queue; nil: the machine obeys all rules
 	inTurn   bool
 	position int64     // in the queue; 0: the machine is not there
 	list     *Snapshot // the list of machines and the statuses; nil until they are needed. They are read once for all attempts
 
 	returnedAtHome map[int]time.Time // of a restart: the returns in its machine's group, by this machine's clock
 	canaries       canaries          // as the last judgement has seen them
+	isFailing      bool              // the hints have shown that the checks of the machine fail
 	warning        string            // of the grant
 }
 
@@ -89,11 +94,16 @@ func (d *decision) refusesEarly(t *operation, v *Snapshot, returned map[int]time
 		return nil, err
 	}
 	refused = d.judge(v, returned)
-	mayBePassed := func(r Record) bool { return r.followsCanaries() || r.needsOtherCanary(&d.want) }
+	d.isFailing = newDownCounts(v.Down()).isFailing(&d.want)
+	home := &v.terms(cmp.Or(d.want.Home, d.want.Group)).Policy
+	healthChoosesZone := home.CountMissing && home.Zones+v.Policy.Zones > 0
+	mayBePassed := func(r Record) bool {
+		return r.followsCanaries() || r.needsOtherCanary(&d.want) || (healthChoosesZone && r.Zone != d.want.Zone)
+	}
 	if e, ok := errors.AsType[*RefusedError](refused); !ok || e.Kind != RefusedQueue || !slices.ContainsFunc(v.group(d.want.Group).Queue, mayBePassed) {
 		return refused, nil
 	}
-	if err := d.addList(t, v); err != nil { // only the list shows whether canaries hold back those ahead
+	if err := d.addList(t, v); err != nil { // only the list shows whether canaries or unhealthy machines hold back those ahead
 		return nil, err
 	}
 	return d.judge(v, returned), nil
@@ -121,7 +131,9 @@ func (d *decision) refusesAlone(v *Snapshot, down []Record, returned map[int]tim
 	rules := v.Rules(d.want.Group)
 	rules.Standing.Returned = returned
 	timing := rules.at(d.now)
-	timing.way = d.want.way(d.inTurn)
+	if d.way != nil {
+		timing.way = d.way
+	}
 	return timing.refuses(newDownCounts(down), &d.want)
 }
 
@@ -180,6 +192,9 @@ func (d *decision) hintReads(v *Snapshot) (reads []clientv3.Op) {
 	case own.CountMissing: // one more than the limit shows that the group is full
 		reads = append(reads, clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(int64(own.MaxOr(DefaultMax))+1)))
 	}
+	if home := groupOf(g.client, g.prefix, cmp.Or(d.want.Home, g.group)); v.terms(home.group).Policy.CountMissing { // it may be unhealthy
+		reads = append(reads, clientv3.OpGet(home.agentKey(d.want.ID)), clientv3.OpGet(home.cloneKey(d.want.ID, d.want.Hostname)))
+	}
 	if id := g.hints.awaited.Load(); id != nil {
 		reads = append(reads, clientv3.OpGet(g.agentKey(*id)), clientv3.OpGet(g.cloneKey(*id, ""), clientv3.WithPrefix()),
 			clientv3.OpGet(g.entryKey(&Machine{Group: g.group, ID: *id}), clientv3.WithPrefix()))
@@ -235,7 +250,7 @@ func (d *decision) readExceptions(t *operation, v *Snapshot, asking []Record) (*
 		} else if !homes[name] && (!withOthers || !view.Policy.CountMissing) {
 			continue
 		}
-		isAll, err := g.readExceptions(t, list, view.Holders, stage)
+		isAll, err := d.readExceptionsOf(t, g, view, list, stage)
 		if isAll && homes[name] {
 			isAll, err = g.readUnhealthy(t, list, d.want.Stage)
 		} else if isAll && isOwn && needsKernels {

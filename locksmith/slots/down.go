@@ -29,7 +29,8 @@ func (a *Absence) Record() Record {
 func (s *Snapshot) Absent(group string) []Absence { return s.census().absent(group) }
 
 // Down returns the machines that the limits count: the holders of all groups and, where the policy has CountMissing, the
-// absent machines. Their phase is [Silent] or [Missing]. Silent ones count because a doubt must not allow a reboot.
+// absent and the unhealthy machines. Their phase is [Silent], [Missing] or "unhealthy". Silent ones count because
+// a doubt must not allow a reboot.
 func (s *Snapshot) Down() []Record { return s.census().down() }
 
 // Turns starts at the front of a group's queue, with everything that the snapshot knows. Agents and plans decide with it.
@@ -158,6 +159,7 @@ func (c *census) down() []Record {
 		for _, a := range c.absent(name) {
 			down = append(down, a.Record())
 		}
+		down = append(down, c.unhealthy(name)...)
 	}
 	return down
 }
@@ -204,12 +206,17 @@ type downCounts struct {
 	groups  map[string]*usage    // "" for all groups together
 	members []*Record            // machines that are members of the store
 	slots   map[string][]*Record // by machine id
+
+	forFailing *downCounts // what counts for a machine whose checks fail; nil if there is no such machine
 }
 
 func newDownCounts(down []Record) *downCounts {
 	c := &downCounts{groups: map[string]*usage{}, slots: map[string][]*Record{}}
 	for i := range down {
 		c.add(&down[i])
+	}
+	if slices.ContainsFunc(down, func(r Record) bool { return r.isFailing() }) {
+		c.forFailing = newDownCounts(slices.DeleteFunc(slices.Clone(down), func(r Record) bool { return r.isUnhealthy() }))
 	}
 	return c
 }
@@ -233,8 +240,8 @@ func (c *downCounts) add(r *Record) {
 	}
 }
 
-// IsAbsent reports whether a record of [Snapshot.Down] is that of a silent or missing machine, and not of a slot.
-func (r *Record) IsAbsent() bool { return r.Phase == Silent || r.Phase == Missing }
+// IsAbsent reports whether a record of [Snapshot.Down] is that of a silent, missing or unhealthy machine, and not of a slot.
+func (r *Record) IsAbsent() bool { return r.Phase == Silent || r.Phase == Missing || r.isUnhealthy() }
 
 func (r *Record) isRestart() bool { return r.TakenBy == TakenByRestart || r.Home != "" }
 

@@ -222,7 +222,7 @@ type State struct {
 	Revision  int64    `json:"revision"`
 	Schedule  Schedule `json:"schedule,omitzero"`
 
-	// AlsoDown are the machines that take a slot without being holders of the group: restarts and missing machines.
+	// AlsoDown are the machines that take a slot without being holders of the group: restarts, and missing and unhealthy machines.
 	AlsoDown []Record `json:"also_down,omitempty"`
 }
 

@@ -30,6 +30,7 @@ type Machine struct {
 	Failed   bool   `json:"failed,omitempty"` // it is not healthy after its reboot
 
 	Unhealthy bool `json:"unhealthy,omitempty"` // as in its last status
+	Forgotten bool `json:"forgotten,omitempty"` // while it was unhealthy, and it has not recovered since
 
 	Distribution string `json:"distribution,omitempty"`
 	Kernel       string `json:"kernel,omitempty"`
@@ -85,6 +86,7 @@ func (m Machine) after(s *Status) Machine {
 	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == failedState
 	m.Distribution, m.Unhealthy = cmp.Or(s.Distribution, m.Distribution), s.Unhealthy
 	m.Updated = s.Updated
+	m.Forgotten = m.Forgotten && (s.isUnhealthy() || s.State == verifyingState)
 	if !s.asksForReboot() {
 		m.Wanted = ""
 	}
@@ -150,16 +152,21 @@ func (g *Group) readMachine(t *operation, m *Machine) (k machineKeys, err error)
 
 // status returns the status of m, or nil if its agent is not alive.
 func (k *machineKeys) status(m *Machine) *Status {
+	s, _ := k.statusAndLease(m)
+	return s
+}
+
+func (k *machineKeys) statusAndLease(m *Machine) (*Status, clientv3.LeaseID) {
 	for _, kv := range []*mvccpb.KeyValue{k.second, k.first} {
 		if kv == nil {
 			continue
 		}
 		if s, err := DecodeStatus(kv); err == nil && m.Is(&s) {
 			s.Group = m.Group
-			return &s
+			return &s, clientv3.LeaseID(kv.Lease)
 		}
 	}
-	return nil
+	return nil, clientv3.NoLease
 }
 
 // holds reports whether m has a slot of its group.
@@ -191,8 +198,9 @@ func (g *Group) listAlive(k *machineKeys, s *Status, now time.Time) (ops []clien
 	return ops
 }
 
-// Forget removes a machine of [Snapshot.Absent] from the list. Its agent lists it again if it returns. Forget returns
-// [ErrNotMissing] if the machine is alive or holds a slot, or if its entry has changed since m was read.
+// Forget removes a machine of [Snapshot.Absent] from the list. Its agent lists it again if it returns. An unhealthy machine
+// stays listed, but nobody waits for it until it has recovered. Forget returns [ErrNotMissing] for any other machine that is
+// alive, for one that holds a slot, and if the entry has changed since m was read.
 func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now time.Time) error {
 	t := g.begin(ctx, "forget "+m.Name())
 	t.class = releaseWrite
@@ -200,6 +208,10 @@ func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now ti
 		k, err := g.readMachine(t, &m)
 		if err != nil || t.ambiguous != nil && k.entry.modified == 0 { // an earlier commit took place
 			return nil, err
+		}
+		if s, lease := k.statusAndLease(&m); s != nil && s.isUnhealthy() && s.CountsUnhealthy && !k.holds(&m) {
+			ops, err := g.noteForgotten(t, &m, by, reason, now)
+			return append(ops, g.forgetsUnhealthy(&k, s, lease)...), err
 		}
 		if why := k.whyNotForget(&m); why != "" {
 			return nil, t.wrap(fmt.Errorf("%w: %s", ErrNotMissing, why))
@@ -224,11 +236,16 @@ func (k *machineKeys) whyNotForget(m *Machine) string {
 	return ""
 }
 
-// forgets returns the writes that remove a machine from the list. They write the standing as it is, which wakes the queue.
+// forgets returns the writes that remove a machine from the list.
 func (g *Group) forgets(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
+	ops, err := g.noteForgotten(t, m, by, reason, now)
+	return append(ops, clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m))), err
+}
+
+// noteForgotten returns the write of the history. It also writes the standing as it is, which wakes the queue.
+func (g *Group) noteForgotten(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
 	standing, err := t.get(g.standingKey())
 	return []clientv3.Op{
-		clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m)),
 		g.putEvent(Event{Time: now, Kind: Forgotten, ID: m.ID, Hostname: m.Hostname, BootID: m.BootID, By: by, Reason: reason}),
 		clientv3.OpPut(g.standingKey(), cmp.Or(string(standing.GetValue()), "{}")),
 	}, err

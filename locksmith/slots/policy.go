@@ -32,7 +32,7 @@ type Policy struct {
 	// earlier stage, and after its own request for a reboot.
 	SoakSeconds int64 `json:"soak_seconds,omitempty"`
 
-	CountMissing       bool  `json:"count_missing,omitempty"`        // absent machines are down: see [Snapshot.Down]
+	CountMissing       bool  `json:"count_missing,omitempty"`        // absent and unhealthy machines are down: see [Snapshot.Down]
 	ForgetAfterSeconds int64 `json:"forget_after_seconds,omitempty"` // when a missing machine leaves the list; 0: never
 
 	// RolloutsOnly makes agents report that their machine needs a reboot, and wait for a rollout. Grants do not check it.

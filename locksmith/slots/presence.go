@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
-// Of the list of machines, a grant depends only on those without a status, and on those that later stages wait for. To find them
+// Of the list of machines, a grant depends only on those without a status, the unhealthy ones, and those that later stages wait for. To find them
 // without reading thousands of others, each status of a listed machine has a presence key with the same lease. So counts
 // of keys can prove that a few machines are all that matter. If they do not, the grant reads the whole list.
 
@@ -26,13 +26,13 @@ const (
 
 	unhealthy = "!unhealthy/" // after the stage, if restarts wait too. No escaped id has this form
 
-	maxExceptions = 1000 // missing machines of a group that are read one by one
+	maxExceptions = 1000 // missing machines of a group, or unhealthy ones of a stage, that are read one by one
 	readsAtOnce   = 120  // below etcd's limit for a transaction
 )
 
 // isAwaited reports whether later stages wait for the machine.
 func (s *Status) isAwaited() bool {
-	return s.asksForReboot() || s.Undecided || s.Unhealthy || s.State == verifyingState || s.State == failedState
+	return !s.Forgotten && (s.asksForReboot() || s.Undecided || s.isUnhealthy() || s.State == verifyingState)
 }
 
 // asksForReboot reports whether the machine has a request that it means to follow. With Policy.RolloutsOnly, an operator decides who goes.
@@ -51,7 +51,7 @@ func (g *Group) runningInStage(stage int) string {
 func (g *Group) presenceKey(s *Status) string {
 	prefix := g.keysOf(presences) + settled
 	switch stage := min(max(0, s.Stage), MaxStage); {
-	case s.holdsRestarts():
+	case s.holdsOthers():
 		prefix = g.presenceOfStage(stage) + unhealthy
 	case s.isAwaited():
 		prefix = g.presenceOfStage(stage)
@@ -59,6 +59,10 @@ func (g *Group) presenceKey(s *Status) string {
 		prefix = g.runningInStage(stage) + url.QueryEscape(s.Distribution) + "/" + url.QueryEscape(s.Kernel) + "/"
 	}
 	return prefix + url.QueryEscape(s.ID) + "/" + url.QueryEscape(strings.ToLower(s.Hostname))
+}
+
+func (g *Group) putPresence(s *Status, lease clientv3.LeaseID) clientv3.Op {
+	return clientv3.OpPut(g.presenceKey(s), s.sample(), clientv3.WithLease(lease))
 }
 
 // deletePresence returns the write that removes the presence key of a status, which may be nil, if s replaces it with another key.
@@ -72,15 +76,17 @@ func (g *Group) deletePresence(s *Status, replaced *mvccpb.KeyValue) []clientv3.
 	return nil
 }
 
-// readExceptions adds to list the entries, statuses and marks of the group's holders and missing machines. isAll reports that
-// all its other machines are listed and alive, and that no machine before this stage is awaited. It sets the revision of list.
-func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, stage int) (isAll bool, err error) {
+// readExceptionsOf adds to list the entries, statuses and marks of a group's holders, of its missing machines and, if they count,
+// of its unhealthy ones. known has the group's policy and holders. isAll reports that all its other machines are listed and
+// alive, and that no machine before this stage is awaited. It sets the revision of list.
+func (d *decision) readExceptionsOf(t *operation, g *Group, known *GroupView, list *Snapshot, stage int) (isAll bool, err error) {
 	count := func(part string) clientv3.Op {
 		return clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly())
 	}
 	found, revision, err := t.read(count(entries), count(agents), count(presences),
 		clientv3.OpGet(g.keysOf(presences), clientv3.WithRange(g.presenceOfStage(stage)), clientv3.WithCountOnly()),
-		clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(maxExceptions)))
+		clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(maxExceptions)),
+		g.awaitedPresences(0))
 	if err != nil {
 		return false, err
 	}
@@ -89,12 +95,19 @@ func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, s
 	if present != alive || awaited > 0 || marks.More { // agents of earlier releases have no presence key
 		return false, nil
 	}
-	if listed == present {
+	var unhealthy []Record
+	if known.Policy.CountMissing {
+		unhealthy, isAll, err = d.unhealthyThatMatter(t, g, first(found[5]), revision)
+		if !isAll {
+			return false, err
+		}
+	}
+	if listed == present && len(unhealthy) == 0 {
 		return true, nil
 	}
 	list.add(g.prefix, marks)
 	view := list.group(g.group)
-	for keys := range slices.Chunk(g.exceptionKeys(view, holders), readsAtOnce) {
+	for keys := range slices.Chunk(g.exceptionKeys(view, slices.Concat(known.Holders, unhealthy)), readsAtOnce) {
 		var reads []clientv3.Op
 		for _, key := range keys {
 			reads = append(reads, clientv3.OpGet(key, clientv3.WithRev(revision)))
@@ -112,13 +125,13 @@ func (g *Group) readExceptions(t *operation, list *Snapshot, holders []Record, s
 	return listed == present+silent, nil
 }
 
-// exceptionKeys returns the keys of the entries and statuses of holders, and of the marked machines of a view.
-func (g *Group) exceptionKeys(view *GroupView, holders []Record) []string {
+// exceptionKeys returns the keys of the entries and statuses of some machines, and of the marked machines of a view.
+func (g *Group) exceptionKeys(view *GroupView, machines []Record) []string {
 	keys := map[string]bool{}
 	add := func(id, hostname string) {
 		keys[g.entryKey(&Machine{Group: g.group, ID: id, Hostname: hostname})], keys[g.agentKey(id)], keys[g.cloneKey(id, hostname)] = true, true, true
 	}
-	for _, r := range holders {
+	for _, r := range machines {
 		add(r.ID, r.Hostname)
 	}
 	for _, mark := range view.marks {

@@ -28,6 +28,9 @@ func (r *Rules) Refuses(holders []Record, want Record) error {
 }
 
 func (r *Rules) refuses(down *downCounts, want *Record) error {
+	if down.isFailing(want) {
+		down = down.forFailing
+	}
 	r = r.applyingTo(down, want)
 	if err := r.refusesPaused(want); err != nil {
 		return err
@@ -38,6 +41,11 @@ func (r *Rules) refuses(down *downCounts, want *Record) error {
 	if err := refusesMember(down.members, want); err != nil {
 		return err
 	}
+	return r.refusesLimits(down, want)
+}
+
+// refusesLimits applies the limits of the groups, the cluster and their zones.
+func (r *Rules) refusesLimits(down *downCounts, want *Record) error {
 	own, all := down.of(want.Group).without(want), down.of("").without(want)
 	if err := r.Group.refusesFull("", own); err != nil {
 		return err
@@ -191,7 +199,9 @@ func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 		known: map[slotKey]bool{}, timing: r.at(now),
 	}
 	for i := range holders {
-		t.pass(&holders[i])
+		if !holders[i].isUnhealthy() { // its status tells later stages more
+			t.pass(&holders[i])
+		}
 	}
 	return t
 }
@@ -212,6 +222,9 @@ func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
 		refused = refuse(RefusedQueue, "next is %s", t.first)
 	default:
 		t.then.add(want)
+		if t.then.isFailing(want) {
+			t.then.forFailing.add(want)
+		}
 		t.first = append(t.first, want.Name())
 	}
 	t.pass(want)

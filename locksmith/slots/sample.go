@@ -24,8 +24,9 @@ const (
 // hasSample reports whether the status is of an agent that sorts its presence key. Earlier releases report no distribution.
 func (s *Status) hasSample() bool { return s.Distribution != "" || s.Unhealthy }
 
-// holdsRestarts reports whether the restarts of later stages wait for the machine.
-func (s *Status) holdsRestarts() bool { return s.Unhealthy || s.State == failedState && s.hasSample() }
+// holdsOthers reports whether the machine is unhealthy, and others wait for that: the restarts of later stages and, with
+// Policy.CountMissing, all machines.
+func (s *Status) holdsOthers() bool { return s.isUnhealthy() && s.hasSample() && !s.Forgotten }
 
 // sample returns the value of the presence key.
 func (s *Status) sample() string {
@@ -33,7 +34,7 @@ func (s *Status) sample() string {
 		return ""
 	}
 	return encodeJSON(Status{
-		ID: s.ID, Hostname: s.Hostname, Stage: s.Stage, Distribution: s.Distribution, Kernel: s.Kernel, Unhealthy: s.holdsRestarts(),
+		ID: s.ID, Hostname: s.Hostname, Stage: s.Stage, Distribution: s.Distribution, Kernel: s.Kernel, Unhealthy: s.holdsOthers(),
 	})
 }
 

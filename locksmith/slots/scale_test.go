@@ -87,6 +87,30 @@ func TestGrantReadsOnlyExceptions(t *testing.T) {
 	}
 }
 
+// TestUnhealthyMachinesAreCheap: neither one of them nor a whole fleet of them makes the winner read the list.
+func TestUnhealthyMachinesAreCheap(t *testing.T) {
+	t.Parallel()
+	const size = 100
+	var read atomic.Int64
+	client := newClient(t, coorddtest.Start(t), countKeys(&read))
+	for broken, refusals := range map[int][]Refusal{1: {"", RefusedFull}, size: {"", "", RefusedFull}} {
+		g := newGroup(t, client, fmt.Sprint("broken-", broken))
+		setPolicy(t, g, Policy{Max: at(2), CountMissing: true})
+		var all []*fakeAgent
+		for i := range size {
+			all = append(all, boot(t, g, Status{ID: fmt.Sprint(i), Wanted: "a kernel", Unhealthy: i < broken, KeepsFailing: i < broken}))
+		}
+		for i, refusal := range refusals {
+			want := all[size-1-i].queue()
+			read.Store(0)
+			turn(t, g, want, noon, refusal)
+			if n := read.Load(); n > size/2 {
+				t.Errorf("beside %d broken machines, machine %s has read %d keys", broken, want.ID, n)
+			}
+		}
+	}
+}
+
 // TestExceptionsDecideLikeTheList compares a machine's decision with that on a whole snapshot, while agents come, change and go.
 func TestExceptionsDecideLikeTheList(t *testing.T) {
 	testenv.Sequential(t)
@@ -95,7 +119,8 @@ func TestExceptionsDecideLikeTheList(t *testing.T) {
 	for seed := range testenv.Rounds[uint64](6, 20) {
 		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
 		setPolicy(t, g, Policy{Max: at(1 + rng.IntN(2)), CountMissing: rng.IntN(2) == 0})
-		want, agents := boot(t, g, Status{ID: "asks", Stage: 1, Wanted: "a kernel"}).queue(), map[string]*fakeAgent{}
+		asking := Status{ID: "asks", Stage: 1, Wanted: "a kernel", Unhealthy: seed%3 == 0, KeepsFailing: seed%3 == 0}
+		want, agents := boot(t, g, asking).queue(), map[string]*fakeAgent{}
 		want.Group = g.Name()
 		for step := range 20 {
 			disturb(t, g, rng, agents)
@@ -105,7 +130,7 @@ func TestExceptionsDecideLikeTheList(t *testing.T) {
 			if _, err := asks.AcquireInTurn(t.Context(), want, noon); (err == nil) != (planned == nil) {
 				t.Fatalf("seed %d, step %d: the machine gets %v, the plan says %v", seed, step, err, planned)
 			}
-			if isAll, _ := g.readExceptions(g.begin(t.Context(), "test"), newSnapshot(0), nil, 1); isAll {
+			if isAll, _ := new(decision).readExceptionsOf(g.begin(t.Context(), "test"), g, &GroupView{}, newSnapshot(0), 1); isAll {
 				proven++
 			}
 		}
@@ -120,6 +145,7 @@ func disturb(t *testing.T, g *Group, rng *rand.Rand, agents map[string]*fakeAgen
 	t.Helper()
 	n := rng.IntN(4)
 	s := Status{ID: fmt.Sprint("id-", n%3), Hostname: fmt.Sprint("host-", n), Stage: rng.IntN(3), Wanted: []string{"", "", "a kernel"}[rng.IntN(3)]}
+	s.Unhealthy = rng.IntN(4) == 0
 	switch a, event := agents[s.Hostname], rng.IntN(8); {
 	case event == 0:
 		newFakeMonitor(t, g).run(statusTTL)

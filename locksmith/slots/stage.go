@@ -45,7 +45,7 @@ func (t *Turns) awaitListed(c *census, group string) {
 		}
 		r := a.Record()
 		r.Note = strings.Join(a.Blocked, "; ")
-		if a.holdsRestarts() {
+		if a.holdsOthers() {
 			r.Note = cmp.Or(r.Note, "it is not healthy")
 			t.awaitHealth(&r)
 		}

@@ -13,7 +13,7 @@ import (
 type timing struct {
 	rules  *Rules
 	now    time.Time
-	way    rules.Way
+	way    rules.Treatments
 	closed map[string]error // by Record.Home, "" for the group itself: the windows are looked at once for a whole queue
 }
 
@@ -21,13 +21,11 @@ func (r *Rules) at(now time.Time) *timing {
 	return &timing{rules: r, now: now, way: rules.Trigger, closed: map[string]error{}}
 }
 
-// way returns how the machine of a record goes down, as far as the record tells.
-func (r *Record) way(inTurn bool) rules.Way {
+// impliedWay returns how the machine of a record goes down, for callers of [Group.Acquire], who cannot say that.
+func (r *Record) impliedWay() rules.Way {
 	switch {
 	case r.isRestart():
 		return rules.Restart
-	case inTurn:
-		return rules.Trigger
 	case r.TakenBy == TakenByAgent: // for the agent, which would queue
 		return rules.Reboot
 	case r.TakenBy == TakenByOperator:

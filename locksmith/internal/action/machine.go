@@ -98,6 +98,10 @@ func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
 	p.Request.Group = m.Agent.Machine.Group // its rollouts are there, whichever slot the command takes
 	c := &p.Admission
 	c.HasHooks, c.Blocks = m.Agent.Rules.HasHooks, control.Checks{Input: m.Input}.Blocks
+	c.IsFailing = func(ctx context.Context) bool {
+		_, failed := control.Checks{Input: m.Input}.Health(ctx)
+		return failed != nil
+	}
 	if m.Agent.Quorum {
 		m.addQuorum(p, quorum.Guard{Setting: m.Agent.Machine.StoreMember})
 	}

@@ -67,7 +67,8 @@ func (m *Machine) TryRestart(ctx context.Context, c *restart.Config) (*slots.Slo
 	if err := m.addRules(ctx, c); err != nil {
 		return nil, err
 	}
-	slot, err := m.Group.Acquire(short, c.Want())
+	p := m.newPipeline(rules.Restart, c.Want())
+	err := p.Take(short)
 	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
 		return nil, refused.Reason()
 	}
@@ -82,7 +83,7 @@ func (m *Machine) TryRestart(ctx context.Context, c *restart.Config) (*slots.Slo
 	}
 	c.Warn(ctx)
 	m.warnIfUnhealthy(ctx, c)
-	return slot, nil
+	return p.Slot(), nil
 }
 
 // prepareRestart adds what the machine knows without the store.

@@ -41,6 +41,8 @@ type Controller struct {
 	Blocks func(context.Context, []rules.Rule) reason.List
 	// Quorum returns why the store cannot spare what goes down.
 	Quorum func(context.Context) reason.List
+	// IsFailing runs the health checks once, and reports whether the machine is out of service by them.
+	IsFailing func(context.Context) bool
 
 	Cache *Cache // nil: each check reads the store
 }

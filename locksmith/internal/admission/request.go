@@ -15,6 +15,8 @@ type Request struct {
 	Way      rules.Way
 	Obey     []rules.Rule // rules to enforce, where the default is a warning
 	IsRepair bool         // it is a restart or another update on a machine that is known to be out of service
+
+	IsDrained bool // hooks have taken the machine out of service
 }
 
 // Treats returns what the request does about a rule.

@@ -154,7 +154,10 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		}
 		a.follower.Recheck(ctx, now)
 		a.canary.Step(ctx, now)
-		if moved, err := a.reviewSoak(ctx, now); moved || err != nil {
+		if a.journal.Update.IsSet() {
+			return 0, a.verifyUnlockedUpdate(ctx, now)
+		}
+		if err := a.reviewSoak(ctx, now); err != nil {
 			return 0, err
 		}
 	}
@@ -182,7 +185,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 3, 30 // per step, at most: see reconcile and wait
+	const checks, exchanges = 4, 30 // per step, at most: see reconcile and wait
 	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
 	if a.follower.Follows() { // the same again: see [follower.Follower.Step]
 		d *= 2
@@ -239,7 +242,9 @@ func (a *Agent) current() *pipeline.Pipeline {
 	if a.follower.RequestsUpdate() {
 		r.Way = rules.RolloutUpdate
 	}
-	r.IsRepair = a.journal.Update.NeedsRepair
+	repairsRelapse := r.Way == rules.RolloutUpdate && a.follower.HasRelapsed() && a.canary.KeepsFailing()
+	r.IsRepair = a.journal.Update.NeedsRepair || repairsRelapse
+	r.IsDrained = a.journal.IsDrained() && len(a.Settings.HooksOf("before")) > 0
 	if a.Group == nil {
 		r.Way = rules.WithoutSlot
 	} else {
@@ -250,6 +255,15 @@ func (a *Agent) current() *pipeline.Pipeline {
 	r.Kernel, r.RunningKernel, r.Distribution = a.journal.Upgrade.To.Kernel, a.Running.Kernel, a.Running.Distribution
 	a.pipeline.Request, a.pipeline.Admission = r, a.Admission(&a.terms)
 	return &a.pipeline
+}
+
+// withChecks is current for a step in which the pipeline may ask whether the machine serves.
+func (a *Agent) withChecks(now time.Time) *pipeline.Pipeline {
+	p := a.current()
+	p.Admission.IsFailing = func(ctx context.Context) bool {
+		return a.canary.Check(ctx, now) != nil && (p.IsTouched() || a.canary.KeepsFailing())
+	}
+	return p
 }
 
 // slot returns the machine's slot, or nil.

@@ -189,16 +189,14 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 		r.Failed = a.why.String()
 	}
 	return a.InStore(ctx, func(ctx context.Context) error {
-		slot, err := a.slot().Regain(ctx, r, now)
-		if err != nil {
+		if err := a.pipeline.Regain(ctx, r, now); err != nil {
 			return err
 		}
-		if do, _ := a.compare(&slot.Record); do != verifyAndRelease && (do != resume || a.state != Updating) {
+		if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease && (do != resume || a.state != Updating) {
+			a.pipeline.Drop()
 			return slots.ErrNotHeld
 		}
-		a.Log.Warn("the store was restored; the machine has taken a slot again", "fence", slot.Fence())
-		a.pipeline.Drop()
-		a.pipeline.Hold(slot)
+		a.Log.Warn("the store was restored; the machine has taken a slot again", "fence", a.slot().Fence())
 		return nil
 	})
 }

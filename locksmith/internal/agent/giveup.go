@@ -68,6 +68,15 @@ func (a *Agent) abortIfLost(now time.Time, err error) error {
 	return err
 }
 
+// abortIfRefused is abortIfLost that also ends the attempt if the rules of the slots refuse its next step.
+func (a *Agent) abortIfRefused(now time.Time, err error) error {
+	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+		a.abort(now, Idle, refused.Reason())
+		return nil
+	}
+	return a.abortIfLost(now, err)
+}
+
 // unlessFull returns the error of a write, or nil if the store has no space for it. It is for writes that must not
 // keep a reboot from ending.
 func (a *Agent) unlessFull(err error) error {
@@ -200,25 +209,26 @@ func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error
 	return nil, err
 }
 
-// holdAgain goes on with the slot that the machine has kept. If an operator has released that, it needs one within the limits.
+// holdAgain goes on with the slot that the machine has kept. If that was released, it needs one within the limits.
 func (a *Agent) holdAgain(ctx context.Context, now time.Time) error {
 	if a.slot() != nil {
-		return a.InStore(ctx, func(ctx context.Context) error { return a.current().Redo(ctx, now) })
+		err := a.withChecks(now).Reuse(ctx, now)
+		if a.slot() == nil {
+			a.follower.HoldBack(now)
+		}
+		return err
 	}
 	if err := a.presence.FindMember(ctx, now); err != nil {
 		return err
 	}
-	return a.InStore(ctx, func(ctx context.Context) error {
-		slot, err := a.Group.Acquire(ctx, a.current().Request.Record)
-		if err != nil {
-			return err
-		}
-		if do, why := a.compare(&slot.Record); do != resume {
-			return errors.New(why)
-		}
-		a.pipeline.Hold(slot)
-		return nil
-	})
+	if err := a.InStore(ctx, a.current().Take); err != nil || a.slot() == nil {
+		return err
+	}
+	if do, why := a.compare(&a.slot().Record); do != resume {
+		a.pipeline.Drop()
+		return errors.New(why)
+	}
+	return nil
 }
 
 var errGoingDown = errors.New("a shutdown is in progress; keeping the slot")
@@ -234,7 +244,7 @@ func (a *Agent) staysUp(ctx context.Context) error {
 	return nil
 }
 
-// releaseUnused releases the slot of a machine that stays up. A failed drain counts for the circuit breaker.
+// releaseUnused releases the slot of a machine that stays up. A failed drain and a refused reboot count for the circuit breaker.
 func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 	if a.slot() == nil {
 		return nil
@@ -242,7 +252,7 @@ func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 	if err := a.staysUp(ctx); err != nil { // the programs after the reboot have taken time
 		return err
 	}
-	if a.failure.Has(reason.DrainFailed, reason.DrainLoop) {
+	if a.failure.Has(reason.DrainFailed, reason.DrainLoop) || (a.asked && len(a.notice.Cancellation(now)) == 0) {
 		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String())); err != nil {
 			return err
 		}

@@ -185,6 +185,7 @@ func TestNoRebootLoop(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	withState(t, func(w *world) {
+		w.setPolicy(func(p *slots.Policy) { p.Breaker = new(0) }) // it would count the refusals
 		w.machine.refuse = errRefused
 		w.runFor(time.Hour, 30*time.Second, nil)
 		w.machine.refuse = nil

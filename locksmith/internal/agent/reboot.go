@@ -72,13 +72,8 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 // advance records a phase, and then enters its state. If the grant has ended, or a restart
 // on the machine is not over, the machine gives up.
 func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase slots.Phase) error {
-	err := a.record(ctx, phase, "")
-	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
-		a.abort(now, Idle, refused.Reason())
-		return nil
-	}
-	if err != nil {
-		return a.abortIfLost(now, err)
+	if err := a.record(ctx, phase, ""); err != nil {
+		return a.abortIfRefused(now, err)
 	}
 	a.transition(next, now)
 	return nil
@@ -87,6 +82,9 @@ func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase sl
 func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) {
 	if ready, idle, err := a.ready(ctx, now); !ready {
 		return idle, err
+	}
+	if err := a.withChecks(now).CheckRoom(ctx); err != nil {
+		return 0, a.abortIfRefused(now, err)
 	}
 	return 0, a.advance(ctx, now, Draining, slots.Draining)
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// verifyReturn begins to verify the machine. slot is nil if somebody else has released it.
-func (a *Agent) verifyReturn(ctx context.Context, now time.Time, slot *slots.Slot, why string) error {
-	a.pipeline.Hold(slot)
+// verifyReturn begins to verify the machine. found is a slot that the pipeline does not have yet, or nil.
+func (a *Agent) verifyReturn(ctx context.Context, now time.Time, found *slots.Slot, why string) error {
+	a.pipeline.Hold(found)
 	next := Verifying
-	switch {
+	switch slot := a.slot(); {
 	case slot == nil:
 	case slot.Record.BootID != a.BootID:
 		if err := a.unlessFull(a.record(ctx, slots.Back, "")); err != nil {
@@ -179,11 +179,9 @@ func (a *Agent) isFailureAccepted() bool { return a.slot() == nil && a.journal.F
 
 // takeFailedSlot makes the failure of a machine without a slot count like any other.
 func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
-	return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
-		slot, err := a.Group.FailWithoutSlot(ctx, a.recordWithoutSlot("a reboot or an update without a slot has failed"), why, now)
-		a.pipeline.Hold(a.ifOwn(slot))
-		return err
-	}))
+	r := a.recordWithoutSlot("a reboot or an update without a slot has failed")
+	r.Failed = why
+	return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error { return a.recordDown(ctx, r, now) }))
 }
 
 // hasChanged reports whether the checks follow a reboot or an update, and not only an outage of the agent.

@@ -54,11 +54,11 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	if slot == nil && do == noAction {
-		if slot, err = a.noteBootWithoutSlot(ctx, now); err != nil {
+		if err := a.noteBootWithoutSlot(ctx, now); err != nil {
 			return err
 		}
-		if slot != nil {
-			return a.verifyReturn(ctx, now, slot, bootedAlone)
+		if a.slot() != nil {
+			return a.verifyReturn(ctx, now, nil, bootedAlone)
 		}
 	}
 	if slot == nil && do != undrain && a.journal.Upgrade.IsDone(a.BootID) {
@@ -90,13 +90,13 @@ const bootedAlone = "the machine has booted without the agent"
 
 // noteBootWithoutSlot has a crash or a reboot by hand verified like any other boot, where others rely on that. With a soak time,
 // later stages must not follow a broken canary. Where missing machines count as down, so does this one until it is healthy:
-// it takes a slot, and returns it.
-func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) (own *slots.Slot, err error) {
+// it takes a slot.
+func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
 	before := a.journal.BootBefore(a.BootID)
 	if !a.journal.IsFirst || before == "" {
-		return nil, nil
+		return nil
 	}
-	err = a.InStore(ctx, func(ctx context.Context) error {
+	err := a.InStore(ctx, func(ctx context.Context) error {
 		terms, err := a.Group.Terms(ctx)
 		if err != nil || terms.Policy.SoakSeconds == 0 && !terms.Policy.CountMissing {
 			return err
@@ -105,13 +105,11 @@ func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) (own *sl
 			a.journal.SetUpgrade(journal.Upgrade{BootID: before})
 		}
 		if terms.Policy.CountMissing {
-			slot, err := a.Group.VerifyWithoutSlot(ctx, a.recordWithoutSlot("a boot without a slot"), now)
-			own = a.ifOwn(slot)
-			return err
+			return a.recordDown(ctx, a.recordWithoutSlot("a boot without a slot"), now)
 		}
 		return nil
 	})
-	return own, a.unlessFull(err)
+	return a.unlessFull(err)
 }
 
 // recordWithoutSlot returns the record of a slot that the machine takes because it is down already.
@@ -122,15 +120,15 @@ func (a *Agent) recordWithoutSlot(reason string) slots.Record {
 	return r
 }
 
-// ifOwn returns the slot if the agent may verify the machine with it, and otherwise nil.
-func (a *Agent) ifOwn(slot *slots.Slot) *slots.Slot {
-	if slot == nil {
-		return nil
+// recordDown takes a slot for a machine that is down already. If another program has its slot, the machine goes on without one.
+func (a *Agent) recordDown(ctx context.Context, r slots.Record, now time.Time) error {
+	if err := a.current().RecordDown(ctx, r, now); err != nil {
+		return err
 	}
-	if do, _ := a.compare(&slot.Record); do != verifyAndRelease {
-		return nil
+	if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease {
+		a.pipeline.Drop()
 	}
-	return slot
+	return nil
 }
 
 // resume continues where the last agent was under this boot id. If the state is lost, that may have been before a boot.

@@ -30,6 +30,10 @@ func (a *Agent) status() slots.Status {
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
+	s.KeepsFailing = a.canary.KeepsFailing()
+	if a.state == Failed { // the pipeline runs the checks
+		s.KeepsFailing = a.why.Has(reason.Unhealthy)
+	}
 	if q.Wanted != "" {
 		s.NextKernel = a.journal.Upgrade.To.Kernel
 	}

@@ -63,7 +63,7 @@ func (a *Agent) survey(ctx context.Context) {
 		return
 	}
 	_, failed := a.CheckHealth(ctx)
-	a.breaksChecks = failed != nil && !a.wasSick
+	a.breaksChecks = failed != nil && (!a.wasSick || a.journal.LastUpdate.UndrainsFirst)
 	before, err := a.Machine.Packages(ctx)
 	a.Warn("the report will not say which packages the update installs", err)
 	a.journal.SetPackages(journal.BeforeUpdate, before)

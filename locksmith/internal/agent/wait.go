@@ -143,11 +143,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	}
 	want := a.current().Request.Record
 	want.InARow = a.journal.RebootsInARow()
-	var slot *slots.Slot
-	err := a.InStore(ctx, func(ctx context.Context) (err error) {
-		slot, err = a.presence.Waiter.Acquire(ctx, want, now)
-		return err
-	})
+	err := a.InStore(ctx, func(ctx context.Context) error { return a.pipeline.TakeInTurn(ctx, &a.presence.Waiter, want, now) })
 	switch refused, isRefused := errors.AsType[*slots.RefusedError](err); {
 	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the key
 		return 0, nil
@@ -160,10 +156,10 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	case err != nil:
 		return 0, err
 	}
+	slot := a.slot()
 	if slot.Warning != "" {
 		a.Log.Warn(slot.Warning)
 	}
-	a.pipeline.Hold(slot)
 	a.journal.SetOutage(journal.Outage{}) // of a slot that somebody has released
 	a.journal.RememberClaim(slot.Record.Claim)
 	a.begin(Holding, now)

@@ -145,7 +145,7 @@ func (f *Follower) whyNot(t *task, now time.Time) (rollout.State, reason.List) {
 	case now.Before(r.NotBefore):
 		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
 	case t.turnSince.IsZero() && !(r.Update && f.Journal.Update.NeedsRepair): // the canaries may need the slot that it keeps
-		return rollout.Waiting, because(reason.Canary, fmt.Sprintf("stage %d comes first", t.Stage))
+		return rollout.Waiting, because(reason.Canary, whyStageWaits(t))
 	}
 	return rollout.Waiting, nil
 }

@@ -22,6 +22,7 @@ type task struct {
 	Began              bool             `json:"began,omitempty"`        // a restart may have a slot, and has not ended
 	Ended              string           `json:"ended,omitempty"`        // why the rollout is over; a restored store may not know
 	NewPackages        []string         `json:"new_packages,omitempty"` // of an update, until they are compared with those of earlier stages
+	Relapse            relapse          `json:"relapse,omitzero"`
 
 	isCurrent bool      // the last read has found the assignment, or did not need to
 	hasSoaked bool      // an update whose rollout was over when its machine became unhealthy
@@ -74,7 +75,9 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 		t.BootID, t.Acted = cmp.Or(a.Target.BootID, bootID), false
 		t.NewPackages = nil
 	}
-	if a.Stage < a.Target.Stage {
+	t.setRelapse(t.Relapse)                               // a retry has replaced the progress, or the machine was skipped
+	passesRelapses := t.hasRelapsed() || t.result() != "" // an update that has begun can be finished
+	if a.Stage < a.Target.Stage && (a.Stage >= 0 || !passesRelapses) {
 		t.turnSince = time.Time{}
 	} else if t.turnSince.IsZero() {
 		t.turnSince, isReleased = now, true

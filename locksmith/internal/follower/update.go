@@ -22,10 +22,11 @@ func (t *task) awaitsUpdate() bool { return t.Rollout.Update && t.result() == ""
 // needsNoStep reports whether the update of a task has begun, and asks for no reboot.
 func (t *task) needsNoStep() bool { return t.result() != "" && t.result() != rollout.UpdateNeedsReboot }
 
-// updates returns the tasks that have one of these results, and are neither done nor have failed.
+// updates returns the tasks that have one of these results, and have neither ended nor relapsed.
 func (f *Follower) updates(results ...rollout.UpdateResult) (found []*task) {
 	for _, t := range f.Tasks {
-		if slices.Contains(results, t.result()) && t.Progress.State != rollout.Done && t.Progress.State != rollout.Failed {
+		hasEnded := t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed
+		if slices.Contains(results, t.result()) && !hasEnded && !t.hasRelapsed() {
 			found = append(found, t)
 		}
 	}
@@ -54,6 +55,7 @@ func (f *Follower) RunningUpdate() string {
 func (f *Follower) BeginUpdate(unit string, now time.Time) error {
 	tasks := slices.DeleteFunc(slices.Clone(f.requested), func(t *task) bool { return !t.awaitsUpdate() })
 	for _, t := range tasks {
+		t.setRelapse(relapse{}) // from here on, the slot holds the others back
 		t.Progress.Update = rollout.Update{Unit: unit, Result: rollout.UpdateRuns}
 		f.progress(t, rollout.Updating, now, reason.Reason{Code: reason.Updating, Subject: unit})
 	}
@@ -85,46 +87,6 @@ func (f *Follower) FailUpdate(why reason.List, now time.Time) {
 	f.saveTasks()
 }
 
-// soaking returns the last update if it is done and other machines may have yet to follow, or nil.
-func (f *Follower) soaking() *task {
-	for _, t := range slices.Backward(f.Tasks) {
-		if t.result() == "" {
-			continue
-		}
-		if t.Progress.State == rollout.Done && t.isCurrent && !t.hasSoaked {
-			return t
-		}
-		break
-	}
-	return nil
-}
-
-// SoakingSince returns when the last update was done, if other machines may have yet to follow it, and otherwise zero.
-func (f *Follower) SoakingSince() time.Time {
-	if t := f.soaking(); t != nil {
-		return t.Progress.Ended
-	}
-	return time.Time{}
-}
-
-// HasSoaked reports whether the rollout of that update is over.
-func (f *Follower) HasSoaked(ctx context.Context, now time.Time) (bool, error) {
-	t := f.soaking()
-	err := f.InStore(ctx, func(ctx context.Context) error {
-		r, err := f.Rollouts.Find(ctx, t.Rollout.ID)
-		t.hasSoaked = err == nil && !r.IsActive(now)
-		return err
-	})
-	return t.hasSoaked, err
-}
-
-// Reopen makes the rollout wait for that update again, until the machine has passed its checks once more.
-func (f *Follower) Reopen(now time.Time) {
-	f.progress(f.soaking(), rollout.Checking, now)
-	f.isVerified = false
-	f.saveTasks()
-}
-
 // NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.
 func (f *Follower) NeedReboot() bool {
 	succeeded := f.updates(rollout.UpdateSucceeded)
@@ -137,6 +99,10 @@ func (f *Follower) NeedReboot() bool {
 
 // trackUpdate is trackReboot for an update. No boot replaces that.
 func (f *Follower) trackUpdate(ctx context.Context, t *task, now time.Time) {
+	if t.hasRelapsed() && !t.awaitsUpdate() {
+		f.trackRelapse(t, now)
+		return
+	}
 	u := &t.Progress.Update
 	if t.awaitsUpdate() {
 		t.BootID = f.BootID

@@ -47,7 +47,7 @@ type State struct {
 
 	Need    Need      `json:"need,omitzero"`
 	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks
-	Updated time.Time `json:"updated,omitzero"` // when the last one ended, or relapsed in its soak
+	Updated time.Time `json:"updated,omitzero"` // when the last one ended
 	// LastUpdate is the last one whose machine has passed its checks.
 	LastUpdate Update `json:"last_update,omitzero"`
 }

@@ -38,9 +38,13 @@ func (u *Update) IsSet() bool { return u.Unit != "" }
 // maxFailure leaves room for the names of packages in a notification.
 const maxFailure = 200 // bytes
 
-// WhyFailed returns Failure as a reason.
-func (u *Update) WhyFailed() reason.Reason {
-	return reason.Reason{Code: reason.UpdateFailed, Subject: u.Unit, Detail: line.Of(u.Failure, maxFailure)}
+// WhyFailed returns Failure as a reason, and names the packages.
+func (u *Update) WhyFailed() reason.List {
+	why := reason.List{{Code: reason.UpdateFailed, Subject: u.Unit, Detail: line.Of(u.Failure, maxFailure)}}
+	if u.Installed != "" {
+		why = append(why, reason.New(reason.Other, "its packages are "+u.Installed))
+	}
+	return why
 }
 
 // BeginUpdate saves an update that is about to start. After an error it must not: the next agent would not know that it runs.

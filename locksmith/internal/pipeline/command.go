@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -22,12 +23,7 @@ func (p *Pipeline) Enter(ctx context.Context, timeout time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	slot, err := p.Admission.Group.Acquire(ctx, p.Request.Record)
-	if err != nil {
-		return err
-	}
-	p.Hold(slot)
-	return nil
+	return p.Take(ctx)
 }
 
 // Warnings returns the objections of the rules that the request passes.
@@ -35,21 +31,42 @@ func (p *Pipeline) Warnings(ctx context.Context) reason.List {
 	return p.Admission.Warnings(ctx, &p.Request, time.Now())
 }
 
-const brakesTimeout = 10 * time.Second
+const storeTimeout = 10 * time.Second // of one exchange
 
-// Confirm is the last check before the action: it admits the request again, and then checks the brakes. An error of
-// the store is a reason too.
+// Confirm is the last check before the action: it admits the request again, and then checks the limits and the brakes.
+// An error of the store is a reason too.
 func (p *Pipeline) Confirm(ctx context.Context) reason.List {
 	if why := p.Admit(ctx, time.Now()); len(why) > 0 {
 		return why
 	}
-	ctx, cancel := context.WithTimeout(ctx, brakesTimeout)
+	if why := p.confirmRoom(ctx); len(why) > 0 {
+		return why
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	why, err := p.Brakes(ctx, time.Now())
 	if err != nil {
 		return reason.List{reason.New(reason.SlotLost, err.Error())}
 	}
 	return why
+}
+
+func (p *Pipeline) confirmRoom(ctx context.Context) reason.List {
+	var err error
+	switch slot := p.Slot(); {
+	case slot == nil, slot.Record.TakenBy == slots.TakenByOperator: // the caller of lock may have drained the machine
+	case slot.Record.IsFailedRestart():
+		err = p.keepIfRoom(ctx)
+	default:
+		err = p.CheckRoom(ctx)
+	}
+	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+		return reason.List{refused.Reason()}
+	}
+	if err != nil {
+		return reason.List{reason.New(reason.SlotLost, err.Error())}
+	}
+	return nil
 }
 
 // Yield releases the slots of a request that does not act. A slot that an earlier request has kept stays kept.

@@ -6,7 +6,8 @@
 //	           └───────────── untouched ───────────────┘
 //
 // A machine counts as down from the first step that touches it until its checks pass. Until then, [Pipeline.Release] refuses.
-// Only an operator and the dead-holder policy end such a slot earlier.
+// Only an operator and the dead-holder policy end such a slot earlier. A slot alone does not let a machine go down: the limits
+// must still leave room right before that step. See [Pipeline.CheckRoom].
 //
 // The agent takes one step at a time, because it must go on after a boot. Commands take several in one call: see command.go.
 package pipeline
@@ -19,7 +20,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/handover"
 	"github.com/coordd/coordd/locksmith/internal/health"
-	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -55,7 +55,7 @@ func (p *Pipeline) Admit(ctx context.Context, now time.Time) reason.List {
 	return p.Admission.Refusals(ctx, &p.Request, now)
 }
 
-// Hold adds a slot that was granted for the request, unless it is nil.
+// Hold adds a slot that the machine has already, unless it is nil. See grant.go for new ones.
 func (p *Pipeline) Hold(slot *slots.Slot) {
 	if slot != nil {
 		p.slots = append(p.slots, slot)
@@ -114,25 +114,6 @@ func (p *Pipeline) Undo(ctx context.Context, why string, since time.Time) error 
 
 // IsUndone reports whether the machine is being verified after Undo.
 func (p *Pipeline) IsUndone() bool { return p.condition == undone }
-
-// Redo lets a machine drain again with the slot that it has kept after Undo or after an update. It returns [slots.ErrRefused]
-// if the windows, the canaries or a restart on the machine object now. It does not check the limits again.
-func (p *Pipeline) Redo(ctx context.Context, now time.Time) error {
-	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
-	if err != nil {
-		return err
-	}
-	for _, refused := range objections {
-		if p.Request.Treats(rules.Of(refused.Reason().Code)) == rules.Obeys {
-			return refused
-		}
-	}
-	if err := p.Slot().Redo(ctx); err != nil {
-		return err
-	}
-	p.Touch()
-	return nil
-}
 
 // AwaitsKernel returns a reason if no canary has run the kernel of the request. The grant has checked that, but an update
 // installs its kernel later.

@@ -130,6 +130,7 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 
 // run is Run with the lock of the machine. waiting limits the wait for the slots. After [ErrStandby] they may still be held.
 func (c *Config) run(ctx, waiting context.Context, systemd Systemd) error {
+	c.Admission.IsFailing = func(ctx context.Context) bool { return c.isFailing(ctx, systemd) }
 	t, err := c.awaitClearTurn(waiting)
 	if err != nil {
 		return err

@@ -385,10 +385,7 @@ func testInterruptedTakeOver(t *testing.T, f *fleet) {
 	c := f.config("m")
 	isKept(t, Run(t.Context(), c, &fake{restart: func(context.Context) error { return errors.New("bad") }}), "bad")
 	ctx, cancel := context.WithCancel(t.Context())
-	slot, err := c.awaitTurn(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	slot := f.hold(c)
 	cancel()
 	turn := c.newTurn()
 	turn.Hold(slot)
@@ -420,11 +417,11 @@ func testDeadline(t *testing.T, f *fleet) {
 // hold takes a slot like Run and then stops, like a process that is killed.
 func (f *fleet) hold(c Config) *slots.Slot {
 	f.t.Helper()
-	slot, err := c.awaitTurn(f.t.Context())
-	if err != nil {
+	turn := c.newTurn()
+	if err := c.awaitTurn(f.t.Context(), turn); err != nil {
 		f.t.Fatal(err)
 	}
-	return slot
+	return turn.Slot()
 }
 
 func testPaused(t *testing.T, f *fleet) {

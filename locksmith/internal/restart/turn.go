@@ -78,22 +78,34 @@ func (c *Config) newTurn() *turn {
 	return t
 }
 
+// isFailing reports whether the unit or its machine is out of service before the restart.
+func (c *Config) isFailing(ctx context.Context, systemd Systemd) bool {
+	ctx, cancel := context.WithTimeout(ctx, c.Deadline)
+	defer cancel()
+	unit := unitWatch{systemd: systemd, name: c.Unit}
+	if unit.look(ctx) != nil || c.check(ctx) != nil {
+		return true
+	}
+	if c.Health == nil {
+		return false
+	}
+	_, failed := c.Health(ctx)
+	return failed != nil
+}
+
 // wasKept reports whether an earlier restart has kept the slot.
 func (t *turn) wasKept() bool { return t.Slot().Record.Phase != slots.Held }
 
 // takeTurn waits for the slots, and then keeps the machine up.
 func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
-	slot, err := c.awaitTurn(ctx)
-	if err != nil {
+	t := c.newTurn()
+	if err := c.awaitTurn(ctx, t); err != nil {
 		return nil, err
 	}
-	t := c.newTurn()
-	t.Hold(slot)
 	if c.Former != nil {
-		if slot, err = c.former().awaitTurn(ctx); err != nil {
+		if err := c.former().awaitTurn(ctx, t); err != nil {
 			return nil, errors.Join(err, c.yield(ctx, t))
 		}
-		t.Hold(slot)
 	}
 	if c.Inhibit != nil {
 		if release, err := c.Inhibit(ctx); err == nil {
@@ -203,54 +215,55 @@ func (c *Config) whyBusy(ctx context.Context) reason.List {
 
 // awaitTurn takes a slot when it is the machine's turn, or takes over the slot that an earlier
 // restart of this unit on this machine kept.
-func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
+func (c *Config) awaitTurn(ctx context.Context, t *turn) (err error) {
 	w, reported := &slots.Waiter{Group: c.Group, Foreign: c.foreign}, ""
 	defer w.Unwatch()
 	if c.Way == rules.RolloutRestart { // thousands may wait for hours, so they renew their leases as seldom as their agents
 		w.Options = &recipes.SessionOptions{TTLSeconds: presence.SessionTTLSeconds}
 	}
-	for slot == nil && err == nil && ctx.Err() == nil {
-		slot, err = c.poll(ctx, w, &reported)
+	hasSlot := false
+	for !hasSlot && err == nil && ctx.Err() == nil {
+		hasSlot, err = c.poll(ctx, t, w, &reported)
 	}
-	if slot == nil && ctx.Err() != nil {
+	if !hasSlot && ctx.Err() != nil {
 		err = c.noSlot(ctx, cmp.Or(reported, "the store has not answered"))
 	}
-	if slot == nil && w.InDoubt { // a failed attempt may have taken a slot; one that an earlier restart kept stays kept
+	if !hasSlot && w.InDoubt { // a failed attempt may have taken a slot; one that an earlier restart kept stays kept
 		err = errors.Join(err, c.release(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.Want()) }))
 	}
 	if w.Session != nil {
 		_ = w.Session.Close() // if the store does not answer, the position in the queue ends with its lease
 	}
-	return slot, err
+	return err
 }
 
 // poll waits for a change, for at most pollInterval, and then tries to take a slot. If the machine must wait longer, it returns
 // neither a slot nor an error. reported is what the machine waits for.
-func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*slots.Slot, error) {
+func (c *Config) poll(ctx context.Context, t *turn, w *slots.Waiter, reported *string) (hasSlot bool, _ error) {
 	select {
 	case err := <-w.Watch(ctx): // it also sends when it has started
 		if err != nil {
-			return nil, err
+			return false, err
 		}
 	case <-time.After(pollInterval):
 	case <-ctx.Done():
 	}
 	if w.Snooze(ctx, c.Want(), time.Now()) || ctx.Err() != nil {
-		return nil, nil
+		return false, nil
 	}
-	slot, err := w.Acquire(ctx, c.Want(), time.Now())
+	err := t.TakeInTurn(ctx, w, c.Want(), time.Now())
 	refused, isRefused := errors.AsType[*slots.RefusedError](err)
 	if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		return slot, err
+		return err == nil, err
 	}
 	if !isRefused {
-		return nil, nil
+		return false, nil
 	}
 	if why := w.Why(whyNot(c.Group, refused)); why.String() != *reported {
 		*reported = why.String()
 		c.waits(why)
 	}
-	return nil, nil
+	return false, nil
 }
 
 // Want returns the record for the slot.

@@ -23,7 +23,7 @@ type Assignment struct {
 	Rollout Rollout `json:"rollout"`
 	Target  Target  `json:"target"`
 
-	Stage    int      `json:"-"` // the earliest that has pending machines
+	Stage    int      `json:"-"` // the earliest that has pending machines; -1 while one holds the rollout back
 	Reported Progress `json:"-"` // as the store has it; it may be of another attempt
 }
 
@@ -131,13 +131,10 @@ func (s *Store) stageOf(id string, pending *mvccpb.KeyValue) int {
 func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, error) {
 	s, id := in.store, a.Rollout.ID
 	ops := []clientv3.Op{clientv3.OpPut(s.progress(id)+a.Target.path(), encode(p))}
-	if p.State == Done {
-		ops = append(ops, clientv3.OpDelete(s.pendingKey(id, &a.Target)))
+	if p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack {
+		ops = append(ops, s.putPending(id, &a.Target, &p)...)
 	}
-	if p.State != Done && a.Reported.State == Done && a.Target.Skipped == nil { // an update has relapsed in its soak
-		ops = append(ops, clientv3.OpPut(s.pendingKey(id, &a.Target), ""))
-	}
-	if p.State == Done || p.State == Failed { // what was begun can be finished
+	if p.State == Done || p.State == Failed || p.HoldsBack { // what was begun can be finished, or stopped
 		ctx = coordv1.WithReserve(ctx)
 	}
 	ok, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}, ops...)

@@ -152,19 +152,17 @@ func distinct(machines []Machine) []Machine {
 // putMachines writes changed targets, unless they have changed since v was read. For a retry, that includes their progress. It
 // writes in batches: after an error, the first ones may be stored.
 func (s *Store) putMachines(ctx context.Context, v *View, machines []Machine) error {
-	for batch := range slices.Chunk(machines, maxOps/2) {
+	for batch := range slices.Chunk(machines, maxOps/3) {
 		conditions := []clientv3.Cmp{exists(s.recordKey(&v.Rollout))}
 		ops := []clientv3.Op{clientv3.OpPut(s.recordKey(&v.Rollout), "", clientv3.WithIgnoreValue())} // wakes the agents
 		for _, m := range batch {
-			key, pending := s.targets(v.ID)+m.path(), clientv3.OpPut(s.pendingKey(v.ID, &m.Target), "")
-			if m.Skipped != nil || m.Progress.State == Done {
-				pending = clientv3.OpDelete(s.pendingKey(v.ID, &m.Target))
-			}
+			key := s.targets(v.ID) + m.path()
 			conditions = append(conditions, unchanged(key, m.modified))
 			if m.Skipped == nil {
 				conditions = append(conditions, unchanged(s.progress(v.ID)+m.path(), m.reported))
 			}
-			ops = append(ops, clientv3.OpPut(key, encode(m.Target)), pending)
+			ops = append(ops, clientv3.OpPut(key, encode(m.Target)))
+			ops = append(ops, s.putPending(v.ID, &m.Target, &m.Progress)...)
 		}
 		ok, err := s.commit(ctx, conditions, ops...)
 		if err == nil && !ok {

@@ -8,7 +8,7 @@
 //	<prefix>-rollouts/targets/<id>/<machine id>/<host>       a [Target]
 //	<prefix>-rollouts/drafts/<id>                            a rollout whose targets are being written
 //	<prefix>/rollouts/<id>/progress/<machine id>/<host>      a [Progress]
-//	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done or skipped
+//	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done or skipped; in a relapse its stage is -1
 //	<prefix>/rollouts/<id>/packages/<stage>                  what the machines of a stage run: see [Inbox.AddTried]
 //
 // Operators write the first four kinds of key, and agents only read them. So an agent cannot make another one act. It can forge

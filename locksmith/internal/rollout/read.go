@@ -196,7 +196,7 @@ func (v *View) add(t Target, report *mvccpb.KeyValue) {
 	}
 	m := Machine{Target: t, reported: report.GetModRevision()}
 	if report == nil || decode(report, &m.Progress) != nil || m.Progress.Attempt != t.Attempt { // the agent replaces it
-		m.Progress = Progress{Attempt: t.Attempt, State: Waiting}
+		m.Progress = Progress{Attempt: t.Attempt, State: Waiting, HoldsBack: m.Progress.HoldsBack}
 	}
 	if t.Skipped == nil && m.Progress.State != Done {
 		v.Pending++

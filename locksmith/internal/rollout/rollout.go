@@ -164,6 +164,8 @@ type Progress struct {
 	Reason reason.Reason `json:"reason,omitzero"` // the first of those in Why; earlier releases write none
 
 	Update Update `json:"update,omitzero"` // from when it begins
+	// HoldsBack says that the machine has relapsed after its update. Until that ends, the other machines of all stages wait.
+	HoldsBack bool `json:"holds_back,omitempty"`
 
 	Waiting  time.Time `json:"waiting,omitzero"` // when the agent saw the attempt
 	Draining time.Time `json:"draining,omitzero"`

@@ -101,6 +101,22 @@ func (s *Store) pendingKey(id string, t *Target) string {
 	return s.pendingStage(id, t.Stage) + t.path()
 }
 
+// relapseKey is the pending key of a machine that holds its rollout back. Its stage is before all others, so agents of earlier
+// releases wait for it too.
+func (s *Store) relapseKey(id string, t *Target) string { return s.pendingStage(id, -1) + t.path() }
+
+// putPending returns the writes that leave a machine with the pending key that its state needs, or with none.
+func (s *Store) putPending(id string, t *Target, p *Progress) []clientv3.Op {
+	usual, relapse := s.pendingKey(id, t), s.relapseKey(id, t)
+	switch {
+	case t.Skipped != nil, p.State == Done:
+		return []clientv3.Op{clientv3.OpDelete(usual), clientv3.OpDelete(relapse)}
+	case p.HoldsBack:
+		return []clientv3.Op{clientv3.OpDelete(usual), clientv3.OpPut(relapse, "")}
+	}
+	return []clientv3.Op{clientv3.OpPut(usual, ""), clientv3.OpDelete(relapse)}
+}
+
 // read reads at one revision, linearizably.
 func (s *Store) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	return slots.Txn(ctx, s.client, "read rollouts", nil, ops...)

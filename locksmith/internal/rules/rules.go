@@ -58,6 +58,9 @@ func All() []Rule {
 // Treatment is what a way does about a rule.
 type Treatment int
 
+// Treatments says what a [Way], or one request, does about each rule.
+type Treatments interface{ Treats(Rule) Treatment }
+
 // The treatments.
 const (
 	Obeys   Treatment = iota

@@ -1,0 +1,115 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// This file has all ways in which our programs get a slot, or use one again. TestOnlyPipelineGrants keeps it so.
+
+// Take takes a slot within the limits, without the queue. The error of a refusal is a [*slots.RefusedError].
+func (p *Pipeline) Take(ctx context.Context) error {
+	slot, err := p.Admission.Group.AcquireAs(ctx, p.Request.Record, &p.Request)
+	p.Hold(slot)
+	return err
+}
+
+// TakeInTurn is Take for a machine in the queue of w, where it has the record want.
+func (p *Pipeline) TakeInTurn(ctx context.Context, w *slots.Waiter, want slots.Record, now time.Time) error {
+	slot, err := w.Acquire(ctx, want, now)
+	p.Hold(slot)
+	return err
+}
+
+// RecordDown takes a slot whatever the limits say, for a machine that has gone down without one. The slot only makes others
+// wait: to take the machine down again, it must pass [Pipeline.Reuse]. If r.Failed is set, that counts for the circuit breaker.
+// If the store has a slot with the machine's id, the pipeline gets that one, which may be another program's.
+func (p *Pipeline) RecordDown(ctx context.Context, r slots.Record, now time.Time) error {
+	slot, err := p.Admission.Group.FailWithoutSlot(ctx, r, r.Failed, now)
+	p.Hold(slot)
+	return err
+}
+
+// Regain is RecordDown for a machine whose slot a restore of the store has lost. See [slots.Slot.Regain].
+func (p *Pipeline) Regain(ctx context.Context, r slots.Record, now time.Time) error {
+	slot, err := p.Slot().Regain(ctx, r, now)
+	if err != nil {
+		return err
+	}
+	p.slots = []*slots.Slot{slot}
+	return nil
+}
+
+// CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained
+// machine always has room. A machine whose checks fail needs it only from other holders.
+func (p *Pipeline) CheckRoom(ctx context.Context) error {
+	_, err := p.checkRoom(ctx)
+	return err
+}
+
+// checkRoom is CheckRoom. After a refusal, it also reports whether the machine serves.
+func (p *Pipeline) checkRoom(ctx context.Context) (serves bool, err error) {
+	if p.Slot() == nil || p.Request.IsDrained {
+		return false, nil
+	}
+	checkLimits := func(onlyHolders bool) error {
+		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+		defer cancel()
+		return p.Slot().CheckLimits(ctx, onlyHolders)
+	}
+	err = checkLimits(false)
+	if !errors.Is(err, slots.ErrRefused) {
+		return false, err
+	}
+	if p.Admission.IsFailing == nil || !p.Admission.IsFailing(ctx) {
+		return true, err
+	}
+	if p.Request.Unit != "" && p.Slot().Record.Phase != slots.Held { // it repairs what the last restart has broken
+		return false, nil
+	}
+	return false, checkLimits(true)
+}
+
+// keepIfRoom is CheckRoom for a slot that the machine has kept after a failure. Without room, a machine that serves gives that
+// slot up, and must queue again. Otherwise several such machines would wait for each other.
+func (p *Pipeline) keepIfRoom(ctx context.Context) error {
+	serves, refused := p.checkRoom(ctx)
+	if !serves {
+		return refused
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if err := p.each(func(s *slots.Slot) error { return slots.UnlessEnded(s.Release(ctx)) }); err != nil {
+		return err
+	}
+	p.Drop()
+	return refused
+}
+
+// Reuse lets a machine drain again with the slot that it has kept after Undo or after an update. It returns [slots.ErrRefused]
+// if the limits, the windows, the canaries or a restart on the machine object now. Then the slot may be gone: see keepIfRoom.
+func (p *Pipeline) Reuse(ctx context.Context, now time.Time) error {
+	if err := p.keepIfRoom(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
+	if err != nil {
+		return err
+	}
+	for _, refused := range objections {
+		if p.Request.Treats(rules.Of(refused.Reason().Code)) == rules.Obeys {
+			return refused
+		}
+	}
+	if err := p.Slot().Redo(ctx); err != nil {
+		return err
+	}
+	p.Touch()
+	return nil
+}

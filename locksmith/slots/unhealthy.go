@@ -1,0 +1,100 @@
+package slots
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// With Policy.CountMissing, a machine without a slot counts as down while it is not healthy. A reboot, an update or a restart may
+// be its repair, and takes nothing more out of service. So a machine whose checks keep failing waits neither for other
+// unhealthy machines, nor for the healthy ones before it in the queue. Those leave room for it, because they count it.
+
+// unhealthyPhase is the phase of such a machine in [Snapshot.Down]. No stored record has it.
+const unhealthyPhase Phase = "unhealthy"
+
+func (r *Record) isUnhealthy() bool { return r.Phase == unhealthyPhase }
+
+func (r *Record) isFailing() bool { return r.isUnhealthy() && r.Failed != "" }
+
+func (s *Status) isUnhealthy() bool { return s.Unhealthy || s.State == failedState }
+
+// unhealthy returns the machines of a group that others wait for because they are not healthy, and that have no slot.
+func (c *census) unhealthy(group string) (found []Record) {
+	for i := range c.groups[group].Agents {
+		a := &c.groups[group].Agents[i]
+		if !a.holdsOthers() {
+			continue
+		}
+		r := a.Record()
+		r.Member = "" // the checks say nothing about the store; the rule for the quorum asks the member itself
+		r.Since, r.PhaseSince = a.Since, a.Since
+		r.Phase, r.Reason = unhealthyPhase, "it is not healthy"
+		if a.KeepsFailing {
+			r.Failed = "its health checks keep failing"
+		}
+		if !slices.ContainsFunc(c.holders, func(h Record) bool { return h.isSameMachine(&r) }) {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+// isFailing reports whether the machine of want counts as down because its checks keep failing.
+func (c *downCounts) isFailing(want *Record) bool {
+	isOwn := func(r *Record) bool { return r.isFailing() && r.isSameMachine(want) }
+	return slices.ContainsFunc(c.of("").byID[want.ID], isOwn)
+}
+
+// awaitedPresences returns the read of the first presence key of an awaited machine, from a stage on.
+func (g *Group) awaitedPresences(fromStage int, options ...clientv3.OpOption) clientv3.Op {
+	options = append(options, clientv3.WithRange(g.keysOf(presences)+running), clientv3.WithLimit(1), clientv3.WithKeysOnly())
+	return clientv3.OpGet(g.presenceOfStage(fromStage), options...)
+}
+
+// findUnhealthy returns the unhealthy machines of the group at a revision, at most limit of each stage. awaited is the first
+// presence key of an awaited machine, or nil. It takes one request for each stage that has such a machine.
+func (g *Group) findUnhealthy(t *operation, awaited *mvccpb.KeyValue, revision, limit int64) (found []Record, isAll bool, err error) {
+	isAll = true
+	for stage := -1; awaited != nil && stage < MaxStage; {
+		digits, _, _ := strings.Cut(strings.TrimPrefix(string(awaited.Key), g.keysOf(presences)), "/")
+		next, _ := strconv.Atoi(digits)
+		stage = min(max(stage+1, next), MaxStage) // also if the key is damaged
+		answers, _, err := t.read(
+			clientv3.OpGet(g.presenceOfStage(stage)+unhealthy, clientv3.WithPrefix(), clientv3.WithLimit(limit), clientv3.WithRev(revision)),
+			g.awaitedPresences(stage+1, clientv3.WithRev(revision)))
+		if err != nil {
+			return nil, false, err
+		}
+		for _, kv := range answers[0].Kvs {
+			sample, damage := DecodeStatus(kv)
+			found = append(found, sample.Record())
+			isAll = isAll && damage == nil
+		}
+		isAll = isAll && !answers[0].More
+		awaited = first(answers[1])
+	}
+	return found, isAll, nil
+}
+
+// unhealthyThatMatter is findUnhealthy for a decision. A machine whose own checks fail counts none of the others, and reads a few
+// only to keep their order in a short queue. So a grant costs no more if one cause has broken the whole fleet.
+func (d *decision) unhealthyThatMatter(t *operation, g *Group, awaited *mvccpb.KeyValue, revision int64) (_ []Record, isAll bool, _ error) {
+	if !d.isFailing {
+		return g.findUnhealthy(t, awaited, revision, maxExceptions)
+	}
+	found, _, err := g.findUnhealthy(t, awaited, revision, shortQueue)
+	return append(found, d.want), err == nil, err
+}
+
+// forgetsUnhealthy returns the writes after which nobody waits for an unhealthy machine. Its entry keeps that fact through a
+// restart of its agent, and each report copies it to the status.
+func (g *Group) forgetsUnhealthy(k *machineKeys, s *Status, lease clientv3.LeaseID) []clientv3.Op {
+	entry := k.entry.after(s)
+	entry.Forgotten = true
+	s.Forgotten = true
+	return append(g.putStatus(k, lease, s), g.putPresence(s, lease), putJSON(g.entryKey(&entry), entry))
+}
