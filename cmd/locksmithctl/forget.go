@@ -12,11 +12,14 @@ func newForgetCommand(s *session) *cobra.Command {
 	var reason string
 	cmd := s.command(&cobra.Command{
 		Use:   "forget ID|HOST",
-		Short: "Remove a missing machine from the list of its group",
+		Short: "Stop waiting for a missing or unhealthy machine",
 		Long: `forget removes a machine that is gone for good from the list of its group. Then no limit counts it,
 and no later stage waits for it. If its agent returns, the machine is listed again.
 
-It refuses a machine whose agent is alive, and one that holds a slot: unlock that first.
+An unhealthy machine stays listed. No limit counts it and no later stage waits for it, until it has
+been healthy again. Other machines may then go down beside it.
+
+forget refuses a healthy machine whose agent is alive, and one that holds a slot: unlock that first.
 'policy --forget-after' forgets missing machines by itself.`,
 		Example: `  locksmithctl forget web-3
   locksmithctl -group web forget web-3 --reason 'it is scrapped'`,

@@ -21,7 +21,7 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 	deadAfter := f.Duration("dead-after", 0, "when release-after and release-if-absent release the slot, counted from the machine's last change of phase")
 	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
 	soak := f.Duration("soak", 0, "time between the last return of a stage and the start of the next stage")
-	countMissing := f.Bool("count-missing", false, "machines whose agent does not respond count as down; =false: they do not")
+	countMissing := f.Bool("count-missing", false, "missing and unhealthy machines count as down; =false: they do not")
 	rolloutsOnly := f.Bool("rollouts-only", false, "machines that need a reboot say so, and wait for a rollout; =false: they reboot by themselves")
 	var forgetAfter time.Duration
 	f.Func("forget-after", "`duration` after which a missing machine leaves the list, such as 30d; 0: never", func(text string) (err error) {
@@ -70,8 +70,8 @@ func newPolicyCommand(s *session) *cobra.Command {
 is for all groups together and has only --max, --per-zone and --zones.
 
 The limits count the machines that reboot, restart a unit or have failed and, with --count-missing,
-those whose agent does not respond. --forget-after removes these from the list, but never one that
-holds a slot, has failed, or is a canary that others wait for.
+those whose health checks fail or whose agent does not respond. --forget-after removes missing
+machines from the list, but never one that holds a slot, has failed, or is a canary that others wait for.
 
 --dead-holder decides about the slot of a machine that does not return:
   hold               keeps it, so a bad update stops at the first machine

@@ -85,6 +85,6 @@ func ofRollout(r *rollout.Rollout) string {
 
 func (c *Client) warnOfSlots(all []report.KeptSlot) {
 	for _, kept := range all {
-		c.warn("%s", line.Printable(kept.Machine+" keeps its slot. To free it, run: "+kept.Command))
+		c.warn("%s", line.Printable(kept.Machine+" keeps its slot, so others may wait. To free it, and let the next machine risk the same, run: "+kept.Command))
 	}
 }

@@ -27,19 +27,39 @@ func (c *Client) Unlock(ctx context.Context, name, reason string, force bool) (*
 	}
 	r := slot.Record
 	would := fmt.Sprintf("Would release the slot of %s, %s since %s.\n", r.Name(), r.Phase, r.PhaseSince.Local().Format(time.DateTime))
+	next := c.whoGoesNext(ctx, &r)
 	if err := slot.Unlock(ctx, c.By, reason, time.Now()); err != nil {
 		return nil, err
+	}
+	if next != "" {
+		fmt.Fprintln(c.Notes, line.Printable(next))
 	}
 	c.warnIfAwaited(ctx, r.ID)
 	if r.Phase == slots.Updating {
 		c.warn("this does not stop the update of %s, so it may be out of service together with the next machine", line.Printable(r.Name()))
 	}
-	if r.Updated && r.Failed != "" {
+	if plan.HasFailedUpdate(&r) {
 		c.warn("the update of %s has failed, so packages may be half installed. It goes back to work when its checks pass, "+
-			"and reboots if a trigger asks for that. Other machines of its stage now get the same packages. "+
+			"and reboots if a trigger asks for that. Other machines of its stage may now get the same packages. "+
 			"To stop them, run: locksmithctl rollout pause", line.Printable(r.Name()))
 	}
 	return c.did(nil, r, would, "")
+}
+
+// whoGoesNext says what the end of a slot will do. Afterwards, the next machine may have left the queue already. Without an
+// answer of the store, it says nothing.
+func (c *Client) whoGoesNext(ctx context.Context, slot *slots.Record) string {
+	ctx, cancel := context.WithTimeout(ctx, min(emptyTimeout, c.Timeout/2))
+	defer cancel()
+	fleet, err := c.Group.Snapshot(ctx)
+	if err != nil {
+		return ""
+	}
+	next := plan.AfterUnlock(fleet, slot, time.Now())
+	if next == "" && slot.Failed != "" {
+		return "No machine is in the queue. The next one that asks for a slot may meet the same fault."
+	}
+	return next
 }
 
 // notHeld returns the error of unlock for a machine without a slot in the group. It may have that of a restart.
@@ -65,12 +85,15 @@ func (c *Client) unlockCommand() string {
 	return fmt.Sprintf("locksmithctl -group '%s' unlock", c.Group.Name())
 }
 
-// Forget removes a missing machine from the list of the group.
+// Forget removes a missing machine from the list of the group, or makes others stop waiting for an unhealthy one.
 func (c *Client) Forget(ctx context.Context, name, reason string) (*Result, error) {
 	m, err := plan.Forget(ctx, c.Group, name, c.By, reason, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	what := fmt.Sprintf("%s of group %s, last seen %s or later.\n", line.Printable(m.Name()), m.Group, m.Seen.Local().Format(time.DateTime))
+	if m.Forgotten {
+		what = fmt.Sprintf("%s of group %s until it is healthy again. Other machines may go down beside it.\n", line.Printable(m.Name()), m.Group)
+	}
 	return c.did(nil, m, "Would forget "+what, "Forgot "+what)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/report"
 	"github.com/coordd/coordd/locksmith/internal/restart"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
 	"github.com/coordd/coordd/locksmith/line"
@@ -125,7 +126,9 @@ func (c *Client) warnIfAwaited(ctx context.Context, id string) {
 	}
 	for _, m := range p.Machines {
 		isLater := func(other plan.Machine) bool { return other.Stage > m.Stage }
-		if m.ID == id && m.Failed && !m.IsAbsent() && slices.ContainsFunc(p.Machines, isLater) {
+		if m.ID == id && m.IsBroken() && m.Down {
+			c.warn("%s", line.Printable(report.StillCounts(p.Group, &m)))
+		} else if m.ID == id && m.Failed && !m.IsAbsent() && slices.ContainsFunc(p.Machines, isLater) {
 			fmt.Fprintf(c.Notes, "Warning: later stages wait until %s passes its health checks, or has their stage.\n", line.Printable(m.Name()))
 		}
 		if m.ID == id && m.IsAbsent() && (m.Down || slices.ContainsFunc(p.Machines, isLater)) {

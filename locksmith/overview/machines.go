@@ -65,14 +65,19 @@ func (o *Overview) addGroup(p *plan.Plan, stuckAfter time.Duration, now time.Tim
 	}
 }
 
-// addMachine adds at most one finding.
+// addMachine adds at most one finding, and another if that does not tell that the machine is unhealthy.
 func (o *Overview) addMachine(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) {
 	why, explain := strings.Join(m.Why, "; "), report.ExplainAdvice(group, m.Name())
-	switch p := report.Diagnose(group, m, stuckAfter, now); {
+	p := report.Diagnose(group, m, stuckAfter, now)
+	isDiagnosed := m.Failed || (p != nil && m.Standing == plan.Settled)
+	if m.IsBroken() && !report.IsRecovering(m) && !isDiagnosed {
+		o.addBroken(MachineUnhealthy, group, m)
+	}
+	switch {
 	case p != nil && p.Kind == report.KindMissing:
 		o.add(MachineMissing, group, m.Name(), p.Why, append([]report.Advice{startAgent}, p.Advice...)...)
 	case p != nil && p.Kind == report.KindFailed:
-		o.add(MachineFailed, group, m.Name(), p.Why, p.Advice...)
+		o.add(MachineFailed, group, m.Name(), p.Why+outlook(m), p.Advice...)
 	case m.Holder == nil && m.Reasons.Has(reason.Settings):
 		o.add(SettingsInvalid, group, m.Name(), why, checkThere)
 	case p != nil:
@@ -81,12 +86,32 @@ func (o *Overview) addMachine(group string, m *plan.Machine, stuckAfter time.Dur
 	case m.Standing == plan.Silent:
 		o.add(MachineSilent, group, m.Name(), why, startAgent, report.ForgetAdvice(group, m.Name()))
 	case m.Failed && !report.IsRecovering(m):
-		o.add(MachineFailed, group, m.Name(), why, explain)
+		o.addBroken(MachineFailed, group, m)
 	case m.Undecided && now.Sub(m.Since) > triggerGrace:
 		o.add(TriggerFails, group, m.Name(), why, checkThere)
 	case m.Holder == nil && !m.WantedSince.IsZero() && now.Sub(m.WantedSince) > OverdueAfter:
 		o.add(RebootOverdue, group, m.Name(), why, explain)
 	}
+}
+
+func (o *Overview) addBroken(kind Kind, group string, m *plan.Machine) {
+	why := strings.Join(m.Why, "; ") + "; " + report.UnhealthyEffect(m)
+	o.add(kind, group, m.Name(), why, report.UnhealthyAdvice(group, m)...)
+}
+
+// outlook ends the cause of a failure. It says whether a repair is enough to free the machine's slot.
+func outlook(m *plan.Machine) string {
+	switch {
+	case m.Holder == nil, m.Reasons.Has(reason.StayedUp): // that reason says it
+		return ""
+	case m.RecoversAlone():
+		return ". It goes on when its checks pass"
+	case plan.HasFailedUpdate(m.Holder), m.Reasons.Has(reason.OldRelease):
+		return ". It keeps its slot even if its checks pass"
+	case m.Holder.IsFailedRestart():
+		return ". After a repair, run the restart there again"
+	}
+	return ""
 }
 
 var (

@@ -37,6 +37,8 @@ const (
 	RolloutFailed
 	RolloutStuck
 	RolloutPaused
+
+	MachineUnhealthy // its checks fail while it has no slot
 )
 
 // Finding is something that needs a person. Its texts may be other people's.

@@ -66,6 +66,8 @@ func describe(f overview.Finding) (code Code, summary string) {
 	switch f.Kind {
 	case overview.MachineFailed:
 		return MachineFailed, machine + " has failed."
+	case overview.MachineUnhealthy:
+		return MachineUnhealthy, machine + " is not healthy."
 	case overview.MachineStuck:
 		return MachineStuck, machine + " is stuck."
 	case overview.MachineMissing:

@@ -52,16 +52,17 @@ const (
 	ServiceWithoutLeader  Code = "service_without_leader"
 	ServiceWithoutStandby Code = "service_without_standby"
 
-	MachineFailed   Code = "machine_failed"
-	MachineStuck    Code = "machine_stuck"
-	MachineMissing  Code = "machine_missing"
-	MachineSilent   Code = "machine_silent"
-	SettingsInvalid Code = "settings_invalid"
-	TriggerFails    Code = "trigger_fails"
-	RebootOverdue   Code = "reboot_overdue"
-	RebootsPaused   Code = "reboots_paused"
-	RecordDamaged   Code = "record_damaged"
-	MemberShared    Code = "member_shared"
+	MachineFailed    Code = "machine_failed"
+	MachineUnhealthy Code = "machine_unhealthy"
+	MachineStuck     Code = "machine_stuck"
+	MachineMissing   Code = "machine_missing"
+	MachineSilent    Code = "machine_silent"
+	SettingsInvalid  Code = "settings_invalid"
+	TriggerFails     Code = "trigger_fails"
+	RebootOverdue    Code = "reboot_overdue"
+	RebootsPaused    Code = "reboots_paused"
+	RecordDamaged    Code = "record_damaged"
+	MemberShared     Code = "member_shared"
 
 	RolloutFailed Code = "rollout_failed"
 	RolloutStuck  Code = "rollout_stuck"
@@ -232,7 +233,10 @@ func fleetKinds() []Kind {
 	return []Kind{
 		{
 			MachineFailed, Machines, Critical, "A machine has failed in its drain, update, reboot, restart or health checks.",
-			"Repair the machine. It goes on when its checks pass.", []string{"RebootFailed"},
+			"Find out why, and repair the machine. If you free its slot, the next machine goes down, perhaps into the same fault.", []string{"RebootFailed"},
+		}, {
+			MachineUnhealthy, Machines, Warning, "The health checks of a machine without a slot fail. It counts as down only with the policy --count-missing.",
+			"Find out why, and repair the machine.", nil,
 		}, {
 			MachineStuck, Machines, Warning, "A machine has been in one step, or blocked, for more than 15 minutes, or no window will open for it.",
 			"Find out what it waits for, and end that. If you free its slot, the next machine goes down, perhaps into the same fault.", []string{"RebootSlotHeldForLong"},

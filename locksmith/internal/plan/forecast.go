@@ -95,7 +95,7 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 // heldUp returns the machines that want a reboot, and that a blocker or their absence keeps from it.
 func heldUp(machines []Machine, group string) (found []slots.Record) {
 	for _, m := range machines {
-		if m.Undecided || m.Unhealthy || m.Failed || m.AwaitsKernel() || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
+		if m.Undecided || ((m.Unhealthy || m.Failed) && !m.Forgotten) || m.AwaitsKernel() || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
 			found = append(found, slots.Record{ID: m.ID, Group: group, Stage: m.Stage})
 		}
 	}

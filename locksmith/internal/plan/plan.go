@@ -66,12 +66,18 @@ type Machine struct {
 
 	Unhealthy      bool      `json:"unhealthy,omitempty"`      // its checks fail while it has no slot, so later stages wait
 	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // or earlier
+	Forgotten      bool      `json:"forgotten,omitempty"`      // nobody waits for it until it has recovered
 
 	spent bool // it has had its reboot for Wanted
 }
 
 // IsAbsent reports whether the machine is silent or missing.
 func (m *Machine) IsAbsent() bool { return m.Standing == Silent || m.Standing == Missing }
+
+// IsBroken reports whether the machine has an agent and no slot, and is not healthy.
+func (m *Machine) IsBroken() bool {
+	return m.Holder == nil && !m.IsAbsent() && (m.Unhealthy || m.Failed)
+}
 
 // IsGuestOf reports whether the machine only restarts a unit with a slot of this group. The plan of its own group has it too.
 func (m *Machine) IsGuestOf(group string) bool {
@@ -100,6 +106,8 @@ type Plan struct {
 	CanaryWarnings []string `json:"canary_warnings,omitempty"`
 	// Outdated names the machines whose agents are of an earlier release, and may not follow this plan.
 	Outdated []string `json:"outdated,omitempty"`
+	// IgnoreUnhealthy names the other agents of an earlier release, if the policy counts unhealthy machines as down: they do not.
+	IgnoreUnhealthy []string `json:"ignore_unhealthy,omitempty"`
 	// Unscheduled names the machines whose agents are of an earlier release, and ignore the schedule of the group.
 	Unscheduled []string `json:"unscheduled,omitempty"`
 	// SharedMembers covers all groups.
@@ -172,6 +180,8 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	for _, a := range g.Agents {
 		if !a.Listing && (a.Stage > 0 || g.Policy.CountMissing) {
 			p.Outdated = append(p.Outdated, cmp.Or(a.Hostname, a.ID))
+		} else if !a.CountsUnhealthy && g.Policy.CountMissing {
+			p.IgnoreUnhealthy = append(p.IgnoreUnhealthy, cmp.Or(a.Hostname, a.ID))
 		}
 	}
 	p.addSchedule(g, now)
@@ -242,6 +252,9 @@ func (b *builder) add(m Machine) {
 				m.UnhealthySince = e.Seen
 			}
 		}
+	}
+	if m.IsBroken() {
+		m.Down = b.group.Policy.CountMissing && !m.Forgotten
 	}
 	b.machines = append(b.machines, m)
 }
@@ -371,6 +384,12 @@ func waiting(r slots.Record, a *slots.Status, refused error) Machine {
 	}
 	if a != nil {
 		m.State, m.Since, m.Unhealthy = a.State, a.Since, a.Unhealthy
+		m.Forgotten = a.Forgotten
+		for _, why := range a.Reasons {
+			if why.Code == reason.Unhealthy || why.Code == reason.Stabilizing {
+				m.because(why)
+			}
+		}
 		m.note(a.Notes...)
 	}
 	return m
@@ -387,6 +406,7 @@ func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
 	m.State, m.Since, m.Wanted, m.WantedSince, m.Opens = a.State, a.Since, a.Wanted, a.WantedSince, a.Opens
 	m.spent, m.Failed, m.Unhealthy = a.Spent, a.State == "failed", a.Unhealthy
+	m.Forgotten = a.Forgotten
 	m.Undecided = a.Undecided && a.Wanted == "" && !m.Failed && !m.Unhealthy
 	if m.Unhealthy && !a.Reasons.Has(reason.Unhealthy, reason.Stabilizing) {
 		m.because(reason.New(reason.Unhealthy, "its health checks fail"))

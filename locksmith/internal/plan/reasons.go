@@ -63,6 +63,19 @@ func HasFailed(r *slots.Record) bool { return r.Failed != "" && (!r.StayedUp || 
 // NeverWentDown reports whether the holder of a slot has not asked for its reboot. An earlier agent can fail there in undoing its drain.
 func NeverWentDown(r *slots.Record) bool { return r.Phase == slots.Held || r.Phase == slots.Draining }
 
+// HasFailedUpdate reports whether the holder of a slot has failed after an update. No health check ends that.
+func HasFailedUpdate(r *slots.Record) bool { return r.Updated && r.Failed != "" }
+
+// RecoversAlone reports whether a machine that has failed needs no command after its repair: it goes on when its checks pass.
+func (m *Machine) RecoversAlone() bool {
+	switch r := m.Holder; {
+	case r == nil, m.State == "", m.Reasons.Has(reason.UpdateFailed, reason.OldRelease):
+		return false
+	default:
+		return r.Rechecking || (r.TakenBy == slots.TakenByAgent && !HasFailedUpdate(r))
+	}
+}
+
 // StayedUp returns the reason of a slot that [IsUndone].
 func StayedUp() reason.Reason {
 	return reason.New(reason.StayedUp, "it has not rebooted, and keeps its slot until its health checks pass")
@@ -70,7 +83,7 @@ func StayedUp() reason.Reason {
 
 // slotReasons returns what the record of a slot tells.
 func slotReasons(r *slots.Record) (all reason.List) {
-	if IsUndone(r) {
+	if IsUndone(r) && !HasFailedUpdate(r) {
 		all = append(all, StayedUp())
 	}
 	lead := "not healthy after its reboot: "

@@ -49,6 +49,10 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
 			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
 	}
+	if len(p.IgnoreUnhealthy) > 0 {
+		fmt.Fprintf(w, "Agents of an earlier release do not count unhealthy machines as down: %s\n",
+			line.Printable(line.Few(p.IgnoreUnhealthy, ", ", maxNamesInCell)))
+	}
 	if p.Closed != "" {
 		fmt.Fprintf(w, "Note: %s\n", line.Printable(p.Closed))
 	}
@@ -73,10 +77,30 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
 		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
 	}
+	printBroken(w, p)
 	if count[needsReboot] > 0 && len(p.Rollouts) == 0 {
 		fmt.Fprintf(w, "\nThe group reboots only in rollouts. To start one, run: locksmithctl rollout start --group '%s' --needed\n", p.Group)
 	}
 	printOpenRollouts(w, p.Rollouts)
+}
+
+// printBroken says whether the limits count the machines that are known to be unhealthy.
+func printBroken(w io.Writer, p *plan.Plan) {
+	var broken []string
+	for _, m := range p.Machines {
+		if m.IsBroken() && !m.Forgotten {
+			broken = append(broken, m.Name())
+		}
+	}
+	switch names := line.Printable(line.Few(broken, ", ", maxNamesInCell)); {
+	case len(broken) == 0:
+	case p.Policy.CountMissing:
+		fmt.Fprintf(w, "\nUnhealthy machines count as down: %s\n", names)
+		fmt.Fprintf(w, "To let others go down beside one of them, run: locksmithctl --group '%s' forget HOST\n", p.Group)
+	default:
+		fmt.Fprintf(w, "\nWarning: unhealthy machines do not count as down, so others may go down beside them: %s\n", names)
+		fmt.Fprintf(w, "To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+	}
 }
 
 // needsReboot is the state of a machine that waits for a rollout.

@@ -132,7 +132,7 @@ func keptSlots(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snap
 		}
 	}
 	for _, m := range machines {
-		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || plan.IsUndone(h) || h.Phase == slots.Updating || m.Progress.State == rollout.Down) {
+		if h := holders.Get(m.Identity()); h != nil && (h.Failed != "" || h.Phase == slots.Verifying || h.Phase == slots.Updating || m.Progress.State == rollout.Down) {
 			kept = append(kept, KeptSlot{m.Name(), unlock(h), servesRetry(r, h)})
 		}
 	}
@@ -173,6 +173,15 @@ func (rd *Reader) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 	for _, m := range machines {
 		if r.Unit == "" && m.Progress.State == rollout.Down && m.Stage < v.Targets[len(v.Targets)-1].Stage {
 			c.Warnings = append(c.Warnings, "later stages wait until "+m.Name()+" is back. If it is lost, unlock it and run: "+forget(r.Group, m.Name()))
+		}
+	}
+	skipped := machine.Index[bool]{}
+	for _, m := range machines {
+		skipped.Set(m.Identity(), true)
+	}
+	for _, m := range plan.Of(fleet, r.Group, d.At).Machines {
+		if m.IsBroken() && m.Down && skipped.Get(m.Identity()) {
+			c.Warnings = append(c.Warnings, StillCounts(r.Group, &m))
 		}
 	}
 	return c, rd.store.Skip(ctx, v, machines, d)

@@ -31,6 +31,7 @@ type judge struct {
 	plan      *plan.Plan
 	planned   machine.Index[*plan.Machine]
 	pending   machine.Index[*Machine]  // the machines that are neither done nor skipped
+	relapsed  []string                 // those of them that hold the rollout back
 	stage     int                      // the earliest of them
 	openings  machine.Index[time.Time] // see firstOpenings
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
@@ -69,6 +70,11 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 }
 
 func (j *judge) run() {
+	for _, m := range j.view.Targets {
+		if m.Progress.HoldsBack && m.Skipped == nil {
+			j.relapsed = append(j.relapsed, m.Name())
+		}
+	}
 	members := j.members()
 	for i := range j.Targets {
 		if m := &j.Targets[i]; m.State != rollout.Done && m.State != Skipped {
@@ -139,6 +145,11 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	if p := j.diagnose(m, progress, seen); p != nil {
 		j.record(m, p)
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
+		return
+	}
+	if len(j.relapsed) > 0 && !progress.HoldsBack && seen.Holder == nil && !m.IsActive() {
+		m.because(reason.Canary, "the update has not proved itself on "+line.Few(j.relapsed, ", ", maxNames))
+		j.Unforeseen = append(j.Unforeseen, m.Name)
 		return
 	}
 	if !seen.AwaitsRollout() && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
@@ -234,10 +245,11 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	switch {
 	case m.State == rollout.Failed:
 		p = failure(m)
+		p.Advice = lookAdvice(j.Group, m.Name)
 		if general != nil && seen.Holder != nil {
 			p.Advice = general.Advice
 		}
-		if seen != nil && seen.Holder != nil && plan.IsUndone(seen.Holder) {
+		if seen != nil && seen.Holder != nil && plan.IsUndone(seen.Holder) && !plan.HasFailedUpdate(seen.Holder) {
 			p.Why, p.Reasons, p.Advice = p.Why+"; "+plan.StayedUp().String(), append(p.Reasons, plan.StayedUp()), slotAdvice(seen.Holder)
 		}
 	case seen == nil:
@@ -341,14 +353,22 @@ func (j *judge) record(m *Machine, p *Problem) {
 	if j.isAwaitedAfterSkip(m, p) {
 		p.Advice = append(p.Advice, Advice{"so that none waits", forget(j.Group, m.Name)})
 	}
-	p.Advice = append(p.Advice, Advice{"to go on without it", j.command("skip", m)})
+	skip := Advice{"to go on without it", j.command("skip", m)}
+	if seen := j.planned.Get(m.Identity()); seen != nil && seen.Holder != nil {
+		skip.When = "to leave it out; its slot stays"
+	}
+	p.Advice = append(p.Advice, skip)
 	m.Why, m.Reasons = p.Why, p.Reasons
 	j.Problems = append(j.Problems, *p)
 }
 
-// isAwaitedAfterSkip reports whether the rules of the slots make others wait for a machine that does not respond, until it is forgotten.
+// isAwaitedAfterSkip reports whether the rules of the slots make others wait for a machine that does not respond or is broken,
+// until it is forgotten.
 func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
 	seen := j.planned.Get(m.Identity())
+	if seen != nil && seen.IsBroken() {
+		return seen.Down
+	}
 	if seen == nil || seen.State != "" && m.State != rollout.Down || p.Kind != KindMissing && j.Unit != "" {
 		return false
 	}
@@ -371,6 +391,8 @@ func (j *judge) diagnoseDown(r *slots.Record) *Problem {
 		return Diagnose(r.Group, &plan.Machine{ID: r.ID, Hostname: r.Hostname, Standing: plan.Missing, Since: r.Since}, j.stuckAfter, j.Now)
 	case r.Phase == slots.Silent:
 		return nil
+	case r.IsAbsent():
+		return j.diagnoseUnhealthy(j.planned.Get(r.Identity()))
 	}
 	seen := j.planned.Get(r.Identity())
 	hasAgent := seen == nil || seen.State != ""
@@ -418,7 +440,7 @@ func (j *judge) awaitOthers() (all []awaited) {
 func (j *judge) isAwaited(m *plan.Machine) bool {
 	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
 	diedSoaking := m.IsAbsent() && soak > 0 && later(m.Rebooted, m.Updated).Add(soak).After(j.Begins)
-	return m.Holder == nil && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "" && !m.AwaitsRollout())
+	return m.Holder == nil && !m.Forgotten && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "" && !m.AwaitsRollout())
 }
 
 func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {
@@ -461,13 +483,14 @@ func (j *judge) foresee() (never []plan.Machine) {
 func (j *judge) blame(never []plan.Machine, others []awaited) {
 	j.Problems = append(j.Problems, j.groupProblems()...)
 	for _, r := range j.fleet.Down() {
-		if p := j.diagnoseDown(&r); p != nil && j.pending.Get(r.Identity()) == nil && j.competes(&r) {
+		isBlamed := j.hasProblem(r.Identity()) || (!r.IsAbsent() && j.pending.Get(r.Identity()) != nil)
+		if p := j.diagnoseDown(&r); p != nil && !isBlamed && j.competes(&r) {
 			j.Problems = append(j.Problems, *p)
 		}
 	}
 	last := slices.MaxFunc(never, func(a, b plan.Machine) int { return cmp.Compare(a.Stage, b.Stage) }).Stage
 	for _, a := range others {
-		if isListed := a.problem.Kind == KindMissing && j.plan.Policy.CountMissing; a.stage < last && !isListed {
+		if a.stage < last && !j.hasProblem(a.problem.Identity()) {
 			j.Problems = append(j.Problems, *a.problem)
 		}
 	}
@@ -476,6 +499,10 @@ func (j *judge) blame(never []plan.Machine, others []awaited) {
 		p.Because(reason.Other, never[0].Name()+" gets no slot", never[0].Reasons...)
 		j.Problems = append(j.Problems, p)
 	}
+}
+
+func (j *judge) hasProblem(m machine.Identity) bool {
+	return slices.ContainsFunc(j.Problems, func(p Problem) bool { return p.Identity().Is(m) })
 }
 
 // competes reports whether a machine that is down counts against a limit of the rollout's machines.

@@ -117,18 +117,6 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 	return p
 }
 
-// diagnoseHealth finds a machine without a slot whose checks have been failing for too long.
-func diagnoseHealth(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
-	limit := later(m.Since, m.UnhealthySince).Add(stuckAfter)
-	if !m.Unhealthy || IsRecovering(m) || !now.After(limit) {
-		return nil
-	}
-	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: "soak", Advice: []Advice{ExplainAdvice(group, m.Name()), readLog()}}
-	p.Because(reason.Unhealthy, "it has been unhealthy for more than "+Duration(stuckAfter)+
-		", and any later stage waits until it has recovered and soaked again", m.Reasons...)
-	return p
-}
-
 // diagnoseSlot finds a slot that will not be released without a person.
 func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
 	p := &Problem{Kind: KindStuck, ID: r.ID, Hostname: r.Hostname, Since: r.PhaseSince.Add(stuckAfter), Advice: slotAdvice(r)}
@@ -163,7 +151,7 @@ func slotFailure(r *slots.Record) (code reason.Code, finding string) {
 	switch {
 	case r.TakenBy == slots.TakenByRestart:
 		return reason.Unhealthy, "it is not healthy after its " + cmp.Or(r.Reason, "restart") + ": " + r.Failed
-	case r.StayedUp:
+	case r.StayedUp && !plan.HasFailedUpdate(r):
 		return reason.StayedUp, plan.StayedUp().String() + ": " + r.Failed
 	case r.Updated: // the failure says so
 		return reason.Other, r.Failed
@@ -173,18 +161,27 @@ func slotFailure(r *slots.Record) (code reason.Code, finding string) {
 	return reason.Unhealthy, "it is not healthy after its reboot: " + r.Failed
 }
 
-// slotAdvice returns what helps a machine that keeps its slot. After a failed drain, the next machine's may fail too.
+// slotAdvice returns what helps a machine that keeps its slot. The commands that only look come first: the slot may be all that
+// keeps the next machine from the same fault.
 func slotAdvice(r *slots.Record) []Advice {
-	if r.Phase == slots.Updating {
-		return []Advice{ExplainAdvice(r.Group, r.Name()), {"if it is lost", unlock(r)}}
+	advice := []Advice{ExplainAdvice(cmp.Or(r.Home, r.Group), r.Name())}
+	switch unit := r.RestartedUnit(); {
+	case r.Phase == slots.Updating:
+		return append(advice, Advice{"if it is lost", unlock(r)})
+	case unit != "":
+		advice = append(advice, readLog(unit))
+	case r.TakenBy == slots.TakenByAgent:
+		advice = append(advice, readLog("locksmithd"))
 	}
-	if plan.IsUndone(r) {
-		return []Advice{readLog(), {"to let another go down", unlock(r)}}
-	}
-	return []Advice{{"to free its slot", unlock(r)}}
+	return append(advice, Advice{"to let the next one risk the same", unlock(r)})
 }
 
-func readLog() Advice { return Advice{"to see why, there", "journalctl -u locksmithd"} }
+// lookAdvice returns the commands that show what is wrong with a machine, and change nothing.
+func lookAdvice(group, name string) []Advice {
+	return []Advice{ExplainAdvice(group, name), readLog("locksmithd")}
+}
+
+func readLog(unit string) Advice { return Advice{"to see why, there", "journalctl -u " + word(unit)} }
 
 // ExplainAdvice returns the command that says why a machine waits.
 func ExplainAdvice(group, name string) Advice {

@@ -22,7 +22,7 @@ var purposes = map[string]string{
 	"resume":  "ends a pause",
 	"set-max": "sets how many machines of a group may be down at once",
 	"unlock":  "releases the slot of a machine",
-	"forget":  "removes a missing machine from the list of its group",
+	"forget":  "removes a missing machine from the list of its group, or makes others stop waiting for an unhealthy one",
 
 	"hold":         "keeps one machine from rebooting for some time",
 	"unhold":       "ends the hold of a machine",
