@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/quorum/quorumtest"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
@@ -49,6 +51,11 @@ type fleet struct {
 	badKernel bool // the boot loader falls back
 	paused    bool
 	soakedAt  time.Time
+	printed   []string // commands that the status has printed, and that nobody has run since
+
+	isDatabaseDead atomic.Bool
+	isVoterDead    atomic.Bool // the one outside the fleet
+	voters         quorumtest.Voters
 
 	seen       *sync.Map // the ways that were taken, the defects that have struck, and the fates of updates
 	events     []string
@@ -71,7 +78,7 @@ func (f *fleet) addViolation(who, what string) {
 // outOfService returns the machines of the group that a probe would find so, without those that are written off or excused.
 func (f *fleet) outOfService(isExcused func(*node) bool) (names []string) {
 	for _, n := range f.nodes {
-		if n.group != nil && !n.is().serves() && !n.is().writtenOff && !isExcused(n) {
+		if n.group != nil && !n.is().serves() && !n.is().writtenOff && !n.isOverridden && !isExcused(n) {
 			names = append(names, n.id)
 		}
 	}
@@ -85,12 +92,12 @@ func (f *fleet) checkServing() {
 	}
 }
 
-// checkGrant checks an agent that gets a slot. Here crashed machines count too.
-func (f *fleet) checkGrant(n *node) {
-	if len(f.outOfService(func(other *node) bool { return other == n })) >= f.max {
+// checkGrant checks an agent that gets a slot. Here crashed machines count too, unless it has reported that it is unhealthy itself.
+func (f *fleet) checkGrant(n *node, isUnhealthy bool) {
+	if len(f.outOfService(func(other *node) bool { return other == n || (isUnhealthy && other.is().crashed) })) >= f.max {
 		f.addViolation(n.id, "got a slot beyond the limit")
 	}
-	if slices.ContainsFunc(f.nodes, func(other *node) bool { return other.stage < n.stage && other.pending }) {
+	if slices.ContainsFunc(f.nodes, func(other *node) bool { return other.stage < n.stage && other.pending && !other.isOverridden }) {
 		f.addViolation(n.id, "passed a canary")
 	}
 	if n.stage > 0 && time.Now().Before(f.soakedAt) {
@@ -100,6 +107,7 @@ func (f *fleet) checkGrant(n *node) {
 
 // checkReboot checks an agent that asks logind.
 func (f *fleet) checkReboot(n *node) {
+	f.checkQuorum(n)
 	if !n.is().drained {
 		f.addViolation(n.id, "rebooted without a drain")
 	}
@@ -109,7 +117,10 @@ func (f *fleet) checkReboot(n *node) {
 	if f.paused {
 		f.addViolation(n.id, "rebooted during a pause")
 	}
-	if slices.ContainsFunc(f.activeRollouts(), func(r *rollout.Rollout) bool { return r.Unit == "" && r.Paused != nil }) {
+	binds := func(r *rollout.Rollout) bool {
+		return r.Unit == "" && r.Paused != nil && !slices.Contains(n.skippedIn, r.ID)
+	}
+	if slices.ContainsFunc(f.activeRollouts(), binds) {
 		f.addViolation(n.id, "rebooted although its rollout is paused")
 	}
 	if n.is().starting && n.isRestarting() {
@@ -131,6 +142,7 @@ func inFleet(t *testing.T, seed uint64, seen *sync.Map, test func(*fleet)) {
 		f.setPolicies()
 		defer f.end()
 		f.addNodes(server)
+		f.addVoters()
 		test(f)
 	})
 }
@@ -217,6 +229,13 @@ func (f *fleet) apply(input fleetInput, n *node) {
 	}
 }
 
+func (f *fleet) applyNamed(n *node, names ...string) {
+	all := fleetInputs()
+	for _, name := range names {
+		f.apply(all[slices.IndexFunc(all, func(input fleetInput) bool { return input.name == name })], n)
+	}
+}
+
 func (n *node) describe() string {
 	if !n.runsAgent() {
 		return fmt.Sprintf("%+v", n.is())
@@ -227,6 +246,8 @@ func (n *node) describe() string {
 // settle repairs everything but the kernel. Then all machines must serve with it, unless it has failed on one.
 func (f *fleet) settle() {
 	f.resume(nil)
+	f.isDatabaseDead.Store(false)
+	f.isVoterDead.Store(false)
 	f.decide(f.rollouts.Cancel)
 	for range fleetSettling {
 		for _, n := range f.nodes {
@@ -266,6 +287,9 @@ func (f *fleet) explore(seed uint64) {
 	if seed%4 == 1 || seed%4 == 2 { // twelve seeds begin with each fate
 		f.beginWithUpdate(updateFates[int(seed/2+seed/12)%len(updateFates)])
 	}
+	if seed%12 == 3 || seed%12 == 4 { // under both limits
+		f.beginWithRelapse()
+	}
 	if i := int(seed/2) % (len(defects) + 1); i < len(defects) { // twelve seeds begin with each or none, under both limits
 		f.spread(defects[i])
 	}
@@ -292,8 +316,8 @@ func TestExploreFleet(t *testing.T) {
 	for _, d := range defects {
 		wanted = append(wanted, d)
 	}
-	for _, fate := range updateFates {
-		wanted = append(wanted, fate)
+	for _, event := range slices.Concat(updateFates, printedVerbs, []string{databaseDies, serviceCrashes, voterDies}) {
+		wanted = append(wanted, event)
 	}
 	var seen sync.Map
 	count := testenv.Rounds(1, *seeds)
@@ -319,7 +343,9 @@ func TestFleetExplorerReportsViolations(t *testing.T) {
 		last.change(func(t *truth) { t.starting = true })
 		f.soakedAt, f.paused = time.Now().Add(time.Second), true
 		f.checkServing()
-		f.checkGrant(last)
+		f.checkGrant(last, false)
+		f.checkTakeDown(f.nodes[1])
+		f.isVoterDead.Store(true)
 		f.checkReboot(last)
 		f.checkUpdateStart(last)
 		last.change(func(t *truth) { t.updating = true })
@@ -327,9 +353,9 @@ func TestFleetExplorerReportsViolations(t *testing.T) {
 		f.checkUpdateSlots()
 		f.check(errors.Join(last.host("").Hooks(f.Context(), "after", nil, nil), last.host(rules.Reboot).Reboot(f.Context())))
 		for _, want := range []string{
-			"m0, m3 are out of service", "beyond the limit", "passed a canary", "during the soak",
+			"m0, m3 are out of service", "m1 was taken down beside m0, m3", "beyond the limit", "passed a canary", "during the soak",
 			"rebooted without a drain", "rebooted during a pause", "its rollout is paused", "during a restart",
-			"updated without a drain", "updated during a pause", "without a rollout", "its update twice",
+			"updated without a drain", "updated during a pause", "without a rollout", "its update twice", "took the quorum down",
 			"lost the slot of its update", "undrained during its update", "rebooted during its update",
 		} {
 			if got := strings.Join(f.violations, "; "); !strings.Contains(got, want) {

@@ -47,12 +47,17 @@ var fleetRequests = map[rules.Way]func(*fleet, *node) bool{
 	rules.FleetLock:      func(f *fleet, _ *node) bool { return f.preReboot(f.zincati) },
 }
 
+const (
+	runs  = "steps until it waits"
+	boots = "boots"
+)
+
 func fleetInputs() []fleetInput {
 	all := []fleetInput{
 		{"step", 40, (*fleet).step},
-		{"steps until it waits", 60, (*fleet).run},
+		{runs, 60, (*fleet).run},
 		{"step without answers of the store", 4, (*fleet).stepWithoutAnswers},
-		{"boots", 40, (*fleet).powerOn},
+		{boots, 40, (*fleet).powerOn},
 		{"the service has started", 60, (*fleet).finishStart},
 		{"the caller releases", 40, (*fleet).unlock},
 		{"crashes", 1, (*fleet).crash},
@@ -71,7 +76,7 @@ func fleetInputs() []fleetInput {
 	for _, d := range defects {
 		all = append(all, fleetInput{"on each machine, next time " + string(d), 1, func(f *fleet, _ *node) bool { f.spread(d); return true }})
 	}
-	return append(all, updateInputs()...)
+	return slices.Concat(all, updateInputs(), healthInputs(), quorumInputs(), operatorInputs())
 }
 
 // spread gives all machines a defect, as a bad release does.
@@ -88,13 +93,15 @@ func (n *node) takesCommands() bool { return n.runsAgent() && n.group != nil && 
 
 // tryStep is one round of Run.
 func (f *fleet) tryStep(n *node) error {
-	was := n.agent.State()
+	was, wasUnhealthy := n.agent.State(), n.agent.journal.IsUnhealthy()
 	_, err := n.agent.Step(f.Context(), time.Now())
 	synctest.Wait()
 	err = errors.Join(err, n.agent.report(f.Context(), time.Now()))
 	switch is := n.agent.State(); {
 	case was == Queued && is == Holding:
-		f.checkGrant(n)
+		f.checkGrant(n, wasUnhealthy)
+	case was == Holding && is == Draining:
+		f.checkTakeDown(n)
 	case is == Gone:
 		f.powerOff(n)
 	case is == Idle && n.pending && n.machine.running == newKernel:
@@ -106,6 +113,9 @@ func (f *fleet) tryStep(n *node) error {
 	if t := n.is(); t.crashed && t.serves() && f.hasPassedChecks(n) {
 		n.change(func(t *truth) { t.crashed = false })
 	}
+	if err == nil && n.is().serves() && f.hasPassedChecks(n) && n.agent.State().isWithoutSlot() {
+		n.isOverridden = false
+	}
 	f.checkServing()
 	return err
 }
@@ -113,7 +123,8 @@ func (f *fleet) tryStep(n *node) error {
 // hasPassedChecks reports whether the outage after a crash is over. Until then a restart is a repair, which no limit stops.
 func (f *fleet) hasPassedChecks(n *node) bool {
 	_, err := f.unit.Find(f.Context(), n.id)
-	return errors.Is(err, slots.ErrNotHeld) && !slices.Contains([]State{Starting, Verifying, Failed}, n.agent.State())
+	isChecking := slices.Contains([]State{Starting, Verifying, Failed}, n.agent.State()) || n.agent.journal.IsUnhealthy()
+	return errors.Is(err, slots.ErrNotHeld) && !isChecking
 }
 
 func (f *fleet) step(n *node) bool {
@@ -169,6 +180,7 @@ func (f *fleet) startAgent(n *node, start func()) bool {
 	start()
 	n.agent.Machine, n.agent.follower.Units = n.host(""), n.host(rules.RolloutRestart)
 	n.agent.Settings.Reboot.BackOff = fleetSoak
+	n.agent.Settings.Hooks.Before = [][]string{{"drain"}}
 	return f.step(n)
 }
 
@@ -323,10 +335,11 @@ func (f *fleet) commandsOf(n *node) *commands.Machine {
 }
 
 func (f *fleet) rebootCommand(n *node) bool {
-	if !n.takesCommands() {
+	if !n.takesCommands() || n.isVoter() { // here the command has no settings, and so does not know its member
 		return false
 	}
 	if _, err := f.commandsOf(n).Reboot(f.Context(), "by hand"); err == nil {
+		f.checkTakeDown(n)
 		f.powerOff(n)
 	}
 	return true
@@ -353,6 +366,8 @@ func (f *fleet) preReboot(n *node) bool {
 	}
 	if n.isLocked = f.askFleetLock(n, "pre-reboot"); n.isLocked {
 		f.seen.Store(rules.FleetLock, true)
+		f.checkQuorum(n)
+		f.checkTakeDown(n)
 		f.powerOff(n)
 	}
 	return true
@@ -365,6 +380,7 @@ func (f *fleet) unlock(n *node) bool {
 	}
 	n.isLocked = false
 	if n == f.zincati {
+		n.isOverridden = false
 		return f.askFleetLock(n, "steady-state")
 	}
 	slot, err := f.group.Find(f.Context(), n.id)

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
@@ -35,6 +36,7 @@ type truth struct {
 	drained  bool // the load balancer sends it nothing
 	stopped  bool // its service; only a boot, a restart or a person starts it
 	starting bool // its service, after a restart
+	restarts int  // of its service
 	crashed  bool // it has gone down by itself, and has not passed its checks since
 
 	updating     bool // its package manager runs
@@ -50,9 +52,11 @@ type node struct {
 	fleet *fleet
 	line  *coordtest.Client
 
-	pending          bool // its agent has seen the new kernel, and the machine has not come back healthy with it
-	isLocked         bool // an operator or a FleetLock client has yet to release the slot
-	isUpdateUnlocked bool // an operator has released the slot of its last update
+	pending          bool     // its agent has seen the new kernel, and the machine has not come back healthy with it
+	isLocked         bool     // an operator or a FleetLock client has yet to release the slot
+	isUpdateUnlocked bool     // an operator has released the slot of its last update
+	isOverridden     bool     // an operator has unlocked or forgotten it, and it has not passed its checks since
+	skippedIn        []string // IDs of rollouts
 	command          context.Context
 	endCommand       func() // interrupts locksmithctl restart, and waits for it
 
@@ -118,6 +122,9 @@ func (h nodeHost) Health(context.Context) (string, error) {
 	if t := h.node.is(); t.off || t.stopped || t.starting {
 		return "", errors.New("the service does not answer")
 	}
+	if h.node.fleet.isDatabaseDead.Load() {
+		return "", errors.New("the database does not answer")
+	}
 	return "", nil
 }
 
@@ -146,14 +153,17 @@ func (h nodeHost) Prepare(_ context.Context, c *restart.Config) (err error) {
 	return err
 }
 
-func (nodeHost) Unit(context.Context, string) (bus.Unit, error) {
-	return bus.Unit{Load: "loaded", Active: "active"}, nil // only the health check knows better
+func (h nodeHost) Unit(context.Context, string) (bus.Unit, error) {
+	return bus.Unit{Load: "loaded", Active: "active", Invocation: strconv.Itoa(h.node.is().restarts)}, nil // only the health check knows better
 }
 
 func (h nodeHost) Restart(context.Context, string) error {
 	h.node.fleet.seen.Store(h.way, true)
 	err := h.node.suffer(restartFails)
 	isBroken := err != nil || h.node.suffer(startFails) != nil
-	h.node.change(func(t *truth) { t.stopped, t.starting = isBroken, !isBroken })
+	h.node.change(func(t *truth) {
+		t.stopped, t.starting = isBroken, !isBroken
+		t.restarts++
+	})
 	return err
 }

@@ -51,17 +51,13 @@ func updateInputs() []fleetInput {
 
 // beginWithUpdate takes the first canary to a fate. Random events alone seldom get that far.
 func (f *fleet) beginWithUpdate(fate string) {
-	const steps = "steps until it waits"
-	names := []string{string(rules.RolloutUpdate), steps, steps}
+	names := []string{string(rules.RolloutUpdate), runs, runs}
 	if fate == updateIsRepeated {
-		names = append(names, updateFails, steps, steps, "an operator retries the update", steps, steps)
+		names = append(names, updateFails, runs, runs, "an operator retries the update", runs, runs)
 	} else {
 		names = append(names, fate)
 	}
-	all := fleetInputs()
-	for _, name := range names {
-		f.apply(all[slices.IndexFunc(all, func(input fleetInput) bool { return input.name == name })], f.nodes[0])
-	}
+	f.applyNamed(f.nodes[0], names...)
 }
 
 func (h nodeHost) StartUpdate(ctx context.Context, unit string) error {

@@ -413,7 +413,7 @@ func TestRollbackProvesNothing(t *testing.T) {
 				canary.later(time.Minute)
 				canary.reported(r, rollout.Failed, "somebody has replaced site 2")
 				later.settle()
-				later.reported(r, rollout.Waiting, "stage 0 comes first")
+				later.reported(r, rollout.Waiting, map[int64]string{0: "stage 0 comes first", 3600: "has relapsed"}[soakSeconds])
 
 				canary.retry(r)
 				canary.runs(r, 2)
@@ -440,7 +440,7 @@ func TestUpdateFailsInItsSoak(t *testing.T) {
 				canary.later(time.Minute)
 				canary.later(canary.health.Deadline)
 				canary.reported(r, rollout.Failed, why)
-				canary.phases(slots.Verifying)
+				canary.phases()
 				canary.retry(r)
 				canary.runs(r, 2)
 			})
@@ -460,8 +460,7 @@ func TestRelapseStopsTheSameStage(t *testing.T) {
 		next.settle()
 		next.called()
 
-		w.machine.sick = ""
-		w.settle()
+		w.becomes("")
 		w.reported(r, rollout.Done, "")
 		next.runs(r, 1)
 		next.endUpdate("")

@@ -1,0 +1,161 @@
+package agent
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const (
+	readsStatus   = "an operator reads the status"
+	pastesCommand = "an operator runs a printed command"
+	retriesAll    = "an operator retries all that have failed"
+)
+
+// printedVerbs are the commands that the default seeds must come to.
+var printedVerbs = []string{"unlock", "forget", "rollout retry", "rollout skip"}
+
+func operatorInputs() []fleetInput {
+	return []fleetInput{
+		{readsStatus, 10, (*fleet).readStatus},
+		{pastesCommand, 5, (*fleet).pasteCommand},
+		{retriesAll, 3, (*fleet).retryAll},
+	}
+}
+
+// readStatus collects the commands that 'coordctl status' prints, now or when nothing has changed for a while.
+func (f *fleet) readStatus(*node) bool {
+	for _, after := range []time.Duration{0, 2 * rollout.DefaultStuckAfter} {
+		status, err := overview.Read(f.Context(), f.client, slots.DefaultPrefix, time.Now().Add(after))
+		f.check(err)
+		for _, finding := range status.Findings {
+			for _, advice := range finding.Advice {
+				if !slices.Contains(f.printed, advice.Command) {
+					f.printed = append(f.printed, advice.Command)
+				}
+			}
+		}
+	}
+	return true
+}
+
+// pasteCommand runs printed commands, however old they are, until one changes something. Those for "there" run on n.
+func (f *fleet) pasteCommand(n *node) bool {
+	for len(f.printed) > 0 {
+		i := len(f.events) % len(f.printed)
+		command := f.printed[i]
+		f.printed = slices.Delete(f.printed, i, i+1)
+		if f.runPrinted(command, n) {
+			f.events = append(f.events, "$ "+command)
+			return true
+		}
+	}
+	return false
+}
+
+func (f *fleet) runPrinted(command string, there *node) bool {
+	switch {
+	case command == "systemctl restart locksmithd":
+		return f.restartAgent(there)
+	case strings.HasPrefix(command, "journalctl "), command == "locksmithd config", command == "locksmithd check":
+		return false
+	}
+	flags := pflag.NewFlagSet(command, pflag.ContinueOnError)
+	groupName, id := flags.String("group", f.group.Name(), ""), flags.String("id", "", "")
+	f.check(flags.Parse(strings.Fields(strings.TrimPrefix(command, "locksmithctl "))))
+	group, err := slots.NewGroup(f.client, slots.DefaultPrefix, *groupName)
+	f.check(err)
+	words := flags.Args()
+	verb, name := strings.Join(words[:max(1, len(words)-1)], " "), words[len(words)-1]
+	switch verb {
+	case "explain", "plan", "policy":
+		return false
+	case "resume":
+		return f.resume(nil)
+	case "unlock", "forget":
+		err = f.override(verb, group, name)
+	default:
+		err = f.changeRollout(verb, *id, name)
+	}
+	if errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrNotMissing) || errors.Is(err, rollout.ErrConflict) || errors.Is(err, rollout.ErrNotFound) {
+		return false
+	}
+	if _, isUnknown := errors.AsType[*plan.NameError](err); isUnknown {
+		return false
+	}
+	f.check(err)
+	f.seen.Store(verb, true)
+	return true
+}
+
+func (f *fleet) node(name string) *node {
+	return f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return n.id == name })]
+}
+
+// override runs a command by which an operator decides that a machine does not count.
+func (f *fleet) override(verb string, group *slots.Group, name string) error {
+	n := f.node(name)
+	if verb == "forget" {
+		if _, err := plan.Forget(f.Context(), group, name, "ann", "", time.Now()); err != nil {
+			return err
+		}
+	} else {
+		slot, err := plan.FindSlot(f.Context(), group, name)
+		if err != nil {
+			return err
+		}
+		f.check(slot.Unlock(f.Context(), "ann", "", time.Now()))
+		n.isUpdateUnlocked = true
+		if f.badKernel { // that accepts the old one
+			n.pending = false
+		}
+	}
+	n.isOverridden = true
+	return nil
+}
+
+func (f *fleet) changeRollout(verb, id, name string) error {
+	defer f.notifyFollowers()
+	if id == "" {
+		id = name
+	}
+	r, err := f.rollouts.Find(f.Context(), id)
+	if err != nil {
+		return err
+	}
+	reader, decision := report.NewReader(f.client, slots.DefaultPrefix), rollout.Decision{At: time.Now()}
+	switch verb {
+	case "rollout retry":
+		_, err = reader.Retry(f.Context(), r, []string{name})
+	case "rollout skip":
+		_, err = reader.Skip(f.Context(), r, []string{name}, decision)
+		if n := f.node(name); err == nil {
+			n.skippedIn = append(n.skippedIn, id)
+		}
+	case "rollout cancel":
+		_, err = reader.Cancel(f.Context(), id, decision)
+	case "rollout resume":
+		_, err = f.rollouts.Resume(f.Context(), id, time.Now())
+	default:
+		f.Fatalf("the status prints %q, which the explorer cannot run", verb)
+	}
+	return err
+}
+
+func (f *fleet) retryAll(*node) (hasRetried bool) {
+	for _, r := range f.activeRollouts() {
+		_, err := report.NewReader(f.client, slots.DefaultPrefix).Retry(f.Context(), r, nil) // it fails if no machine has
+		hasRetried = hasRetried || err == nil
+	}
+	f.notifyFollowers()
+	return hasRetried
+}

@@ -1,0 +1,312 @@
+package agent
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// inPair runs a test with two idle machines of a group that counts unhealthy machines as down.
+func inPair(t *testing.T, test func(one, two *world)) {
+	inRollouts(t, func(one *world) {
+		one.setPolicy(func(p *slots.Policy) { p.CountMissing = true })
+		one.later(time.Minute)
+		test(one, one.peer("two", 0))
+	})
+}
+
+// becomes sets why the machine's checks fail, or "", and lets its agent notice that.
+func (w *world) becomes(sick string) {
+	w.Helper()
+	w.machine.sick = sick
+	w.later(time.Minute)
+}
+
+// advises checks the commands that 'coordctl status' prints for a kind of finding, and returns its cause.
+func (w *world) advises(kind overview.Kind, want ...string) string {
+	w.Helper()
+	status, err := overview.Read(w.Context(), w.client, "test/"+w.Name(), w.now)
+	testenv.Must(w, err)
+	i := slices.IndexFunc(status.Findings, func(f overview.Finding) bool { return f.Kind == kind })
+	if i < 0 || !slices.EqualFunc(status.Findings[i].Advice, want, func(a overview.Advice, end string) bool { return strings.HasSuffix(a.Command, end) }) {
+		w.Fatalf("the findings are %+v, want one of kind %d with %q", status.Findings, kind, want)
+	}
+	return status.Findings[i].Why
+}
+
+const agentLog = "journalctl -u locksmithd"
+
+func TestBrokenMachineIsDown(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		one.becomes("nginx is down")
+		two.machine.wanted = []string{"libc"}
+		two.rebooted(0)
+		two.why("one (unhealthy)")
+		two.advises(overview.MachineUnhealthy, "explain one", agentLog, "forget one")
+		one.becomes("")
+		two.rebooted(1)
+	})
+}
+
+func TestStatusNamesThePolicyForBrokenMachines(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+		w.becomes("nginx is down")
+		w.advises(overview.MachineUnhealthy, "explain one", agentLog, "policy --count-missing")
+	})
+}
+
+func TestForgettingLastsUntilTheMachineIsHealthy(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		later := one.peer("later", 1)
+		one.becomes("nginx is down")
+		_, err := plan.Forget(one.Context(), one.group, "one", "ann", "", one.now)
+		testenv.Must(t, err)
+		one.restart()
+		one.settle()
+		later.machine.wanted = []string{"libc"}
+		later.rebooted(1)
+		later.boot()
+		later.settle()
+
+		one.becomes("")
+		one.becomes("nginx is down again")
+		two.machine.wanted = []string{"libc"}
+		two.rebooted(0)
+		two.why("one (unhealthy)")
+	})
+}
+
+func TestBrokenMachinesGoFirstAndInTurn(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		healthy := one.peer("healthy", 0)
+		one.becomes("nginx is down")
+		two.becomes("nginx is down")
+		for _, w := range []*world{healthy, one, two} {
+			w.machine.wanted = []string{"libc"}
+		}
+		healthy.rebooted(0)
+		one.rebooted(1)
+		two.rebooted(0)
+		one.boot()
+		one.becomes("")
+		healthy.rebooted(0)
+		two.rebooted(1)
+	})
+}
+
+// The last machine that serves has all the load, so one of its checks may time out.
+func TestOneFailedCheckDoesNotLetAMachinePass(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		one.becomes("nginx is down")
+		two.agent.Settings.Health.StableFor = time.Minute
+		two.machine.wanted = []string{"libc"}
+		two.becomes("a timeout")
+		two.rebooted(0)
+		two.later(time.Minute)
+		two.rebooted(1)
+	})
+}
+
+func TestLimitIsCheckedAgainBeforeTheDrain(t *testing.T) {
+	t.Run("another machine breaks", func(t *testing.T) {
+		inPair(t, func(one, two *world) {
+			two.machine.wanted = []string{"libc"}
+			two.stepUntil(Holding)
+			one.becomes("nginx is down")
+			two.rebooted(0)
+			two.phases()
+			two.called()
+		})
+	})
+	t.Run("the machine recovers", func(t *testing.T) {
+		inPair(t, func(one, two *world) {
+			one.becomes("nginx is down")
+			two.becomes("nginx is down")
+			two.machine.wanted = []string{"libc"}
+			two.stepUntil(Holding)
+			two.machine.sick = ""
+			two.rebooted(0)
+			two.phases()
+			two.called()
+		})
+	})
+}
+
+// inRelapse runs a test with two machines that have failed in their soak, and one of their stage that has not begun.
+func inRelapse(t *testing.T, test func(r *rollout.Rollout, one, two, next *world)) {
+	inUpdates(t, func(one *world) {
+		one.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+		two, next := one.peer("two", 0).allowUpdates(), one.peer("next", 0).allowUpdates()
+		r := one.updating()
+		one.endUpdate("", "site 2")
+		two.runs(r, 1)
+		two.endUpdate("", "site 2")
+		for _, w := range []*world{one, two} {
+			w.becomes("the database is away")
+			w.restart()
+			w.later(w.health.Deadline)
+			w.reported(r, rollout.Failed, "the database is away")
+			w.machine.calls = nil
+		}
+		next.settle()
+		next.reported(r, rollout.Waiting, "has relapsed")
+		next.phases()
+		test(r, one, two, next)
+	})
+}
+
+func TestRetryAfterARelapseKeepsTheLimit(t *testing.T) {
+	inRelapse(t, func(r *rollout.Rollout, one, two, next *world) {
+		one.retry(r)
+		two.retry(r)
+		next.settle()
+		one.becomes("")
+		two.becomes("")
+		one.runs(r, 2)
+		two.called()
+		one.endUpdate("")
+		next.settle()
+		next.called()
+		two.runs(r, 2)
+		two.endUpdate("")
+		next.runs(r, 1)
+	})
+}
+
+func TestRelapseEndsWithTheChecksOrASkip(t *testing.T) {
+	inRelapse(t, func(r *rollout.Rollout, one, two, next *world) {
+		one.becomes("")
+		one.reported(r, rollout.Done, "")
+		one.called()
+		next.settle()
+		next.called()
+		two.skip(r)
+		two.settle()
+		next.runs(r, 1)
+	})
+}
+
+func TestNewerPackageIsNoRollback(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+		w.peer("two", 1).allowUpdates()
+		r := w.updating()
+		w.endUpdate("", "site 9")
+		w.machine.update.packages = []string{"site 10"}
+		w.later(time.Minute)
+		w.reported(r, rollout.Done, "")
+	})
+}
+
+func TestRelapseLetsABegunUpdateFinish(t *testing.T) {
+	inUpdates(t, func(one *world) {
+		one.setPolicy(func(p *slots.Policy) { p.SoakSeconds, p.RolloutsOnly = 600, true })
+		two := one.peer("two", 0).allowUpdates()
+		r := one.updating()
+		one.endUpdate("", "site 2")
+		two.runs(r, 1)
+		one.becomes("nginx is down")
+		two.machine.wanted = []string{"kernel"}
+		two.endUpdate("")
+		two.called("before", "update", "reboot")
+	})
+}
+
+func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
+	// crowded retries a failed update while another machine has a slot because it is down.
+	crowded := func(w *world) (*rollout.Rollout, *slots.Slot) {
+		r := w.updating()
+		w.endUpdate("status 100")
+		other, err := w.group.FailWithoutSlot(w.Context(), slots.Record{ID: "other"}, "broken", w.now)
+		testenv.Must(w, err)
+		w.retry(r)
+		return r, other
+	}
+	t.Run("drained", func(t *testing.T) {
+		inUpdates(t, func(w *world) {
+			w.drainsByHooks()
+			r, _ := crowded(w)
+			w.runs(r, 2)
+		})
+	})
+	t.Run("serving", func(t *testing.T) {
+		inUpdates(t, func(w *world) {
+			next := w.peer("next", 0).allowUpdates()
+			r, other := crowded(w)
+			w.settle()
+			w.phases(slots.Verifying)
+			w.waiting(1)
+			next.settle()
+			next.reported(r, rollout.Waiting, "has relapsed")
+			w.release(other)
+			w.runs(r, 2)
+		})
+	})
+	t.Run("broken", func(t *testing.T) {
+		inUpdates(t, func(w *world) {
+			r, other := crowded(w)
+			w.becomes("nginx is down")
+			w.phases(slots.Verifying, slots.Verifying)
+			w.release(other)
+			w.runs(r, 2)
+		})
+	})
+}
+
+// drainsByHooks gives the agent's settings a hook. The simulated machine runs none.
+func (w *world) drainsByHooks() { w.agent.Settings.Hooks.Before = [][]string{{"drain"}} }
+
+func TestBreakerCountsRefusedReboots(t *testing.T) {
+	const attempts = slots.DefaultBreaker + 2
+	for refusal, want := range map[error]int{errRefused: slots.DefaultBreaker, bus.ErrCancelled: attempts} {
+		t.Run(refusal.Error(), func(t *testing.T) {
+			inRollouts(t, func(w *world) {
+				w.machine.wanted, w.machine.refuse = []string{"libc"}, refusal
+				for range attempts {
+					w.later(time.Hour)
+				}
+				w.rebooted(want)
+			})
+		})
+	}
+}
+
+func TestAdviceForAFailedMachine(t *testing.T) {
+	for outlook, fail := range map[string]func(*world){
+		"It goes on when its checks pass": func(w *world) {
+			w.machine.wanted = []string{"libc"}
+			w.rebooted(1)
+			w.boot()
+			w.becomes("nginx is down")
+			w.later(2 * w.health.Deadline)
+		},
+		"It keeps its slot even if its checks pass": func(w *world) {
+			w.updating()
+			w.endUpdate("status 100")
+		},
+	} {
+		t.Run(outlook, func(t *testing.T) {
+			inUpdates(t, func(w *world) {
+				fail(w)
+				if why := w.advises(overview.MachineFailed, "explain one", agentLog, "unlock one"); !strings.HasSuffix(why, outlook) {
+					t.Errorf("the cause is %q", why)
+				}
+				w.queued("two")
+				fleet, err := w.group.Snapshot(w.Context())
+				testenv.Must(t, err)
+				if got := plan.AfterUnlock(fleet, &w.agent.slot().Record, w.now); got != "Next to go down: two." {
+					t.Errorf("unlock says %q", got)
+				}
+			})
+		})
+	}
+}
