@@ -251,3 +251,14 @@ func TestElection(t *testing.T) {
 		t.Errorf("the listener ended with exit code %d: %s", code, listener.stderr.String())
 	}
 }
+
+// runner is coordctl and a client on one store.
+func runner(t *testing.T, endpoint string) (*tool, *clientv3.Client) {
+	t.Helper()
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return &tool{coordctl(t), endpoint}, c
+}

@@ -25,17 +25,6 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 )
 
-// runner is coordctl and a client on one store.
-func runner(t *testing.T, endpoint string) (*tool, *clientv3.Client) {
-	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return &tool{coordctl(t), endpoint}, c
-}
-
 // gone checks that no process has the command's standard output open.
 func (b *background) gone(t *testing.T) {
 	t.Helper()

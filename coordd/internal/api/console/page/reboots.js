@@ -136,32 +136,18 @@ function machines({group, machines: all, each_ns: each}, chosen) {
     const [text, kind, meaning] = standingOf(m);
     const began = awaitsRollout(m) && m.wanted_since || m.since;
     const isPlain = awaitsRollout(m) && m.reasons.length === 1; // the line above the table gives that reason
-    const explanation = link("reboots", fromText(group), {machine: fromText(m.id)});
     return el("tr", {class: [m.id, m.hostname ?? ""].map(fromText).includes(chosen) && "chosen"},
-      el("th", {scope: "row"}, el("a", {href: explanation}, el("bdi", {}, nameOf(m))),
+      el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, label(m.zone)))),
       cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phaseOf(m)}`,
         began && m.standing !== "settled" && el("span", {class: "note", title: moment(began)}, ` for ${since(began)}`)),
       cell("Why", m.wanted && el("div", {}, wish(m)), !isPlain && reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
-        m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed)),
-        (m.record?.failed || isBroken(m)) && logHint(m)),
+        m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
       cell("Expected turn", turnOf(m)),
-      el("td", {class: "actions"}, (m.record?.failed || isBroken(m)) && el("a", {href: explanation}, "Explain"), " ",
-        m.standing === "holds" && button("Unlock…", () => unlock(group, m, all), "quiet danger"),
-        (isAbsent(m) || (isBroken(m) && m.down)) && button("Forget…", () => forget(group, m), "quiet danger"),
+      el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger"),
+        isAbsent(m) && button("Forget…", () => forget(group, m), "quiet danger"),
         (m.hold || m.standing !== "holds" && !isAbsent(m)) && holdButton(group, m, m.hold)));
   }));
-}
-
-const isBroken = (m) => !m.record && !isAbsent(m) && (m.unhealthy || m.failed);
-
-const logHint = (m) => el("div", {class: "note"}, "To see why, read the log there: ",
-  m.record?.unit ? el("bdi", {}, `the journal of ${m.record.unit}`) : el("code", {}, "journalctl -u locksmithd"));
-
-// nextInLine warns of the first machine in the queue, if there is one.
-function nextInLine(all) {
-  const next = all.find((m) => m.standing === "waits");
-  return next && el("p", {class: "warn"}, el("bdi", {}, nameOf(next)), " is first in the queue. It may go down at once, and meet the same fault.");
 }
 
 // wish says why a machine needs a reboot, and since when.
@@ -278,10 +264,10 @@ const setLimit = (group, max) => ask({
   run: changing(group, "set-max", {group}, (plan, fields) => limitOf(plan) === fields.max, (plan) => `The limit is ${many(limitOf(plan), "machine")}.`),
 });
 
-const unlock = (group, m, all) => ask({
+const unlock = (group, m) => ask({
   title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true, fields: {reason: reasonField},
   text: [m.phase === "updating" && el("p", {class: "warn"}, "This does not stop the update. The machine may be out of service together with the next one."),
-    nextInLine(all), "Another machine may reboot then. Do this only if this one is back, or will not come back."],
+    "Another machine may reboot then. Do this only if this one is back, or will not come back."],
   run: changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},
     (plan) => machineIn(plan, m)?.record?.fence !== m.record?.fence,
     (plan) => machineIn(plan, m)?.record ? `${nameOf(m)} has lost that slot, and has another one.` : `${nameOf(m)} has no slot.`),
@@ -306,12 +292,10 @@ export function holdButton(group, m, isHeld) {
 
 const forget = (group, m) => ask({
   title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true, fields: {reason: reasonField},
-  text: isBroken(m) ? "No other machine waits for it until it has been healthy again. Another one may go down beside it." :
-    "No other machine waits for it then. If its agent returns, it is listed again.",
+  text: "No other machine waits for it then. If its agent returns, it is listed again.",
   async run(fields, question) {
-    const isForgotten = (plan) => !machineIn(plan, m) || Boolean(machineIn(plan, m).forgotten);
     const hasClone = (await planOf(group, m.id)).machines.some(({id, hostname}) => id === m.id && hostname !== m.hostname);
-    return changing(group, "forget", {group, machine: hasClone ? m.hostname : m.id}, isForgotten,
-      (plan) => isForgotten(plan) ? "The machine is forgotten." : `${nameOf(m)} is listed again.`)(fields, question);
+    return changing(group, "forget", {group, machine: hasClone ? m.hostname : m.id}, (plan) => !machineIn(plan, m),
+      (plan) => machineIn(plan, m) ? `${nameOf(m)} is listed again.` : "The machine is forgotten.")(fields, question);
   },
 });
