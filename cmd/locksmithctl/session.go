@@ -187,7 +187,7 @@ func (s *session) explain(doing string, err error) error {
 			hint = fmt.Sprintf("The limit is %d, and %d machines hold a slot.", refused.Max, len(refused.Holders))
 		}
 		if slices.ContainsFunc(refused.Holders, func(r *slots.Record) bool { return r.IsAbsent() || r.Home != "" }) {
-			hint = "Missing machines and restarts count too: " + line.Printable(refused.Why) + "."
+			hint = "Restarts, and missing or unhealthy machines, count too: " + line.Printable(refused.Why) + "."
 		}
 	case isRefused:
 		text = refused.Why

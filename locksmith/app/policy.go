@@ -38,7 +38,7 @@ func (c *Client) Policy(ctx context.Context, cluster bool, change func(*slots.Po
 		c.warnOfEach(caveats.Warnings)
 	}
 	shown := shownPolicy{t.Policy, plan.Current(t.Schedule, time.Now()), caveats}
-	c.warnIfUnscheduled(ctx, shown.Schedule)
+	c.warnOfEarlierAgents(ctx, shown.Policy, shown.Schedule)
 	return show(shown, func(w io.Writer) { render.Policy(w, &shown.Policy, &shown.Schedule, cluster) }), nil
 }
 
@@ -75,17 +75,20 @@ func (c *Client) noteReplaced(old, changed *slots.Schedule) {
 	}
 }
 
-// warnIfUnscheduled names the agents that ignore the schedule. Without an answer, it says nothing.
-func (c *Client) warnIfUnscheduled(ctx context.Context, schedule slots.Schedule) {
-	if schedule.IsZero() {
+// warnOfEarlierAgents names the agents that ignore the schedule, or unhealthy machines. Without an answer, it says nothing.
+func (c *Client) warnOfEarlierAgents(ctx context.Context, policy slots.Policy, schedule slots.Schedule) {
+	if schedule.IsZero() && !policy.CountMissing {
 		return
 	}
 	snapshot, err := c.Group.Snapshot(ctx)
 	if err != nil || snapshot.Groups[c.Group.Name()] == nil {
 		return
 	}
-	snapshot.Groups[c.Group.Name()].Schedule = schedule // a dry run has not stored it
-	render.Unscheduled(c.Notes, plan.Of(snapshot, c.Group.Name(), time.Now()).Unscheduled)
+	g := snapshot.Groups[c.Group.Name()]
+	g.Policy, g.Schedule = policy, schedule // a dry run has not stored them
+	p := plan.Of(snapshot, c.Group.Name(), time.Now())
+	render.Unscheduled(c.Notes, p.Unscheduled)
+	c.warnOfEach(p.HealthWarnings())
 }
 
 // Pause stops the grants of the group, or of the cluster.

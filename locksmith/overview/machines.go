@@ -109,7 +109,7 @@ func outlook(m *plan.Machine) string {
 	case plan.HasFailedUpdate(m.Holder), m.Reasons.Has(reason.OldRelease):
 		return ". It keeps its slot even if its checks pass"
 	case m.Holder.IsFailedRestart():
-		return ". After a repair, run the restart there again"
+		return ". If the slot stays after a repair, run the restart there again"
 	}
 	return ""
 }

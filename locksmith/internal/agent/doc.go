@@ -36,7 +36,8 @@
 //
 //   - The machine never reboots without its slot: the agent verifies the slot's fence
 //     right before it asks logind.
-//   - It drains a machine that serves only if the limits still leave room: see [pipeline.Pipeline.CheckRoom].
+//   - It drains, updates or reboots a machine that serves only if the limits still leave room:
+//     see [pipeline.Pipeline.CheckRoom].
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
 //   - It never reboots as a candidate of a service that another machine could run: see handOver.
 //   - It asks logind or systemd at most once for each attempt of a rollout: see [follower.Follower.Commit].

@@ -141,6 +141,20 @@ func TestLimitIsCheckedAgainBeforeTheDrain(t *testing.T) {
 	})
 }
 
+// Without hooks, a machine serves during its update.
+func TestLimitIsCheckedAgainAfterTheUpdate(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		two.allowUpdates().updating()
+		one.becomes("nginx is down")
+		two.machine.wanted = []string{"kernel"}
+		two.endUpdate("")
+		two.rebooted(0)
+		two.phases()
+		one.becomes("")
+		two.rebooted(1)
+	})
+}
+
 // inRelapse runs a test with two machines that have failed in their soak, and one of their stage that has not begun.
 func inRelapse(t *testing.T, test func(r *rollout.Rollout, one, two, next *world)) {
 	inUpdates(t, func(one *world) {
@@ -160,6 +174,10 @@ func inRelapse(t *testing.T, test func(r *rollout.Rollout, one, two, next *world
 		next.settle()
 		next.reported(r, rollout.Waiting, "has relapsed")
 		next.phases()
+		key := "test/" + t.Name() + "/rollouts/" + r.ID + "/pending/-1/two/two" // earlier releases obey this form
+		if got, err := one.client.Get(one.Context(), key); err != nil || got.Count != 1 {
+			t.Fatalf("the store lacks %s: %v", key, err)
+		}
 		test(r, one, two, next)
 	})
 }
@@ -192,6 +210,18 @@ func TestRelapseEndsWithTheChecksOrASkip(t *testing.T) {
 		two.skip(r)
 		two.settle()
 		next.runs(r, 1)
+	})
+}
+
+func TestRollbackAfterARetryIsNoticed(t *testing.T) {
+	inRelapse(t, func(r *rollout.Rollout, one, _, _ *world) {
+		one.retry(r)
+		one.becomes("")
+		one.endUpdate("")
+		one.reported(r, rollout.Done, "")
+		one.machine.update.packages = []string{"site 1"}
+		one.later(time.Minute)
+		one.reported(r, rollout.Failed, "somebody has replaced site 2")
 	})
 }
 
@@ -236,6 +266,16 @@ func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
 			w.drainsByHooks()
 			r, _ := crowded(w)
 			w.runs(r, 2)
+		})
+	})
+	t.Run("drained before a boot", func(t *testing.T) {
+		inUpdates(t, func(w *world) {
+			crowded(w)
+			w.boot()
+			w.drainsByHooks()
+			w.settle()
+			w.called("before", "update", "after rebooted=true")
+			w.waiting(1)
 		})
 	})
 	t.Run("serving", func(t *testing.T) {

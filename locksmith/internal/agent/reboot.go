@@ -58,7 +58,8 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	case err != nil:
 		return false, 0, err
 	case len(why) == 0:
-		return true, 0, nil
+		err := a.withChecks(clock()).CheckRoom(ctx)
+		return err == nil, 0, a.abortIfRefused(now, err)
 	case idle > 0:
 		a.waits(why...)
 	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout):
@@ -82,9 +83,6 @@ func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase sl
 func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) {
 	if ready, idle, err := a.ready(ctx, now); !ready {
 		return idle, err
-	}
-	if err := a.withChecks(now).CheckRoom(ctx); err != nil {
-		return 0, a.abortIfRefused(now, err)
 	}
 	return 0, a.advance(ctx, now, Draining, slots.Draining)
 }

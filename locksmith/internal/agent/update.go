@@ -56,7 +56,8 @@ func (a *Agent) update(ctx context.Context, now time.Time) (time.Duration, error
 	return 0, a.startUpdate(ctx, unit, clock())
 }
 
-// survey notes how the drained machine is before its update. For a repair, the state before the first update counts.
+// survey notes how the drained machine is before its update. For a repair and after a relapse, the state before the first
+// update counts.
 func (a *Agent) survey(ctx context.Context) {
 	if a.journal.Update.IsSet() {
 		a.breaksChecks = a.journal.Update.UndrainsFirst
@@ -64,6 +65,9 @@ func (a *Agent) survey(ctx context.Context) {
 	}
 	_, failed := a.CheckHealth(ctx)
 	a.breaksChecks = failed != nil && (!a.wasSick || a.journal.LastUpdate.UndrainsFirst)
+	if a.follower.HasRelapsed() {
+		return
+	}
 	before, err := a.Machine.Packages(ctx)
 	a.Warn("the report will not say which packages the update installs", err)
 	a.journal.SetPackages(journal.BeforeUpdate, before)

@@ -112,7 +112,7 @@ func (f *Follower) trackRelapse(t *task, now time.Time) {
 	case !f.Journal.IsUnhealthy():
 		return
 	case unhealthy.Code == reason.Unhealthy && deadline > 0 && now.Sub(t.Relapse.Since) >= deadline:
-		update.Failure = fmt.Sprintf("not healthy for %v in its soak: %s", deadline, unhealthy)
+		update.Failure = fmt.Sprintf("not healthy for %v in its soak, so the rollout goes on only when its checks pass: %s", deadline, unhealthy)
 	default:
 		f.progress(t, rollout.Checking, now, unhealthy)
 		return

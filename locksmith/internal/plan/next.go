@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-const maxNextNamed = 5
+const maxNamesShown = 5
 
 // AfterUnlock removes a slot from s, and returns a sentence that says which machines then go down, or why none does.
 // It returns "" if no machine waits for that slot.
@@ -32,7 +32,7 @@ func AfterUnlock(s *slots.Snapshot, slot *slots.Record, now time.Time) string {
 	}
 	if len(next) > 0 {
 		slices.Sort(next)
-		return "Next to go down: " + line.Few(slices.Compact(next), ", ", maxNextNamed) + "."
+		return "Next to go down: " + line.Few(slices.Compact(next), ", ", maxNamesShown) + "."
 	}
 	if waiting := Of(s, slot.Group, now).with(Waits); len(waiting) > 0 {
 		return "No machine goes down yet. " + waiting[0].Name() + " is first in the queue, and waits: " + waiting[0].Why[0] + "."

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -118,6 +119,15 @@ type Plan struct {
 	PausedUnits map[string]*slots.Pause `json:"paused_units,omitempty"`
 	// Rollouts has those of the group that are in effect. [Of] does not know them; package report adds them.
 	Rollouts []OpenRollout `json:"rollouts,omitempty"`
+}
+
+// HealthWarnings names the agents of IgnoreUnhealthy, if there are any.
+func (p *Plan) HealthWarnings() []string {
+	if len(p.IgnoreUnhealthy) == 0 {
+		return nil
+	}
+	return []string{"these agents are of an earlier release, and go down beside unhealthy machines until you upgrade them: " +
+		line.Few(p.IgnoreUnhealthy, ", ", maxNamesShown)}
 }
 
 // OpenRollout is a rollout that may still make machines act, or keeps them from it.
@@ -255,6 +265,9 @@ func (b *builder) add(m Machine) {
 	}
 	if m.IsBroken() {
 		m.Down = b.group.Policy.CountMissing && !m.Forgotten
+	}
+	if m.Forgotten {
+		m.note("it is forgotten until it is healthy again")
 	}
 	b.machines = append(b.machines, m)
 }

@@ -49,9 +49,8 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
 			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
 	}
-	if len(p.IgnoreUnhealthy) > 0 {
-		fmt.Fprintf(w, "Agents of an earlier release do not count unhealthy machines as down: %s\n",
-			line.Printable(line.Few(p.IgnoreUnhealthy, ", ", maxNamesInCell)))
+	for _, warning := range p.HealthWarnings() {
+		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
 	}
 	if p.Closed != "" {
 		fmt.Fprintf(w, "Note: %s\n", line.Printable(p.Closed))
@@ -92,15 +91,20 @@ func printBroken(w io.Writer, p *plan.Plan) {
 			broken = append(broken, m.Name())
 		}
 	}
-	switch names := line.Printable(line.Few(broken, ", ", maxNamesInCell)); {
+	switch {
 	case len(broken) == 0:
 	case p.Policy.CountMissing:
-		fmt.Fprintf(w, "\nUnhealthy machines count as down: %s\n", names)
-		fmt.Fprintf(w, "To let others go down beside one of them, run: locksmithctl --group '%s' forget HOST\n", p.Group)
+		printCountedAsDown(w, p.Group, broken)
 	default:
-		fmt.Fprintf(w, "\nWarning: unhealthy machines do not count as down, so others may go down beside them: %s\n", names)
+		fmt.Fprintf(w, "\nWarning: unhealthy machines do not count as down, so others may go down beside them: %s\n",
+			line.Printable(line.Few(broken, ", ", maxNamesInCell)))
 		fmt.Fprintf(w, "To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
 	}
+}
+
+func printCountedAsDown(w io.Writer, group string, unhealthy []string) {
+	fmt.Fprintf(w, "\nUnhealthy machines count as down: %s\n", line.Printable(line.Few(unhealthy, ", ", maxNamesInCell)))
+	fmt.Fprintf(w, "To let others go down beside one of them, run: locksmithctl --group '%s' forget HOST\n", line.Printable(group))
 }
 
 // needsReboot is the state of a machine that waits for a rollout.
@@ -151,6 +155,9 @@ func printMachines(w io.Writer, machines []plan.Machine, all bool) {
 			continue
 		}
 		why := cmp.Or(strings.Join(m.Why, "; "), m.Wanted)
+		if m.Standing == plan.Settled {
+			m.Since = cmp.Or(m.UnhealthySince, m.Since)
+		}
 		if m.AwaitsRollout() {
 			why, m.Since = m.Wanted, cmp.Or(m.WantedSince, m.Since)
 		}

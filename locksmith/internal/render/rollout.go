@@ -93,6 +93,9 @@ func Report(w io.Writer, r *report.Report, all, withBar bool) {
 		printActive(w, r)
 	}
 	printProblems(w, r.Problems, all)
+	if len(r.Unhealthy) > 0 && !r.State.IsOutcome() { // otherwise the problems say it
+		printCountedAsDown(w, r.Group, r.Unhealthy)
+	}
 	printUpdates(w, r, all)
 	printKernels(w, r, all)
 	printLeftOut(w, r, all)

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -29,5 +30,22 @@ func TestStartNamesTheLimitOfTheUnit(t *testing.T) {
 		if got := strings.Join(startWarnings(v, fleet), "\n"); strings.Contains(got, "--group unit-nginx.service set-max 3") != want {
 			t.Errorf("with a limit of %d for the unit, the warnings are %q", limit, got)
 		}
+	}
+}
+
+func TestRetryRefusesToDrainEarlierAgentsTogether(t *testing.T) {
+	r, g := &rollout.Rollout{ID: "abc", Group: "web", Update: true}, &slots.GroupView{}
+	fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": g}}
+	var machines []rollout.Machine
+	for _, id := range []string{"old-1", "old-2", "new"} {
+		g.Agents = append(g.Agents, slots.Status{ID: id, Group: "web", CountsUnhealthy: id == "new"})
+		g.Holders = append(g.Holders, slots.Record{ID: id, Group: "web", Phase: slots.Verifying, Updated: true, Failed: "no database"})
+		machines = append(machines, rollout.Machine{Target: rollout.Target{ID: id}})
+	}
+	if err := refuseEarlierAgents(r, machines, fleet); !errors.Is(err, rollout.ErrConflict) {
+		t.Errorf("a retry of both earlier agents gets %v", err)
+	}
+	if err := refuseEarlierAgents(r, machines[1:], fleet); err != nil {
+		t.Errorf("a retry of one earlier agent gets %v", err)
 	}
 }

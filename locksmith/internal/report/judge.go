@@ -73,6 +73,7 @@ func (j *judge) run() {
 	for _, m := range j.view.Targets {
 		if m.Progress.HoldsBack && m.Skipped == nil {
 			j.relapsed = append(j.relapsed, m.Name())
+			j.doubtEnd(m.Name())
 		}
 	}
 	members := j.members()
@@ -86,6 +87,7 @@ func (j *judge) run() {
 		}
 	}
 	j.doubtOtherHolders()
+	j.doubtUnhealthy()
 	awaited := j.awaitOthers()
 	if never := j.foresee(); len(never) > 0 {
 		j.blame(never, awaited)
@@ -114,12 +116,19 @@ func (j *judge) expiry() Problem {
 	return p
 }
 
+// doubtEnd notes that nobody can tell when a machine goes on.
+func (j *judge) doubtEnd(name string) {
+	if !slices.Contains(j.Unforeseen, name) {
+		j.Unforeseen = append(j.Unforeseen, name)
+	}
+}
+
 // doubtOtherHolders notes the machines outside the rollout that are down for unusually long, although they are not stuck yet.
 func (j *judge) doubtOtherHolders() {
 	for _, r := range j.fleet.Down() {
 		isOverdue := r.IsAbsent() || j.Usual > 0 && j.Now.Sub(r.Since) > plan.Overdue*j.Usual
 		if isOverdue && j.pending.Get(r.Identity()) == nil && j.competes(&r) && j.diagnoseDown(&r) == nil {
-			j.Unforeseen = append(j.Unforeseen, r.Name())
+			j.doubtEnd(r.Name())
 		}
 	}
 }
@@ -149,7 +158,6 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	}
 	if len(j.relapsed) > 0 && !progress.HoldsBack && seen.Holder == nil && !m.IsActive() {
 		m.because(reason.Canary, "the update has not proved itself on "+line.Few(j.relapsed, ", ", maxNames))
-		j.Unforeseen = append(j.Unforeseen, m.Name)
 		return
 	}
 	if !seen.AwaitsRollout() && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
@@ -162,7 +170,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	if j.IsLarge() && slices.ContainsFunc(m.Reasons, func(r reason.Reason) bool { return j.isOutdated(m, r) }) {
 		m.because(reason.Other, "its agent notices within a minute that the rollout goes on")
 	} else if j.isUnforeseen(m, progress, seen) {
-		j.Unforeseen = append(j.Unforeseen, m.Name)
+		j.doubtEnd(m.Name)
 	}
 	if hasSlot := seen.Holder != nil && seen.Holder.Group == r.Group && seen.Holder.TakenBy != slots.TakenByOperator; hasSlot || m.IsActive() {
 		j.goesOn = true
@@ -354,21 +362,21 @@ func (j *judge) record(m *Machine, p *Problem) {
 		p.Advice = append(p.Advice, Advice{"so that none waits", forget(j.Group, m.Name)})
 	}
 	skip := Advice{"to go on without it", j.command("skip", m)}
-	if seen := j.planned.Get(m.Identity()); seen != nil && seen.Holder != nil {
-		skip.When = "to leave it out; its slot stays"
+	seen := j.planned.Get(m.Identity())
+	if seen != nil && seen.Holder != nil {
+		skip.When = "to skip; slot stays"
 	}
 	p.Advice = append(p.Advice, skip)
+	if seen != nil && seen.IsBroken() && seen.Down {
+		p.Advice = append(p.Advice, Advice{"then, to not count it", forget(j.Group, m.Name)})
+	}
 	m.Why, m.Reasons = p.Why, p.Reasons
 	j.Problems = append(j.Problems, *p)
 }
 
-// isAwaitedAfterSkip reports whether the rules of the slots make others wait for a machine that does not respond or is broken,
-// until it is forgotten.
+// isAwaitedAfterSkip reports whether the rules of the slots make others wait for a machine that does not respond, until it is forgotten.
 func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
 	seen := j.planned.Get(m.Identity())
-	if seen != nil && seen.IsBroken() {
-		return seen.Down
-	}
 	if seen == nil || seen.State != "" && m.State != rollout.Down || p.Kind != KindMissing && j.Unit != "" {
 		return false
 	}
@@ -429,8 +437,8 @@ func (j *judge) awaitOthers() (all []awaited) {
 		if p != nil || j.awaitsCancel(m) {
 			r := slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.scenario.Group, Home: j.scenario.Home, Stage: m.Stage}
 			j.scenario.Awaited = append(j.scenario.Awaited, r)
-		} else if isHeldUp && !slices.Contains(j.Unforeseen, m.Name()) {
-			j.Unforeseen = append(j.Unforeseen, m.Name())
+		} else if isHeldUp {
+			j.doubtEnd(m.Name())
 		}
 	}
 	return all

@@ -173,7 +173,7 @@ func slotAdvice(r *slots.Record) []Advice {
 	case r.TakenBy == slots.TakenByAgent:
 		advice = append(advice, readLog("locksmithd"))
 	}
-	return append(advice, Advice{"to let the next one risk the same", unlock(r)})
+	return append(advice, Advice{"to risk the next one", unlock(r)})
 }
 
 // lookAdvice returns the commands that show what is wrong with a machine, and change nothing.

@@ -58,6 +58,7 @@ type Report struct {
 	ExpectedEnd time.Time `json:"expected_end,omitzero"` // of the machines that can go on; zero if nobody can tell
 	// Unforeseen names machines that are blocked, silent or overdue. The expected times assume that they go on at once.
 	Unforeseen []string      `json:"unforeseen,omitempty"`
+	Unhealthy  []string      `json:"-"`                  // the machines of the group that count as down because they are not healthy
 	Usual      time.Duration `json:"usual_ns,omitempty"` // how long a machine usually takes; 0 if that is unknown
 
 	// Problems has only causes: the machine that does not return, and not those that wait for its slot. It may name machines

@@ -12,7 +12,7 @@ import (
 func UnhealthyEffect(m *plan.Machine) string {
 	switch {
 	case m.Forgotten:
-		return "no other machine waits for it, because it was forgotten"
+		return "no other machine waits for it"
 	case m.Down:
 		return "it counts as down, so other machines may wait for it"
 	}
@@ -26,9 +26,9 @@ func UnhealthyAdvice(group string, m *plan.Machine) []Advice {
 	case m.Forgotten:
 		return advice
 	case m.Down:
-		return append(advice, Advice{"to let others go down although it is broken", forget(group, m.Name())})
+		return append(advice, Advice{"to let others go down", forget(group, m.Name())})
 	}
-	return append(advice, Advice{"to make others wait for it", "locksmithctl --group " + word(group) + " policy --count-missing"})
+	return append(advice, Advice{"to make others wait", "locksmithctl --group " + word(group) + " policy --count-missing"})
 }
 
 // StillCounts is the warning of a command that has not made others stop waiting for such a machine.
@@ -66,4 +66,14 @@ func (j *judge) diagnoseUnhealthy(seen *plan.Machine) *Problem {
 	p := &Problem{Kind: KindStuck, ID: seen.ID, Hostname: seen.Hostname, Since: seen.Since, Advice: UnhealthyAdvice(j.Group, seen)}
 	p.Because(reason.Unhealthy, UnhealthyEffect(seen), seen.Reasons...)
 	return p
+}
+
+// doubtUnhealthy notes the unhealthy machines that count as down. Nobody can tell when they recover.
+func (j *judge) doubtUnhealthy() {
+	for i := range j.plan.Machines {
+		if m := &j.plan.Machines[i]; m.IsBroken() && m.Down {
+			j.Unhealthy = append(j.Unhealthy, m.Name())
+			j.doubtEnd(m.Name())
+		}
+	}
 }

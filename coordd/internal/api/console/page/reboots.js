@@ -136,15 +136,18 @@ function machines({group, machines: all, each_ns: each}, chosen) {
     const [text, kind, meaning] = standingOf(m);
     const began = awaitsRollout(m) && m.wanted_since || m.since;
     const isPlain = awaitsRollout(m) && m.reasons.length === 1; // the line above the table gives that reason
+    const explanation = link("reboots", fromText(group), {machine: fromText(m.id)});
     return el("tr", {class: [m.id, m.hostname ?? ""].map(fromText).includes(chosen) && "chosen"},
-      el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
+      el("th", {scope: "row"}, el("a", {href: explanation}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, label(m.zone)))),
       cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phaseOf(m)}`,
         began && m.standing !== "settled" && el("span", {class: "note", title: moment(began)}, ` for ${since(began)}`)),
       cell("Why", m.wanted && el("div", {}, wish(m)), !isPlain && reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
-        m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
+        m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed)),
+        m.record?.failed && el("div", {class: "note"}, el("a", {href: explanation}, "Explain"), ", or read the log there: ",
+          el("code", {}, m.record.unit ? "journalctl -e" : "journalctl -u locksmithd"))),
       cell("Expected turn", turnOf(m)),
-      el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger"),
+      el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m, all.find(({standing}) => standing === "waits")), "quiet danger"),
         isAbsent(m) && button("Forget…", () => forget(group, m), "quiet danger"),
         (m.hold || m.standing !== "holds" && !isAbsent(m)) && holdButton(group, m, m.hold)));
   }));
@@ -264,9 +267,10 @@ const setLimit = (group, max) => ask({
   run: changing(group, "set-max", {group}, (plan, fields) => limitOf(plan) === fields.max, (plan) => `The limit is ${many(limitOf(plan), "machine")}.`),
 });
 
-const unlock = (group, m) => ask({
+const unlock = (group, m, next) => ask({
   title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true, fields: {reason: reasonField},
   text: [m.phase === "updating" && el("p", {class: "warn"}, "This does not stop the update. The machine may be out of service together with the next one."),
+    next && el("p", {class: "warn"}, el("bdi", {}, nameOf(next)), " is first in the queue, and may meet the same fault."),
     "Another machine may reboot then. Do this only if this one is back, or will not come back."],
   run: changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},
     (plan) => machineIn(plan, m)?.record?.fence !== m.record?.fence,
