@@ -150,7 +150,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 		return nil, nil, err
 	}
 	hasRebooted, holds := k.entry.rebootedBy(&s), k.holds(&m)
-	if s.Undecided && s.Wanted == "" && !(hasRebooted && holds) { // with a slot, that holds back later stages
+	if s.Undecided && !s.Unhealthy && s.Wanted == "" && !(hasRebooted && holds) { // with a slot, that holds back later stages
 		s.Wanted = k.entry.Wanted
 	}
 	s.Forgotten = k.entry.after(&s).Forgotten

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/journal"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -115,6 +116,10 @@ func (m *Machine) prepareReboot(ctx context.Context, want *slots.Record) (hadSlo
 	case has.Phase == slots.Updating:
 		busy := reason.New(reason.Busy, "locksmithd is updating this machine, and reboots it afterwards if it needs that")
 		return true, &pipeline.RefusedError{Why: reason.List{busy}}
+	case plan.HasFailedUpdate(has):
+		failed := reason.New(reason.Busy, "the update of this machine has failed, so it keeps its slot until a retry or an unlock: "+
+			"see locksmithctl rollout status")
+		return true, &pipeline.RefusedError{Why: reason.List{failed}}
 	case has.StayedUp:
 		return true, fmt.Errorf("this machine has undone its drain and %w", ErrNotVerified)
 	case has.Updated && has.Phase == slots.Verifying:

@@ -16,7 +16,8 @@ type Request struct {
 	Obey     []rules.Rule // rules to enforce, where the default is a warning
 	IsRepair bool         // it is a restart or another update on a machine that is known to be out of service
 
-	IsDrained bool // hooks have taken the machine out of service
+	IsDrained  bool // hooks have taken the machine out of service for this request
+	WasDrained bool // they have for this or an earlier one; a boot or a person may have ended that
 }
 
 // Treats returns what the request does about a rule.

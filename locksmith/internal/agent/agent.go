@@ -244,7 +244,9 @@ func (a *Agent) current() *pipeline.Pipeline {
 	}
 	repairsRelapse := r.Way == rules.RolloutUpdate && a.follower.HasRelapsed() && a.canary.KeepsFailing()
 	r.IsRepair = a.journal.Update.NeedsRepair || repairsRelapse
-	r.IsDrained = a.isSurelyDrained()
+	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
+	// If the hooks have only stopped a service, a package may have started it again.
+	r.IsDrained = r.WasDrained && (a.state == Updating || a.state == Rebooting) && !a.journal.Update.UndrainsFirst
 	if a.Group == nil {
 		r.Way = rules.WithoutSlot
 	} else {
@@ -255,12 +257,6 @@ func (a *Agent) current() *pipeline.Pipeline {
 	r.Kernel, r.RunningKernel, r.Distribution = a.journal.Upgrade.To.Kernel, a.Running.Kernel, a.Running.Distribution
 	a.pipeline.Request, a.pipeline.Admission = r, a.Admission(&a.terms)
 	return &a.pipeline
-}
-
-// isSurelyDrained reports whether hooks keep the machine out of service. A boot may end a drain. If the hooks have only stopped
-// a service, a package or a person may have started it again.
-func (a *Agent) isSurelyDrained() bool {
-	return len(a.Settings.HooksOf("before")) > 0 && a.journal.Drained == a.BootID && !a.journal.Update.UndrainsFirst
 }
 
 // withChecks is current for a step in which the pipeline may ask whether the machine serves.

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/setup"
 	"github.com/coordd/coordd/locksmith/internal/trigger"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -213,8 +214,8 @@ func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error
 func (a *Agent) holdAgain(ctx context.Context, now time.Time) error {
 	if a.slot() != nil {
 		err := a.withChecks(now).Reuse(ctx, now)
-		if a.slot() == nil {
-			a.follower.HoldBack(now)
+		if errors.Is(err, pipeline.ErrServes) {
+			a.queueAgain(now)
 		}
 		return err
 	}

@@ -3,6 +3,7 @@ package agent
 import (
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -261,20 +262,20 @@ func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
 		w.retry(r)
 		return r, other
 	}
-	t.Run("drained", func(t *testing.T) {
+	t.Run("drained and broken", func(t *testing.T) {
 		inUpdates(t, func(w *world) {
 			w.drainsByHooks()
 			r, _ := crowded(w)
+			w.machine.sick = "nginx is down"
 			w.runs(r, 2)
 		})
 	})
-	t.Run("drained before a boot", func(t *testing.T) {
+	t.Run("perhaps undrained by hand", func(t *testing.T) {
 		inUpdates(t, func(w *world) {
 			crowded(w)
-			w.boot()
 			w.drainsByHooks()
 			w.settle()
-			w.called("before", "update", "after rebooted=true")
+			w.called("before", "update", undrained)
 			w.waiting(1)
 		})
 	})
@@ -299,6 +300,46 @@ func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
 			w.release(other)
 			w.runs(r, 2)
 		})
+	})
+}
+
+func TestRestartOnAFailedMachineThatServesNeedsRoom(t *testing.T) {
+	inFleet(t, 0, new(sync.Map), func(f *fleet) {
+		failed, broken := f.nodes[0], f.nodes[1]
+		f.beginWithUpdate(updateFails)
+		f.applyNamed(failed, runs, runs)
+		failed.change(func(t *truth) { t.drained, t.stopped = false, false })
+		f.crashService(broken)
+		f.restartCommand(failed)
+		f.pass(2 * fleetSoak)
+		if failed.is().restarts != 0 {
+			f.Fatal("the machine was restarted beside a broken one")
+		}
+		failed.change(func(t *truth) { t.stopped = true })
+		f.restartCommand(failed)
+		f.pass(fleetTick)
+		if failed.is().restarts != 1 {
+			f.Error("a restart cannot repair the machine")
+		}
+	})
+}
+
+func TestRetryLearnsThatTheDrainStopsTheService(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		w.machine.sick = "nginx has crashed"
+		w.machine.did = func(call string) {
+			if call != "update" {
+				w.machine.sick = map[string]string{"before": "nginx is stopped"}[call]
+			}
+		}
+		r := w.updating()
+		w.endUpdate("")
+		w.later(2 * w.health.Deadline)
+		w.becomes("")
+		w.retry(r)
+		w.runs(r, 2)
+		w.endUpdate("")
+		w.reported(r, rollout.Done, "")
 	})
 }
 

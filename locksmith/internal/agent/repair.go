@@ -95,3 +95,12 @@ func (a *Agent) repair(ctx context.Context, now time.Time) (reason.List, error) 
 	}
 	return a.tryAgain(ctx, now)
 }
+
+// queueAgain lets the checks end the slot of a failed update whose retry has no room. The machine then queues like any other.
+func (a *Agent) queueAgain(now time.Time) {
+	if u := a.journal.Update; u.Failure != "" {
+		a.follower.HoldBack(now)
+		u.Failure = ""
+		a.journal.SetUpdate(u)
+	}
+}

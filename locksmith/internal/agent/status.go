@@ -54,7 +54,7 @@ func (a *Agent) reasons() (why reason.List) {
 	if a.state == BackingOff { // its reason may be gone by now
 		why = append(why, reason.Reason{Code: reason.BackingOff, Until: a.until.UTC()})
 	}
-	if a.journal.IsUnhealthy() && a.slot() == nil {
+	if a.journal.IsUnhealthy() && (a.state == Starting || a.state.isWithoutSlot()) {
 		why = append(why, a.journal.Unhealthy)
 	}
 	if a.stepError != "" {

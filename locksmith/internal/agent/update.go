@@ -32,7 +32,7 @@ func (a *Agent) prepareUpdate(ctx context.Context) reason.List {
 
 // noteHealthBeforeDrain lets survey tell what the drain has broken from what was broken before.
 func (a *Agent) noteHealthBeforeDrain(ctx context.Context) {
-	if a.follower.RequestsUpdate() && !a.journal.IsDrained() {
+	if a.follower.RequestsUpdate() && (!a.journal.IsDrained() || a.journal.Update.IsSet()) {
 		_, err := a.CheckHealth(ctx)
 		a.wasSick = err != nil
 	}
@@ -59,11 +59,11 @@ func (a *Agent) update(ctx context.Context, now time.Time) (time.Duration, error
 // survey notes how the drained machine is before its update. For a repair and after a relapse, the state before the first
 // update counts.
 func (a *Agent) survey(ctx context.Context) {
+	_, failed := a.CheckHealth(ctx)
 	if a.journal.Update.IsSet() {
-		a.breaksChecks = a.journal.Update.UndrainsFirst
+		a.breaksChecks = a.journal.Update.UndrainsFirst || (failed != nil && a.drained && !a.wasSick)
 		return
 	}
-	_, failed := a.CheckHealth(ctx)
 	a.breaksChecks = failed != nil && (!a.wasSick || a.journal.LastUpdate.UndrainsFirst)
 	if a.follower.HasRelapsed() {
 		return

@@ -80,7 +80,7 @@ func (f *Follower) Relapse(ctx context.Context, rollback string, now time.Time) 
 	})
 }
 
-// HoldBack is for a machine that has given up the slot of its failed update, to queue for the next one. Until that begins,
+// HoldBack is for a machine that gives up the slot of its failed update, to queue for the next one. Until that begins,
 // it holds its rollout back like a machine that has relapsed.
 func (f *Follower) HoldBack(now time.Time) {
 	for _, t := range f.requested {
@@ -88,6 +88,7 @@ func (f *Follower) HoldBack(now time.Time) {
 			t.setRelapse(relapse{Since: now.UTC()})
 		}
 	}
+	f.saveTasks()
 	f.Expire()
 }
 

@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/rules"
@@ -44,56 +45,39 @@ func (p *Pipeline) Regain(ctx context.Context, r slots.Record, now time.Time) er
 	return nil
 }
 
-// CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained
-// machine always has room. A machine whose checks fail needs it only from other holders.
-func (p *Pipeline) CheckRoom(ctx context.Context) error {
-	_, err := p.checkRoom(ctx)
-	return err
-}
+// ErrServes accompanies a refusal of [Pipeline.CheckRoom] if the machine passes its checks. Such a machine must give up even a slot
+// that it has kept after a failure, and queue again. Otherwise several of them would wait for each other.
+var ErrServes = errors.New("the machine may be serving")
 
-// checkRoom is CheckRoom. After a refusal, it also reports whether the machine serves.
-func (p *Pipeline) checkRoom(ctx context.Context) (serves bool, err error) {
+// CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained
+// machine always has room. A machine whose checks fail needs it at most from other holders.
+func (p *Pipeline) CheckRoom(ctx context.Context) error {
 	if p.Slot() == nil || p.Request.IsDrained {
-		return false, nil
+		return nil
 	}
-	checkLimits := func(onlyHolders bool) error {
+	checkLimits := func(isFailing bool) error {
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		return p.Slot().CheckLimits(ctx, onlyHolders)
+		return p.Slot().CheckLimits(ctx, isFailing)
 	}
-	err = checkLimits(false)
+	err := checkLimits(false)
 	if !errors.Is(err, slots.ErrRefused) {
-		return false, err
-	}
-	if p.Admission.IsFailing == nil || !p.Admission.IsFailing(ctx) {
-		return true, err
-	}
-	if p.Request.Unit != "" && p.Slot().Record.Phase != slots.Held { // it repairs what the last restart has broken
-		return false, nil
-	}
-	return false, checkLimits(true)
-}
-
-// keepIfRoom is CheckRoom for a slot that the machine has kept after a failure. Without room, a machine that serves gives that
-// slot up, and must queue again. Otherwise several such machines would wait for each other.
-func (p *Pipeline) keepIfRoom(ctx context.Context) error {
-	serves, refused := p.checkRoom(ctx)
-	if !serves {
-		return refused
-	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	if err := p.each(func(s *slots.Slot) error { return slots.UnlessEnded(s.Release(ctx)) }); err != nil {
 		return err
 	}
-	p.Drop()
-	return refused
+	if p.Admission.IsFailing == nil || !p.Admission.IsFailing(ctx) {
+		return fmt.Errorf("%w: %w", ErrServes, err)
+	}
+	repairsRestart := p.Request.Unit != "" && p.Slot().Record.Phase != slots.Held
+	if repairsRestart || p.Request.WasDrained {
+		return nil
+	}
+	return checkLimits(true)
 }
 
 // Reuse lets a machine drain again with the slot that it has kept after Undo or after an update. It returns [slots.ErrRefused]
-// if the limits, the windows, the canaries or a restart on the machine object now. Then the slot may be gone: see keepIfRoom.
+// if [Pipeline.CheckRoom], the windows, the canaries or a restart on the machine object now.
 func (p *Pipeline) Reuse(ctx context.Context, now time.Time) error {
-	if err := p.keepIfRoom(ctx); err != nil {
+	if err := p.CheckRoom(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)

@@ -24,6 +24,9 @@ func (rd *Reader) Start(ctx context.Context, q rollout.Request) (*Report, error)
 		return nil, err
 	}
 	now := time.Now()
+	if err := rd.checkEarlierAgents(ctx, q, fleet, now); err != nil {
+		return nil, err
+	}
 	v, err := rd.store.Start(ctx, q, fleet, now)
 	if errors.Is(err, rollout.ErrNothingToDo) {
 		r := Of(&rollout.View{Rollout: rollout.Rollout{Group: q.Group, Kernel: q.Kernel, Needed: q.Needed, Started: now.UTC(), Expires: now.UTC()}}, fleet, 0, now)
@@ -156,31 +159,10 @@ func (rd *Reader) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 	if v.Pending == 0 {
 		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
 	}
-	if err := refuseEarlierAgents(r, machines, fleet); err != nil {
+	if err := refuseEarlierAgents(v, machines, fleet); err != nil {
 		return nil, err
 	}
 	return c, rd.store.Retry(ctx, v, machines, time.Now())
-}
-
-// refuseEarlierAgents returns [rollout.ErrConflict] if a retry would drain more machines at once than the limit allows. Agents
-// of release 5 take a slot beyond the limit when they relapse, and use it for a retry although their machine serves.
-func refuseEarlierAgents(r *rollout.Rollout, machines []rollout.Machine, fleet *slots.Snapshot) error {
-	g := fleet.Groups[r.Group]
-	if g == nil || !r.Update {
-		return nil
-	}
-	isOld := machine.Index[bool]{}
-	for _, a := range g.Agents {
-		isOld.Set(a.Identity(), !a.CountsUnhealthy)
-	}
-	old := slices.DeleteFunc(slices.Clone(machines), func(m rollout.Machine) bool { return !isOld.Get(m.Identity()) })
-	kept, limit := keptSlots(r, old, fleet), max(1, g.Policy.MaxOr(slots.DefaultMax))
-	if len(kept) <= limit {
-		return nil
-	}
-	return fmt.Errorf("%w: %d machines would go down at once, because their agents are of an earlier release. "+
-		"Upgrade those agents, or retry each machine when the last one is done: %s",
-		rollout.ErrConflict, len(kept), command("rollout retry --id "+r.ID, kept[0].Machine))
 }
 
 // Skip is [rollout.Store.Skip] for the machines with these names.

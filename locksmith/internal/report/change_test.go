@@ -34,11 +34,11 @@ func TestStartNamesTheLimitOfTheUnit(t *testing.T) {
 }
 
 func TestRetryRefusesToDrainEarlierAgentsTogether(t *testing.T) {
-	r, g := &rollout.Rollout{ID: "abc", Group: "web", Update: true}, &slots.GroupView{}
+	r, g := &rollout.View{Rollout: rollout.Rollout{Group: "web", Update: true}}, &slots.GroupView{}
 	fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": g}}
 	var machines []rollout.Machine
-	for _, id := range []string{"old-1", "old-2", "new"} {
-		g.Agents = append(g.Agents, slots.Status{ID: id, Group: "web", CountsUnhealthy: id == "new"})
+	for _, id := range []string{"old-1", "old-2"} {
+		g.Agents = append(g.Agents, slots.Status{ID: id, Group: "web"})
 		g.Holders = append(g.Holders, slots.Record{ID: id, Group: "web", Phase: slots.Verifying, Updated: true, Failed: "no database"})
 		machines = append(machines, rollout.Machine{Target: rollout.Target{ID: id}})
 	}
@@ -47,5 +47,14 @@ func TestRetryRefusesToDrainEarlierAgentsTogether(t *testing.T) {
 	}
 	if err := refuseEarlierAgents(r, machines[1:], fleet); err != nil {
 		t.Errorf("a retry of one earlier agent gets %v", err)
+	}
+	r.Targets = machines
+	r.Targets[1].Attempt = 2
+	if err := refuseEarlierAgents(r, machines[:1], fleet); !errors.Is(err, rollout.ErrConflict) {
+		t.Errorf("a retry of the other one, right afterwards, gets %v", err)
+	}
+	g.Agents[0].CountsUnhealthy = true
+	if err := refuseEarlierAgents(r, machines[:1], fleet); err != nil {
+		t.Errorf("after its upgrade, it gets %v", err)
 	}
 }

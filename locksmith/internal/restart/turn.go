@@ -139,7 +139,7 @@ func (c *Config) yield(ctx context.Context, t *turn) error {
 // repair may be a restart on another machine.
 func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 	for reported := ""; ; {
-		why := c.WhyBlocked(ctx)
+		why, interval := c.WhyBlocked(ctx), blockedInterval
 		if len(why) == 0 {
 			t, err := c.takeTurn(ctx)
 			if errors.Is(err, ErrNoSlot) && reported != "" {
@@ -154,13 +154,16 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 			if err := c.yield(ctx, t); err != nil {
 				return nil, err
 			}
+			if rules.Of(why[0].Code) == rules.Limits { // the grant may succeed again, and each one is in the history
+				interval = pollInterval
+			}
 		}
 		if why.String() != reported && (reported == "" || ctx.Err() == nil) {
 			reported = why.String()
 			c.waits(why...)
 		}
 		select {
-		case <-time.After(blockedInterval):
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return nil, c.noSlot(ctx, reported)
 		}
