@@ -3,7 +3,7 @@
 # shellcheck disable=SC2034 # .ci/run reads the variables
 
 # Stages begin in this order, so the long ones come first.
-default_stages=(lint machines quick long race manual cluster compatibility libraries)
+default_stages=(lint long race machines quick compatibility manual cluster libraries)
 other_stages=(simulation systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
 
 # The directories whose long tests a stage runs. The stage long has all others, and so each new package.

@@ -71,11 +71,11 @@ func (e *end) check(t *testing.T, m *machines.Machine) {
 	if e.by != nil {
 		execute(t, m, slices.Concat([]string{"systemctl"}, e.by, []string{unit})...)
 	}
-	says := "Deactivated successfully"
+	says := "Deactivated successfully|Succeeded" // the latter in systemd 247
 	if e.again {
 		says = "Scheduled restart job, restart counter is at 1"
 	}
-	m.WaitJournal(harness.WithTimeout(t, time.Minute), unit, says)
+	await(t, m, "journalctl --unit="+unit+" | grep -E '"+says+"'")
 	if state := show(t, m, unit, "ActiveState"); !e.again && state != "inactive" {
 		t.Errorf("%s: the unit is %s, want inactive", e.name, state)
 	}

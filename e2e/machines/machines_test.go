@@ -243,9 +243,9 @@ const policyFile = "/etc/dbus-1/system.d/harness.conf"
 // inhibit takes a shutdown inhibitor and returns when logind lists it.
 func inhibit(t *testing.T, m *machines.Machine, mode string) {
 	t.Helper()
-	execute(t, m, "systemd-run", "--unit=inhibitor", "--service-type=notify", "--property=NotifyAccess=all",
-		"systemd-inhibit", "--what=shutdown", "--who=backup", "--why=a backup runs", "--mode="+mode,
-		"sh", "-c", "systemd-notify --ready; exec sleep infinity")
+	execute(t, m, "systemd-run", "--unit=inhibitor",
+		"systemd-inhibit", "--what=shutdown", "--who=backup", "--why=a backup runs", "--mode="+mode, "sleep", "infinity")
+	await(t, m, "systemd-inhibit --list | grep backup")
 }
 
 // TestExecCannotSetTheClock checks the capabilities of commands, because the machines and the host have the same clock.

@@ -187,7 +187,7 @@ func TestAptUpgradeUnit(t *testing.T) {
 		}
 	}
 	execute(t, m, "systemctl", "daemon-reexec")
-	execute(t, m, "sh", "-ec", `systemctl reboot
+	execute(t, m, "sh", "-ec", `systemctl start --no-block --job-mode=replace-irreversibly reboot.target
 		until [ "$(systemctl is-active $0)" = deactivating ]; do sleep 0.1; done
 		sleep 0.5; rm /run/postinst`, aptUpgrade)
 	m.WaitBoots(harness.WithTimeout(t, time.Minute), 3)

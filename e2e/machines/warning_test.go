@@ -16,7 +16,7 @@ func logIn(t *testing.T, m *machines.Machine) (terminal string) {
 	t.Helper()
 	terminal = "/var/log/terminal"
 	execute(t, m, "systemd-run", "--unit=terminal", "sh", "-c", "sleep infinity | script --quiet --flush --command 'login -f root' "+terminal)
-	await(t, m, "who | grep pts") // logind announces shutdowns to these
+	await(t, m, "{ [ -e /run/utmp ] && who || loginctl list-sessions; } | grep pts") // Debian 13 has no utmp // logind announces shutdowns to these
 	return terminal
 }
 
@@ -32,12 +32,13 @@ func TestWarning(t *testing.T) {
 	r := newRollout(t, 2, 1, settings("m2", "blockers: {users: {grace: 4m}}\nreboot: {back_off: 1s}\n"))
 	m := r.Machines[1]
 	terminal := logIn(t, m)
+	const announcement = "'The system (will|is going down for) reboot at' " // the latter in systemd 247
 	r.wantReboots(m)
 	r.awaitAgent(m, "holding", "logged in: root")
-	await(t, m, "grep 'This machine reboots: sentinel file "+rebootWanted+"' "+terminal+" && grep 'The system will reboot at' "+terminal)
+	await(t, m, "grep 'This machine reboots: sentinel file "+rebootWanted+"' "+terminal+" && grep -E "+announcement+terminal)
 	execute(t, m, "shutdown", "-c")
 	await(t, m, "journalctl -u locksmithd | grep 'cancelled the reboot with shutdown -c'")
-	await(t, m, "[ $(grep -c 'The system will reboot at' "+terminal+") -ge 2 ] && shutdown --show") // the next attempt
+	await(t, m, "[ $(grep -cE "+announcement+terminal+") -ge 2 ] && test -s /run/systemd/shutdown/scheduled") // the next attempt
 	execute(t, m, "systemctl", "kill", "--signal=KILL", "locksmithd.service")
 	execute(t, m, "systemctl", "restart", "systemd-logind.service")
 	scheduled := strings.Fields(execute(t, m, "busctl", "get-property", logind, "/org/freedesktop/login1", logind+".Manager", "ScheduledShutdown"))

@@ -62,6 +62,12 @@ SystemMaxFileSize=2M
 RateLimitIntervalSec=0
 `
 
+// managerConfig makes each version of systemd name units in its messages. One that does not know the second value keeps the first.
+const managerConfig = `[Manager]
+StatusUnitFormat=name
+StatusUnitFormat=combined
+`
+
 // install creates the machine's files.
 func (m *Machine) install() {
 	check := m.Fleet.check
@@ -106,6 +112,7 @@ func (m *Machine) writeFiles() {
 	files := map[string]string{
 		"/etc/hostname":   m.Name + "\n",
 		"/etc/machine-id": m.ID + "\n",
+		"/etc/systemd/system.conf.d/harness.conf":     managerConfig,
 		"/etc/systemd/journald.conf.d/harness.conf":   journalConfig,
 		"/etc/systemd/system/harness-up.service":      fmt.Sprintf(upUnit, strings.Join(m.spec.Vital, " "), m.Name),
 		"/etc/systemd/system/harness-network.service": fmt.Sprintf(networkUnit, m.IP),
