@@ -202,7 +202,11 @@ func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error
 		err = a.holdAgain(ctx, now)
 	}
 	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
-		return reason.List{refused.Reason()}, nil
+		why := reason.List{refused.Reason()}
+		if errors.Is(err, pipeline.ErrServes) {
+			why = append(why, a.queueAgain(now)...)
+		}
+		return why, nil
 	}
 	if err == nil {
 		a.begin(Holding, now, note("the machine is still out of service"))
@@ -213,11 +217,7 @@ func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error
 // holdAgain goes on with the slot that the machine has kept. If that was released, it needs one within the limits.
 func (a *Agent) holdAgain(ctx context.Context, now time.Time) error {
 	if a.slot() != nil {
-		err := a.withChecks(now).Reuse(ctx, now)
-		if errors.Is(err, pipeline.ErrServes) {
-			a.queueAgain(now)
-		}
-		return err
+		return a.withChecks(now).Reuse(ctx, now)
 	}
 	if err := a.presence.FindMember(ctx, now); err != nil {
 		return err

@@ -272,11 +272,13 @@ func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
 	})
 	t.Run("perhaps undrained by hand", func(t *testing.T) {
 		inUpdates(t, func(w *world) {
-			crowded(w)
+			r, other := crowded(w)
 			w.drainsByHooks()
 			w.settle()
-			w.called("before", "update", undrained)
-			w.waiting(1)
+			w.called("before", "update")
+			w.why("unlock this one")
+			w.release(other)
+			w.runs(r, 2)
 		})
 	})
 	t.Run("serving", func(t *testing.T) {

@@ -97,10 +97,17 @@ func (a *Agent) repair(ctx context.Context, now time.Time) (reason.List, error) 
 }
 
 // queueAgain lets the checks end the slot of a failed update whose retry has no room. The machine then queues like any other.
-func (a *Agent) queueAgain(now time.Time) {
-	if u := a.journal.Update; u.Failure != "" {
-		a.follower.HoldBack(now)
-		u.Failure = ""
-		a.journal.SetUpdate(u)
+// Only an operator gives work to a drained machine whose packages may be half installed, so for that one it returns advice.
+func (a *Agent) queueAgain(now time.Time) reason.List {
+	u := a.journal.Update
+	if u.Failure == "" {
+		return nil
 	}
+	if a.journal.IsDrained() && len(a.Settings.HooksOf("before")) > 0 {
+		return reason.List{note("its checks pass, so it may be serving; repair the other machine, or unlock this one to undrain it")}
+	}
+	a.follower.HoldBack(now)
+	u.Failure = ""
+	a.journal.SetUpdate(u)
+	return nil
 }

@@ -42,19 +42,15 @@ func TestRetryRefusesToDrainEarlierAgentsTogether(t *testing.T) {
 		g.Holders = append(g.Holders, slots.Record{ID: id, Group: "web", Phase: slots.Verifying, Updated: true, Failed: "no database"})
 		machines = append(machines, rollout.Machine{Target: rollout.Target{ID: id}})
 	}
-	if err := refuseEarlierAgents(r, machines, fleet); !errors.Is(err, rollout.ErrConflict) {
-		t.Errorf("a retry of both earlier agents gets %v", err)
-	}
-	if err := refuseEarlierAgents(r, machines[1:], fleet); err != nil {
-		t.Errorf("a retry of one earlier agent gets %v", err)
-	}
-	r.Targets = machines
-	r.Targets[1].Attempt = 2
 	if err := refuseEarlierAgents(r, machines[:1], fleet); !errors.Is(err, rollout.ErrConflict) {
-		t.Errorf("a retry of the other one, right afterwards, gets %v", err)
+		t.Errorf("a retry of an earlier agent gets %v", err)
 	}
 	g.Agents[0].CountsUnhealthy = true
 	if err := refuseEarlierAgents(r, machines[:1], fleet); err != nil {
 		t.Errorf("after its upgrade, it gets %v", err)
+	}
+	g.Holders = g.Holders[1:]
+	if err := refuseEarlierAgents(r, machines, fleet); err != nil {
+		t.Errorf("within the limit, a retry gets %v", err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
-	"github.com/coordd/coordd/locksmith/internal/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -27,36 +26,26 @@ func (rd *Reader) checkEarlierAgents(ctx context.Context, q rollout.Request, fle
 	return refuseEarlierAgents(v, v.Targets, fleet)
 }
 
-// refuseEarlierAgents returns [rollout.ErrConflict] if an update of the asked machines would take more down than the limit allows.
+// refuseEarlierAgents returns [rollout.ErrConflict] if the group has more holders than its limit, and such an agent would use its
+// slot for an update of the asked machines. The store does not tell which of the other holders serve.
 func refuseEarlierAgents(v *rollout.View, asked []rollout.Machine, fleet *slots.Snapshot) error {
 	g := fleet.Groups[v.Group]
-	if g == nil || !v.Update {
+	if g == nil || !v.Update || len(g.Holders) <= max(1, g.Policy.MaxOr(slots.DefaultMax)) {
 		return nil
 	}
-	isNew, isAsked, wasRetried := machine.Index[bool]{}, machine.Index[bool]{}, machine.Index[bool]{}
+	isNew, isAsked := machine.Index[bool]{}, machine.Index[bool]{}
 	for _, a := range g.Agents {
 		isNew.Set(a.Identity(), a.CountsUnhealthy)
 	}
 	for _, m := range asked {
 		isAsked.Set(m.Identity(), true)
 	}
-	for _, m := range v.Targets {
-		wasRetried.Set(m.Identity(), m.Attempt > 1)
-	}
-	var unchecked []string
-	down := 0
 	for _, h := range g.Holders {
-		switch id := h.Identity(); {
-		case h.Updated && isAsked.Get(id) && !isNew.Get(id):
-			unchecked = append(unchecked, h.Name())
-		case !plan.HasFailedUpdate(&h), wasRetried.Get(id), isNew.Get(id): // not an old agent's relapse
-			down++
+		if h.Updated && isAsked.Get(h.Identity()) && !isNew.Get(h.Identity()) {
+			return fmt.Errorf("%w: more machines hold a slot than the limit allows, and %s may go down beside the others: its agent is "+
+				"of an earlier release, or does not respond. Upgrade or start that agent or, if the machine serves, run: %s",
+				rollout.ErrConflict, line.Printable(h.Name()), unlock(&h))
 		}
 	}
-	if len(unchecked) == 0 || len(unchecked)+down <= max(1, g.Policy.MaxOr(slots.DefaultMax)) {
-		return nil
-	}
-	return fmt.Errorf("%w: more machines hold a slot than the limit allows, and these would go down at once, because their agents are "+
-		"of an earlier release: %s. Upgrade those agents, or name one machine at a time, when the last one is done",
-		rollout.ErrConflict, line.Printable(line.Few(unchecked, ", ", maxNames)))
+	return nil
 }
