@@ -105,6 +105,7 @@ run_stage() {
       git grep -l "^func Test.*$earlier_tests" | sed 's|^|./|; s|/[^/]*$||' | sort -u | test_packages test-long RUN=$earlier_tests
       ;;
     release) GOFLAGS='' PGO=auto make --keep-going vet-darwin test-release ;;
+    long) packages_of long | test_packages test-long ;;
     *) packages_of "$1" | test_packages test-long SKIP=$earlier_tests ;;
   esac
 }
