@@ -51,20 +51,12 @@ func (p *Pipeline) Confirm(ctx context.Context) reason.List {
 	return why
 }
 
-// confirmRoom is CheckRoom for Confirm. It releases the slots that a failed restart has kept, if the unit is healthy by now and
-// has no room.
+// confirmRoom is CheckRoom for Confirm.
 func (p *Pipeline) confirmRoom(ctx context.Context) reason.List {
 	if p.Slot() == nil || p.Slot().Record.TakenBy == slots.TakenByOperator { // the caller of lock may have drained the machine
 		return nil
 	}
 	err := p.CheckRoom(ctx)
-	if errors.Is(err, ErrServes) && p.Slot().Record.IsFailedRestart() {
-		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-		defer cancel()
-		if err := slots.UnlessEnded(p.Release(ctx, time.Now())); err != nil {
-			return reason.List{reason.New(reason.SlotLost, err.Error())}
-		}
-	}
 	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
 		return reason.List{refused.Reason()}
 	}

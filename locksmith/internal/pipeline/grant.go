@@ -45,8 +45,8 @@ func (p *Pipeline) Regain(ctx context.Context, r slots.Record, now time.Time) er
 	return nil
 }
 
-// ErrServes accompanies a refusal of [Pipeline.CheckRoom] if the machine passes its checks. Unless it is drained, it must give
-// up even a slot that it has kept after a failure, and queue again. Otherwise several of them would wait for each other.
+// ErrServes accompanies a refusal of [Pipeline.CheckRoom] if the machine passes its checks. An agent may then give up the slot
+// that it has kept after a failure, and queue again.
 var ErrServes = errors.New("the machine may be serving")
 
 // CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained

@@ -134,6 +134,7 @@ func TestRun(t *testing.T) {
 		"a paused group":                              testPaused,
 		"interrupted with a kept slot":                testInterruptedTakeOver,
 		"interrupted during the restart":              testInterrupted,
+		"a kept slot needs room":                      testKeptWithoutRoom,
 		"a restart that never ends":                   testDeadline,
 		"killed while waiting":                        testReleaseWaiting,
 		"killed before the restart":                   testReleaseHeld,
@@ -390,6 +391,27 @@ func testInterruptedTakeOver(t *testing.T, f *fleet) {
 	turn := c.newTurn()
 	turn.Hold(slot)
 	isKept(t, c.begin(ctx, turn, &fake{}), "before that: bad")
+	f.kept(c, "bad")
+}
+
+// testKeptWithoutRoom: a unit that is active may be serving, whatever its own check says before the restart.
+func testKeptWithoutRoom(t *testing.T, f *fleet) {
+	c := f.config("m")
+	isKept(t, Run(t.Context(), c, &fake{restart: func(context.Context) error { return errors.New("bad") }}), "bad")
+	other, err := c.Group.FailWithoutSlot(t.Context(), slots.Record{ID: "other"}, "it has crashed", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	c.Check = []string{"false"}
+	c.Report = func(string) { cancel() } // the first line says that it waits, or that it restarts
+	if err := Run(ctx, c, &fake{}); !errors.Is(err, ErrNoSlot) {
+		t.Errorf("the restart ends with %v, want that it has waited", err)
+	}
+	if err := other.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	f.kept(c, "bad")
 }
 

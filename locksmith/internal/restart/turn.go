@@ -78,16 +78,13 @@ func (c *Config) newTurn() *turn {
 	return t
 }
 
-// isFailing reports whether the unit or its machine is out of service before the restart.
+// isFailing reports whether the unit or its machine is out of service before the restart. The unit's own check does not
+// count: it may ask for what only the restart brings.
 func (c *Config) isFailing(ctx context.Context, systemd Systemd) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.Deadline)
 	defer cancel()
 	unit := unitWatch{systemd: systemd, name: c.Unit}
 	if unit.look(ctx) != nil {
-		return true
-	}
-	// The unit's check may ask for what only the restart brings. So it counts only if an earlier restart has kept the slot.
-	if slot, err := c.Group.Find(ctx, c.ID); err == nil && slot.Record.Phase != slots.Held && c.check(ctx) != nil {
 		return true
 	}
 	if c.Health == nil {
