@@ -13,6 +13,6 @@ if [ "$suite" = bullseye ]; then
   set -- --setup-hook='for dir in bin sbin lib lib64; do mkdir -p "$1/usr/$dir" && ln -s "usr/$dir" "$1/$dir"; done'
 fi
 mmdebstrap --variant=apt --format=directory "$@" \
-  --include=systemd,systemd-sysv,libpam-systemd,dbus,iproute2,procps,curl,nginx-light,needrestart,python3-minimal,tzdata \
+  --include=systemd,systemd-sysv,libpam-systemd,dbus,iproute2,procps,login,curl,nginx-light,needrestart,python3-minimal,tzdata \
   "$suite" "$tree.partial"
 mv "$tree.partial" "$tree"
