@@ -15,8 +15,11 @@ import (
 func logIn(t *testing.T, m *machines.Machine) (terminal string) {
 	t.Helper()
 	terminal = "/var/log/terminal"
-	execute(t, m, "systemd-run", "--unit=terminal", "sh", "-c", "sleep infinity | script --quiet --flush --command 'login -f root' "+terminal)
-	await(t, m, "{ [ -e /run/utmp ] && who || loginctl list-sessions; } | grep pts") // Debian 13 has no utmp // logind announces shutdowns to these
+	// systemd opens the session, because the login of Debian 13 opens none under script.
+	const login = "systemd-run --wait -p User=root -p PAMName=login -p BindsTo=terminal.service -p TTYPath=$(tty) " +
+		"-p UtmpIdentifier=test -p UtmpMode=user -E XDG_SESSION_CLASS=user sleep infinity"
+	execute(t, m, "systemd-run", "--unit=terminal", "sh", "-c", "sleep infinity | script --quiet --flush --command '"+login+"' "+terminal)
+	await(t, m, "loginctl list-sessions | grep pts")
 	return terminal
 }
 
