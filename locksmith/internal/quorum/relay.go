@@ -31,6 +31,7 @@ func (s observer) relay() (_ relay, ok bool) {
 
 // askMembers returns the state of these members. A member whose status is unknown counts as silent.
 func (r relay) askMembers(ctx context.Context, members []*pb.Member) *coordv1.ObserveMembersResponse {
+	retry.Sleep(ctx, roundInterval) // the member reuses a report that it has just made; if ctx ends, the read fails
 	reported, err := readReport(ctx, r.members, r.timeout)
 	view := &coordv1.ObserveMembersResponse{}
 	for _, m := range members {
@@ -75,8 +76,7 @@ func (r relay) replicate(ctx context.Context, members []*pb.Member) map[uint64]s
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	// The pause comes first, because the member reuses a report that it has just made.
-	for len(faults) > 0 && retry.Sleep(ctx, roundInterval) {
+	for len(faults) > 0 && ctx.Err() == nil {
 		for _, m := range r.askMembers(ctx, members).GetMembers() {
 			if m.GetState().GetStatus().GetHeader().GetRevision() >= revision {
 				delete(faults, m.GetId())
