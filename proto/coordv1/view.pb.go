@@ -415,7 +415,9 @@ type MemberView struct {
 	State *MemberState `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
 	// error is a human-readable text. It is also set if the member has answered, but its release does not
 	// know the request.
-	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	// second_cluster says that the machine at the member's address serves a cluster of its own. Then answered is false.
+	SecondCluster bool `protobuf:"varint,8,opt,name=second_cluster,json=secondCluster,proto3" json:"second_cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -499,6 +501,13 @@ func (x *MemberView) GetError() string {
 	return ""
 }
 
+func (x *MemberView) GetSecondCluster() bool {
+	if x != nil {
+		return x.SecondCluster
+	}
+	return false
+}
+
 // MemberState is what a member reports about itself.
 type MemberState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -561,8 +570,21 @@ type MemberState struct {
 	// limit_use_percent is the highest quota utilization of any prefix, in keys, bytes or history, rounded up. It is 0 without
 	// limits, and for earlier releases.
 	LimitUsePercent uint32 `protobuf:"varint,25,opt,name=limit_use_percent,json=limitUsePercent,proto3" json:"limit_use_percent,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// claimed_by has the peer URLs of a member of another cluster that counts this sole voter as one of its own. This member
+	// was erased or restored, and serves beside that cluster.
+	ClaimedBy []string `protobuf:"bytes,26,rep,name=claimed_by,json=claimedBy,proto3" json:"claimed_by,omitempty"`
+	// missing_files has paths of data that the member uses, and that were deleted or replaced; of many, some. The member loses
+	// these data when it stops.
+	MissingFiles []string `protobuf:"bytes,27,rep,name=missing_files,json=missingFiles,proto3" json:"missing_files,omitempty"`
+	// reaches says for each other member, by its ID, whether this member has a connection on which to send it Raft messages.
+	// Earlier releases leave it empty.
+	Reaches map[uint64]bool `protobuf:"bytes,28,rep,name=reaches,proto3" json:"reaches,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// ca_expires_seconds is like certificate_expires_seconds, for the CAs on which the member's ports depend.
+	CaExpiresSeconds int64 `protobuf:"varint,29,opt,name=ca_expires_seconds,json=caExpiresSeconds,proto3" json:"ca_expires_seconds,omitempty"`
+	// history_bytes is Folder.history of all keys. Earlier releases leave it absent.
+	HistoryBytes  *int64 `protobuf:"varint,30,opt,name=history_bytes,json=historyBytes,proto3,oneof" json:"history_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberState) Reset() {
@@ -766,6 +788,41 @@ func (x *MemberState) GetCertificateExpiresSeconds() int64 {
 func (x *MemberState) GetLimitUsePercent() uint32 {
 	if x != nil {
 		return x.LimitUsePercent
+	}
+	return 0
+}
+
+func (x *MemberState) GetClaimedBy() []string {
+	if x != nil {
+		return x.ClaimedBy
+	}
+	return nil
+}
+
+func (x *MemberState) GetMissingFiles() []string {
+	if x != nil {
+		return x.MissingFiles
+	}
+	return nil
+}
+
+func (x *MemberState) GetReaches() map[uint64]bool {
+	if x != nil {
+		return x.Reaches
+	}
+	return nil
+}
+
+func (x *MemberState) GetCaExpiresSeconds() int64 {
+	if x != nil {
+		return x.CaExpiresSeconds
+	}
+	return 0
+}
+
+func (x *MemberState) GetHistoryBytes() int64 {
+	if x != nil && x.HistoryBytes != nil {
+		return *x.HistoryBytes
 	}
 	return 0
 }
@@ -3348,7 +3405,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"quotaBytes\x12'\n" +
 	"\x04disk\x18\x0e \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x12#\n" +
 	"\ractive_format\x18\x0f \x01(\rR\factiveFormat\x12\x1a\n" +
-	"\brevision\x18\x10 \x01(\x03R\brevision\"\xcf\x01\n" +
+	"\brevision\x18\x10 \x01(\x03R\brevision\"\xf6\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -3359,7 +3416,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xc6\b\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12%\n" +
+	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\xee\n" +
+	"\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -3386,10 +3445,20 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x04disk\x18\x16 \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x12#\n" +
 	"\ractive_format\x18\x17 \x01(\rR\factiveFormat\x12>\n" +
 	"\x1bcertificate_expires_seconds\x18\x18 \x01(\x03R\x19certificateExpiresSeconds\x12*\n" +
-	"\x11limit_use_percent\x18\x19 \x01(\rR\x0flimitUsePercent\x1a?\n" +
+	"\x11limit_use_percent\x18\x19 \x01(\rR\x0flimitUsePercent\x12\x1d\n" +
+	"\n" +
+	"claimed_by\x18\x1a \x03(\tR\tclaimedBy\x12#\n" +
+	"\rmissing_files\x18\x1b \x03(\tR\fmissingFiles\x12<\n" +
+	"\areaches\x18\x1c \x03(\v2\".coord.v1.MemberState.ReachesEntryR\areaches\x12,\n" +
+	"\x12ca_expires_seconds\x18\x1d \x01(\x03R\x10caExpiresSeconds\x12(\n" +
+	"\rhistory_bytes\x18\x1e \x01(\x03H\x00R\fhistoryBytes\x88\x01\x01\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x98\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a:\n" +
+	"\fReachesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01B\x10\n" +
+	"\x0e_history_bytes\"\x98\x02\n" +
 	"\tDiskState\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x01 \x01(\x03R\tfreeBytes\x12\x1f\n" +
@@ -3631,7 +3700,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -3678,10 +3747,11 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*GetLoginRequest)(nil),             // 42: coord.v1.GetLoginRequest
 	(*GetLoginResponse)(nil),            // 43: coord.v1.GetLoginResponse
 	nil,                                 // 44: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 45: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 46: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 47: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 48: coord.v1.Place
+	nil,                                 // 45: coord.v1.MemberState.ReachesEntry
+	nil,                                 // 46: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 47: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 48: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 49: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
@@ -3690,8 +3760,8 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	7,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	6,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
 	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	46, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	47, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	47, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	48, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	22, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	9,  // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
@@ -3700,54 +3770,55 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	7,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
 	41, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
 	6,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
-	10, // 16: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	17, // 17: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	17, // 18: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	22, // 19: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 20: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	3,  // 21: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
-	23, // 22: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	26, // 23: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 24: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	48, // 25: coord.v1.Listing.places:type_name -> coord.v1.Place
-	31, // 26: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
-	32, // 27: coord.v1.Job.runs:type_name -> coord.v1.JobRun
-	35, // 28: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	45, // 29: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	41, // 30: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
-	1,  // 31: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	13, // 32: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	15, // 33: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	11, // 34: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
-	18, // 35: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	20, // 36: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	38, // 37: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	39, // 38: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	42, // 39: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	24, // 40: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	27, // 41: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	29, // 42: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
-	33, // 43: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	36, // 44: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 45: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	14, // 46: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	16, // 47: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	12, // 48: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
-	19, // 49: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	21, // 50: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	40, // 51: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	40, // 52: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	43, // 53: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	25, // 54: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	28, // 55: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	30, // 56: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
-	34, // 57: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	37, // 58: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	45, // [45:59] is the sub-list for method output_type
-	31, // [31:45] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	45, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
+	10, // 17: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	17, // 18: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	17, // 19: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	22, // 20: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 21: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	3,  // 22: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
+	23, // 23: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	26, // 24: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 25: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	49, // 26: coord.v1.Listing.places:type_name -> coord.v1.Place
+	31, // 27: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
+	32, // 28: coord.v1.Job.runs:type_name -> coord.v1.JobRun
+	35, // 29: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	46, // 30: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	41, // 31: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 32: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	13, // 33: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	15, // 34: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	11, // 35: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
+	18, // 36: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	20, // 37: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	38, // 38: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	39, // 39: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	42, // 40: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	24, // 41: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	27, // 42: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	29, // 43: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
+	33, // 44: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	36, // 45: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 46: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	14, // 47: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	16, // 48: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	12, // 49: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
+	19, // 50: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	21, // 51: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	40, // 52: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	40, // 53: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	43, // 54: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	25, // 55: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	28, // 56: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	30, // 57: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
+	34, // 58: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	37, // 59: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	46, // [46:60] is the sub-list for method output_type
+	32, // [32:46] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -3756,6 +3827,7 @@ func file_coordv1_view_proto_init() {
 		return
 	}
 	file_coordv1_coord_proto_init()
+	file_coordv1_view_proto_msgTypes[4].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[17].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[25].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[35].OneofWrappers = []any{}
@@ -3766,7 +3838,7 @@ func file_coordv1_view_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   8,
 		},
