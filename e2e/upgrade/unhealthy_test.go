@@ -45,6 +45,10 @@ func (g *mixedGroup) awaitOutput(text string, args ...string) {
 
 func TestUnhealthyMachineOfTheReleaseCounts(t *testing.T) {
 	inMixedPair(t, func(g *mixedGroup, old, current *agenttest.Machine) {
+		out, _ := harness.Command(g.T, harness.Coordctl, "--endpoints", g.store, "status", "machines").Output() // a warning exits with 1
+		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), "until you upgrade them: old") {
+			g.Errorf("status does not name the agent that ignores unhealthy machines:\n%s", out)
+		}
 		harness.WriteFile(g.T, old.Path("broken"), nil)
 		g.awaitOutput("Unhealthy machines count as down: old", "plan")
 		current.Want()

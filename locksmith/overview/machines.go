@@ -41,6 +41,9 @@ func (o *Overview) addTerms(group string, terms slots.Terms) {
 
 func (o *Overview) addGroup(p *plan.Plan, stuckAfter time.Duration, now time.Time) {
 	o.addTerms(p.Group, p.Terms)
+	for _, warning := range p.HealthWarnings() {
+		o.add(AgentsOutdated, p.Group, "", warning, report.Advice{When: "on each of them", Command: "locksmithd --version"})
+	}
 	before := o.Machines
 	for i := range p.Machines {
 		m := &p.Machines[i]

@@ -39,6 +39,7 @@ const (
 	RolloutPaused
 
 	MachineUnhealthy // its checks fail while it has no slot
+	AgentsOutdated   // agents of an earlier release do not obey the policy of their group
 )
 
 // Finding is something that needs a person. Its texts may be other people's.

@@ -89,6 +89,8 @@ func describe(f overview.Finding) (code Code, summary string) {
 		return RecordDamaged, "The key " + f.Subject + " cannot be read."
 	case overview.MemberShared:
 		return MemberShared, "Several machines claim one member of the store."
+	case overview.AgentsOutdated:
+		return AgentsOutdated, "Some agents of group " + f.Group + " do not count unhealthy machines as down."
 	case overview.RolloutFailed:
 		return RolloutFailed, rollout + " has a failed machine."
 	case overview.RolloutStuck:

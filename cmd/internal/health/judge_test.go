@@ -143,6 +143,7 @@ var troubles = []struct {
 	{ServiceWithoutStandby, func(f *facts) { f.services.value.items[0].Candidates[1].IsReady = false }, "restart lock-leader@scheduler  # on web-2"},
 	{MachineFailed, finding(overview.MachineFailed), "mend x  # now"},
 	{MachineUnhealthy, finding(overview.MachineUnhealthy), "x of group web"},
+	{AgentsOutdated, finding(overview.AgentsOutdated), "agents of group web"},
 	{MachineStuck, finding(overview.MachineStuck), "x of group web"},
 	{MachineMissing, finding(overview.MachineMissing), "x of group web"},
 	{MachineSilent, finding(overview.MachineSilent), "x of group web"},

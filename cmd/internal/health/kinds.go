@@ -54,6 +54,7 @@ const (
 
 	MachineFailed    Code = "machine_failed"
 	MachineUnhealthy Code = "machine_unhealthy"
+	AgentsOutdated   Code = "agents_outdated"
 	MachineStuck     Code = "machine_stuck"
 	MachineMissing   Code = "machine_missing"
 	MachineSilent    Code = "machine_silent"
@@ -237,6 +238,9 @@ func fleetKinds() []Kind {
 		}, {
 			MachineUnhealthy, Machines, Warning, "The health checks of a machine without a slot fail. It counts as down only with the policy --count-missing.",
 			"Find out why, and repair the machine.", nil,
+		}, {
+			AgentsOutdated, Machines, Warning, "A group has the policy --count-missing, and agents of an earlier release, which go down beside unhealthy machines.",
+			"Upgrade locksmith on these machines. Until then, pause the group while a machine is unhealthy.", nil,
 		}, {
 			MachineStuck, Machines, Warning, "A machine has been in one step, or blocked, for more than 15 minutes, or no window will open for it.",
 			"Find out what it waits for, and end that. If you free its slot, the next machine goes down, perhaps into the same fault.", []string{"RebootSlotHeldForLong"},

@@ -107,7 +107,7 @@ type Plan struct {
 	CanaryWarnings []string `json:"canary_warnings,omitempty"`
 	// Outdated names the machines whose agents are of an earlier release, and may not follow this plan.
 	Outdated []string `json:"outdated,omitempty"`
-	// IgnoreUnhealthy names the other agents of an earlier release, if the policy counts unhealthy machines as down: they do not.
+	// IgnoreUnhealthy names the agents of an earlier release, if the policy counts unhealthy machines as down: they do not.
 	IgnoreUnhealthy []string `json:"ignore_unhealthy,omitempty"`
 	// Unscheduled names the machines whose agents are of an earlier release, and ignore the schedule of the group.
 	Unscheduled []string `json:"unscheduled,omitempty"`
@@ -190,7 +190,8 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	for _, a := range g.Agents {
 		if !a.Listing && (a.Stage > 0 || g.Policy.CountMissing) {
 			p.Outdated = append(p.Outdated, cmp.Or(a.Hostname, a.ID))
-		} else if !a.CountsUnhealthy && g.Policy.CountMissing {
+		}
+		if !a.CountsUnhealthy && g.Policy.CountMissing {
 			p.IgnoreUnhealthy = append(p.IgnoreUnhealthy, cmp.Or(a.Hostname, a.ID))
 		}
 	}
