@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/quorum"
@@ -99,8 +100,7 @@ func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
 	c := &p.Admission
 	c.HasHooks, c.Blocks = m.Agent.Rules.HasHooks, control.Checks{Input: m.Input}.Blocks
 	c.IsFailing = func(ctx context.Context) bool {
-		_, failed := control.Checks{Input: m.Input}.Health(ctx)
-		return failed != nil
+		return health.KeepsFailing(ctx, m.Agent.Rules.StableFor, control.Checks{Input: m.Input}.Health)
 	}
 	if m.Agent.Quorum {
 		m.addQuorum(p, quorum.Guard{Setting: m.Agent.Machine.StoreMember})

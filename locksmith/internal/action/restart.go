@@ -101,6 +101,7 @@ func (m *Machine) prepareRestart(c *restart.Config) error {
 	c.Since = time.Now().UTC()
 	if m.hasSettings() {
 		c.Health = control.Checks{Input: m.Input}.Health
+		c.FailingFor = m.Agent.Rules.StableFor
 	}
 	return nil
 }

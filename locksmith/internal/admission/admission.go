@@ -41,7 +41,7 @@ type Controller struct {
 	Blocks func(context.Context, []rules.Rule) reason.List
 	// Quorum returns why the store cannot spare what goes down.
 	Quorum func(context.Context) reason.List
-	// IsFailing runs the health checks once, and reports whether the machine is out of service by them.
+	// IsFailing runs the health checks, and reports whether they have shown an outage for health.stable_for.
 	IsFailing func(context.Context) bool
 
 	Cache *Cache // nil: each check reads the store

@@ -263,7 +263,8 @@ func (a *Agent) current() *pipeline.Pipeline {
 func (a *Agent) withChecks(now time.Time) *pipeline.Pipeline {
 	p := a.current()
 	p.Admission.IsFailing = func(ctx context.Context) bool {
-		return a.canary.Check(ctx, now) != nil && (p.IsTouched() || a.canary.KeepsFailing())
+		a.canary.Check(ctx, now)
+		return a.canary.KeepsFailing()
 	}
 	return p
 }

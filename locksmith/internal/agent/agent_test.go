@@ -24,6 +24,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/handover"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/rules"
@@ -128,8 +129,11 @@ func (m *simulated) RemovePlaceholder(context.Context) error {
 	return m.logindErr
 }
 func (m *simulated) Health(context.Context) (string, error) {
+	if m.sick == silentBus {
+		return "", errors.New(m.sick)
+	}
 	if m.sick != "" {
-		return "", errors.New("check: " + m.sick)
+		return "", health.AsOutage(errors.New("check: " + m.sick))
 	}
 	return "", nil
 }

@@ -43,7 +43,7 @@ func (f *fleet) crashService(n *node) bool {
 }
 
 // checkTakeDown checks a machine that we are about to take out of service. If it serves, all others that do not serve count,
-// whoever has caused that.
+// whether we or a fault took them down.
 func (f *fleet) checkTakeDown(n *node) {
 	if n.group == nil || !n.is().serves() || f.isDatabaseDead.Load() {
 		return

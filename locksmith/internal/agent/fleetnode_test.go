@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/restart"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
@@ -120,10 +121,10 @@ func (h nodeHost) Hooks(_ context.Context, side string, _ map[string]string, pro
 
 func (h nodeHost) Health(context.Context) (string, error) {
 	if t := h.node.is(); t.off || t.stopped || t.starting {
-		return "", errors.New("the service does not answer")
+		return "", health.AsOutage(errors.New("the service does not answer"))
 	}
 	if h.node.fleet.isDatabaseDead.Load() {
-		return "", errors.New("the database does not answer")
+		return "", health.AsOutage(errors.New("the database does not answer"))
 	}
 	return "", nil
 }

@@ -122,7 +122,7 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, a.verifyUpdate(ctx, now)
 	}
 	if a.pipeline.IsTouched() {
-		result, err := a.pipeline.Verify(ctx, a.checks(), clock())
+		result, err := a.pipeline.Verify(ctx, a.checks(now), clock())
 		if err != nil {
 			return 0, err
 		}

@@ -117,6 +117,22 @@ func TestOneFailedCheckDoesNotLetAMachinePass(t *testing.T) {
 	})
 }
 
+// silentBus is the sickness of a machine whose checks get no answer.
+const silentBus = "the bus does not answer"
+
+func TestMachineWhoseChecksCannotRunMayServe(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		one.becomes("nginx is down")
+		two.becomes(silentBus)
+		two.machine.wanted = []string{"libc"}
+		two.later(time.Minute)
+		two.rebooted(0)
+		two.why("one (unhealthy)")
+		one.becomes("")
+		two.rebooted(1)
+	})
+}
+
 func TestLimitIsCheckedAgainBeforeTheDrain(t *testing.T) {
 	t.Run("another machine breaks", func(t *testing.T) {
 		inPair(t, func(one, two *world) {
@@ -267,6 +283,17 @@ func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
 			w.drainsByHooks()
 			r, _ := crowded(w)
 			w.machine.sick = "nginx is down"
+			w.runs(r, 2)
+		})
+	})
+	t.Run("one failed check", func(t *testing.T) {
+		inUpdates(t, func(w *world) {
+			w.drainsByHooks()
+			r, _ := crowded(w)
+			w.agent.Settings.Health.StableFor = time.Minute
+			w.becomes("a timeout")
+			w.called("before", "update")
+			w.later(time.Minute)
 			w.runs(r, 2)
 		})
 	})

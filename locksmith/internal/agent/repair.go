@@ -104,7 +104,7 @@ func (a *Agent) queueAgain(now time.Time) reason.List {
 		return nil
 	}
 	if a.journal.IsDrained() && len(a.Settings.HooksOf("before")) > 0 {
-		return reason.List{note("its checks pass, so it may be serving; repair the other machine, or unlock this one to undrain it")}
+		return reason.List{note("its checks show no lasting outage, so it may be serving; repair the other machine, or unlock this one to undrain it")}
 	}
 	a.follower.HoldBack(now)
 	u.Failure = ""

@@ -88,7 +88,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.waits(append(repairWaits, why...)...)
 		return a.Settings.Poll, nil
 	}
-	result, err := a.pipeline.Verify(ctx, a.checks(), now)
+	result, err := a.pipeline.Verify(ctx, a.checks(now), now)
 	switch {
 	case err != nil:
 		return 0, err
@@ -114,12 +114,12 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 // verifyWithoutStore undrains a healthy machine while the store does not answer. Only its slot waits for that.
 func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
 	if a.failIfRolledBack(ctx, now); a.journal.IsDrained() && len(a.unaccepted(ctx)) == 0 {
-		_, _ = a.pipeline.Verify(ctx, a.checks(), now) // the next step has the result
+		_, _ = a.pipeline.Verify(ctx, a.checks(now), now) // the next step has the result
 	}
 }
 
 // checks returns what a machine must pass to end its slot.
-func (a *Agent) checks() pipeline.Checks {
+func (a *Agent) checks(now time.Time) pipeline.Checks {
 	periods := health.Periods{StableFor: a.Settings.Health.StableFor, Deadline: a.Settings.Health.Deadline}
 	undrain := func(ctx context.Context) (bool, error) {
 		hasHooks := a.awaitsUndrain()
@@ -131,7 +131,7 @@ func (a *Agent) checks() pipeline.Checks {
 				return "", err
 			}
 		}
-		return a.CheckHealth(ctx)
+		return a.canary.Run(ctx, now)
 	}
 	return pipeline.Checks{Periods: periods, Machine: machine, Undrain: undrain}
 }

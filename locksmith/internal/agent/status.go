@@ -30,10 +30,8 @@ func (a *Agent) status() slots.Status {
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
-	s.KeepsFailing = a.canary.KeepsFailing()
-	if a.state == Failed { // the pipeline runs the checks
-		s.KeepsFailing = a.why.Has(reason.Unhealthy)
-	}
+	isChecked := a.state.isWithoutSlot() || (a.state == Failed && a.why.Has(reason.Unhealthy))
+	s.KeepsFailing = isChecked && a.canary.KeepsFailing()
 	if q.Wanted != "" {
 		s.NextKernel = a.journal.Upgrade.To.Kernel
 	}

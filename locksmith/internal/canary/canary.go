@@ -28,22 +28,18 @@ type Watch struct {
 	sameUntil time.Time // see Confirm
 	checkedAt time.Time
 	recovery  health.Tracker
-
-	failingSince time.Time // without a break; zero: the last checks have passed
+	outage    health.Outage
 }
 
 // SetHealthy notes that the machine has passed its checks for long enough.
 func (w *Watch) SetHealthy() {
 	w.Expire()
-	w.failingSince = time.Time{}
+	w.outage = health.Outage{}
 	w.Journal.SetUnhealthy(reason.Reason{})
 }
 
-// KeepsFailing reports whether the checks have been failing for health.stable_for. One failure does not show that a machine is
-// out of service: the last one that serves may only be overloaded.
-func (w *Watch) KeepsFailing() bool {
-	return w.isNeeded && !w.failingSince.IsZero() && w.checkedAt.Sub(w.failingSince) >= w.Settings.Health.StableFor
-}
+// KeepsFailing reports whether the checks have shown an outage for health.stable_for.
+func (w *Watch) KeepsFailing() bool { return w.outage.HasLasted(w.Settings.Health.StableFor) }
 
 // Expire makes the next step read the policy.
 func (w *Watch) Expire() { w.askedAt, w.hasAnswer = time.Time{}, false }
@@ -59,7 +55,7 @@ func (w *Watch) Step(ctx context.Context, now time.Time) {
 		w.Warn("cannot read the policy", err)
 	}
 	if w.isNeeded && w.Group != nil && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
-		_ = w.Check(ctx, now) // the journal has the result
+		w.Check(ctx, now)
 	}
 }
 
@@ -71,27 +67,29 @@ func (w *Watch) readPolicy(ctx context.Context) error {
 	w.Soak = time.Duration(terms.Policy.SoakSeconds) * time.Second
 	w.isNeeded = w.Soak > 0 || terms.Policy.CountMissing
 	if !w.isNeeded {
+		w.outage = health.Outage{}
 		w.Journal.SetUnhealthy(reason.Reason{})
 	}
 	return nil
 }
 
-// Check runs the checks now, and returns why they fail. If the group relies on them, it also notes the result in the journal.
-func (w *Watch) Check(ctx context.Context, now time.Time) error {
+// Run runs the checks now. Their result counts for [Watch.KeepsFailing].
+func (w *Watch) Run(ctx context.Context, now time.Time) (instances string, failed error) {
+	instances, failed = w.CheckHealth(ctx)
+	w.outage.Observe(now, failed, w.Settings.Poll+setup.CheckTimeout)
+	return instances, failed
+}
+
+// Check is [Watch.Run]. If the group relies on the checks, it also notes their result in the journal.
+func (w *Watch) Check(ctx context.Context, now time.Time) {
 	w.checkedAt = now
-	instances, failed := w.CheckHealth(ctx)
+	instances, failed := w.Run(ctx, now)
 	if w.isNeeded && ctx.Err() == nil {
 		w.observe(now, instances, failed)
 	}
-	return failed
 }
 
 func (w *Watch) observe(now time.Time, instances string, failed error) {
-	if failed == nil {
-		w.failingSince = time.Time{}
-	} else if w.failingSince.IsZero() {
-		w.failingSince = now
-	}
 	if failed == nil && !w.Journal.IsUnhealthy() {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -26,6 +27,7 @@ type Checks struct{ Input config.Input }
 type Health struct {
 	Instances string `json:"instances"`
 	Failed    string `json:"failed,omitempty"`
+	IsOutage  bool   `json:"outage,omitempty"` // see [health.AsOutage]
 }
 
 // Blocks is [host.Host.Blocks].
@@ -53,6 +55,8 @@ func (c Checks) Health(ctx context.Context) (instances string, failed error) {
 		return "", err
 	case here != nil:
 		return here.HealthAfterRestart(ctx)
+	case answer.IsOutage:
+		return answer.Instances, health.AsOutage(errors.New(answer.Failed))
 	case answer.Failed != "":
 		return answer.Instances, errors.New(answer.Failed)
 	}

@@ -28,6 +28,8 @@ type Rules struct {
 	Window   config.Window `json:"window"`
 	Obey     []rules.Rule  `json:"obey,omitempty"`
 	HasHooks bool          `json:"has_hooks,omitempty"` // before a reboot
+
+	StableFor time.Duration `json:"stable_for,omitempty"` // of the health checks
 }
 
 // Source is where [Find] has found the settings.
@@ -45,6 +47,7 @@ func SettingsOf(c *config.Config) Settings {
 	s := Settings{Store: c.Store, Password: string(c.Store.Password), Machine: c.Machine, Quorum: c.Blockers.Quorum}
 	s.Store.Password = ""
 	s.Rules = &Rules{Window: c.Window, Obey: c.Commands.Obeyed(), HasHooks: len(c.HooksOf("before")) > 0}
+	s.Rules.StableFor = c.Health.StableFor
 	return s
 }
 

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 )
 
@@ -64,7 +65,7 @@ func (c *controller) private() http.Handler {
 func (c *controller) health(ctx context.Context) control.Health {
 	instances, err := c.settings.current.Load().host.HealthAfterRestart(ctx)
 	if err != nil {
-		return control.Health{Instances: instances, Failed: err.Error()}
+		return control.Health{Instances: instances, Failed: err.Error(), IsOutage: health.ShowsOutage(err)}
 	}
 	return control.Health{Instances: instances}
 }

@@ -5,16 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/command"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/line"
 )
 
@@ -26,16 +30,24 @@ const (
 
 // Health runs all checks once. The error lists on one line what has not passed. instances changes
 // when one of the checked units is started again.
+//
+// The error is a [health.AsOutage] if the check of a service has failed. The checks of the boot and of the system are none: a
+// machine serves although logrotate has failed.
 func (h *Host) Health(ctx context.Context) (instances string, err error) {
 	var failed []string
+	isOutage := false
 	for _, p := range h.check(ctx) {
 		instances += strings.Join(p.found, "") + ","
 		if p.err != nil {
 			failed = append(failed, p.name+": "+p.err.Error())
+			isOutage = isOutage || health.ShowsOutage(p.err)
 		}
 	}
 	if len(failed) > 0 {
 		err = errors.New(line.Few(failed, "; ", maxQuoted))
+	}
+	if isOutage {
+		err = health.AsOutage(err)
 	}
 	return instances, err
 }
@@ -63,11 +75,8 @@ func (h *Host) check(ctx context.Context) (all probes) {
 	}
 	for _, name := range c.Units {
 		all.add("unit "+name, func(ctx context.Context) ([]string, error) {
-			u, err := bus.Systemd{}.Unit(ctx, name)
-			if err == nil && inactive(&u) != nil && !h.Candidates.IsStandby(ctx, name) {
-				err = inactive(&u)
-			}
-			return []string{u.Invocation}, err
+			invocation, err := h.checkUnit(ctx, name)
+			return []string{invocation}, err
 		})
 	}
 	for _, page := range c.HTTP {
@@ -78,16 +87,56 @@ func (h *Host) check(ctx context.Context) (all probes) {
 		add("tcp "+address, func(ctx context.Context) error { return checkTCP(ctx, address) })
 	}
 	for _, argv := range c.Exec {
-		add("exec "+argv[0], func(ctx context.Context) error {
-			result, err := command.Run(ctx, argv, command.Options{})
-			if err != nil {
-				return err
-			}
-			return result.ExitError()
-		})
+		add("exec "+argv[0], func(ctx context.Context) error { return checkProgram(ctx, argv) })
 	}
 	all.run(ctx, checksAtOnce, c.Timeout)
 	return all
+}
+
+func (h *Host) checkUnit(ctx context.Context, name string) (invocation string, err error) {
+	u, err := bus.Systemd{}.Unit(ctx, name)
+	switch {
+	case err != nil:
+		return "", err
+	case inactive(&u) == nil, h.Candidates.IsStandby(ctx, name):
+		return u.Invocation, nil
+	case u.Load == "not-found": // the name may be wrong
+		return u.Invocation, inactive(&u)
+	}
+	return u.Invocation, health.AsOutage(inactive(&u))
+}
+
+// Exit codes with which a shell says that it could not run a command.
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
+
+func checkProgram(ctx context.Context, argv []string) error {
+	result, err := command.Run(ctx, argv, command.Options{})
+	switch {
+	case errors.Is(err, context.DeadlineExceeded): // it waits for a service that hangs
+		return health.AsOutage(err)
+	case err != nil:
+		return err
+	case result.ExitCode == exitNotExecutable, result.ExitCode == exitNotFound:
+		return result.ExitError()
+	}
+	return health.AsOutage(result.ExitError())
+}
+
+// requestError marks the error of a request as an outage if the service refuses it, drops it or hangs. Other errors, such as those
+// of a name or a certificate, may be the check's own.
+func requestError(err error) error {
+	if errors.As(err, new(*net.DNSError)) {
+		return err
+	}
+	for _, sign := range []error{syscall.ECONNREFUSED, syscall.ECONNRESET, io.EOF, context.DeadlineExceeded, os.ErrDeadlineExceeded} {
+		if errors.Is(err, sign) {
+			return health.AsOutage(err)
+		}
+	}
+	return err
 }
 
 func checkHTTP(ctx context.Context, h config.HTTPCheck) error {
@@ -96,9 +145,14 @@ func checkHTTP(ctx context.Context, h config.HTTPCheck) error {
 		request.MaxBody = maxBody
 	}
 	status, body, err := fetch.Get(ctx, request)
+	if err != nil {
+		return requestError(err)
+	}
+	return health.AsOutage(checkAnswer(h, status, body))
+}
+
+func checkAnswer(h config.HTTPCheck, status int, body []byte) error {
 	switch {
-	case err != nil:
-		return err
 	case h.Status != 0 && status != h.Status:
 		return fmt.Errorf("status %d instead of %d", status, h.Status)
 	case h.Status == 0 && (status < http.StatusOK || status >= http.StatusMultipleChoices):
@@ -114,7 +168,7 @@ func checkTCP(ctx context.Context, address string) error {
 	if err == nil {
 		conn.Close() // an accepted connection is enough
 	}
-	return err
+	return requestError(err)
 }
 
 func inactive(u *bus.Unit) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/command"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/line"
 )
 
@@ -155,9 +156,9 @@ func (n *node) checkReady(ctx context.Context) error {
 	case err != nil:
 		return err
 	case s.bootID != strings.TrimSpace(string(bootID)):
-		return fmt.Errorf("the kubelet of %s has not reported since the boot", n.name)
+		return health.AsOutage(fmt.Errorf("the kubelet of %s has not reported since the boot", n.name))
 	case !s.ready:
-		return fmt.Errorf("the node %s is not Ready", n.name)
+		return health.AsOutage(fmt.Errorf("the node %s is not Ready", n.name))
 	}
 	return nil
 }

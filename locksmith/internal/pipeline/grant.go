@@ -45,12 +45,12 @@ func (p *Pipeline) Regain(ctx context.Context, r slots.Record, now time.Time) er
 	return nil
 }
 
-// ErrServes accompanies a refusal of [Pipeline.CheckRoom] if the machine passes its checks. An agent may then give up the slot
+// ErrServes accompanies a refusal of [Pipeline.CheckRoom] unless the checks keep failing. An agent may then give up the slot
 // that it has kept after a failure, and queue again.
 var ErrServes = errors.New("the machine may be serving")
 
 // CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained
-// machine always has room. A machine whose checks fail needs it at most from other holders.
+// machine always has room. A machine whose checks keep failing needs it at most from other holders.
 func (p *Pipeline) CheckRoom(ctx context.Context) error {
 	if p.Slot() == nil || p.Request.IsDrained {
 		return nil

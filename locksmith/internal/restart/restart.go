@@ -68,6 +68,8 @@ type Config struct {
 	Proceed func(ctx context.Context, confirm func(context.Context) reason.List) error
 	// Health runs the checks of the machine, which must pass for StableFor.
 	Health func(context.Context) (instances string, failed error)
+	// FailingFor is for how long Health must show an outage before the machine counts as out of service.
+	FailingFor time.Duration
 	// IsShuttingDown reports whether the machine is known to shut down.
 	IsShuttingDown func(context.Context) bool
 	// Inhibit keeps the machine from shutting down until release is called.
@@ -130,8 +132,7 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 
 // run is Run with the lock of the machine. waiting limits the wait for the slots. After [ErrStandby] they may still be held.
 func (c *Config) run(ctx, waiting context.Context, systemd Systemd) error {
-	c.Admission.IsFailing = func(ctx context.Context) bool { return c.isFailing(ctx, systemd) }
-	t, err := c.awaitClearTurn(waiting)
+	t, err := c.awaitClearTurn(waiting, systemd)
 	if err != nil {
 		return err
 	}
@@ -160,7 +161,9 @@ func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error 
 	if c.Proceed == nil {
 		return nil
 	}
-	own := t.Pipeline // confirm may run in another goroutine
+	own := t.Pipeline // confirm may run in another goroutine, which must not wait for FailingFor
+	wasFailing := t.wasFailing
+	own.Admission.IsFailing = func(ctx context.Context) bool { return wasFailing && c.isFailing(ctx, systemd, 0) }
 	return c.Proceed(ctx, own.Confirm)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/internal/unitname"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -402,17 +403,38 @@ func testKeptWithoutRoom(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	c.Check = []string{"false"}
-	c.Report = func(string) { cancel() } // the first line says that it waits, or that it restarts
-	if err := Run(ctx, c, &fake{}); !errors.Is(err, ErrNoSlot) {
-		t.Errorf("the restart ends with %v, want that it has waited", err)
+	c.FailingFor = 2 * time.Second
+	down := health.AsOutage(errors.New("connection refused"))
+	for name, results := range map[string][]error{
+		"checks that pass": {nil},
+		"a silent agent":   {errors.New("no answer")},
+		"one failed check": {down, nil},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		waits := c
+		waits.Check = []string{"false"}
+		waits.Health = checksReturn(results...)
+		waits.Report = func(string) { cancel() } // the first line says that it waits, or that it restarts
+		if err := Run(ctx, waits, &fake{}); !errors.Is(err, ErrNoSlot) {
+			t.Errorf("with %s, the restart ends with %v, want that it has waited", name, err)
+		}
+		cancel()
 	}
+	c.Health = checksReturn(down)
+	isKept(t, Run(t.Context(), c, &fake{restart: func(context.Context) error { return errors.New("worse") }}), "worse")
 	if err := other.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	f.kept(c, "bad")
+	f.kept(c, "worse")
+}
+
+// checksReturn returns health checks with these results. The last result repeats.
+func checksReturn(results ...error) func(context.Context) (string, error) {
+	calls := 0
+	return func(context.Context) (string, error) {
+		calls++
+		return "", results[min(calls, len(results))-1]
+	}
 }
 
 func testInterrupted(t *testing.T, f *fleet) {

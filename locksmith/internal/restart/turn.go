@@ -15,6 +15,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
@@ -70,6 +71,7 @@ const blockedInterval = 2 * time.Second
 type turn struct {
 	pipeline.Pipeline // has the slots of Group and of Former; their records are as they were granted
 	allowShutdown     func()
+	wasFailing        bool // the limits have left room only because the unit or its machine was out of service
 }
 
 func (c *Config) newTurn() *turn {
@@ -78,20 +80,19 @@ func (c *Config) newTurn() *turn {
 	return t
 }
 
-// isFailing reports whether the unit or its machine is out of service before the restart. The unit's own check does not
-// count: it may ask for what only the restart brings.
-func (c *Config) isFailing(ctx context.Context, systemd Systemd) bool {
-	ctx, cancel := context.WithTimeout(ctx, c.Deadline)
+// isFailing reports whether the unit is down before the restart, or the machine stays out of service for a period. The unit's own
+// check does not count: it may ask for what only the restart brings.
+func (c *Config) isFailing(ctx context.Context, systemd Systemd, period time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, period+c.Deadline)
 	defer cancel()
-	unit := unitWatch{systemd: systemd, name: c.Unit}
-	if unit.look(ctx) != nil {
-		return true
-	}
-	if c.Health == nil {
+	u, err := systemd.Unit(ctx, c.Unit)
+	if err != nil {
 		return false
 	}
-	_, failed := c.Health(ctx)
-	return failed != nil
+	if u.Active == "failed" || u.Sub == "auto-restart" || (u.Active == "inactive" && !u.OneShot) {
+		return true
+	}
+	return c.Health != nil && health.KeepsFailing(ctx, period, c.Health)
 }
 
 // wasKept reports whether an earlier restart has kept the slot.
@@ -138,7 +139,7 @@ func (c *Config) yield(ctx context.Context, t *turn) error {
 
 // awaitClearTurn is takeTurn for a moment at which nothing blocks the restart. While it is blocked, it holds no slot: the
 // repair may be a restart on another machine.
-func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
+func (c *Config) awaitClearTurn(ctx context.Context, systemd Systemd) (*turn, error) {
 	for reported := ""; ; {
 		why, interval := c.WhyBlocked(ctx), blockedInterval
 		if len(why) == 0 {
@@ -149,7 +150,7 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 			if err != nil {
 				return nil, err
 			}
-			if why = c.confirm(ctx, t); len(why) == 0 {
+			if why = c.confirm(ctx, t, systemd); len(why) == 0 {
 				return t, nil
 			}
 			if err := c.yield(ctx, t); err != nil {
@@ -194,11 +195,15 @@ func (c *Config) Warn(ctx context.Context) {
 }
 
 // confirm is WhyBlocked with the slots.
-func (c *Config) confirm(ctx context.Context, t *turn) reason.List {
+func (c *Config) confirm(ctx context.Context, t *turn, systemd Systemd) reason.List {
 	if why := c.whyBusy(ctx); len(why) > 0 {
 		return why
 	}
 	c.Warn(ctx)
+	t.Admission.IsFailing = func(ctx context.Context) bool {
+		t.wasFailing = c.isFailing(ctx, systemd, c.FailingFor)
+		return t.wasFailing
+	}
 	return t.Confirm(ctx)
 }
 
