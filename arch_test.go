@@ -51,6 +51,7 @@ var startsGoroutines = []string{
 	"cmd/internal/diagnose/secret.go",
 	"cmd/internal/supervisor/protocol.go",
 	"cmd/internal/supervisor/run.go",
+	"cmd/internal/supervisor/serve.go",
 	"coordd/address.go",
 	"coordd/internal/storage/backup/run.go",
 	"coordd/internal/storage/backup/maintenance.go",

@@ -14,7 +14,7 @@ import (
 func (o *runOptions) withHold(r request, f func(request, *recipes.Hold) error) error {
 	var hold *recipes.Hold
 	acquire := func(r request) (err error) {
-		hold, err = o.take(r)
+		hold, err = o.takeOrWarn(r)
 		if errors.Is(err, recipes.ErrLocked) {
 			return withCode(exitNotAcquired, fmt.Errorf("%s is not free", o.lock))
 		}

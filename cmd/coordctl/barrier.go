@@ -147,7 +147,12 @@ a new round. Once all have entered, a party that dies does not make the others f
 			}
 			return checkTimeout(r, o.timeout)
 		},
-		run: func(r request) error { return o.enterBarrier(r, *parties) },
+		run: func(r request) error {
+			if len(r.args) == 1 {
+				return o.enterBarrier(r, *parties)
+			}
+			return r.wrapping(func(r request) error { return o.enterBarrier(r, *parties) })
+		},
 	}
 }
 
@@ -171,7 +176,7 @@ func (o *runOptions) enterBarrier(r request, parties int) error {
 			return r.print(number("Generation", round.Generation()))
 		}
 		c.Env = append(os.Environ(), "COORDD_BARRIER="+r.args[0], fmt.Sprintf("COORDD_GENERATION=%d", round.Generation()))
-		ran := runExitCode(c.run(nil, forwardedSignals...))
+		ran := runExitCode(c.run(nil))
 		left := r.interruptibly(func(r request) error { return round.Leave(r.ctx) }) // also after a failure; it waits for the others
 		if ran != nil {
 			return ran

@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/cmd/internal/supervisor"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes"
@@ -30,32 +29,55 @@ type child struct {
 	finished bool // it ran to its own end, with or without success
 }
 
-// newChild prepares a command that runs under the hold that o describes.
+// ctrlCError is an error after which coordctl ends by the signal INT, and not with an exit code. A shell takes any exit
+// code as a sign that the program has dealt with Ctrl-C, and goes on with its script or loop.
+type ctrlCError struct{ error }
+
+func (e ctrlCError) Unwrap() error { return e.error }
+
+// wrapping calls f, which waits for its turn and runs a child. It lets the child and coordctl's own parent see the terminal
+// and the signals as if coordctl were not between them.
+func (r request) wrapping(f func(request) error) (err error) {
+	// The reader of a pipeline may end early. A message to it must neither end coordctl nor change the exit code.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	r.wrapsChild = true
+	if r.terminal, err = supervisor.OpenTerminal(); err != nil {
+		return err
+	}
+	defer r.terminal.Close()
+	err = f(r)
+	switch parent := r.terminal.InterruptedParent(); {
+	case parent != supervisor.NoShell && exitCode(err) == exitSignalBase+int(syscall.SIGINT):
+		return ctrlCError{err} // a shell shows the same code for the signal
+	case parent == supervisor.Script && errors.Is(err, errInterrupted):
+		return ctrlCError{err} // the script would go on without the command
+	}
+	return err
+}
+
+// newChild prepares a command that runs under the hold that o describes. r comes from wrapping.
 func newChild(r request, o *runOptions, command []string) *child {
 	c := &child{options: o, stderr: r.stderr}
 	c.Args, c.Margin, c.Grace = command, o.killMargin(), o.killAfter
+	c.Terminal = r.terminal
 	c.Path, c.Err = supervisor.LookPath(command[0])
 	return c
 }
 
-// newRunChild prepares a command of coordctl run. It gets no terminal input, because its process group is not in the
-// foreground.
+// newRunChild prepares a command of coordctl run.
 func newRunChild(r request, o *runOptions, command []string) *child {
 	c := newChild(r, o, command)
-	if !logging.IsTerminal(os.Stdin) {
-		c.Stdin = os.Stdin
-	}
-	c.Group = supervisor.AwaitedGroup
+	c.Stdin = os.Stdin
+	c.AwaitGroup = true
 	return c
 }
 
 // run runs the child while coordctl has the hold, and passes signals on to it. It returns exitStatusError when the child
 // has ended, or errLost if the hold did not last. Without a hold, the child runs until it ends.
-func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
+func (c *child) run(hold *recipes.Hold) error {
 	if c.Err != nil {
 		return c.Err
 	}
-	c.Signals = signals
 	result, err := c.supervise(hold)
 	_, supervisorDied := errors.AsType[*supervisor.DiedError](err)
 	if err != nil && !supervisorDied {
@@ -70,7 +92,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 	}
 	switch {
 	case result.Action != supervisor.None:
-		return fmt.Errorf("%w: %w; %v %s", errLost, whyEnded(hold, result.Remaining), result.Action, c.Args[0])
+		return fmt.Errorf("%w: %w; %v %s", errLost, whyEnded(hold, result), result.Action, c.Args[0])
 	case supervisorDied:
 		return withCode(exitSignalBase+int(syscall.SIGKILL), fmt.Errorf("%w; killed %s", err, c.Args[0]))
 	case result.Status.ExitStatus() == 0 && hold != nil:
@@ -84,13 +106,12 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 
 // supervise runs the child on another goroutine, so that a blocked standard error cannot delay signals and renewals.
 func (c *child) supervise(hold *recipes.Hold) (result supervisor.Result, err error) {
-	// Ctrl-C also ends the reader of a pipeline. A message to it must not end coordctl.
-	brokenPipe := make(chan os.Signal, 1)
-	signal.Notify(brokenPipe, syscall.SIGPIPE)
-	defer signal.Stop(brokenPipe)
 	var asked <-chan struct{}
 	if hold != nil {
 		c.Lease, asked = hold, hold.ReleaseAsked()
+		c.Env = append(c.Env, c.options.enclosingHoldsWith(hold))
+		c.SuspendNotice = fmt.Sprintf("Warning: a stopped job does not renew %s, so %s will be ended in less than %ds; continue it with fg",
+			c.options.lock, c.Args[0], c.options.ttlSeconds)
 	}
 	stop, waiting, ended := make(chan struct{}), make(chan []supervisor.Process, 1), make(chan struct{})
 	c.Stop, c.Waiting = stop, waiting
@@ -135,16 +156,24 @@ const verifyTimeout = time.Second
 
 // unreportedLoss returns why the hold was lost, if coordctl had not heard of that when the child ended.
 func unreportedLoss(hold *recipes.Hold) error {
+	if err := hold.Valid(); err != nil {
+		return whyLostOr(hold, err)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), verifyTimeout)
 	defer cancel()
-	if err := hold.Verify(ctx); errors.Is(err, recipes.ErrLost) {
+	// A session that expires only during the call has outlasted the child.
+	if err := hold.Verify(ctx); errors.Is(err, recipes.ErrLost) && !errors.Is(err, recipes.ErrSessionExpired) {
 		return whyLostOr(hold, err)
 	}
 	return nil
 }
 
-// whyEnded returns why the supervisor has ended a child whose hold had the given time left.
-func whyEnded(hold *recipes.Hold, remaining time.Duration) error {
+// whyEnded returns why the supervisor has ended a child.
+func whyEnded(hold *recipes.Hold, result supervisor.Result) error {
+	if result.Suspended {
+		return errors.New("coordctl was stopped for too long to renew the session")
+	}
+	remaining := result.Remaining
 	late := fmt.Errorf("the cluster has not renewed the session in time, and another client may get the lock in %v", remaining.Round(time.Millisecond))
 	if remaining > 0 {
 		return late
@@ -185,6 +214,8 @@ func exitStatusError(status syscall.WaitStatus) error {
 	switch {
 	case status.CoreDump():
 		return withCode(exitSignalBase+int(status.Signal()), fmt.Errorf("signal: %v (core dumped)", status.Signal()))
+	case status.Signaled() && status.Signal() == syscall.SIGPIPE: // routine in a pipeline, so shells do not report it either
+		return withCode(exitSignalBase+int(syscall.SIGPIPE), quietError{fmt.Errorf("signal: %v", syscall.SIGPIPE)})
 	case status.Signaled():
 		return withCode(exitSignalBase+int(status.Signal()), fmt.Errorf("signal: %v", status.Signal()))
 	case status.ExitStatus() != 0:

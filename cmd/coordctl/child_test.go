@@ -76,7 +76,7 @@ func startSupervised(t *testing.T, parent parentCommand, ttlSeconds int, onTermi
 	s := &supervised{T: t, parentCommand: parent, client: client, proxy: proxy, pids: map[string]int{}}
 	args := fmt.Sprintf("--endpoints %s --dial-timeout 1m --command-timeout 1m %s --ttl %d -- process-tree", proxy.Address(), parent.args, ttlSeconds)
 	c := exec.CommandContext(t.Context(), x.program, strings.Fields(args)...)
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if onTerminal {
 		s.keyboard = giveTerminal(t, c)
 	}

@@ -3,9 +3,10 @@
 package main
 
 import (
-	"os"
 	"os/exec"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // ownGroup makes the command the leader of a new process group. Call it before the command starts.
@@ -13,8 +14,8 @@ func ownGroup(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 }
 
-// forwardedSignals are the signals that coordctl passes on to a command. It also catches Ctrl-Z, but does not pass it on:
-// coordctl must not stop while the command runs.
-var forwardedSignals = []os.Signal{
-	os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP,
+// hasUnreadInput reports whether standard input is a pipe, a socket or a file with data left. It reads nothing.
+func hasUnreadInput() bool {
+	n, err := unix.IoctlGetInt(syscall.Stdin, fionread)
+	return err == nil && n != 0 // the count overflows for a large file
 }

@@ -1,10 +1,7 @@
 package main
 
-import (
-	"os"
-	"os/exec"
-)
-
-var forwardedSignals = []os.Signal{os.Interrupt}
+import "os/exec"
 
 func ownGroup(*exec.Cmd) {}
+
+func hasUnreadInput() bool { return false }

@@ -61,6 +61,11 @@ func usageError(cmd *cobra.Command, err error) error {
 // errReported is returned by a command that has already written the failure to stderr.
 var errReported = errors.New("already reported")
 
+// quietError is an error that report does not write.
+type quietError struct{ error }
+
+func (quietError) Is(target error) bool { return target == errReported }
+
 // statusError is an error of gRPC. Its text begins with "rpc error" and a code, which tell a user nothing.
 type statusError interface {
 	error
@@ -88,6 +93,14 @@ func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 				fmt.Fprintln(stderr, "Hint:", hint)
 			}
 		}
+	}
+	return exitCode(err)
+}
+
+// exitCode returns the exit code for the result of a command.
+func exitCode(err error) int {
+	if err == nil {
+		return 0
 	}
 	if coded, ok := errors.AsType[*exitCodeError](err); ok {
 		return coded.code

@@ -28,6 +28,10 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 		if err != nil {
 			return err
 		}
+		if closeErr != nil && r.wrapsChild { // after an error, the caller would repeat finished work
+			r.notef("Warning: the cluster has not confirmed the release, so others may have to wait for the TTL: %s", errorText(closeErr))
+			return nil
+		}
 		return closeErr
 	})
 }

@@ -3,12 +3,10 @@ package main
 import (
 	"fmt"
 	"os"
-	"syscall"
 
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
-	"github.com/coordd/coordd/cmd/internal/supervisor"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -34,7 +32,8 @@ If the lock is in danger or coordctl is killed, they all get TERM, and KILL befo
 lock is broken, they get KILL at once. The exit code for a lost lock is 1. coordctl cannot end processes of other users, or
 work begun through ssh or docker: coordctl run --help has the details.
 
-The command can read from a terminal, but gets no other standard input. Use coordctl run for that, and for fencing tokens.`,
+The command can read from a terminal, but as with etcdctl it gets no other standard input. coordctl warns if a pipe or a
+file has data for it. Use coordctl run for such input, and for fencing tokens.`,
 		example: `  coordctl lock nightly-backup -- /usr/local/bin/backup --full
   coordctl lock maintenance --ttl 30
   coordctl lock inventory --etcd-layout=false`,
@@ -46,10 +45,17 @@ The command can read from a terminal, but gets no other standard input. Use coor
 				return err
 			}
 			o.lock, o.reason, o.killAfter = r.args[0], r.arg(1), o.defaultKillAfter()
-			defer r.untilInterrupted()()
-			return withEtcdctlCode(o.withHold(r, o.holdLock))
+			if len(r.args) > 1 {
+				return r.wrapping(o.lockAndHold)
+			}
+			return o.lockAndHold(r)
 		},
 	}
+}
+
+func (o *runOptions) lockAndHold(r request) error {
+	defer r.untilInterrupted()()
+	return withEtcdctlCode(o.withHold(r, o.holdLock))
 }
 
 func (o *runOptions) holdLock(r request, hold *recipes.Hold) (err error) {
@@ -67,14 +73,15 @@ func (o *runOptions) holdLock(r request, hold *recipes.Hold) (err error) {
 	return awaitEnd(r, hold, o.yield)
 }
 
-// runLocked runs a command as etcdctl does. On a terminal, the command stays in coordctl's process group: Ctrl-C and
-// Ctrl-Z reach both, and it can read input. Any other standard input is not passed on, so that a script that reads a
-// list line by line and locks for each line does not lose the rest. A normal end is that of the command itself,
+// runLocked runs a command as etcdctl does. Standard input is passed on only if it is a terminal, so that a script that
+// reads a list line by line and locks for each line does not lose the rest. A normal end is that of the command itself,
 // even if its child processes still run.
 func (o *runOptions) runLocked(r request, hold *recipes.Hold) error {
 	c := newChild(r, o, r.args[1:])
 	if logging.IsTerminal(os.Stdin) {
-		c.Stdin, c.Group = os.Stdin, supervisor.CallersGroup
+		c.Stdin = os.Stdin
+	} else if warned := warnOfUnreadInput(r); !warned {
+		defer warnOfUnreadInput(r) // the writer of a pipe may be slow
 	}
 	c.Env = os.Environ()
 	for _, prefix := range []string{"ETCD", "COORDD"} {
@@ -83,5 +90,15 @@ func (o *runOptions) runLocked(r request, hold *recipes.Hold) error {
 	if !o.etcdLayout {
 		c.Env = append(c.Env, tokenVariables(hold)...)
 	}
-	return c.run(hold, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	return c.run(hold)
+}
+
+// warnOfUnreadInput warns if standard input has data, which the command of lock does not get.
+func warnOfUnreadInput(r request) (warned bool) {
+	if !hasUnreadInput() {
+		return false
+	}
+	r.notef("Warning: coordctl lock does not pass its standard input to %s; use coordctl run, "+
+		"or add </dev/null if the data are for another reader", r.args[1])
+	return true
 }

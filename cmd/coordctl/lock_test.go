@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,6 +31,7 @@ func (x *tool) start(t *testing.T, args ...string) *background {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	b := &background{Cmd: exec.CommandContext(ctx, x.program, append([]string{"--endpoints", x.endpoint}, args...)...)}
 	b.Cmd.Stderr = &b.stderr
+	b.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // without the terminal of whoever runs the tests
 	out, err := b.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -255,6 +257,9 @@ func TestElection(t *testing.T) {
 // runner is coordctl and a client on one store.
 func runner(t *testing.T, endpoint string) (*tool, *clientv3.Client) {
 	t.Helper()
+	if signal.Ignored(syscall.SIGHUP) { // the tests run under nohup, which coordctl must not inherit
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	_ "time/tzdata" // schedules name time zones, and not every machine has their rules
@@ -29,5 +30,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	return report(stderr, root.ExecuteContext(ctx), root.PersistentFlags())
+	err := root.ExecuteContext(ctx)
+	code := report(stderr, err, root.PersistentFlags())
+	if _, ok := errors.AsType[ctrlCError](err); ok {
+		supervisor.RaiseINT()
+	}
+	return code
 }

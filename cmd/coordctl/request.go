@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/supervisor"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -27,6 +28,9 @@ type request struct {
 	args             []string
 	stdout, stderr   io.Writer
 	holdsNothing     bool // see holdingNothing
+
+	wrapsChild bool                 // see wrapping
+	terminal   *supervisor.Terminal // nil outside of wrapping, and without a controlling terminal
 }
 
 func (s *session) newRequest(cmd *cobra.Command, args []string) request {
@@ -109,9 +113,14 @@ func (r *request) untilRefused(timeout time.Duration, endpoints ...string) (stop
 // its signal twice.
 const cleanupTimeout = 5 * time.Second
 
-// untilInterrupted lets SIGINT and SIGTERM cancel the context, until stop.
+// untilInterrupted lets SIGINT and SIGTERM cancel the context, until stop. If coordctl was started with SIGINT ignored and
+// runs a child, the signal stays ignored, so that the child inherits that.
 func (r *request) untilInterrupted() (stop func()) {
-	ctx, restore := signal.NotifyContext(r.ctx, os.Interrupt, syscall.SIGTERM)
+	signals := []os.Signal{syscall.SIGTERM}
+	if !r.wrapsChild || !signal.Ignored(os.Interrupt) {
+		signals = append(signals, os.Interrupt)
+	}
+	ctx, restore := signal.NotifyContext(r.ctx, signals...)
 	r.ctx = ctx
 	return func() {
 		if ctx.Err() != nil {

@@ -61,15 +61,16 @@ So do etcdctl lock and etcd's library, if the user may write the keys below NAME
   COORDD_LOCK_REVISION  the revision of the grant
   COORDD_DUE            with --schedule: the due time, such as 2027-01-05T02:00:00+01:00
 
-The command runs in its own process group. coordctl passes on the signals INT, TERM, HUP, QUIT, USR1 and USR2, but not
-Ctrl-Z. The command gets no terminal input: use coordctl lock for interactive commands. coordctl releases the lock when
-all processes of the group have ended. A daemon that has left the group lives on.
+The command gets the standard input and the terminal, as under flock. On a terminal it shares coordctl's process group,
+and otherwise it has its own. coordctl passes on the signals INT, TERM, HUP, QUIT, USR1 and USR2, but INT and HUP stay
+ignored if its caller ignores them. coordctl releases the lock when the command and its descendants in that group have
+ended. A daemon that has left the group lives on. If the cluster does not confirm the release, coordctl only warns.
 
 After TERM, INT or --yield, or if the command has died of a signal, coordctl keeps the lock until
 all descendants of the command have ended, in any group or session. It names those for which it waits. A further TERM or
 INT then also sends TERM to those outside the group.
 
-If the cluster does not confirm the lock in time, or coordctl is stopped (SIGSTOP), all descendants get TERM and, after
+If the cluster does not confirm the lock in time, or coordctl is stopped (Ctrl-Z), all descendants get TERM and, after
 --kill-after, KILL. Only then can another client get the lock. If coordctl is killed, they get TERM at once and KILL within
 5 s, and the lock lasts for its TTL. A second process, lock-supervisor, sees to that. If somebody breaks the lock, they get
 KILL as soon as coordctl hears of it: at once, or up to about 20 s later while a member is degraded.
@@ -92,7 +93,8 @@ coordctl jobs shows the last runs.
 hosts' clocks, so a host that starts late can cancel the next run. It records when a job has begun, while --schedule and the
 libraries record when it was due: do not use both for one name.
 
-coordctl waits for the lock through outages of the cluster, and says why it waits. A refusal ends the wait at once.
+coordctl waits for the lock through outages of the cluster, and says why it waits. A refusal ends the wait at once. Locks
+are not reentrant: coordctl warns if it waits for a lock under which it runs itself.
 
 If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield the group also gets TERM.
 
@@ -102,7 +104,7 @@ Exit codes:
   125  the lock was in danger or lost, so coordctl ended the command
   126  the command cannot be run
   127  the command is not found
-  1    the cluster refused, was still away at the end of --timeout, or did not confirm the release
+  1    the cluster refused, was still away at the end of --timeout, or did not record the run of a job
   2    the same, for the login
   128  wrong arguments`,
 		example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
@@ -175,11 +177,14 @@ func (o *runOptions) check(r request) error {
 
 // run runs a command while it holds what the options name.
 func (o *runOptions) run(r request, command []string) error {
-	c := newRunChild(r, o, command)
+	return r.wrapping(func(r request) error { return o.runChild(r, newRunChild(r, o, command)) })
+}
+
+func (o *runOptions) runChild(r request, c *child) error {
 	if c.Err != nil {
 		return runExitCode(c.Err) // before anyone waits for the lock
 	}
-	o.reason = cmp.Or(o.reason, command[0])
+	o.reason = cmp.Or(o.reason, c.Args[0])
 	due, isDue := o.dueAt(r, time.Now())
 	if !isDue {
 		return nil
@@ -190,7 +195,7 @@ func (o *runOptions) run(r request, command []string) error {
 		if o.oncePer > 0 || o.schedule != nil {
 			return o.runJob(r, c, hold, due)
 		}
-		return runExitCode(c.run(hold, forwardedSignals...))
+		return runExitCode(c.run(hold))
 	})
 }
 

@@ -53,7 +53,7 @@ func (o *runOptions) runJob(r request, c *child, hold *recipes.Hold, due time.Ti
 	defer interrupt()
 	var outcome error
 	job := func(context.Context) error {
-		if outcome = c.run(hold, forwardedSignals...); c.finished {
+		if outcome = c.run(hold); c.finished {
 			return outcome
 		}
 		interrupt()

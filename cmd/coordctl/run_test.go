@@ -20,6 +20,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
@@ -65,7 +66,7 @@ func TestRunsOfOneLockFollowEachOther(t *testing.T) {
 	awaitKeys(t, c, "/coordd/locks/", 0)
 }
 
-// TestLockedCommandReadsTheTerminal checks that a command of lock can read from the terminal; a command of run cannot.
+// TestLockedCommandReadsTheTerminal checks that a command can read from a terminal that is not the controlling one.
 func TestLockedCommandReadsTheTerminal(t *testing.T) {
 	t.Parallel()
 	x, _ := runner(t, coorddtest.Start(t))
@@ -75,10 +76,10 @@ func TestLockedCommandReadsTheTerminal(t *testing.T) {
 	}
 	defer keyboard.Close()
 	defer terminal.Close()
-	if _, err := keyboard.WriteString("hello\n"); err != nil {
+	if _, err := keyboard.WriteString("hello\nhello\n"); err != nil {
 		t.Fatal(err)
 	}
-	for command, want := range map[string]string{"run --lock job": "nothing", "lock job": "hello"} {
+	for command, want := range map[string]string{"run --lock job": "hello", "lock job": "hello"} {
 		cmd := exec.CommandContext(t.Context(), x.program, append(strings.Fields("--endpoints "+x.endpoint+" "+command), "--", "sh", "-c", "read line || line=nothing; echo $line")...)
 		cmd.Stdin = terminal
 		if out, err := cmd.Output(); err != nil || string(out) != want+"\n" {
@@ -233,6 +234,36 @@ func TestRunEndsBeforeAnotherMayHold(t *testing.T) {
 		if text := b.stderr.String(); !want.MatchString(text) {
 			t.Errorf("%s: stderr does not give the reason: %s", did, text)
 		}
+	}
+}
+
+// TestSilenceAfterFinishedWork lets the store fall silent just before the command ends with success.
+func TestSilenceAfterFinishedWork(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for args, want := range map[string]struct {
+		code int
+		text string
+	}{
+		"run --lock job":               {0, "Warning: the cluster has not confirmed the release"},
+		"lock job":                     {0, "Warning: the cluster has not confirmed the release"},
+		"run --lock job --once-per 1h": {exitError, "another host may run it again"},
+	} {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			proxy, err := local.StartProxy(strings.TrimPrefix(coorddtest.Start(t), "http://"))
+			testenv.Must(t, err)
+			defer proxy.Close()
+			x := &tool{coordctl(t), proxy.Address()}
+			script := "trap 'exit 0' USR1; echo ready; while :; do sleep 0.05; done"
+			b := x.start(t, append(strings.Fields(args), "--ttl", "15", "--", "sh", "-c", script)...)
+			b.line(t)
+			proxy.Hold(local.Requests | local.Replies)
+			testenv.Must(t, b.Process.Signal(syscall.SIGUSR1))
+			if code := b.end(t); code != want.code || !strings.Contains(b.stderr.String(), want.text) {
+				t.Errorf("exit code %d and %q, want %d and %q", code, &b.stderr, want.code, want.text)
+			}
+		})
 	}
 }
 

@@ -10,22 +10,51 @@ import (
 	"syscall"
 )
 
-// processName is the supervisor's name in ps. It shares nothing with the caller's name and arguments, so that pkill
-// does not hit both.
-const processName = "lock-supervisor"
+// The names of the supervisor and the witness in ps. They share nothing with the caller's name and arguments, so that
+// pkill does not hit them together with the caller.
+const (
+	processName = "lock-supervisor"
+	witnessName = "signal-witness"
+)
 
-// Main does the supervisor's work and exits, if Run has started this process. Otherwise it returns at once.
+// selfLink is this program's executable, even if an upgrade has replaced the file.
+const selfLink = "/proc/self/exe"
+
+// Main does the work of the supervisor or the witness and exits, if this package has started the process. Otherwise it
+// returns at once.
 func Main() {
-	if len(os.Args) != 2 || os.Args[0] != processName {
-		return
+	switch {
+	case len(os.Args) == 2 && os.Args[0] == processName:
+		fd, err := strconv.Atoi(os.Args[1])
+		if err != nil || !becomeSubreaper() {
+			os.Exit(1)
+		}
+		// Neither job control nor a closed standard error may hit the supervisor. It catches these signals and does not
+		// ignore them, because the command would inherit that.
+		discarded := make(chan os.Signal, 1)
+		catch(discarded, stopSignals...)
+		catch(discarded, syscall.SIGPIPE)
+		setName(processName)
+		serve(openSocket(fd), os.Stdin)
+		os.Exit(0)
+	case len(os.Args) == 1 && os.Args[0] == witnessName:
+		setName(witnessName)
+		serveWitness(os.Stdin)
+		os.Exit(0)
 	}
-	fd, err := strconv.Atoi(os.Args[1])
-	if err != nil || !becomeSubreaper() {
-		os.Exit(1)
+}
+
+func setName(name string) {
+	_ = os.WriteFile("/proc/self/comm", []byte(name), 0) // if this fails, top shows the name of the file
+}
+
+// executable returns the path by which this program starts again.
+func executable() (path string, ok bool) {
+	if hasProcfs() {
+		return selfLink, true
 	}
-	_ = os.WriteFile("/proc/self/comm", []byte(processName), 0) // if this fails, top shows "exe"
-	serve(openSocket(fd), os.Stdin)
-	os.Exit(0)
+	path, err := os.Executable()
+	return path, err == nil
 }
 
 // supervisorProcess is the supervisor's process, as the caller sees it.
@@ -36,7 +65,7 @@ type supervisorProcess struct {
 }
 
 // startProcess starts the supervisor's process, and hands the socket over to it.
-func startProcess(socket *os.File, c Command) (*supervisorProcess, error) {
+func startProcess(socket, stdin *os.File, where placement) (*supervisorProcess, error) {
 	defer socket.Close()
 	// A duplicate is inherited under its own number. ExtraFiles would replace descriptor 3, which the command may need.
 	fd, err := syscall.Dup(int(socket.Fd()))
@@ -44,8 +73,7 @@ func startProcess(socket *os.File, c Command) (*supervisorProcess, error) {
 		return nil, os.NewSyscallError("dup", err)
 	}
 	defer syscall.Close(fd)
-	// The link works even if an upgrade has replaced the executable.
-	s := &supervisorProcess{cmd: newCmd("/proc/self/exe", []string{processName, strconv.Itoa(fd)}, c.Stdin, c.Group)}
+	s := &supervisorProcess{cmd: newCmd(selfLink, []string{processName, strconv.Itoa(fd)}, stdin, where)}
 	if hasChildren() {
 		s.unrelated = descendants(nil)
 	}

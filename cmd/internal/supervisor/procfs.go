@@ -48,18 +48,20 @@ func readProcess(pid int) (p Process, ok bool) {
 
 // parseStat parses the format of proc_pid_stat(5). The name stands in parentheses, and may contain any character.
 func parseStat(pid int, stat string) (p Process, ok bool) {
-	const stateField, parentField, groupField, startField = 0, 1, 2, 19 // after the name
+	const stateField, parentField, groupField, startField, ignoredField = 0, 1, 2, 19, 30 // after the name
 	begin, end := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
 	fields := strings.Fields(stat[end+1:])
-	if begin < 0 || end < begin || len(fields) <= startField {
+	if begin < 0 || end < begin || len(fields) <= ignoredField {
 		return Process{}, false
 	}
-	p = Process{PID: pid, Name: stat[begin+1 : end], zombie: fields[stateField] == "Z"}
+	p = Process{PID: pid, Name: stat[begin+1 : end], zombie: fields[stateField] == "Z", stopped: fields[stateField] == "T"}
 	var parentErr, groupErr, startErr error
 	p.parent, parentErr = strconv.Atoi(fields[parentField])
 	p.group, groupErr = strconv.Atoi(fields[groupField])
 	p.startTicks, startErr = strconv.ParseUint(fields[startField], 10, 64)
-	return p, errors.Join(parentErr, groupErr, startErr) == nil
+	ignored, ignoredErr := strconv.ParseUint(fields[ignoredField], 10, 64)
+	p.ignored = signalSet(ignored)
+	return p, errors.Join(parentErr, groupErr, startErr, ignoredErr) == nil
 }
 
 func (p Process) is(other Process) bool {

@@ -18,11 +18,22 @@ import (
 // never is the expiry of a command without a lease. Like all points in time here, it is a value of the clock now.
 const never = time.Duration(math.MaxInt64)
 
+// placement says in which process group a command starts.
+type placement int
+
+const (
+	ownGroup   placement = iota
+	ownSession           // also a group of its own, and without a controlling terminal
+	callersGroup
+)
+
 // spec is the part of a Command that the supervisor needs.
 type spec struct {
 	Path          string
 	Args, Env     []string
-	Group         Group
+	Placement     placement
+	AwaitGroup    bool
+	SuspendNotice string
 	Margin, Grace time.Duration
 	Expiry        time.Duration
 	CallerPID     int
@@ -31,6 +42,7 @@ type spec struct {
 type request struct {
 	Expiry          time.Duration
 	Signal          syscall.Signal // to pass on, or 0
+	SentToGroup     bool           // the caller's process group has got Signal already
 	TerminateOthers bool           // the processes that Signal does not reach get TERM
 	Dismiss         bool           // the supervisor exits, and leaves the remaining processes alone
 }
@@ -40,12 +52,13 @@ type state struct {
 	StartErrno syscall.Errno // the cause of StartError, if a system call has failed
 
 	Exited bool // the command's process has ended
-	Ended  bool // the command has reached its normal end: see Group
+	Ended  bool // the command has reached its normal end: see Command.AwaitGroup
 	Empty  bool // no process remains
 
 	Status    syscall.WaitStatus
 	Action    Action
 	Remaining time.Duration
+	Suspended bool
 }
 
 // startError restores the error of exec.Cmd.Start.

@@ -4,6 +4,7 @@ package supervisor
 
 import (
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,15 +14,18 @@ import (
 	"time"
 )
 
-// LookPath returns the Path of a Command, by the rules of exec.Command.
+// LookPath returns the Path of a Command, as a shell finds it.
 func LookPath(name string) (string, error) {
 	c := exec.Command(name)
+	if errors.Is(c.Err, exec.ErrDot) { // PATH has a relative directory, such as node_modules/.bin
+		return c.Path, nil
+	}
 	return c.Path, c.Err
 }
 
-// Run runs a command. After a normal end, it returns as Group says, and leaves other processes alone. If the command was
-// interrupted by TERM, INT, Stop or an Action, or died of a signal, Run returns only when all descendants have ended. The
-// error is a *DiedError, or says why the command did not start.
+// Run runs a command, and passes the forwardedSignals on to it. After a normal end, Run leaves other processes alone. If
+// the command was interrupted by TERM, INT, Stop or an Action, or died of a signal, Run returns only when all descendants
+// have ended. The error is a *DiedError, or says why the command did not start.
 //
 // The caller must start no other process meanwhile: Run could mistake it for an orphan of a dead supervisor.
 func Run(c Command) (Result, error) { return run(c, becomeSubreaper() && hasProcfs()) }
@@ -29,8 +33,10 @@ func Run(c Command) (Result, error) { return run(c, becomeSubreaper() && hasProc
 // run is Run with a supervisor in a separate process, or in a goroutine.
 func run(c Command, separate bool) (Result, error) {
 	signals := make(chan os.Signal, signalBuffer)
-	for _, s := range c.Signals { // without a signal, Notify would catch all
-		signal.Notify(signals, s)
+	catch(signals, forwardedSignals...)
+	where := c.place(separate)
+	if where != callersGroup || !separate { // TSTP would stop the caller without the command, or with the supervisor
+		catch(signals, syscall.SIGTSTP)
 	}
 	defer signal.Stop(signals)
 	ours, theirs, err := socketPair()
@@ -38,15 +44,19 @@ func run(c Command, separate bool) (Result, error) {
 		return Result{}, fmt.Errorf("start the supervisor: %w", err)
 	}
 	defer ours.Close()
-	j := &job{Command: c, signals: signals, requests: gob.NewEncoder(ours)}
+	j := &job{Command: c, placement: where, signals: signals, requests: gob.NewEncoder(ours)}
 	if !separate {
 		go serve(theirs, c.Stdin)
-	} else if j.process, err = startProcess(theirs, c); err != nil {
+	} else if j.process, err = startProcess(theirs, c.Stdin, where); err != nil {
 		return Result{}, fmt.Errorf("start the supervisor: %v", err) // not to be taken for an error of the command
+	}
+	if where == callersGroup {
+		c.Terminal.reset()
 	}
 	j.states = receive[state](gob.NewDecoder(ours))
 	j.send(spec{
-		Path: c.Path, Args: c.Args, Env: c.Env, Group: c.Group,
+		Path: c.Path, Args: c.Args, Env: c.Env,
+		Placement: where, AwaitGroup: c.AwaitGroup, SuspendNotice: c.SuspendNotice,
 		Margin: c.Margin, Grace: c.Grace, Expiry: j.expiry(), CallerPID: os.Getpid(),
 	})
 	j.await()
@@ -57,13 +67,29 @@ func run(c Command, separate bool) (Result, error) {
 	return j.result(), j.state.startError(c.Path)
 }
 
+// place chooses the command's process group.
+func (c Command) place(separate bool) placement {
+	switch {
+	case c.Terminal == nil:
+		return ownGroup
+	case separate:
+		return callersGroup
+	case c.AwaitGroup || c.Stdin == nil:
+		// A goroutine finds the descendants only by their group. In the caller's session, a prompt on /dev/tty would stop
+		// that group for ever. In a new session the prompt fails, and standard input still works.
+		return ownSession
+	}
+	return callersGroup // for the sake of an interactive command, its descendants stay unknown
+}
+
 // job is the caller's side of a running command. The goroutine of Run owns it.
 type job struct {
 	Command
-	process  *supervisorProcess // nil if the supervisor is a goroutine
-	signals  <-chan os.Signal
-	requests *gob.Encoder
-	states   <-chan state
+	placement placement
+	process   *supervisorProcess // nil if the supervisor is a goroutine
+	signals   <-chan os.Signal
+	requests  *gob.Encoder
+	states    <-chan state
 
 	state        state
 	interrupted  bool          // the normal end does not count
@@ -88,10 +114,10 @@ func (j *job) await() {
 			}
 			j.observe(s)
 		case s := <-j.signals:
-			j.forward(s.(syscall.Signal))
+			j.handleSignal(s.(syscall.Signal))
 		case <-j.Stop:
 			j.Stop = nil
-			j.forward(syscall.SIGTERM)
+			j.forward(request{Signal: syscall.SIGTERM})
 		case <-lost:
 			lost = nil
 			j.send(request{Expiry: j.expiry()})
@@ -112,27 +138,46 @@ func (j *job) done() bool {
 }
 
 func (j *job) result() Result {
-	return Result{Status: j.state.Status, Action: j.state.Action, Remaining: j.state.Remaining, Survivors: j.survivors}
+	return Result{
+		Status:    j.state.Status,
+		Action:    j.state.Action,
+		Remaining: j.state.Remaining,
+		Suspended: j.state.Suspended,
+		Survivors: j.survivors,
+	}
 }
 
 // observe notes a new state, and whether it shows an interruption.
 func (j *job) observe(s state) {
 	j.state = s
 	if s.Ended { // Ctrl-C also reaches the command directly, and its end can overtake the caller's copy of the signal
-		flushSignals(j.signals, j.forward)
+		flushSignals(j.signals, j.handleSignal)
 	}
 	if j.died != nil || s.Action != None || s.Status.Signaled() {
 		j.interrupted = true
 	}
 }
 
-func (j *job) forward(s syscall.Signal) {
-	interrupts := s == syscall.SIGTERM || s == syscall.SIGINT
-	j.interrupted = j.interrupted || interrupts
-	if s == syscall.SIGTSTP || s == syscall.SIGINT && j.Group == CallersGroup {
-		s = 0
+// handleSignal acts on a signal that the caller has caught.
+func (j *job) handleSignal(s syscall.Signal) {
+	sharesGroup := j.placement == callersGroup
+	switch {
+	case s != syscall.SIGTSTP:
+		sentToGroup := sharesGroup && j.Terminal.claim(s)
+		j.forward(request{Signal: s, SentToGroup: sentToGroup})
+	case sharesGroup: // the caller does not stop, so no shell would continue the command
+		_ = syscall.Kill(0, syscall.SIGCONT) // a process may continue its own group
 	}
-	j.send(request{Expiry: j.expiry(), Signal: s, TerminateOthers: interrupts && j.announced})
+}
+
+// forward completes and sends a request with a signal.
+func (j *job) forward(r request) {
+	if r.Signal == syscall.SIGTERM || r.Signal == syscall.SIGINT {
+		j.interrupted = true
+		r.TerminateOthers = j.announced
+	}
+	r.Expiry = j.expiry()
+	j.send(r)
 }
 
 func (j *job) send(message any) {

@@ -13,3 +13,18 @@ func LookPath(string) (string, error) { return "", errWindows }
 
 // Run fails on Windows.
 func Run(Command) (Result, error) { return Result{}, errWindows }
+
+// Terminal is always nil on Windows.
+type Terminal struct{}
+
+// OpenTerminal returns nil on Windows.
+func OpenTerminal() (*Terminal, error) { return nil, nil }
+
+// Close does nothing on Windows.
+func (*Terminal) Close() {}
+
+// InterruptedParent returns NoShell on Windows.
+func (*Terminal) InterruptedParent() Parent { return NoShell }
+
+// RaiseINT does nothing on Windows.
+func RaiseINT() {}

@@ -5,6 +5,7 @@ package supervisor
 import (
 	"encoding/gob"
 	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"runtime"
@@ -56,7 +57,7 @@ func serve(socket, stdin *os.File) {
 
 // start starts the command, unless it is already time to kill it.
 func (s *server) start(stdin *os.File) {
-	s.tree = tree{group: s.Group, separate: s.CallerPID != os.Getpid()}
+	s.tree = tree{placement: s.Placement, awaitGroup: s.AwaitGroup, separate: s.CallerPID != os.Getpid()}
 	if s.tree.separate {
 		s.relay = newRelay(s.CallerPID)
 	}
@@ -94,24 +95,49 @@ func (s *server) loop(requests <-chan request, exits <-chan os.Signal) {
 			s.relay.send(caught.(syscall.Signal))
 		case <-exits:
 		case <-due:
+			s.noticeSuspension()
 		}
 	}
 }
 
 func (s *server) handle(r request) {
 	s.Expiry = r.Expiry
-	if s.state.Empty || r.Signal != 0 && !s.relay.admit(r.Signal, now()) {
+	if s.state.Empty || r.Signal == 0 {
+		return
+	}
+	// The supervisor is outside the caller's group. If it has got the signal too, the sender has chosen processes by their
+	// executable. That includes the witness, but not the command.
+	sentToGroup := r.SentToGroup && !s.relay.isRecent(r.Signal, now())
+	if !sentToGroup && !s.relay.admit(r.Signal, now()) {
 		return
 	}
 	if r.TerminateOthers {
 		terminate(s.tree.others())
 	}
-	if r.Signal != 0 {
-		s.tree.signal(r.Signal)
+	s.tree.signalOwnGroup(r.Signal)
+	if !sentToGroup {
+		s.tree.signalInCallersGroup(r.Signal)
 	}
 	if asksToEnd(r.Signal) { // a stopped process, such as one that has read from the terminal, cannot act on it
 		s.tree.signal(syscall.SIGCONT)
 	}
+}
+
+func (s *server) isCallerStopped() bool {
+	if !s.tree.separate {
+		return false
+	}
+	caller, ok := readProcess(s.CallerPID)
+	return ok && caller.stopped
+}
+
+// noticeSuspension writes the SuspendNotice when it is due.
+func (s *server) noticeSuspension() {
+	if s.SuspendNotice == "" || s.Placement != callersGroup || !s.isCallerStopped() {
+		return
+	}
+	go fmt.Fprintln(os.Stderr, s.SuspendNotice) // a blocked write must not delay the supervisor
+	s.SuspendNotice = ""
 }
 
 func (s *server) remaining() time.Duration { return max(s.Expiry-now(), 0) }
@@ -122,8 +148,10 @@ func (s *server) enforce() time.Duration {
 	switch remaining := s.remaining(); {
 	case s.state.Action < Killed && remaining <= s.Margin:
 		s.state.Action, s.state.Remaining, s.killedAt = Killed, remaining, now()
+		s.state.Suspended = s.state.Suspended || s.isCallerStopped()
 	case s.state.Action < Terminated && remaining <= s.Margin+s.Grace:
 		s.state.Action, s.state.Remaining = Terminated, remaining
+		s.state.Suspended = s.isCallerStopped()
 		s.tree.terminateAll()
 	}
 	switch s.state.Action {

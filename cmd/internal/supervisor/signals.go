@@ -12,6 +12,29 @@ import (
 // signalBuffer bounds the signals that are caught but not yet handled.
 const signalBuffer = 16
 
+// forwardedSignals are passed on from the caller to the command.
+var forwardedSignals = []os.Signal{
+	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+}
+
+// stopSignals are those of job control.
+var stopSignals = []os.Signal{syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU}
+
+// catch is signal.Notify for those of the signals that this process does not ignore. So the command inherits an ignored
+// signal, as under nohup. That works for HUP, INT and the stopSignals. For the other signals, Go installs a handler before
+// main, and does not tell what it has replaced.
+func catch(caught chan<- os.Signal, signals ...os.Signal) {
+	var self Process // signal.Ignored does not know of inherited stopSignals
+	if hasProcfs() {
+		self, _ = readProcess(os.Getpid())
+	}
+	for _, s := range signals {
+		if !signal.Ignored(s) && !self.ignored.has(s.(syscall.Signal)) {
+			signal.Notify(caught, s)
+		}
+	}
+}
+
 // flushSignals handles the signals that were sent to this process before the call, but may not have reached their
 // channel yet. Pending signals arrive in the order of their numbers, so a harmless one with a high number marks the end.
 func flushSignals(caught <-chan os.Signal, handle func(syscall.Signal)) {
@@ -42,7 +65,7 @@ const duplicateWindow = 100 * time.Millisecond
 func newRelay(callerPID int) relay {
 	r := relay{callerPID: callerPID, signals: make(chan os.Signal, signalBuffer)}
 	r.relayed, r.admitted = map[syscall.Signal]time.Duration{}, map[syscall.Signal]time.Duration{}
-	signal.Notify(r.signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
+	catch(r.signals, forwardedSignals...)
 	return r
 }
 
@@ -53,12 +76,15 @@ func (r *relay) send(s syscall.Signal) {
 	}
 }
 
+// isRecent reports whether the supervisor has just got the signal itself.
+func (r *relay) isRecent(s syscall.Signal, at time.Duration) bool { return at < r.relayed[s] }
+
 // admit reports whether the command gets a signal that the caller passes on. It refuses a duplicate due to the relay.
 func (r *relay) admit(s syscall.Signal, at time.Duration) bool {
 	if r.signals == nil {
 		return true
 	}
-	if at < r.relayed[s] && at < r.admitted[s] {
+	if r.isRecent(s, at) && at < r.admitted[s] {
 		delete(r.relayed, s)
 		return false
 	}

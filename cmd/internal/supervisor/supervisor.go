@@ -13,10 +13,13 @@
 //   - If the supervisor is stopped, the caller continues it.
 //   - If the supervisor dies, the caller, which is a subreaper too, kills all processes.
 //
-// On other Unix systems, and on Linux without /proc, the supervisor is a goroutine of the caller. It then knows only the
-// command and the command's own process group. On Windows, no command runs.
+// Without a controlling terminal, the command gets a process group of its own. With one, it joins the caller's group:
+// see Terminal. Job control then stops the caller and the command together, but never the supervisor.
 //
-// A program that calls Run must call Main first.
+// On other Unix systems, and on Linux without /proc, the supervisor is a goroutine of the caller. It then knows only the
+// command and the command's own process group, and Ctrl-Z has no effect. On Windows, no command runs.
+//
+// A program that calls Run or OpenTerminal must call Main first.
 package supervisor
 
 import (
@@ -43,14 +46,18 @@ type Command struct {
 	Args  []string // with the program's name
 	Env   []string // empty: the caller's
 	Stdin *os.File // nil: the null device
-	Group Group
+
+	Terminal *Terminal // see OpenTerminal
+	// AwaitGroup makes the normal end that of the last descendant in the command's process group, instead of that of the
+	// command's process.
+	AwaitGroup bool
 
 	Lease  Lease         // nil: the command has no deadline
 	Margin time.Duration // between KILL and the expiry of the lease
 	Grace  time.Duration // between TERM and KILL, but at most 5 s if the caller is dead; 0: no TERM
 
-	// Signals are caught while the command runs, and passed on as Group says. TSTP is only caught.
-	Signals []os.Signal
+	// SuspendNotice is written to standard error, at most once, when a caller with a Terminal is found stopped.
+	SuspendNotice string
 	// Stop has the effect of a caught TERM when it is closed.
 	Stop <-chan struct{}
 	// Waiting receives, at most once, the processes that keep Run waiting after an interrupted command has exited. It
@@ -58,17 +65,14 @@ type Command struct {
 	Waiting chan<- []Process
 }
 
-// Group says in which process group a command runs. That decides who gets signals, and what a normal end is.
-type Group int
+// Parent says what kind of process has started the caller.
+type Parent int
 
+// The kinds of parent.
 const (
-	// OwnGroup is a new process group, which gets the signals. The normal end is that of the command's process.
-	OwnGroup Group = iota
-	// AwaitedGroup is like OwnGroup, but the normal end is that of the group's last process.
-	AwaitedGroup
-	// CallersGroup lets the command use the caller's terminal. Only the command's process gets the signals, except INT,
-	// which the terminal sends by itself. The normal end is that of the command's process.
-	CallersGroup
+	NoShell          Parent = iota // outside the caller's session, such as sshd
+	InteractiveShell               // in the caller's session, but in another process group
+	Script                         // in the caller's process group
 )
 
 // Action is what the supervisor has done to all processes of a command.
@@ -88,6 +92,7 @@ type Result struct {
 	Status    syscall.WaitStatus // of the command's process
 	Action    Action             // taken because the lease was in danger or lost
 	Remaining time.Duration      // of the lease at the time of Action
+	Suspended bool               // the caller was stopped at the time of Action
 	Survivors []Process          // outlive the lost lease, because the caller's user may not kill them
 }
 
@@ -98,6 +103,13 @@ func asksToEnd(s syscall.Signal) bool {
 	return slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}, s)
 }
 
+// signalSet has one bit for each signal, as the masks in /proc do.
+type signalSet uint64
+
+func setOf(s syscall.Signal) signalSet { return 1 << (s - 1) }
+
+func (set signalSet) has(s syscall.Signal) bool { return set&setOf(s) != 0 }
+
 // Process is a descendant of a command.
 type Process struct {
 	PID  int
@@ -106,6 +118,8 @@ type Process struct {
 	parent, group int
 	startTicks    uint64 // distinguishes it from a later process with the same ID
 	zombie        bool
+	stopped       bool
+	ignored       signalSet
 }
 
 func (p Process) String() string { return fmt.Sprintf("%q (pid %d)", p.Name, p.PID) }

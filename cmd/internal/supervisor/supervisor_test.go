@@ -204,7 +204,8 @@ func TestInterruptionWaitsForAll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, `trap 'exit 0' TERM; (trap '' TERM; echo ready; `+interrupt+`; read x <&3) & wait`)
 			stop, waiting := make(chan struct{}), make(chan []Process, 1)
-			s.Stop, s.Waiting, s.Signals = stop, waiting, []os.Signal{syscall.SIGTERM}
+			s.Stop = stop
+			s.Waiting = waiting
 			s.start(true)
 			s.wantLine("ready")
 			if name == "Stop" {
@@ -247,6 +248,17 @@ func TestSupervisorsDeathSparesUnrelatedChildren(t *testing.T) {
 	testenv.Must(t, unrelated.Wait())
 }
 
+// TestGoroutineKeepsTheGroupOnATerminal checks the mode of macOS: no prompt can stop the command, and its descendants end.
+func TestGoroutineKeepsTheGroupOnATerminal(t *testing.T) {
+	s := newScript(t, `read _ _ _ _ _ session _ </proc/$$/stat; (echo "leads:$((session == $$))"; read x <&3) & wait`)
+	s.Terminal = new(Terminal)
+	s.AwaitGroup = true
+	s.start(false)
+	s.wantLine("leads:1")
+	s.lease.set(killDue)
+	s.wantEnd(Killed)
+}
+
 func TestSupervisorHasANameOfItsOwn(t *testing.T) {
 	s := newScript(t, `read name </proc/$PPID/comm; echo $name`)
 	s.start(true)
@@ -277,8 +289,8 @@ func TestOnlyRelayedSignalsAreMerged(t *testing.T) {
 }
 
 func TestParseStat(t *testing.T) {
-	want := Process{PID: 9, Name: "a) S 1 (\n", parent: 7, group: 8, startTicks: 1234, zombie: true}
-	stat := strconv.Itoa(want.PID) + " (" + want.Name + ") Z 7 8 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 1 0 1234 5 6\n"
+	want := Process{PID: 9, Name: "a) S 1 (\n", parent: 7, group: 8, startTicks: 1234, zombie: true, ignored: setOf(syscall.SIGQUIT)}
+	stat := strconv.Itoa(want.PID) + " (" + want.Name + ") Z 7 8 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 1 0 1234 5 6 0 0 0 0 0 0 1 2 4 8\n"
 	if got, ok := parseStat(want.PID, stat); !ok || got != want {
 		t.Errorf("parseStat returns %#v, %t; want %#v", got, ok, want)
 	}

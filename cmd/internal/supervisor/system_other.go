@@ -17,3 +17,5 @@ func becomeSubreaper() (ok bool) { return false }
 func dieWithParent(*syscall.SysProcAttr) {}
 
 func hasChildren() bool { return false }
+
+func hasChildIn(int) bool { return false }
