@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
@@ -127,7 +127,7 @@ func advise(err error) string {
 	if isWaitsError(err) {
 		return waitsAdvice
 	}
-	if errors.Is(err, syscall.ENOSPC) {
+	if datatool.IsDiskFull(err) {
 		return "the disk is full: enlarge the volume, or move files to another one, such as data that were put aside; then repeat the command"
 	}
 	for _, a := range []struct {

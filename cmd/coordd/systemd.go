@@ -2,19 +2,18 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/activation"
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -31,7 +30,7 @@ const fullDiskLifetime = 30 * time.Second
 
 // exitsLate reports whether fullDiskLifetime applies after a failure.
 func exitsLate(failure error) bool {
-	return errors.Is(failure, syscall.ENOSPC) && os.Getenv("NOTIFY_SOCKET") != ""
+	return datatool.IsDiskFull(failure) && os.Getenv("NOTIFY_SOCKET") != ""
 }
 
 // delayExit waits for the end of fullDiskLifetime, if that applies, or of ctx.

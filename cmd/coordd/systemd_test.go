@@ -19,6 +19,7 @@ func TestDelayExit(t *testing.T) {
 		ran, want time.Duration
 	}{
 		{socket, syscall.ENOSPC, time.Second, 29 * time.Second},
+		{socket, syscall.EDQUOT, time.Second, 29 * time.Second},
 		{socket, syscall.ENOSPC, time.Hour, 0},
 		{socket, syscall.EIO, time.Second, 0},
 		{"", syscall.ENOSPC, time.Second, 0},

@@ -102,3 +102,6 @@ func (d DataDir) Check() (*Report, error) {
 	}
 	return r, nil
 }
+
+// IsDiskFull reports whether err says that a file system has no space left, or that a quota on it is used up.
+func IsDiskFull(err error) bool { return disk.IsFull(err) }

@@ -28,6 +28,8 @@ var failures = map[string]disks.Fault{
 	"write to the store":           {Op: "write", Path: "db", Nth: 3, Error: "EIO"},
 	"no space for the store":       {Op: "write", Path: "db", Nth: 2, Error: "ENOSPC"},
 	"no space for the store's end": {Op: "truncate", Path: "db", Nth: 1, Error: "ENOSPC"},
+	"no quota for the log":         {Op: "sync", Path: "*.wal", Nth: 20, Error: "EDQUOT"},
+	"no quota for the store's end": {Op: "truncate", Path: "db", Nth: 1, Error: "EDQUOT"},
 }
 
 // TestDiskErrorStopsTheMember lets a write or sync fail. The member must stop at once, name the file, and not retry.
@@ -87,8 +89,11 @@ func checkLastWords(t testing.TB, words string, f disks.Fault) {
 	if strings.HasPrefix(f.Path, "*") {
 		file = f.Path[1:]
 	}
-	if f.Error == "ENOSPC" {
-		what = "no space left on device"
+	switch f.Error {
+	case "ENOSPC":
+		what = "no space left on device. The disk is full"
+	case "EDQUOT":
+		what = "disk quota exceeded. The disk is full"
 	}
 	for _, want := range []string{file, what, "this member stops"} {
 		if !strings.Contains(words, want) {

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
+	"syscall"
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
@@ -102,7 +104,7 @@ func (b *bolt) update(write func(*bbolt.Tx) error) error {
 		free := f.db.Stats()
 		f.db.NoFreelistSync = free.FreePageN+free.PendingPageN > listedPages
 		if err := f.db.Update(write); !errors.Is(err, berrors.ErrMaxSizeReached) {
-			return err
+			return withErrno(err)
 		}
 		for f.hasOldReaders() { // no more of them come: new readers get the newest state
 			<-f.ended
@@ -112,6 +114,19 @@ func (b *bolt) update(write func(*bbolt.Tx) error) error {
 		}
 	}
 	return b.failed
+}
+
+// withErrno restores the cause of an error from a full disk. When bbolt cannot grow its file, it keeps only the text of the cause.
+func withErrno(err error) error {
+	if err == nil {
+		return nil
+	}
+	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT} {
+		if text, ok := strings.CutSuffix(err.Error(), errno.Error()); ok && !errors.Is(err, errno) {
+			return fmt.Errorf("%s%w", text, errno)
+		}
+	}
+	return err
 }
 
 // remap replaces the handle with one that has a larger map. There must be no readers of older states than the newest.

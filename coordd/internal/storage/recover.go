@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/damage"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/hugepages"
 )
 
@@ -44,8 +45,8 @@ func (s *Storage) recover() (err error) {
 // explain returns the damage in the data, or err if there is none: err may have another cause. It
 // closes the log and the store.
 func (s *Storage) explain(err error) error {
-	_ = s.release()      // they were only read
-	if isDiskFull(err) { // the next start finishes what this one has begun
+	_ = s.release()       // they were only read
+	if disk.IsFull(err) { // the next start finishes what this one has begun
 		return err
 	}
 	if damaged := s.examine(); damaged != nil {

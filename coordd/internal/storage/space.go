@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
-	"syscall"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
@@ -30,14 +28,11 @@ func (s *Storage) ReserveGrowth(last int64) (size int64) {
 	return size
 }
 
-// isDiskFull reports whether err comes from a full file system.
-func isDiskFull(err error) bool { return errors.Is(err, syscall.ENOSPC) }
-
 // AdviseSpace adds the next step to the error of a full disk. It returns other errors as they are.
 func AdviseSpace(err error) error {
-	if !isDiskFull(err) {
+	if !disk.IsFull(err) {
 		return err
 	}
-	return fmt.Errorf("%w. The disk is full, and no acknowledged write is lost. Enlarge the volume, or delete files of other programs "+
+	return fmt.Errorf("%w. The disk is full, and no acknowledged write is lost. Enlarge the volume or its quota, or delete files of other programs "+
 		"from it, but none of coordd. Then start coordd again; its systemd unit does that by itself", err)
 }

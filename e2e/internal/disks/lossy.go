@@ -23,7 +23,7 @@ type Fault struct {
 	Nth   int // the first affected operation, counted from 1 after Inject; 0: 1
 	Times int // number of affected operations; 0: all
 
-	Error string        // error of the operation: EIO or ENOSPC
+	Error string        // error of the operation: EIO, ENOSPC or EDQUOT
 	Lie   bool          // a sync returns success, but does nothing
 	Delay time.Duration // additional duration
 	Stall bool          // the operation hangs until Clear, PowerCut or Close; not even SIGKILL ends its process

@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
@@ -75,7 +75,7 @@ func Run(ctx context.Context, cfg Config) error {
 		switch lost, isLost := errors.AsType[memberError](err); {
 		case isLost:
 			err = lost.error
-		case errors.Is(err, syscall.ENOSPC):
+		case disk.IsFull(err):
 			if !r.freeSpace() {
 				return fmt.Errorf("%w; pruning frees nothing more. Give it more space, or delete an old series that `coordctl backup list` shows. A shorter --keep helps if there are several bases", err)
 			}

@@ -51,6 +51,8 @@ type FS interface {
 	Space(dir string) Space
 	// Allocated returns the bytes that a file takes in its file system, or 0 if that is unknown.
 	Allocated(name string) int64
+	// IsMissing reports whether name leads to no file, or to another one than open. open may be nil.
+	IsMissing(name string, open File) bool
 }
 
 // File is an open file. Reads and writes at different offsets may run concurrently. Close

@@ -1,5 +1,13 @@
 package disk
 
+import (
+	"errors"
+	"syscall"
+)
+
+// IsFull reports whether err says that a file system has no space left, or that a quota on it is used up.
+func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
 // Space is the size of a file system in bytes. The zero Space means that the size is unknown.
 type Space struct {
 	Free  int64 // for a process without privileges, as df shows it

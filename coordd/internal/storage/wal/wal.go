@@ -50,7 +50,7 @@ type Log struct {
 
 	directory directory
 
-	releasing sync.Mutex // held by Release and Close, taken before mu
+	releasing sync.Mutex // held by Release, MissingSegment and Close, taken before mu
 
 	mu     sync.Mutex
 	err    error // final
@@ -277,7 +277,7 @@ func (l *Log) writeFrame() error {
 		return fmt.Errorf("wal: save of %d bytes, limit %d", size, maxFrame)
 	}
 	if l.end+size > l.header.Size {
-		if err := l.roll(size); err != nil {
+		if err := l.makeRoom(size); err != nil {
 			return err
 		}
 	}

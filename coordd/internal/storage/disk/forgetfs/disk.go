@@ -28,7 +28,7 @@ type disk struct {
 func newDisk() *disk { return &disk{tree: memfs.New(), stall: make(chan struct{})} }
 
 // errnos are the errors that a fault can name.
-var errnos = map[string]syscall.Errno{"": 0, "EIO": syscall.EIO, "ENOSPC": syscall.ENOSPC}
+var errnos = map[string]syscall.Errno{"": 0, "EIO": syscall.EIO, "ENOSPC": syscall.ENOSPC, "EDQUOT": syscall.EDQUOT}
 
 // Cut cuts the power: all calls fail until Restore, also those that hang.
 func (d *disk) Cut(cut Cut, _ *bool) error {
