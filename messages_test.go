@@ -15,7 +15,7 @@ import (
 
 // ofOthers are messages in docs/guides/troubleshooting.md that etcd's packages, gRPC, Go or the kernel write.
 var ofOthers = []string{
-	"context deadline exceeded", "no space left on device", "input/output error", "read-only file system",
+	"context deadline exceeded", "no space left on device", "disk quota exceeded", "input/output error", "read-only file system",
 	"etcdserver: ", "too many operations in txn request", "not enough started members", "required revision has been compacted",
 	"revision of auth store is old", "too_many_pings",
 	"certificate signed by unknown authority", "tls: bad certificate",

@@ -140,6 +140,8 @@ func (c *clients) newRPC(p *ports) (*api.Server, error) {
 		AddState: func(s *coordv1.MemberState) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
 			s.Contacts, s.OtherClusters, s.Joins = c.replica.Voters.Contacts(), c.replica.OtherClusters(), c.cfg.joins()
+			s.ClaimedBy = c.replica.ClaimedBy()
+			s.MissingFiles = c.replica.MissingFiles()
 			s.AutoCompaction, s.HostId = c.replica.Compaction.Flags(), coordv1.HostID()
 			s.Backup, s.Secret, s.Version = c.backup.get(), c.replica.Secret(), c.replica.Version
 			s.CertificateExpiresSeconds = p.security.expiresSeconds()

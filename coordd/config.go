@@ -123,8 +123,9 @@ type Config struct {
 
 	Sockets []Socket // already open; the member opens the listen URLs that have no socket here
 
-	resolver  *addressResolver // set by settle; nil unless the machine must find its address
-	protected bool             // set by settle; the data directory has the mark of a cluster with a secret
+	resolver    *addressResolver // set by settle; nil unless the machine must find its address
+	protected   bool             // set by settle; the data directory has the mark of a cluster with a secret
+	firstSecret bool             // set by settle; the machine has a secret, and data that never had one
 }
 
 // Defaults returns the settings of a one-member cluster on loopback.

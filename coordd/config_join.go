@@ -40,6 +40,9 @@ func (c *Config) settle() error {
 	if err := c.settleProtected(); err != nil {
 		return err
 	}
+	if err := c.settleFirstSecret(); err != nil {
+		return err
+	}
 	if err := c.checkEmptySecret(); err != nil {
 		return err
 	}

@@ -53,7 +53,8 @@ func (c *Config) forReplica(data *storage.Storage, p *ports, fail func(error)) r
 		Comparer:        &maintenance.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
 		ClientURLs: c.advertised(p.clientURLs), Zone: c.Zone, Version: cmp.Or(c.Version, "unknown"), VoteOnlyIfListed: c.VoteOnlyIfListed,
-		SecretState: func(users *auth.Table) *coordv1.SecretState { return p.secretState(c, users) }, Fail: fail,
+		VerifiesPeers: c.hasSecret() || c.PeerTLS.verifies(),
+		SecretState:   func(users *auth.Table) *coordv1.SecretState { return p.secretState(c, users) }, Fail: fail,
 	}
 }
 

@@ -37,11 +37,13 @@ func (c *Config) validateSecret() error {
 	case !c.hasSecret():
 		return nil
 	case peer.Enabled() || peer.checksOthers() || peer.KeyFile+peer.ClientCertFile+peer.ClientKeyFile != "" || peer.SkipClientSANVerify || peer.TrustAnyServer:
-		return fmt.Errorf("%w: --secret-file makes the certificates of members: remove --peer-cert-file, --peer-auto-tls and the other --peer-* flags for TLS, or the secret", ErrConfig)
+		return fmt.Errorf("%w: --secret-file makes the certificates of members, so it does not go with --peer-cert-file, --peer-auto-tls "+
+			"or the other --peer-* flags for TLS. %s", ErrConfig, keepCertificates)
 	case client.Auto:
-		return fmt.Errorf("%w: --secret-file with --auto-tls: the secret makes the certificate; remove --auto-tls", ErrConfig)
+		return fmt.Errorf("%w: --secret-file makes the certificate for clients, so it does not go with --auto-tls. %s", ErrConfig, keepCertificates)
 	case client.checksOthers():
-		return fmt.Errorf("%w: with --secret-file, clients get passwords and certificates from 'coordctl credentials new': remove --trusted-ca-file, --client-cert-auth, --client-crl-file and --client-cert-allowed-hostname, or the secret", ErrConfig)
+		return fmt.Errorf("%w: with --secret-file, clients get passwords and certificates from 'coordctl credentials new', so it does not go with "+
+			"--trusted-ca-file, --client-cert-auth, --client-crl-file or --client-cert-allowed-hostname. %s", ErrConfig, keepCertificates)
 	case c.TLSMaxVersion == "TLS1.2":
 		return fmt.Errorf("%w: --tls-max-version TLS1.2: with --secret-file, members use TLS1.3", ErrConfig)
 	case c.AllowPlain:
@@ -62,8 +64,7 @@ func (c *Config) refusePlainURLs() error {
 	} {
 		for _, s := range l.urls {
 			if secure := member.WithTLS(s); secure != s {
-				return fmt.Errorf("%w: --%s %s has no TLS: with --secret-file, write %s. While an open cluster moves to the secret, give --allow-plain instead",
-					ErrConfig, l.flag, s, secure)
+				return fmt.Errorf("%w: --%s %s has no TLS: with --secret-file, write %s. %s", ErrConfig, l.flag, s, secure, c.adviseMove())
 			}
 		}
 	}

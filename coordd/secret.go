@@ -50,27 +50,40 @@ func (s *Server) recheck(cfg *Config) {
 
 // followSwitch marks this machine now if it can, so that no client is served before, and otherwise in the background.
 func (s *Server) followSwitch(cfg *Config) error {
+	members := s.storage.Store.Members()
+	// Such a machine may be the only one with the secret. Until it has reached the others, it can return to its certificates.
+	leavesCertificates := cfg.leavesCertificates(members) && len(members) > 1 && s.storage.HasRun(s.storage.MemberID)
 	switch {
 	case !cfg.hasSecret() || cfg.protected:
 		return nil
-	case allUseTLS(s.storage.Store.Members()):
+	case leavesCertificates:
+		s.log.Warn("the members have used certificates of their own, and this machine talks only to those with the secret; see " + certificatesToSecretPage)
+	case allUseTLS(members):
 		return s.markProtected(cfg)
-	case cfg.onlySecret() && len(s.storage.Store.Members()) > 1: // a sole member, as after a restore, has nobody to call
-		s.log.Warn("the members have peer URLs without TLS, and this machine talks only to those with the secret; to move a running cluster, give --allow-plain too")
+	case cfg.onlySecret() && len(members) > 1: // a sole member, as after a restore, has nobody to call
+		s.log.Warn("the members have peer URLs without TLS, and this machine talks only to those with the secret; " + adviseMoveOf(members))
 	}
-	s.running.Go(func() { s.awaitSwitch(cfg) })
+	s.running.Go(func() { s.awaitSwitch(cfg, leavesCertificates) })
 	return nil
 }
 
-// awaitSwitch marks this machine as protected when its cluster uses the secret.
-func (s *Server) awaitSwitch(cfg *Config) {
+// adviseMoveOf says how members without TLS between them get a secret.
+func adviseMoveOf(members []*coordpb.Member) string {
+	if slices.ContainsFunc(members, func(m *coordpb.Member) bool { return slices.ContainsFunc(m.GetClientUrls(), hasTLS) }) {
+		return "see " + certificatesToSecretPage
+	}
+	return "to move a running cluster, give --allow-plain too"
+}
+
+// awaitSwitch marks this machine as protected when its cluster uses the secret. After certificates, https does not show that.
+func (s *Server) awaitSwitch(cfg *Config, leavesCertificates bool) {
 	var ready <-chan struct{}
 	if cfg.onlySecret() { // records with http may be those of a backup, or of a cluster that was stopped for the move
 		ready = s.replica.Ready()
 	}
 	for reached := false; !reached; {
 		changed := s.storage.Store.Changed()
-		if allUseTLS(s.storage.Store.Members()) {
+		if !leavesCertificates && allUseTLS(s.storage.Store.Members()) {
 			break
 		}
 		select {

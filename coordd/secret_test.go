@@ -326,11 +326,11 @@ func TestSettingsThatDoNotFitTheSecret(t *testing.T) {
 	t.Parallel()
 	for want, edit := range map[string]func(*Config){
 		"--allow-plain needs --secret-file":    func(c *Config) { c.SecretFile, c.AllowPlain = "", true },
-		"remove --peer-cert-file":              func(c *Config) { c.PeerTLS.CertFile, c.PeerTLS.KeyFile = "c", "k" },
+		"not go with --peer-cert-file":         func(c *Config) { c.PeerTLS.CertFile, c.PeerTLS.KeyFile = "c", "k" },
 		"--peer-auto-tls":                      func(c *Config) { c.PeerTLS.Auto = true },
 		"the other --peer-* flags":             func(c *Config) { c.PeerTLS.TrustedCAFile = "ca" },
-		"remove --auto-tls":                    func(c *Config) { c.ClientTLS.Auto = true },
-		"remove --trusted-ca-file":             func(c *Config) { c.ClientTLS.ClientCertAuth = true },
+		"not go with --auto-tls":               func(c *Config) { c.ClientTLS.Auto = true },
+		"not go with --trusted-ca-file":        func(c *Config) { c.ClientTLS.ClientCertAuth = true },
 		"members use TLS1.3":                   func(c *Config) { c.TLSMaxVersion = "TLS1.2" },
 		"write https://127.0.0.1:1":            func(c *Config) { c.ListenPeerURLs = append(c.ListenPeerURLs, "http://127.0.0.1:1") },
 		"write unixs://sock":                   func(c *Config) { c.ListenClientURLs = []string{"unix://sock"} },

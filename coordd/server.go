@@ -100,6 +100,9 @@ func (s *Server) start(cfg *Config) (err error) {
 	if err := cfg.admitEmptySecret(s.storage, s.log); err != nil {
 		return err
 	}
+	if err := cfg.admitAllowPlain(s.storage); err != nil {
+		return err
+	}
 	s.followAddress(cfg)
 	if s.storage.Store == nil {
 		search := &bootstrap.Search{

@@ -3,6 +3,7 @@ package storage
 import (
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/recipes/input"
@@ -70,14 +71,19 @@ func (s *Storage) warnOfDataAside() {
 	}
 }
 
-// adviseSetAside says how to empty this machine. The data stay within their directory, which may be a mount point.
+// adviseSetAside says how to empty this machine.
 func (s *Storage) adviseSetAside(seen identity.Sighting) string {
-	aside := input.ShellWord(filepath.Join(s.Dir.Data, "aside-"+seen.At.UTC().Format("20060102T150405Z")))
+	return fmt.Sprintf("stop coordd, move its data away, and start it: `systemctl stop coordd && %s && %s`", s.moveAside(seen.At), unitRestart)
+}
+
+// moveAside returns the commands that empty a stopped machine. The data stay within their directory, which may be a mount point.
+func (s *Storage) moveAside(at time.Time) string {
+	aside := input.ShellWord(filepath.Join(s.Dir.Data, "aside-"+at.UTC().Format("20060102T150405Z")))
 	move := fmt.Sprintf("mv %s %s", input.ShellWord(s.Dir.Member()), aside)
-	if s.Dir.WAL != "" && s.Store != nil {
+	if s.Dir.WAL != "" && s.MemberID != 0 {
 		move += fmt.Sprintf(" && mv %s/*.wal %s", input.ShellWord(s.Dir.WAL), aside)
 	}
-	return fmt.Sprintf("stop coordd, move its data away, and start it: `systemctl stop coordd && %s && %s`", move, unitRestart)
+	return move
 }
 
 // adviseOneStart says how to give a flag for one start.

@@ -36,6 +36,11 @@ func (s *Storage) bootstrap() error {
 	if err := s.openEmpty(); err != nil {
 		return err
 	}
+	if s.Force { // there is nothing to force now, and at the next start the flag is a leftover
+		if err := s.Dir.SetNote(s.FS, datadir.Forced); err != nil {
+			return err
+		}
+	}
 	if s.Existing {
 		return s.join()
 	}
@@ -60,6 +65,9 @@ func (s *Storage) bootstrap() error {
 	}
 	if len(cluster.Members) > 1 { // each of them derives the first state, so it must not depend on other settings
 		return s.createMember(cluster, first)
+	}
+	if err := s.Dir.SetNote(s.FS, datadir.BeganEmpty); err != nil {
+		return err
 	}
 	err = s.found(func(store *kvcore.Store) error {
 		return store.Bootstrap(first.Term, first.Index, member.ConfState(cluster.Members), cluster.Members)

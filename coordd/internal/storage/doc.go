@@ -9,10 +9,12 @@
 //	move.go      a member with --join at another address; machine.go what it tells the others
 //	sightings.go what a machine that waits has seen; advice.go the commands that end its wait
 //	force.go     --force-new-cluster
+//	erased.go    a first member that has lost its data, and has begun a second cluster
 //	copy.go      the copy of an observer
 //	role.go      the first data of a machine with --join, and its changes between observer and member
 //	rebuild.go   --rebuild-from-peers with a sound log; replace.go without one
 //	snapshot.go  stores that the running machine receives; defragment.go
+//	space.go     a disk that fills; missing.go files that are deleted while the member runs
 //
 // # What a crash leaves
 //
@@ -54,4 +56,5 @@
 //   - A member is erased, and starts while no other one answers: it ends when the others return.
 //   - A member without data starts while another one answers: it refuses to start if it has run before.
 //   - A member starts for the first time in a cluster that runs: its log is empty, and the leader sends a snapshot.
+//   - The member from which a cluster has grown is erased: it begins a cluster alone, and ends when an authenticated member calls.
 package storage

@@ -46,12 +46,25 @@ func (s *Storage) force() error {
 		if err := s.saveAddress(datadir.Address{Proven: s.PeerURLs}); err != nil {
 			return err
 		}
-		if err := s.Dir.MarkForced(s.FS); err != nil {
-			return err
-		}
+	}
+	if err := s.noteForced(); err != nil {
+		return err
 	}
 	s.Logger.Warn("started a new cluster of only this member; remove --force-new-cluster from the command line, and add other members with 'member add' unless they run with --join")
 	return nil
+}
+
+// noteForced records a forced start. Only a new flag is a decision for these data: one that was left in the settings must not
+// exempt an erased member from [Storage.StopErased].
+func (s *Storage) noteForced() error {
+	isLeftOver, err := s.Dir.HasNote(s.FS, datadir.Forced)
+	if err != nil || isLeftOver {
+		return err
+	}
+	if err := s.Dir.ClearNote(s.FS, datadir.BeganEmpty); err != nil {
+		return err
+	}
+	return s.Dir.SetNote(s.FS, datadir.Forced)
 }
 
 // forceCopy is force for the open copy of an observer.
@@ -83,6 +96,9 @@ func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 	if saw := s.livingCluster(probed, restored); len(saw) > 0 && (s.Joins() || restored) {
 		return s.refuseForce(saw, restored)
 	}
+	if err := s.checkNotLeftOver(others); err != nil { // before any advice to stop the others
+		return err
+	}
 	if s.HasSecret && len(probed.TLSFailures) > 0 {
 		failure := probed.TLSFailures[0]
 		return fmt.Errorf("coordd: --force-new-cluster removes all other members, but one may be running at %s: %s. Stop it first", failure.Where, failure.Detail)
@@ -97,7 +113,7 @@ func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 				member.Describe(a.GetMembers()))
 		}
 	}
-	return s.checkNotLeftOver(others)
+	return nil
 }
 
 // livingCluster returns the signs that the cluster from which these data come may still have a majority.
@@ -140,10 +156,12 @@ func (s *Storage) refusedForceError() error {
 // checkNotLeftOver refuses a flag that is left from an earlier forced start. After a power loss, the machine would force itself
 // again, and the others would follow it and give up their newer data.
 func (s *Storage) checkNotLeftOver(others []*coordpb.Member) error {
-	forced, err := s.Dir.Forced(s.FS)
+	forced, err := s.Dir.HasNote(s.FS, datadir.Forced)
 	if forced && len(others) > 0 {
 		return fmt.Errorf("%w: --force-new-cluster is left from an earlier start, and other members have joined since: remove the flag. "+
-			"To force this machine again, first start it once without it", ErrConfig)
+			"Force this machine again only if the others are lost for good, because that drops the writes that only they have: "+
+			"first start it once without the flag, or delete the file %s",
+			ErrConfig, s.Dir.NotePath(datadir.Forced))
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -47,7 +48,10 @@ func (c *Config) isAt(m *coordpb.Member) bool {
 func (c *Config) isExactly(m *coordpb.Member) bool { return m.Name == c.Name && c.isAt(m) }
 
 // RemovedError tells the user why a removed member ends and what to do.
-func (c *Config) RemovedError(id uint64) error {
-	return fmt.Errorf("coordd: member %x was removed from the cluster and cannot rejoin; to use %s again, delete %s, run 'member add', and start it with --initial-cluster-state existing",
-		id, c.Name, c.Dir.Data)
+func (s *Storage) RemovedError(id uint64) error {
+	return fmt.Errorf("coordd: member %x was removed from the cluster and cannot rejoin. "+
+		"Keep its data: after a forced start of another member, they may have writes that the cluster lacks. "+
+		"To use %s again, stop its service, run 'member add', and give it the settings that this prints, "+
+		"including --initial-cluster-state existing. Only then move the data aside, and start it: `%s`",
+		id, s.Name, s.moveAside(time.Now()))
 }

@@ -20,7 +20,7 @@ func (s *Storage) loadSightings() (err error) {
 	if s.sightings.Member != s.MemberID || s.sightings.LastIndex < s.lastIndex() {
 		s.sightings.Seen = nil
 	}
-	s.sightings.LastIndex = min(s.sightings.LastIndex, s.lastIndex()) // see Yield
+	s.sightings.LastIndex = min(s.sightings.LastIndex, s.lastIndex()) // see rememberWhileRunning
 	if !s.hasMovedToFlag() {
 		s.sightings.StaleMovedTo = false
 	}
@@ -54,12 +54,17 @@ func (s *Storage) Remember(saw identity.Sightings) error {
 
 // Yield is Remember for a running member, so that the next Open waits. It returns the reason for which the member must end.
 func (s *Storage) Yield(saw identity.Sightings) error {
-	s.sightings.Seen = s.sightings.Seen.With(saw...)
-	s.sightings.Member, s.sightings.LastIndex = s.MemberID, math.MaxUint64 // the log grows until the member has stopped
-	if err := s.saveSightings(); err != nil {
+	if err := s.rememberWhileRunning(saw...); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w: %v", ErrRestart, saw[0])
+}
+
+func (s *Storage) rememberWhileRunning(saw ...identity.Sighting) error {
+	s.sightings.Seen = s.sightings.Seen.With(saw...)
+	s.sightings.Member = s.MemberID
+	s.sightings.LastIndex = math.MaxUint64 // the log grows until the member has stopped
+	return s.saveSightings()
 }
 
 // forgetSightings is for a machine that may go on.

@@ -99,7 +99,7 @@ type Storage struct {
 	lock         io.Closer
 	defragmenter defragmenter
 
-	// The goroutine that waits owns these. A running member changes them only in Displace and Yield.
+	// The goroutine that waits owns these. A running member changes them only in Displace, Yield and StopErased.
 	sightings, savedSightings datadir.Sightings
 	unopposed, unverified     int // see identity.Member
 }
@@ -127,7 +127,7 @@ func (s *Storage) open() (err error) {
 		return err
 	}
 	if !s.Force {
-		if err := s.Dir.ClearForced(s.FS); err != nil {
+		if err := s.Dir.ClearNote(s.FS, datadir.Forced); err != nil {
 			return err
 		}
 	}
@@ -172,6 +172,9 @@ func (s *Storage) openMember() error {
 		return err
 	}
 	if err := s.loadSightings(); err != nil {
+		return err
+	}
+	if err := s.checkNotErased(); err != nil {
 		return err
 	}
 	if exists && s.Force {

@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/cluster/roster"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -95,6 +97,7 @@ func (s *Server) askMember(ctx context.Context, view *coordv1.MemberView) {
 		view.Answered, view.Error = true, "it runs an older release, which does not tell its state to other members"
 	default:
 		view.Error = status.Convert(err).Message()
+		view.SecondCluster = errors.Is(err, member.ErrSecondCluster)
 	}
 }
 

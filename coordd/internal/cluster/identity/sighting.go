@@ -26,6 +26,7 @@ const (
 	Replaced     Kind = "replaced"      // a cluster that was restored after the last entry of this voter
 	HasData      Kind = "has-data"      // any data, seen by a machine without data
 	HasRun       Kind = "has-run"       // a member that remembers this one, seen by a machine with etcd's flags and without data
+	Erased       Kind = "erased"        // a member that knows this one with other data, seen by a sole voter that began empty
 	TLSFailure   Kind = "tls-failure"   // a machine that could not be asked, and may be any of the above
 )
 
@@ -86,6 +87,8 @@ func (s Sighting) finding() string {
 		return fmt.Sprintf("%s serves a cluster (%x) that was restored while this one was down", s.Where, s.Cluster)
 	case HasRun:
 		return s.Where + " remembers this member"
+	case Erased:
+		return fmt.Sprintf("%s belongs to a cluster (%x) that knows this member with other data", s.Where, s.Cluster)
 	case TLSFailure:
 		return fmt.Sprintf("the old cluster may still serve at %s (%s)", s.Where, cmp.Or(s.Detail, "TLS fails"))
 	default: // HasData, or a kind of a later release

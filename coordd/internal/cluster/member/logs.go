@@ -1,6 +1,16 @@
 package member
 
-import "github.com/coordd/coordd/proto/coordpb"
+import (
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// ErrSecondCluster tells a member that the machine which it calls serves a cluster of its own. It keeps its identity on the wire,
+// for [errors.Is].
+var ErrSecondCluster = status.Error(codes.FailedPrecondition,
+	"peer: this machine serves a cluster of its own: it was erased or restored, or started with another --initial-cluster")
 
 // Logs are the IDs of members' logs, by member. Each log gets a random ID when it is created, and a member keeps its
 // log for life. So a member with another log has lost its data and started as a new one, perhaps together with the whole

@@ -42,6 +42,7 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 		func(ctx context.Context) { self.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
 		func(ctx context.Context) { self.Repeat(ctx, r.ElectionTimeout, r.transferIfDamaged) },
 		func(ctx context.Context) { self.Repeat(ctx, maintenance.DiskInterval, r.measureDisk) },
+		func(ctx context.Context) { self.Repeat(ctx, time.Second, r.checkFiles) },
 		func(ctx context.Context) { r.Quota.Disks.Run(ctx, r.services.Heard) },
 	}
 	retention := &maintenance.Retention{Member: self, Members: r.services.Members, Paused: r.services.WhyRetentionPaused}
@@ -57,6 +58,25 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 func (r *Replica) measureDisk(context.Context) {
 	r.reservedAt = r.ReserveGrowth(r.reservedAt)
 	r.disk.Warn(r.Logger, time.Now(), r.Quota.AsMember())
+}
+
+// checkFiles looks for deleted files, and only reports them. The open files may be the last copy of the data, so the member must
+// neither end nor fail a probe.
+func (r *Replica) checkFiles(context.Context) {
+	missing := r.FindMissingFiles()
+	if len(missing) > 0 && len(r.MissingFiles()) == 0 {
+		r.Logger.Error("files of this member are gone, and it loses their data when it stops. Run 'coordctl snapshot save' before any restart: "+
+			"see docs/guides/rebuild-member.md#the-files-of-a-running-member-are-gone", "files", missing)
+	}
+	r.missingFiles.Store(&missing)
+}
+
+// MissingFiles returns the latest result of [storage.Storage.FindMissingFiles]. It does not wait for the disk.
+func (r *Replica) MissingFiles() []string {
+	if missing := r.missingFiles.Load(); missing != nil {
+		return *missing
+	}
+	return nil
 }
 
 // defragment defragments the store, once a compaction's removals have reached it.

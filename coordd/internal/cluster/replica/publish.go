@@ -15,6 +15,9 @@ import (
 // publish records this member's client URLs in the cluster and then closes ready. At that point the
 // member has a leader, has caught up with it, and has raised the epoch if that was due.
 func (r *Replica) publish(ctx context.Context) {
+	if !r.awaitClaims(ctx) {
+		return
+	}
 	var err error
 	retry.Until(ctx, retryInterval, func() bool {
 		err = r.publishOnce(ctx)

@@ -5,6 +5,7 @@
 //	requests.go    answers to the other machines
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
+//	claims.go      a sole voter that another cluster counts as its member
 //	join.go        a machine with --join; presence.go how it stays in touch, address.go after a move
 //	health.go      when a new machine is healthy; newest.go for the observer with the newest data
 //	rebuild.go     the last steps of --rebuild-from-peers
@@ -45,6 +46,7 @@ type Config struct {
 	Zone             string
 	Version          string // of the program
 	VoteOnlyIfListed bool   // stay an observer unless Join has one of PeerURLs
+	VerifiesPeers    bool   // callers with TLS need a certificate or the secret
 
 	SecretState func(*auth.Table) *coordv1.SecretState // see Replica.Secret
 
@@ -69,9 +71,12 @@ type Replica struct {
 	lacking       chan struct{}          // capacity 1: a member does not know this one's log
 	awaits        atomic.Pointer[string] // see AwaitsVote
 	ready         chan struct{}
+	claims        claims
+	missingFiles  atomic.Pointer[[]string] // set by checkFiles
 
 	reservedAt   int64       // see ReserveGrowth; owned by measureDisk
 	startedEmpty bool        // the store had no data at Start
+	beganEmpty   bool        // see [storage.Storage.BeganEmpty]
 	inSharedName atomic.Bool // a name of Join stands for this machine and others; set by keepInTouch
 
 	ctx     context.Context // of Start
@@ -86,6 +91,9 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), lacking: make(chan struct{}, 1), self: cfg.Self()}
 	if !r.Observes() {
 		r.self.Logs = r.logs
+	}
+	if r.beganEmpty, err = r.BeganEmpty(); err != nil {
+		return nil, err
 	}
 	r.presence = NewPresence(r.Storage, links{r}, r.Fail)
 	r.noteStart()

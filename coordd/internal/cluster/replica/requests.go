@@ -17,7 +17,7 @@ import (
 func (r *Replica) newPeerServer() *peer.Server {
 	return &peer.Server{
 		Self: r.self, PeerServer: requests{r.services.Etcd.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
-		OnHandshake: r.checkLogs, Called: r.calledBy, HungUp: r.hungUp,
+		OnHandshake: r.checkLogs, OnClaim: r.checkClaim, IsClaimed: r.isClaimed, Called: r.calledBy, HungUp: r.hungUp,
 		Removed: func(id uint64) bool { return r.ConfirmsRemoval(id, r.hasLeader()) },
 		Node:    r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
 	}

@@ -56,7 +56,7 @@ type ClientTLS func(conn net.Conn, serverName string, secure bool) *tls.Config
 
 // ServerOptions returns the options of the gRPC server for a [Server].
 func ServerOptions() []grpc.ServerOption {
-	return append(ConnectionOptions(), grpc.UnaryInterceptor(respond))
+	return append(ConnectionOptions(), grpc.UnaryInterceptor(respond), grpc.Creds(listenerTLS{insecure.NewCredentials()}))
 }
 
 // OnlyMembers returns the options of the gRPC server of a machine that takes no part in a cluster yet. It answers all calls but

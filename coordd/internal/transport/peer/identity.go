@@ -98,25 +98,33 @@ func incomingID(ctx context.Context, key string) (uint64, error) {
 	return id, nil
 }
 
+// incomingIdentity returns the IDs in the metadata of a call.
+func incomingIdentity(ctx context.Context) (id identity, err error) {
+	if id.cluster, err = incomingID(ctx, clusterKey); err != nil {
+		return id, err
+	}
+	if id.from, err = incomingID(ctx, fromKey); err != nil {
+		return id, err
+	}
+	id.to, err = incomingID(ctx, toKey)
+	return id, err
+}
+
 // authenticate returns the calling member. It rejects a call for another cluster or another member, or with an invalid
 // caller. Its errors are gRPC statuses.
 func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
-	cluster, err := incomingID(ctx, clusterKey)
+	id, err := incomingIdentity(ctx)
 	if err != nil {
 		return 0, refusal(err)
 	}
-	from, err = incomingID(ctx, fromKey)
-	if err != nil {
-		return 0, refusal(err)
+	err = s.Check(id.cluster, id.from, id.to, incomingLogs(ctx))
+	if status.Code(err) == codes.FailedPrecondition && s.IsClaimed != nil && s.IsClaimed() {
+		return 0, member.ErrSecondCluster
 	}
-	to, err := incomingID(ctx, toKey)
 	if err != nil {
-		return 0, refusal(err)
-	}
-	if err := s.Check(cluster, from, to, incomingLogs(ctx)); err != nil {
 		return 0, err
 	}
-	return from, nil
+	return id.from, nil
 }
 
 // Check returns the gRPC status with which this server refuses a call with these IDs and logs, or nil.

@@ -36,6 +36,10 @@ type Server struct {
 	StepSnapshot func(m *raftpb.Message) (wanted bool, err error)
 	// OnHandshake is called with the logs that a calling member knows. An error refuses the call.
 	OnHandshake func(from uint64, logs member.Logs) error
+	// OnClaim, if set, is called for each message stream before the caller is checked, so also for those of other clusters.
+	OnClaim func(context.Context, Claim)
+	// IsClaimed, if set, reports whether callers of another cluster get [member.ErrSecondCluster].
+	IsClaimed func() bool
 	// Called is called when a member opens a message stream, with what it says about its address.
 	Called func(from uint64, o Origin)
 	// HungUp is called when a member has broken its stream; Step gets no more messages from that stream.
@@ -77,6 +81,7 @@ var errObserves = status.Error(codes.Unavailable, "peer: this machine is an obse
 // Messages passes raft messages to Step until the stream ends.
 func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch, coordpb.MessagesEnd]) error {
 	ctx := stream.Context()
+	s.reportClaim(ctx)
 	from, err := s.authenticate(ctx)
 	if err == nil && s.Source != nil {
 		err = errObserves
