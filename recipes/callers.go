@@ -15,15 +15,21 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// callerGroups has a group for each client with running calls of WithLock and its siblings. It is a global because those calls
+// callerGroups has a group for each client and TTL with running calls of WithLock and its siblings. It is a global because those calls
 // get only etcd's client, which has no room for our state.
-var callerGroups refCounted[*clientv3.Client, *callerGroup]
+var callerGroups refCounted[groupKey, *callerGroup]
+
+// groupKey is what calls must have in common to share a session.
+type groupKey struct {
+	client     *clientv3.Client
+	ttlSeconds int64
+}
 
 // callerGroup is what the concurrent calls of one client share. A session for each would overload the store: its
 // streams each cost a login.
 type callerGroup struct {
-	client *clientv3.Client
-	turns  refCounted[target, chan struct{}] // each has a value while a caller waits for its target in the store
+	groupKey
+	turns refCounted[target, chan struct{}] // each has a value while a caller waits for its target in the store
 
 	mu       sync.Mutex // guards sessions, and their callers
 	sessions []*sharedSession
@@ -43,7 +49,7 @@ type target struct{ kind, name string }
 
 func (t target) isHeldBy(h *Hold) bool { return t == target{h.entry.what, h.entry.name()} }
 
-func newCallerGroup(client *clientv3.Client) *callerGroup { return &callerGroup{client: client} }
+func newCallerGroup(key groupKey) *callerGroup { return &callerGroup{groupKey: key} }
 
 // joinSession returns a session that has room for one more caller, until leave.
 func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
@@ -52,7 +58,7 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	i := slices.IndexFunc(g.sessions, func(s *sharedSession) bool { return s.callers < maxSessionCallers })
 	if i < 0 {
 		i = len(g.sessions)
-		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, sharedSessionOptions())})
+		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, g.sessionOptions())})
 	}
 	s := g.sessions[i]
 	s.callers++
@@ -63,21 +69,25 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	}
 }
 
-// close closes the sessions, after the last caller has left. Each caller has reported a release that is not confirmed.
+// leave ends a call. The last caller closes the sessions, and waits for the store until ctx ends.
 //
 // After an outage each lease has its whole TTL again, and the next caller would wait behind its own process. So a revocation
 // without an answer goes on until the store is back or the client is closed.
-func (g *callerGroup) close() {
+func (g *callerGroup) leave(ctx context.Context) {
+	if last := callerGroups.leave(g.groupKey); !last {
+		return
+	}
 	for _, s := range g.sessions {
-		if storeerr.IsTransient(s.Close()) {
+		if storeerr.IsTransient(s.closeWithin(ctx)) {
 			go func() { _ = s.current.revoke(g.client.Ctx(), s.current.lease) }() // if the store refuses, the lease expires
 		}
 	}
 }
 
-func sharedSessionOptions() *SessionOptions {
+func (g *callerGroup) sessionOptions() *SessionOptions {
 	return &SessionOptions{
-		GracePeriod: time.Second,
+		TTLSeconds:  g.ttlSeconds,
+		GracePeriod: min(time.Duration(g.ttlSeconds)*time.Second/10, time.Second),
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
 			if e.Kind == sessionKind && e.After > time.Second { // a shorter wait shows only an early deadline
@@ -91,27 +101,26 @@ func sharedSessionOptions() *SessionOptions {
 // between ours.
 func (g *callerGroup) acquire(ctx context.Context, t target, acquire acquirer) (*Hold, error) {
 	if slices.ContainsFunc(nestedIn(ctx), t.isHeldBy) { // the callers in the queue may wait for this one
-		return g.acquireInSession(ctx, acquire)
+		return g.acquireInSession(ctx, t, acquire, false)
 	}
 	turn := g.turns.join(t, func(target) chan struct{} { return make(chan struct{}, 1) })
 	defer g.turns.leave(t)
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()
-		hold, err := g.acquireInSession(ctx, acquire)
-		if storeerr.KindOf(err) == storeerr.Denied {
-			err = fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, t.name+"/")
-		}
-		return hold, err
+		return g.acquireInSession(ctx, t, acquire, false)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("recipes: wait for the %s %q: %w", t.kind, t.name, context.Cause(ctx))
 	}
 }
 
 // acquireInSession counts the caller toward a session until its wait or its hold has ended.
-func (g *callerGroup) acquireInSession(ctx context.Context, acquire acquirer) (*Hold, error) {
+func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire acquirer, onlyIfFree bool) (*Hold, error) {
 	sessions, leave := g.joinSession()
-	hold, err := acquireThroughOutages(ctx, sessions, acquire)
+	hold, err := acquireThroughOutages(ctx, sessions, acquire, onlyIfFree)
+	if storeerr.KindOf(err) == storeerr.Denied {
+		err = fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, t.name+"/")
+	}
 	if err != nil {
 		leave()
 		return nil, err
@@ -121,12 +130,12 @@ func (g *callerGroup) acquireInSession(ctx context.Context, acquire acquirer) (*
 }
 
 // acquireThroughOutages calls acquire, and again with a new session after each outage.
-func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire acquirer) (*Hold, error) {
+func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire acquirer, onlyIfFree bool) (*Hold, error) {
 	for {
 		var hold *Hold
 		s, err := sessions.Session(ctx)
 		if err == nil {
-			hold, err = acquire(ctx, s)
+			hold, err = acquire(ctx, s, onlyIfFree)
 		}
 		if !IsOutage(err) || ctx.Err() != nil {
 			return hold, err

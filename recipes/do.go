@@ -14,13 +14,29 @@ func do(ctx context.Context, acquire func(context.Context) (*Hold, error), f fun
 	if err != nil {
 		return err
 	}
-	held, stop := join(ctx, hold.Context())
-	defer stop()
 	defer func() {
 		lost, unconfirmed := hold.finish(ctx)
 		err = errors.Join(err, lost, unconfirmed)
 	}()
-	return f(withNested(held, hold), hold)
+	return hold.call(ctx, f)
+}
+
+// call runs f with a context that carries the hold, and ends with it.
+func (h *Hold) call(ctx context.Context, f func(context.Context, *Hold) error) error {
+	held, stop := join(ctx, h.Context())
+	defer stop()
+	return f(withNested(held, h), h)
+}
+
+// HoldFromContext returns the hold of the function that got ctx from [WithLock], [WithSemaphore], [Lead], [RunOnce], Do or
+// WithHold, for calls such as Hold.Guard and Hold.ReleaseAsked. Of nested calls the innermost counts. For any other context
+// it returns nil. Do not unlock the hold: return from the function.
+func HoldFromContext(ctx context.Context) *Hold {
+	holds := nestedIn(ctx)
+	if len(holds) == 0 {
+		return nil
+	}
+	return holds[len(holds)-1]
 }
 
 // passToken adapts a function that needs only the token.

@@ -15,8 +15,8 @@
 //	err = recipes.Lead(ctx, client, "scheduler", address, work)      // one leader, which others find with Leader
 //	ran, err := recipes.RunOnce(ctx, client, "cleanup", today, work) // one run, although every host starts it
 //
-// The directory examples has a complete program for each. The rest of this page is for programs that need other options
-// or recipes.
+// A [Locker] gives them options, such as a try or a limit on the wait. The directory examples has a complete program for
+// each. The rest of this page is for programs that need other recipes.
 //
 // # Sessions and holds
 //

@@ -91,7 +91,7 @@ type LeaderState struct {
 // fail temporarily, as Mutex.Lock does. After an error the candidacy is withdrawn, at once or as soon as the store
 // answers. The error is a *LostError if the session ended or another client deleted the key.
 func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, error) {
-	if err := errors.Join(e.err, e.session.checkValue(value)); err != nil {
+	if err := e.checkCandidate(value); err != nil {
 		return nil, err
 	}
 	switch {
@@ -100,14 +100,19 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	case e.mirror != nil:
 		return e.campaignInBothLayouts(ctx, value)
 	}
-	return e.campaignInOwnLayout(ctx, value)
+	return e.campaignInOwnLayout(ctx, value, false)
 }
 
-func (e *Election) campaignInOwnLayout(ctx context.Context, value string) (*Leadership, error) {
+// checkCandidate returns the error of an invalid name, option or value.
+func (e *Election) checkCandidate(value string) error {
+	return errors.Join(e.err, e.session.checkValue(value))
+}
+
+func (e *Election) campaignInOwnLayout(ctx context.Context, value string, onlyIfFree bool) (*Leadership, error) {
 	who := e.session.holder(e.reason)
 	who.BothLayouts = e.mirror != nil
 	p := &grantRequest{contended: &e.contended, granter: e, value: value, about: who.String()}
-	if err := p.acquire(ctx, false); err != nil {
+	if err := p.acquire(ctx, onlyIfFree); err != nil {
 		return nil, err
 	}
 	l := newLeadership(newHold(p.holding, fence.Exclusive, p.holding.revision, nil), p.holding.lastHeader.Load())

@@ -17,7 +17,7 @@ func (e *Election) campaignInBothLayouts(ctx context.Context, value string) (*Le
 	if err := e.mirror.checkPermission(ctx); err != nil { // now, and not after a long wait
 		return nil, err
 	}
-	own, err := e.campaignInOwnLayout(ctx, value)
+	own, err := e.campaignInOwnLayout(ctx, value, false)
 	if err != nil {
 		return nil, err
 	}

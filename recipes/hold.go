@@ -198,9 +198,14 @@ func (h *Hold) Unlock(ctx context.Context) error {
 
 // finish releases a hold whose work has returned, even if ctx has ended. lost is why ownership ended before that.
 func (h *Hold) finish(ctx context.Context) (lost, unconfirmed error) {
-	lost = h.Valid()
 	ctx, cancel := closing(ctx)
 	defer cancel()
+	return h.finishWithin(ctx)
+}
+
+// finishWithin is finish that waits for the store only until ctx ends.
+func (h *Hold) finishWithin(ctx context.Context) (lost, unconfirmed error) {
+	lost = h.Valid()
 	switch err := h.Unlock(ctx); {
 	case lost != nil:
 		return lost, nil

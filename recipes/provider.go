@@ -71,12 +71,15 @@ func (p *SessionProvider) awaitTurn(ctx context.Context) error {
 }
 
 // Close closes the present session, as Session.Close does, and ends the calls that wait for one.
-func (p *SessionProvider) Close() error {
+func (p *SessionProvider) Close() error { return p.closeWithin(context.Background()) }
+
+// closeWithin is Close that waits for the store only until ctx ends.
+func (p *SessionProvider) closeWithin(ctx context.Context) error {
 	p.cancel(ErrSessionClosed)
 	p.turn <- struct{}{}
 	defer func() { <-p.turn }()
 	if p.current == nil {
 		return nil
 	}
-	return p.current.Close()
+	return p.current.closeWithin(ctx)
 }

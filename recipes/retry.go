@@ -190,9 +190,28 @@ const closingTimeout = 10 * time.Second
 
 // closing returns the context for steps that finish what a call has begun. It ends closingTimeout after ctx.
 func closing(ctx context.Context) (context.Context, context.CancelFunc) {
+	return outlast(ctx, closingTimeout)
+}
+
+// cleanupGrace is how long a cleanup delays a caller whose context has ended. A store that answers needs less.
+const cleanupGrace = time.Second
+
+// cleanupContext returns the context for a cleanup that the end of the lease would do as well. It lasts closingTimeout,
+// but ends cleanupGrace after ctx.
+func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, stop := outlast(ctx, cleanupGrace)
+	ctx, cancel := context.WithTimeout(ctx, closingTimeout)
+	return ctx, func() {
+		cancel()
+		stop()
+	}
+}
+
+// outlast returns a context that ends d after ctx, or d from now if ctx has ended.
+func outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		retry.Sleep(longer, closingTimeout)
+		retry.Sleep(longer, d)
 		cancel(context.DeadlineExceeded)
 	})
 	return longer, func() {

@@ -95,6 +95,7 @@ type runRequest struct {
 	tolerance time.Duration
 	schedule  string // "" if the caller has not given one
 	host      string
+	recordBy  time.Time // when to give up recording a finished run; zero if only closing limits that
 }
 
 func (h *Hold) runIfDue(ctx context.Context, r runRequest, f func(context.Context) error) (ran bool, err error) {
@@ -117,6 +118,10 @@ func (h *Hold) runIfDue(ctx context.Context, r runRequest, f func(context.Contex
 	}
 	finishing, cancel := closing(held)
 	defer cancel()
+	if !r.recordBy.IsZero() {
+		finishing, cancel = context.WithDeadline(finishing, r.recordBy)
+		defer cancel()
+	}
 	return true, errors.Join(err, e.finishRun(finishing, r.due, e.putHistory(begun.ended(resultOf(err), err))))
 }
 

@@ -361,14 +361,24 @@ func (s *Session) Remaining() time.Duration {
 // interrupted consumers, and revokes the lease, unless the session is attached or borrowed. An error means that the
 // revocation was not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the
 // first result.
-func (s *Session) Close() error {
+func (s *Session) Close() error { return s.closeWithin(context.Background()) }
+
+// Shutdown is Close for a caller with a deadline: once ctx has ended, it waits only one more second for the store.
+func (s *Session) Shutdown(ctx context.Context) error {
+	ctx, cancel := cleanupContext(ctx)
+	defer cancel()
+	return s.closeWithin(ctx)
+}
+
+// closeWithin is Close that waits for the store only until ctx ends.
+func (s *Session) closeWithin(ctx context.Context) error {
 	s.close.Do(func() {
 		s.stop()
 		if s.attached || s.borrowed {
 			return
 		}
 		// The lease soon expires by itself, but even then the revocation gets one try.
-		ctx, cancel := context.WithTimeout(context.Background(), max(s.requestTimeout(), min(s.remaining(), closingTimeout)))
+		ctx, cancel := context.WithTimeout(ctx, max(s.requestTimeout(), min(s.remaining(), closingTimeout)))
 		defer cancel()
 		s.returnInterrupted(ctx)
 		s.closeErr = errors.Join(s.revoke(ctx, s.lease), s.revoke(ctx, s.delayLease))
@@ -400,6 +410,9 @@ func (s *Session) revoke(ctx context.Context, lease clientv3.LeaseID) error {
 		_, err := hedge(ctx, s, send)
 		return err
 	})
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		err = context.Cause(ctx) // such as the timeout of outlast
+	}
 	if err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return fmt.Errorf("recipes: revoke lease %016x: %w", int64(lease), err)
 	}
