@@ -58,7 +58,8 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 			seen, err := look(ctx)
 			if errors.Is(err, ErrKeyDeleted) { // it has its tombstone
 				was = Released
-				return nil
+				s := a.of.session
+				return removeMirror(ctx, s.sendUntilAnswered, a.of.path, a.of.attempt, s.lease)
 			}
 			if err != nil {
 				return err
@@ -146,9 +147,11 @@ func (l *lock) findWaiter(ctx context.Context, mode fence.Mode) (*waiter, error)
 	if err := found.find(ctx); err != nil || found.revision == 0 {
 		return found, err
 	}
+	value := parseEntryValue(found.value)
 	entered := *l
+	entered.outlivesMirror = value.Mirrored
 	entered.mirrorPath = ""
-	if hasMirror(found.value) {
+	if value.hasMirror() {
 		entered.mirrorPath = etcdPath(lockName(l.path))
 	}
 	w := entered.newWaiter(mode)

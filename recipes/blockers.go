@@ -154,7 +154,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 			p.block(name, string(ahead.Key))
 		case !complete:
 			p.State = Unknown
-		case p.Holder.BothLayouts && !created[p.Revision]: // its key in etcd's layout was deleted: the lock is released
+		case p.Holder.BothLayouts && !p.outlivesMirror && !created[p.Revision]: // it has ended with its key in etcd's layout
 			p.State = Delayed
 		}
 	}

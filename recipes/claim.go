@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -125,7 +124,7 @@ func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
 		return Stale, held, nil
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
-	_ = json.Unmarshal(key.Value, &held.Holder) // an error is fine: an election's value can be anything
+	held.readHolder(key.Value) // an election's value can be anything
 	switch held.State, err = stateInEtcdQueue(ctx, read, held, resp.Header.Revision); {
 	case err != nil:
 		return Stale, Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)

@@ -42,6 +42,9 @@ type entry struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
+	// outlivesMirror says that value has the field mirrored: see mirror.go. It is unchanged once revision is known.
+	outlivesMirror bool
+
 	// Owned by the acquisition, unchanged after it.
 	revision     int64       // create revision of key, 0 until known
 	unanswered   int         // creations sent whose outcome is unknown
@@ -80,11 +83,11 @@ func (e *entry) guard() clientv3.Cmp { return createdAt(e.key, e.revision) }
 // ambiguous reports whether a creation may still be applied.
 func (e *entry) ambiguous() bool { return e.unanswered > 0 || e.named }
 
-// read returns the results of ops, from a snapshot in which e is still in all its queues. If it is not, the error is a
+// read returns the results of ops, from a snapshot in which e still has the keys that it needs. Otherwise the error is a
 // *LostError.
 func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	whole := []clientv3.Cmp{e.guard()}
-	if e.mirror != "" {
+	if e.needsMirror() {
 		whole = append(whole, createdAt(e.mirror, e.revision))
 	}
 	resp, err := e.session.transact(ctx, whole, ops, e.readTombstone())
@@ -222,6 +225,7 @@ func (e *entry) recognize(read []*pb.ResponseOp) error {
 	}
 	if found != nil {
 		e.revision, e.value = found.CreateRevision, string(found.Value)
+		e.outlivesMirror = e.mirror != "" && parseEntryValue(e.value).Mirrored
 	}
 	return nil
 }

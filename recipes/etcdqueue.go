@@ -3,7 +3,6 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -68,7 +67,7 @@ func (l *lock) newEtcdWaiter() *waiter {
 	}
 	w, attempt := l.waiterInEtcdLayout(newAttemptID(), "")
 	w.queue = etcdQueue{prefix: l.path, own: l.mirrorPath + queueDir, skipsData: true}
-	w.addMirror(l.mirrorPath+writersDir+attempt, l.holder().String())
+	w.addMirror(l.mirrorPath+writersDir+attempt, l.entryValue())
 	return w
 }
 
@@ -111,6 +110,10 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 		read, older = e.session.read, resp.Header.Revision
 	}
 	for from, limit := older, int64(2*etcdPage); ; limit *= 2 {
+		newest := keyOf(resp, 1)
+		if newest != nil && !e.isOwn(newest) && !endsWithEtcdKey(newest) {
+			return predecessorOf(newest, resp), nil // not its mirror, which can go earlier or stay longer
+		}
 		page := resp.Responses[0].GetResponseRange()
 		switch kv, err := l.newestInPage(ctx, read, e, resp); {
 		case err != nil:
@@ -118,13 +121,11 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 		case kv != nil:
 			return predecessorOf(kv, resp), nil
 		}
-		switch newest := keyOf(resp, 1); {
+		switch {
 		case page.GetMore():
 			from = page.Kvs[len(page.Kvs)-1].CreateRevision // the next key may have the same revision
 		case newest == nil || e.isOwn(newest):
 			return nil, nil
-		case !inBothLayouts(newest):
-			return predecessorOf(newest, resp), nil
 		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
 			key := string(newest.Key)
 			if _, err := e.session.applyIf(ctx, createdAt(key, newest.CreateRevision), deletePrefixes(key)...); err != nil {
@@ -153,30 +154,39 @@ func (l etcdQueue) newestInPage(ctx context.Context, read reader, e *entry, resp
 		return keys[0], nil
 	}
 	contenders, err := readContenders(ctx, read, l.prefix, keys, 0)
+	if err != nil {
+		return nil, err
+	}
+	contenders, err = e.session.sweepMirrors(ctx, contenders)
+	if err != nil {
+		return nil, err
+	}
 	for _, kv := range contenders {
 		if kv.CreateRevision <= keys[0].CreateRevision { // not one that has left and queued again since the page
 			return kv, nil
 		}
 	}
-	return nil, err
+	return nil, nil
 }
 
-// free reads the queues first, because the range of etcd's queue also has the keys of locks with longer names.
-func (l etcdQueue) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err error) {
+// free reads the queues first, because the range of etcd's queue also has data and the keys of locks with longer names.
+// For the same reason no condition covers that range: it would never hold while somebody keeps writing there.
+func (l etcdQueue) free(ctx context.Context, e *entry) ([]clientv3.Cmp, error) {
 	resp, err := e.session.read(ctx, l.reads(e)...)
 	if err != nil {
 		return nil, err
 	}
 	ahead, err := l.ahead(ctx, e, resp)
+	if err != nil {
+		return nil, err
+	}
 	if ahead != nil {
-		err = ErrLocked
+		return nil, ErrLocked
 	}
-	for _, prefix := range []string{l.own, l.prefix} {
-		if prefix != "" {
-			when = append(when, clientv3.Compare(clientv3.CreateRevision(prefix).WithPrefix(), "<", resp.Header.Revision+1))
-		}
+	if l.own == "" {
+		return nil, nil
 	}
-	return when, err
+	return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(l.own).WithPrefix(), "<", resp.Header.Revision+1)}, nil
 }
 
 // waitsFor reports whether a key of etcd's queue is one to wait for.
@@ -190,18 +200,6 @@ func (l etcdQueue) covers(key string) bool {
 	rest, below := strings.CutPrefix(key, l.prefix)
 	reads := strings.HasSuffix(l.own, writersDir)
 	return below && !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))
-}
-
-// inBothLayouts reports whether kv is an entry of recipes' queue that was put with a key in etcd's layout.
-func inBothLayouts(kv *mvccpb.KeyValue) bool {
-	_, _, _, isEntry := splitKey(string(kv.Key)) // not a key below an entry
-	return isEntry && hasMirror(string(kv.Value))
-}
-
-// hasMirror reports whether the value of an entry says that it has a key in etcd's layout.
-func hasMirror(value string) bool {
-	var h Holder
-	return json.Unmarshal([]byte(value), &h) == nil && h.BothLayouts
 }
 
 // EtcdLockKeys returns the keys to delete to release the holder of a key in etcd's layout: key itself and, if its name

@@ -194,12 +194,13 @@ func TestTryLockBetweenPagesLeavesTheHolderAlone(t *testing.T) {
 	})
 }
 
-// A lock ends when its key in etcd's layout is deleted, for example by etcdctl del.
+// A lock that shows its key in etcd's layout ends when that key is deleted, for example by etcdctl del. So does a lock of
+// an earlier release.
 func TestDeletedEtcdKeyReleasesBothLayouts(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
-		for _, etcdLayout := range []bool{false, true} {
-			name := fmt.Sprint(f.ownName(), etcdLayout)
-			first := f.lock(f.inBoth(openSession(f.T, f.client, 60), name, etcdLayout))
+		for i, o := range []MutexOptions{{BothLayouts: true, EtcdLayout: true}, {BothLayouts: true, EndsWithEtcdKey: true}} {
+			name := fmt.Sprint(f.ownName(), i)
+			first := f.lock(NewMutex(openSession(f.T, f.client, 60), name, &o))
 			next := f.lockLater(f.Context(), NewMutex(f.session, name, nil))
 			if _, err := f.client.Delete(f.Context(), name+"/", clientv3.WithPrefix()); err != nil {
 				f.Fatal(err)
@@ -452,7 +453,7 @@ func (f *fixture) breakHeld(m *Mutex) error {
 	if keys := EtcdLockKeys(own); len(keys) > 1 {
 		own = keys[1]
 	}
-	p := Place{Key: own, Revision: h.Token().Revision(), Lease: m.session.Lease(), State: Holding, Holder: m.holder()}
+	p := Place{Key: own, Revision: h.Token().Revision(), Lease: m.session.Lease(), State: Holding, Holder: Holder{BothLayouts: true}}
 	if err := f.session.AskToRelease(f.Context(), p, "please"); err != nil {
 		return err
 	}
@@ -467,22 +468,23 @@ func (f *fixture) breakHeld(m *Mutex) error {
 	return nil
 }
 
-// A resumed hold in both layouts also ends when its other key, in etcd's layout, is deleted.
+// A resumed hold in both layouts keeps its rule for the deletion of its key in etcd's layout.
 func TestResumedHoldInBothLayouts(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
-		s := openSession(f.T, f.client, 60)
-		saved := f.lock(f.inBoth(s, f.ownName(), false)).Save()
-		s.Detach()
-		resumed, h, err := ResumeHold(f.Context(), f.client, saved, nil)
-		if err != nil {
-			f.Fatal(err)
-		}
-		defer resumed.Close()
-		if _, err := f.client.Delete(f.Context(), f.ownName()+"/", clientv3.WithPrefix()); err != nil {
-			f.Fatal(err)
-		}
-		if err := h.Verify(f.Context()); !errors.Is(err, ErrLost) {
-			f.Errorf("Verify after the deletion of etcd's key: %v, want ErrLost", err)
+		for ends, want := range map[bool]error{true: ErrLost, false: nil} {
+			name := fmt.Sprint(f.ownName(), ends)
+			s := openSession(f.T, f.client, 60)
+			saved := f.lock(NewMutex(s, name, &MutexOptions{BothLayouts: true, EndsWithEtcdKey: ends})).Save()
+			s.Detach()
+			resumed, h, err := ResumeHold(f.Context(), f.client, saved, nil)
+			if err != nil {
+				f.Fatal(err)
+			}
+			f.Cleanup(func() { resumed.Close() })
+			f.deleteData(name)
+			if err := h.Verify(f.Context()); !errors.Is(err, want) {
+				f.Errorf("Verify after the deletion of etcd's key: %v, want %v", err, want)
+			}
 		}
 	})
 }

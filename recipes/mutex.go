@@ -30,8 +30,12 @@ type MutexOptions struct {
 	// the key's value.
 	EtcdLayout bool
 	// BothLayouts puts a second key in the other layout, so that the lock excludes all that use its name in either.
-	// Such a lock does not wait for plain data below <name>/, but it reads their keys.
+	// Such a lock does not wait for plain data below <name>/, but it reads their keys. Without EtcdLayout, it outlives
+	// the deletion of its key below <name>/, and from then on excludes only the locks that have a key below /coordd/.
 	BothLayouts bool
+	// EndsWithEtcdKey makes a lock in both layouts end when its key below <name>/ is deleted, as with EtcdLayout. It is for
+	// a server whose Attempt may be continued by a server of an earlier release, which knows no other rule.
+	EndsWithEtcdKey bool
 }
 
 // Defaults fills the zero fields.
@@ -66,8 +70,9 @@ func NewMutex(s *Session, name string, o *MutexOptions) *Mutex { return &Mutex{n
 // has a key among the readers, so that it keeps its position when it stops writing and continues to read.
 type lock struct {
 	contended
-	hasReaders bool   // of an RWMutex
-	mirrorPath string // path of the lock in the other layout, "" if it is in one alone
+	hasReaders     bool   // of an RWMutex
+	mirrorPath     string // path of the lock in the other layout, "" if it is in one alone
+	outlivesMirror bool   // see mirror.go
 }
 
 func newLock(s *Session, name string, o *MutexOptions) lock {
@@ -80,6 +85,7 @@ func newLock(s *Session, name string, o *MutexOptions) lock {
 	}
 	if options.BothLayouts {
 		l.mirrorPath = mirrorPath
+		l.outlivesMirror = !options.EtcdLayout && !options.EndsWithEtcdKey
 	}
 	return l
 }
@@ -97,7 +103,8 @@ func (l *lock) Lock(ctx context.Context) (*Hold, error) {
 	return l.acquire(ctx, fence.Exclusive, false)
 }
 
-// TryLock takes the lock if nobody holds it or waits for it. Otherwise it returns ErrLocked and writes nothing.
+// TryLock takes the lock if nobody holds it or waits for it. Otherwise it returns ErrLocked. It then has written
+// nothing, unless it has raced with a lock in etcd's layout.
 func (l *lock) TryLock(ctx context.Context) (*Hold, error) {
 	return l.acquire(ctx, fence.Exclusive, true)
 }
@@ -165,7 +172,8 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 		dir, otherDir = readersDir, writersDir
 	}
 	attempt := l.newAttempt()
-	e := l.entryIn(dir, attempt, l.holder().String())
+	e := l.entryIn(dir, attempt, l.entryValue())
+	e.outlivesMirror = l.outlivesMirror
 	w := &waiter{entry: e, queue: lockQueue(l.path, dir), puts: l.session.putDelayed(e.key, e.value)}
 	if l.hasReaders {
 		e.relatedKeys = []string{l.path + otherDir + attempt}
@@ -180,8 +188,9 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	return w
 }
 
-func (l *lock) holder() Holder {
-	h := l.session.holder(l.reason)
-	h.BothLayouts = l.mirrorPath != ""
-	return h
+// entryValue returns the value for an entry that begins now.
+func (l *lock) entryValue() string {
+	value := entryValue{Holder: l.session.holder(l.reason), Mirrored: l.outlivesMirror}
+	value.BothLayouts = l.mirrorPath != "" && !l.outlivesMirror
+	return toJSON(value)
 }

@@ -25,8 +25,11 @@ func (e *entry) watchOwn(known int64, delay time.Duration) {
 	}
 	e.watch = time.AfterFunc(delay, func() {
 		e.watchKey(e.key, known)
-		if e.mirror != "" {
+		if e.needsMirror() {
 			e.watchKey(e.mirror, known)
+		}
+		if e.outlivesMirror {
+			context.AfterFunc(e.ctx, e.removeMirrorIfBroken)
 		}
 	})
 }
@@ -49,7 +52,7 @@ func (e *entry) watchKey(key string, known int64) {
 	}
 	switch {
 	case e.ctx.Err() != nil:
-	case s.isDirect() && !e.inEtcdLayout() && e.mirror == "":
+	case s.isDirect() && !e.inEtcdLayout() && !e.needsMirror():
 		s.shared.add(w)
 	default:
 		s.spawn(w.run)

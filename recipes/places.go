@@ -41,6 +41,18 @@ type Place struct {
 	// program's key in the queue or, for a waiter in etcd's layout alone, any key below <name>/.
 	BlockedBy string `json:"blocked_by,omitempty"`
 	order     int64  // the revision at which it entered the queue
+
+	outlivesMirror bool // see mirror.go
+}
+
+// readHolder sets p.Holder from the value of an entry. It reports whether the value describes a holder.
+func (p *Place) readHolder(text []byte) bool {
+	var value entryValue
+	err := json.Unmarshal(text, &value)
+	p.Holder = value.Holder
+	p.Holder.BothLayouts = value.hasMirror()
+	p.outlivesMirror = value.Mirrored
+	return err == nil && p.Holder.Host != ""
 }
 
 // Places returns the holders and waiters of the lock, in the order of their turns, at one revision. With
@@ -158,7 +170,7 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 		p.AskedBy = new(Holder)
 		_ = json.Unmarshal(kv.Value, p.AskedBy)
 	case delaySuffix:
-		_ = json.Unmarshal(kv.Value, &p.Holder)
+		p.readHolder(kv.Value)
 		if p.State == Delayed {
 			p.Key = strings.TrimSuffix(string(kv.Key), delaySuffix)
 		}
@@ -168,7 +180,7 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 		if dir == holdersDir {
 			p.State = Holding
 		}
-		if json.Unmarshal(kv.Value, &p.Holder) != nil || p.Holder.Host == "" {
+		if !p.readHolder(kv.Value) {
 			p.Value = string(kv.Value)
 		}
 	}

@@ -24,6 +24,7 @@ type savedHold struct {
 	Key       string           `json:"key"`
 	Also      []string         `json:"also,omitempty"`
 	Mirror    string           `json:"twin,omitempty"`     // the key in the other layout
+	Mirrored  bool             `json:"mirrored,omitempty"` // the hold outlives that key
 	Tombstone string           `json:"mark,omitempty"`     // for earlier releases
 	Ambiguous bool             `json:"in_doubt,omitempty"` // a creation may still be in flight
 	Revision  int64            `json:"revision"`
@@ -39,7 +40,7 @@ func (h *Hold) Save() string {
 	e := h.entry
 	return base64.RawURLEncoding.EncodeToString([]byte(toJSON(savedHold{
 		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.relatedKeys, Mirror: e.mirror, Tombstone: e.tombstone(), Ambiguous: e.ambiguous(),
-		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.text,
+		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.text, Mirrored: e.outlivesMirror,
 	})))
 }
 
@@ -77,6 +78,7 @@ func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
 	}
 	e := (&object{session: s, what: was.What, path: was.Path}).newEntry(was.Key, "")
 	e.relatedKeys, e.mirror, e.named, e.revision = was.Also, was.Mirror, was.Ambiguous, was.Revision
+	e.outlivesMirror = was.Mirrored
 	found, err := e.read(ctx, clientv3.OpGet(e.key))
 	if err != nil {
 		return nil, err

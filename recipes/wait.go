@@ -33,7 +33,7 @@ type waitQueue interface {
 	reads(e *entry) []clientv3.Op
 	// ahead returns the entry directly ahead of e, or nil. resp begins with the answers to reads.
 	ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error)
-	// free returns conditions that are true only while e would not wait. The error may be ErrLocked.
+	// free returns ErrLocked, or conditions under which a try enters the queue. Only ahead proves that it is first.
 	free(ctx context.Context, e *entry) ([]clientv3.Cmp, error)
 }
 
@@ -109,7 +109,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 			return nil, err
 		case w.revision != 0:
 			if ahead, err = w.aheadAtEntry(ctx, created); ahead != nil && onlyIfFree {
-				return nil, ErrLocked // the named attempt is already in the queue and waits
+				return nil, ErrLocked // a named attempt waits already, or a key in etcd's layout came after the read of free
 			}
 			return ahead, err
 		case onlyIfFree && plain:

@@ -29,6 +29,8 @@ type contender struct {
 	shared        bool   // of a lock
 	weight, limit int64  // of a semaphore; 0 is the default
 	value         string // of an election
+
+	endsWithEtcdKey bool // of a lock whose next request may reach a member of an earlier release
 }
 
 // check refuses what recipes would refuse, before anything is stored.
@@ -69,7 +71,7 @@ func (c *contender) acquire(ctx context.Context, session *recipes.Session) (*rec
 }
 
 func (c *contender) lock(ctx context.Context, session *recipes.Session) (*recipes.Hold, error) {
-	options := recipes.MutexOptions{Reason: c.reason, Attempt: c.attempt}
+	options := recipes.MutexOptions{Reason: c.reason, Attempt: c.attempt, EndsWithEtcdKey: c.endsWithEtcdKey}
 	return recipes.InPermittedLayout(func(layout recipes.Layout) (*recipes.Hold, error) {
 		o := layout.Mutex(options)
 		mutex, shared := recipes.NewMutex(session, c.name, o), recipes.NewRWMutex(session, c.name, o)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -101,7 +102,24 @@ func (s *sessionsServer) Renew(ctx context.Context, r *coordv1.RenewSessionReque
 			return nil, err
 		}
 	}
+	s.removeMirrors(ctx, id, r.GetHolds(), response.GetLost())
 	return response, nil
+}
+
+// mirrorsTimeout bounds how long removeMirrors delays the news of a loss.
+const mirrorsTimeout = 250 * time.Millisecond
+
+// removeMirrors deletes the keys that lost holds have left in etcd's layout. etcd's tools would wait for those keys as
+// long as the session lives. If a deletion fails, Release repeats it.
+func (s *sessionsServer) removeMirrors(ctx context.Context, id sessionID, holds []*coordv1.HeldToken, lost []string) {
+	ctx, cancel := context.WithTimeout(ctx, mirrorsTimeout)
+	defer cancel()
+	remove := func(c *recipes.Claim) error { return c.RemoveMirror(ctx, id.lease) }
+	for _, held := range holds {
+		if slices.Contains(lost, held.GetToken()) {
+			_ = s.claim(ctx, held.GetToken(), held.GetName(), remove)
+		}
+	}
 }
 
 // reportHold adds a hold to the response if it is lost, or if somebody asks for it.

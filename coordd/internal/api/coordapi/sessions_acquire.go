@@ -103,6 +103,7 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	if s.isFull(id, c) {
 		return nil, errSessionFull
 	}
+	c.endsWithEtcdKey = !s.AllKnowMirroredLocks()
 	wait := milliseconds(r.GetWaitMs())
 	if r.GetKeepPlace() {
 		wait = max(wait, minKeptWait)

@@ -246,6 +246,10 @@ func TestRenewalReportsOnHolds(t *testing.T) {
 	kept, asked, broken := p.granted(1, `"shared_lock": "kept"`), p.granted(2, `"election": "asked"`), p.granted(3, `"semaphore": "broken", "limit": 2`)
 	deleted, foreign := p.granted(4, `"lock": "deleted"`), r.open(t, t.Context(), 600).granted(1, `"lock": "foreign"`)
 	_, errAsk := coordv1.NewHoldsClient(r.Conn).AskToRelease(t.Context(), &coordv1.AskToReleaseRequest{Token: asked.GetToken(), Reason: "deploy"})
+	earlier := recipes.Holder{Host: "h", BothLayouts: true} // as a member of an earlier release writes it
+	if _, err := r.Client.Put(t.Context(), deleted.GetKey(), earlier.String(), clientv3.WithIgnoreLease()); err != nil {
+		t.Fatal(err)
+	}
 	_, errDelete := r.Client.Delete(t.Context(), "deleted/", clientv3.WithPrefix()) // as etcdctl's users free a lock
 	if err := errors.Join(errAsk, errDelete, recipes.Break(t.Context(), r.Client, broken.GetKey(), broken.GetCreateRevision(), recipes.Holder{})); err != nil {
 		t.Fatal(err)

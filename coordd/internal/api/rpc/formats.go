@@ -111,12 +111,45 @@ func (s *Server) askFormats(before map[uint64]uint32) (formats map[uint64]uint32
 			formats[m.GetId()] = format
 		}
 	}
+	s.noteEarlierLocks(now)
 	s.knownFormats.Store(new(maps.Clone(formats)))
 	formats[anyObserver] = kvcore.Format
 	for _, observer := range now.GetObservers() {
 		formats[anyObserver] = min(formats[anyObserver], observer.GetFormat())
 	}
 	return formats, time.Now().Add(formatsTTL), nil
+}
+
+// AllKnowMirroredLocks reports whether a client's lock may outlive its key in etcd's layout. The client's next request
+// can reach any member or observer, and an earlier release would overlook that key: it would grant the lock while one of
+// etcd's tools holds it. Only the first call may wait for other members; LearnFormats keeps the answer current.
+func (s *Server) AllKnowMirroredLocks() bool {
+	if s.earlierLocks.Load() == nil {
+		_, _, _ = s.formats.Poll(s.askFormats) // askFormats never fails
+	}
+	return len(*s.earlierLocks.Load()) == 0
+}
+
+// noteEarlierLocks records who does not know mirrored locks. The last answer of a silent member counts. A member that
+// has never answered is not recorded, because a dead machine would then put all locks at risk until it is removed.
+func (s *Server) noteEarlierLocks(now *coordv1.ObserveMembersResponse) {
+	before := s.earlierLocks.Load()
+	var earlier []uint64
+	for _, m := range now.GetMembers() {
+		isEarlier := before != nil && slices.Contains(*before, m.GetId())
+		if m.GetAnswered() {
+			isEarlier = !m.GetState().GetKnowsMirroredLocks()
+		}
+		if isEarlier {
+			earlier = append(earlier, m.GetId())
+		}
+	}
+	for _, observer := range now.GetObservers() {
+		if !observer.GetKnowsMirroredLocks() {
+			earlier = append(earlier, observer.GetId())
+		}
+	}
+	s.earlierLocks.Store(&earlier)
 }
 
 // lowestKnown returns the lowest format that the members have heard of one of them.
@@ -140,6 +173,9 @@ func (s *Server) LearnFormats(ctx context.Context) {
 		backoff = min(2*backoff, maxFormatsInterval)
 		if s.knowReserve(s.formats.refresh(s.askFormats)) {
 			interval, backoff = maxFormatsInterval, time.Second
+		}
+		if !s.AllKnowMirroredLocks() {
+			interval = ViewInterval // locks should not stay at risk after the last upgrade
 		}
 		if s.awaitOtherMembers(ctx, asked, interval) {
 			backoff = time.Second // a new member may need a moment to answer

@@ -149,6 +149,7 @@ type Server struct {
 	members      Cache[*coordv1.ObserveMembersResponse]
 	formats      Cache[map[uint64]uint32]          // by member: see allKnowReserve
 	knownFormats atomic.Pointer[map[uint64]uint32] // the latest formats, for readers that cannot wait while members are asked
+	earlierLocks atomic.Pointer[[]uint64]          // IDs of those that do not know mirrored locks; written by askFormats
 
 	reserveLines clientconn.LogLimiter // of the log
 

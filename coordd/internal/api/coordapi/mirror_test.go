@@ -1,0 +1,58 @@
+package coordapi
+
+import (
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+)
+
+func TestPlainLockOutlivesTheDataBelowItsName(t *testing.T) {
+	const lock = `"lock": "prices"`
+	r := newHarness(t, nil)
+	holder := r.open(t, t.Context(), 600)
+	waiter := r.open(t, t.Context(), 600)
+	grant := holder.granted(1, lock)
+	waiter.waits(1, lock)
+	_, err := r.Client.Delete(t.Context(), "prices/", clientv3.WithPrefix())
+	testenv.Must(t, err)
+	waiter.waits(1, lock)
+	if renewed, err := holder.renew(grant); err != nil || len(renewed.GetLost()) > 0 {
+		t.Errorf("the renewal returned %v, %v", renewed, err)
+	}
+	if !holder.release(1, lock) {
+		t.Error("the hold had ended before its release")
+	}
+	waiter.granted(1, lock)
+}
+
+// A break by an earlier release leaves the key in etcd's layout, and the session of the holder stays open.
+func TestPlainCallsRemoveALeftoverMirror(t *testing.T) {
+	const lock = `"lock": "prices"`
+	r := newHarness(t, nil)
+	holder := r.open(t, t.Context(), 600)
+	grant := holder.granted(1, lock)
+	holder.waits(2, lock)
+	locks, err := recipes.ListLocks(t.Context(), r.Client)
+	testenv.Must(t, err)
+	for _, place := range locks[0].Places {
+		place.Holder.BothLayouts = false
+		testenv.Must(t, recipes.Evict(t.Context(), r.Client, place)) //nolint:staticcheck // Break would read the entry again
+	}
+	mirrors := func() int64 {
+		got, err := r.Client.Get(t.Context(), "prices/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		testenv.Must(t, err)
+		return got.Count
+	}
+	holder.release(2, lock)
+	if n := mirrors(); n != 1 {
+		t.Fatalf("%d keys are left after the waiter's release, want that of the holder", n)
+	}
+	apitest.Eventually(apitest.Minute(t), t, func() bool {
+		_, err := holder.renew(grant)
+		return err == nil && mirrors() == 0
+	})
+}

@@ -1,0 +1,144 @@
+//go:build long
+
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+)
+
+const lastCoordctl = "bin/released/coordctl"
+
+// lockUsers are the clients of a cluster in which one member is upgraded.
+type lockUsers struct {
+	*testing.T
+	client *clientv3.Client
+	// earlier and upgraded are members as Python and Node call them, with one session.
+	earlier, upgraded coordv1.SessionsClient
+	session           string
+}
+
+// acquire begins or continues an attempt. It returns nil if the attempt waits.
+func (u lockUsers) acquire(member coordv1.SessionsClient, name string) *coordv1.Granted {
+	request := &coordv1.AcquireRequest{
+		Session: u.session, Attempt: name, Name: &coordv1.AcquireRequest_Lock{Lock: name}, KeepPlace: true,
+	}
+	return harness.Retry(u.T, func(ctx context.Context) (*coordv1.AcquireResponse, error) {
+		return member.Acquire(ctx, request)
+	}).GetGranted()
+}
+
+func (u lockUsers) release(member coordv1.SessionsClient, name string) {
+	request := &coordv1.ReleaseAttemptRequest{Session: u.session, Attempt: name, Name: &coordv1.ReleaseAttemptRequest_Lock{Lock: name}}
+	harness.Retry(u.T, func(ctx context.Context) (*coordv1.ReleaseAttemptResponse, error) {
+		return member.Release(ctx, request)
+	})
+}
+
+// lock takes a lock with the Go library.
+func (u lockUsers) lock(name string, layout recipes.Layout) (*recipes.Session, *recipes.Hold) {
+	session, err := recipes.NewSession(harness.Context(u), u.client, &recipes.SessionOptions{TTLSeconds: 3600})
+	testenv.Must(u, err)
+	u.Cleanup(session.Detach)
+	hold, err := recipes.NewMutex(session, name, layout.Mutex(recipes.MutexOptions{})).Lock(harness.Context(u))
+	testenv.Must(u, err)
+	return session, hold
+}
+
+func (u lockUsers) deleteData(name string) {
+	harness.Retry(u.T, func(ctx context.Context) (*clientv3.DeleteResponse, error) {
+		return u.client.Delete(ctx, name+"/", clientv3.WithPrefix())
+	})
+}
+
+// withEndpoint adds the cluster to the arguments of coordctl.
+func (u lockUsers) withEndpoint(args ...string) []string {
+	return append([]string{"--endpoints", u.client.Endpoints()[0]}, args...)
+}
+
+// TestLocksBesideTheLastRelease lets old and new clients wait for, release and break each other's locks, at old and new members.
+func TestLocksBesideTheLastRelease(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3})
+	harness.Upgrade(t, c.Members[0])
+	u := lockUsers{T: t, client: harness.NewClient(t, c.Members[0].ClientURL)}
+	u.upgraded = coordv1.NewSessionsClient(u.client.ActiveConnection())
+	u.earlier = coordv1.NewSessionsClient(harness.NewClient(t, c.Members[1].ClientURL).ActiveConnection())
+	u.session = harness.Retry(t, func(ctx context.Context) (*coordv1.OpenSessionResponse, error) {
+		return u.upgraded.Open(ctx, &coordv1.OpenSessionRequest{TtlSeconds: 3600})
+	}).GetSession()
+
+	u.checkEarlierClientsWait()
+	u.checkBreaks()
+	u.checkAttemptMoves("back", u.upgraded, u.earlier)
+	u.checkAttemptMoves("forth", u.earlier, u.upgraded)
+
+	harness.Upgrade(t, c.Members[1])
+	harness.Upgrade(t, c.Members[2])
+	round := 0
+	harness.Await(t, "after the last upgrade, a member's locks still end with the data", func() bool {
+		round++
+		name := fmt.Sprint("upgraded-", round)
+		holds := []*coordv1.HeldToken{{Token: u.acquire(u.upgraded, name).GetToken()}}
+		u.deleteData(name)
+		renewed, err := u.upgraded.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
+		return err == nil && len(renewed.GetLost()) == 0
+	})
+}
+
+// checkEarlierClientsWait has a new holder that deletes the data below its name.
+func (u lockUsers) checkEarlierClientsWait() {
+	_, hold := u.lock("prices", recipes.LayoutBoth)
+	u.deleteData("prices")
+	waiter := harness.Command(u.T, lastCoordctl, u.withEndpoint("run", "--lock", "prices", "--", "true")...)
+	testenv.Must(u, waiter.Start())
+	harness.AwaitKeys(u.T, u.client, "prices/", 1)
+	if u.acquire(u.earlier, "prices") != nil {
+		u.Error("an earlier member has granted a lock that is held")
+	}
+	testenv.Must(u, hold.Unlock(harness.Context(u))) // which fails if a waiter has deleted the hold
+	testenv.Must(u, waiter.Wait())
+	if u.acquire(u.earlier, "prices") == nil {
+		u.Error("an earlier member does not grant a lock that was released")
+	}
+}
+
+func (u lockUsers) checkBreaks() {
+	breakAndRun := func(name, breaker, next string) {
+		harness.MustRun(u.T, breaker, u.withEndpoint("locks", "break", name)...)
+		harness.MustRun(u.T, next, u.withEndpoint("run", "--lock", name, "--", "true")...)
+		harness.AwaitKeys(u.T, u.client, name+"/", 0)
+	}
+	u.lock("hung", recipes.LayoutBoth)
+	breakAndRun("hung", lastCoordctl, lastCoordctl)
+
+	session, _ := u.lock("dead", recipes.LayoutBoth)
+	session.Detach()
+	breakAndRun("dead", lastCoordctl, harness.Coordctl)
+
+	u.acquire(u.earlier, "earlier")
+	breakAndRun("earlier", harness.Coordctl, lastCoordctl)
+}
+
+// checkAttemptMoves has a client that waits behind one of etcd's tools, and continues at another member.
+func (u lockUsers) checkAttemptMoves(name string, from, to coordv1.SessionsClient) {
+	_, hold := u.lock(name, recipes.LayoutEtcd)
+	if u.acquire(from, name) != nil || u.acquire(to, name) != nil {
+		u.Errorf("%s: the lock has two holders", name)
+	}
+	testenv.Must(u, hold.Unlock(harness.Context(u)))
+	if u.acquire(to, name) == nil {
+		u.Errorf("%s: the free lock is not granted", name)
+	}
+	u.release(to, name)
+	harness.WantKeys(u.T, u.client, name+"/", 0)
+}

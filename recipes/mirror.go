@@ -1,0 +1,157 @@
+package recipes
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/fence"
+)
+
+// A lock in both layouts has an entry below /coordd/ and a key below <name>/, where users also keep and delete their
+// data. The value of the entry says what the deletion of the key below <name>/ means:
+//
+//	both_layouts  The lock has ended, and the next waiter deletes the entry. That is the rule for a hold that shows
+//	              etcd's key, because its client releases by deleting that key. Earlier releases know only this rule.
+//	mirrored      The lock continues, but no longer excludes etcd's tools. The mirror is not written again: it would
+//	              queue behind the keys that wait for this lock.
+//
+// An entry never has both fields. So earlier releases take a mirrored entry for a lock in one layout, and wait for it.
+// When they break such a lock, they leave its mirror over. The owner deletes a leftover mirror when it learns of its
+// loss, and so does any lock in both layouts that finds the mirror in its way.
+
+// entryValue is the value of an entry in the store.
+type entryValue struct {
+	Holder
+	Mirrored bool `json:"mirrored,omitempty"`
+}
+
+// parseEntryValue returns the zero entryValue for a value that this package has not written.
+func parseEntryValue(text string) entryValue {
+	var value entryValue
+	if err := json.Unmarshal([]byte(text), &value); err != nil {
+		return entryValue{}
+	}
+	return value
+}
+
+// hasMirror reports whether the entry was put with a key in etcd's layout.
+func (v entryValue) hasMirror() bool { return v.BothLayouts || v.Mirrored }
+
+// endsWithEtcdKey reports whether kv is an entry that counts only while its key in etcd's layout exists.
+func endsWithEtcdKey(kv *mvccpb.KeyValue) bool {
+	_, _, _, isEntry := splitKey(string(kv.Key)) // not a key below an entry
+	return isEntry && parseEntryValue(string(kv.Value)).BothLayouts
+}
+
+// needsMirror reports whether e ends when its key in the other layout is deleted.
+func (e *entry) needsMirror() bool { return e.mirror != "" && !e.outlivesMirror }
+
+// removeMirrorIfBroken deletes the mirror of an entry that another client has deleted. Call it after e.ctx has ended.
+func (e *entry) removeMirrorIfBroken() {
+	if !errors.Is(context.Cause(e.ctx), ErrKeyDeleted) {
+		return
+	}
+	s := e.session
+	s.spawn(func() {
+		_ = removeMirror(s.ctx, s.sendUntilAnswered, e.path, e.attempt(), s.lease) // Unlock tries again
+	})
+}
+
+// RemoveMirror deletes what is left in etcd's layout of a lock's hold that has ended. lease is that of the holder. It
+// changes nothing while the hold lasts, or if the user may not write those keys.
+func (c *Claim) RemoveMirror(ctx context.Context, lease clientv3.LeaseID) error {
+	_, _, attempt, _ := splitKey(c.key)
+	return removeMirror(ctx, sendHedged(c.client), c.path, attempt, lease)
+}
+
+// removeMirror deletes the mirror of an attempt, if it has one, on the condition that the attempt has no entry.
+func removeMirror(ctx context.Context, send sender, path, attempt string, lease clientv3.LeaseID) error {
+	if !strings.HasPrefix(path, DefaultLockPrefix+"/") {
+		return nil
+	}
+	mirrorPath := etcdPath(lockName(path))
+	_, _, err := send(ctx, transaction{
+		when: []clientv3.Cmp{absent(path + writersDir + attempt), absent(path + readersDir + attempt)},
+		then: []clientv3.Op{
+			clientv3.OpDelete(etcdKey(mirrorPath, lease, attempt, fence.Exclusive)),
+			clientv3.OpDelete(etcdKey(mirrorPath, lease, attempt, fence.Shared)),
+		},
+	})
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return fmt.Errorf("recipes: remove a key below %s: %w", mirrorPath, err)
+	}
+	return nil
+}
+
+// sweepMirrors deletes the leftover mirrors among the contenders of etcd's queue, and returns the other contenders.
+func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValue) ([]*mvccpb.KeyValue, error) {
+	var live []*mvccpb.KeyValue
+	for _, kv := range contenders {
+		leftover, err := s.isLeftoverMirror(ctx, kv)
+		if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) { // a candidate may not read the lock's keys
+			return nil, err
+		}
+		if !leftover {
+			live = append(live, kv)
+			continue
+		}
+		key := string(kv.Key)
+		if _, err := s.applyIf(ctx, createdAt(key, kv.CreateRevision), clientv3.OpDelete(key)); err != nil {
+			return nil, err
+		}
+	}
+	return live, nil
+}
+
+// isLeftoverMirror reports whether a contender is the mirror of an entry that is gone. A Mutex in etcd's layout alone has
+// the same kind of key and no entry either. So it takes proof that there was an entry: its tombstone, or else its history.
+func (s *Session) isLeftoverMirror(ctx context.Context, kv *mvccpb.KeyValue) (bool, error) {
+	key, ok := entryKeyOfMirror(kv)
+	if !ok {
+		return false, nil
+	}
+	path, _, attempt, _ := splitKey(key)
+	now, err := s.read(ctx, clientv3.OpGet(key), clientv3.OpGet(path+abandonedDir+attempt))
+	if err != nil {
+		return false, err
+	}
+	if keyOf(now, 0).GetCreateRevision() == kv.CreateRevision {
+		return false, nil
+	}
+	if keyOf(now, 1).GetLease() == kv.Lease {
+		return true, nil
+	}
+	history := transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision))}}
+	then, _, err := s.sendUntilAnswered(ctx, history) // read would repeat the request after ErrCompacted
+	if errors.Is(err, rpctypes.ErrCompacted) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	was := keyOf(then, 0)
+	return was.GetCreateRevision() == kv.CreateRevision && parseEntryValue(string(was.GetValue())).Mirrored, nil
+}
+
+// entryKeyOfMirror returns the key of the entry that kv would be the mirror of. It reports false if kv cannot be a mirror.
+func entryKeyOfMirror(kv *mvccpb.KeyValue) (string, bool) {
+	name, _, attempt, ok := splitEtcdKey(string(kv.Key))
+	if !ok || !isAttemptID(attempt) || len(kv.Value) > 0 {
+		return "", false
+	}
+	path, err := pathOf(DefaultLockPrefix, name)
+	if err != nil {
+		return "", false
+	}
+	if strings.HasSuffix(string(kv.Key), readSuffix) {
+		return path + readersDir + attempt, true
+	}
+	return path + writersDir + attempt, true
+}
