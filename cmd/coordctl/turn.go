@@ -21,6 +21,9 @@ const noTimeout time.Duration = -1
 // outagePause is the delay between two tries while the cluster does not answer.
 const outagePause = time.Second
 
+// minFirstAnswer is the time that the cluster gets after the login, however short the timeout is.
+const minFirstAnswer = time.Second
+
 // errInterrupted is the error of a wait that a signal has ended.
 var errInterrupted = errors.New("interrupted while waiting for its turn")
 
@@ -40,6 +43,10 @@ func (r request) holdingAfter(w wait, f func(request) error) error {
 	waiter := r
 	stopWaiting := sync.OnceFunc(waiter.untilInterrupted())
 	defer stopWaiting()
+	interrupted := waiter.ctx
+	if w.timeout > 0 {
+		defer waiter.within(max(w.timeout, r.spec.DialTimeout+minFirstAnswer))()
+	}
 	deadline, left := time.Now().Add(w.timeout), w.timeout
 	begun, abandoned := false, clientv3.NoLease
 	try := func(held request) error {
@@ -58,7 +65,7 @@ func (r request) holdingAfter(w wait, f func(request) error) error {
 			return err
 		}
 		again := w.timeout != 0 && waiter.pauseAfterOutage(err)
-		if waiter.ctx.Err() != nil {
+		if interrupted.Err() != nil {
 			return withCode(exitNotAcquired, errInterrupted)
 		}
 		if w.timeout > 0 {
@@ -77,6 +84,9 @@ func (w wait) await(r request, left time.Duration) error {
 		defer r.within(left)()
 	}
 	err := w.until(r)
+	if err != nil && r.ctx.Err() != nil {
+		_ = r.owner.Shutdown(r.ctx) // does not wait long for a silent cluster, where the lease expires by itself
+	}
 	if err != nil && errors.Is(r.ctx.Err(), context.DeadlineExceeded) {
 		return withCode(exitNotAcquired, fmt.Errorf("%s within %v", w.late, w.timeout))
 	}

@@ -108,6 +108,20 @@ func TestWaitEndsWithoutAStore(t *testing.T) {
 	}
 }
 
+// TestTimeoutBoundsAnUnansweredRequest would wait for an hour if only --command-timeout ended the request.
+func TestTimeoutBoundsAnUnansweredRequest(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	proxy, err := local.StartProxy(strings.TrimPrefix(coorddtest.Start(t), "http://"))
+	testenv.Must(t, err)
+	defer proxy.Close()
+	proxy.Hold(local.Requests | local.Replies)
+	b := (&tool{coordctl(t), proxy.Address()}).start(t, "--command-timeout=1h", "run", "--lock=a", "--timeout=1s", "true")
+	if code := b.end(t); code != exitError {
+		t.Errorf("the exit code is %d, want %d:\n%s", code, exitError, &b.stderr)
+	}
+}
+
 func TestOncePerWarnsOffSchedule(t *testing.T) {
 	t.Parallel()
 	x, c := runner(t, coorddtest.Start(t))
