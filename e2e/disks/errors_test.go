@@ -222,7 +222,7 @@ func TestFirstStartThatWasInterrupted(t *testing.T) {
 	for made, fault := range map[string]disks.Fault{
 		"member":      {Nth: 1},
 		"member/snap": {Path: "member", Nth: 1},
-		"member/wal":  {Path: "member", Nth: 3}, // the second one comes before the role is read
+		"member/wal":  {Path: "member", Nth: 4}, // the second one comes before the role is read, the third is for began-empty
 	} {
 		t.Run(made, func(t *testing.T) {
 			t.Parallel()
