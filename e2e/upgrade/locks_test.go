@@ -114,7 +114,7 @@ func (u lockUsers) checkEarlierClientsWait() {
 
 func (u lockUsers) checkBreaks() {
 	breakAndRun := func(name, breaker, next string) {
-		harness.MustRun(u.T, breaker, u.withEndpoint("locks", "break", name)...)
+		harness.MustRun(u.T, breaker, u.withEndpoint("locks", "break", name, "--force", "--reason", "stuck")...)
 		harness.MustRun(u.T, next, u.withEndpoint("run", "--lock", name, "--", "true")...)
 		harness.AwaitKeys(u.T, u.client, name+"/", 0)
 	}
