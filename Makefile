@@ -116,7 +116,7 @@ test-long: test-programs ## all tests in full, also on etcd, earlier releases an
 	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 30m -tags long
 
 # The other tests of e2e/machines need programs that the trees lack, or show nothing new about a unit.
-UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
+UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|ServiceWithParts|Gates|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
 
 test-systemd: test-systemd-bullseye test-systemd-trixie ## the tests of the units on systemd 247 and 257, of Debian 11 and 13 (needs mmdebstrap, systemd-nspawn and root)
 
@@ -328,7 +328,7 @@ install-locksmith:
 	install -D -m 644 deploy/systemd/locksmith-tmpfiles.conf $(to)/lib/tmpfiles.d/locksmith.conf
 	install -D -m 644 -t $(DESTDIR)$(POLKIT) deploy/systemd/50-locksmith.rules
 	$(call manual,locksmith)
-	install -D -m 644 -t $(to)/share/doc/locksmith/examples $(wildcard deploy/systemd/locksmithd-*.conf) deploy/locksmith-rbac.yaml
+	install -D -m 644 -t $(to)/share/doc/locksmith/examples $(wildcard deploy/systemd/locksmithd-*.conf) deploy/systemd/floating-address.service deploy/locksmith-rbac.yaml
 	$(call keep,deploy/systemd/locksmith.env,$(DESTDIR)/etc/locksmith/locksmith.env,640)
 	$(call keep,deploy/systemd/locksmithd.yaml,$(DESTDIR)/etc/locksmith/locksmithd.yaml,644)
 	$(call describe,locksmithd)

@@ -37,11 +37,29 @@ type ServiceCandidate struct {
 	IsReady bool             `json:"ready"`
 	Lease   clientv3.LeaseID `json:"lease,omitempty"` // of its last session
 	// RunningSince is when it has last found the service running as the leader, by its own clock. It is zero before that.
-	RunningSince time.Time `json:"running_since,omitzero"`
-	Note         string    `json:"note,omitempty"`
+	RunningSince time.Time     `json:"running_since,omitzero"`
+	Note         string        `json:"note,omitempty"`
+	Report       ServiceReport `json:"report,omitzero"`
 
 	id              string
 	enrolled, ready *mvccpb.KeyValue
+}
+
+// ServiceReport is what a candidate has found on its machine. The texts are other people's, and empty if nothing is wrong.
+type ServiceReport struct {
+	Unit     string `json:"unit,omitempty"`   // of systemd, such as scheduler.service
+	IsMasked bool   `json:"masked,omitempty"` // an operator keeps the machine out of the election
+	// Failure says why the service does not work on this machine, or did not at the last try. It lasts until any machine runs it.
+	Failure string `json:"failure,omitempty"`
+	// FailedParts names the parts that have failed on a leader whose service goes on.
+	FailedParts string `json:"failed_parts,omitempty"`
+	// FailedCleanup says what a stop may have left on the machine, such as a mount or an address.
+	FailedCleanup string `json:"failed_cleanup,omitempty"`
+	// Hazard says what the election cannot keep to one machine, and how to change that.
+	Hazard string `json:"hazard,omitempty"`
+	// Refusal says why the machine has last kept the leadership instead of handing over. RefusedAt is by its own clock.
+	Refusal   string    `json:"refusal,omitempty"`
+	RefusedAt time.Time `json:"refused_at,omitzero"`
 }
 
 // WhyNotReady returns the note of a candidate that is not ready or, without one, the likely causes. The note is other people's text.
@@ -56,6 +74,15 @@ func (s *Service) Leading() *ServiceCandidate {
 		return nil
 	}
 	return &s.Candidates[at]
+}
+
+// IsDown reports whether the service works on no machine: nobody leads, or the leader reports a failure. An ordinary start does
+// not count.
+func (s *Service) IsDown() bool {
+	if leading := s.Leading(); leading != nil {
+		return leading.Report.Failure != "" && (leading.RunningSince.IsZero() || !leading.IsReady)
+	}
+	return s.Leader == nil
 }
 
 // ListServices returns all services below DefaultElectionPrefix, sorted by name and at one revision. Like [List], it returns

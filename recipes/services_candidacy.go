@@ -34,8 +34,10 @@ func (c *Candidacy) Others(s *Service) []ServiceCandidate {
 
 // Enroll records the machine as ready, for as long as the session lasts. It forgets an earlier installation of this host.
 func (c *Candidacy) Enroll(ctx context.Context) error {
-	return c.change(coordv1.WithReserve(ctx), "enroll in", func(s *Service, _ *ServiceCandidate) (transaction, error) {
-		t := transaction{then: []clientv3.Op{c.record(c.self), c.session.put(c.readyKey(), "")}}
+	return c.change(coordv1.WithReserve(ctx), "enroll in", func(s *Service, stored *ServiceCandidate) (transaction, error) {
+		self := c.self
+		self.Report = stored.Report
+		t := transaction{then: []clientv3.Op{c.record(self), c.session.put(c.readyKey(), "")}}
 		for _, other := range c.Others(s) {
 			if other.Host == c.self.Host && !other.IsReady {
 				t.when, t.then = append(t.when, unchanged(other.enrolled)), append(t.then, clientv3.OpDelete(string(other.enrolled.Key)))
@@ -49,6 +51,14 @@ func (c *Candidacy) Enroll(ctx context.Context) error {
 func (c *Candidacy) SetRunning(ctx context.Context, since time.Time) error {
 	return c.change(coordv1.WithReserve(ctx), "report to", func(_ *Service, stored *ServiceCandidate) (transaction, error) {
 		stored.RunningSince = since.UTC()
+		return transaction{then: []clientv3.Op{c.record(*stored)}}, nil
+	})
+}
+
+// SetReport replaces the report of this machine. The report outlasts the session.
+func (c *Candidacy) SetReport(ctx context.Context, report ServiceReport) error {
+	return c.change(coordv1.WithReserve(ctx), "report to", func(_ *Service, stored *ServiceCandidate) (transaction, error) {
+		stored.Report = report
 		return transaction{then: []clientv3.Op{c.record(*stored)}}, nil
 	})
 }

@@ -86,7 +86,8 @@ func newServiceMoveCommand(s *session) *cobra.Command {
 		Use:   "move NAME",
 		Short: "Move a service to a standby",
 		Long: `move asks the leader to stop the service and hand over, and returns when the service runs on a standby. The old
-leader becomes a standby. move changes nothing if no standby is ready.`,
+leader becomes a standby. move changes nothing if no standby is ready. If the stop fails, as with a mount that is busy,
+move fails with the reason, and the leader starts the service again.`,
 		Example: `  locksmithctl service move scheduler
   locksmithctl service move scheduler --to web-2 --reason 'more memory'`,
 		Args: cobra.ExactArgs(1),

@@ -31,11 +31,11 @@ func newServiceLeadCommand(s *session) *cobra.Command {
 		Long: `lead stands for election, and runs the service UNIT while this machine leads. The service gets COORDD_TOKEN and the other
 variables of 'coordctl run'. lead waits through outages for ever.
 
-The machine hands over when the service fails or is stopped, when systemd has restarted it three times without a stable
+The machine hands over when the service fails or is stopped, when systemd has restarted it after three failures without a stable
 minute, or when --check has failed three times in a row. It then stays out of the election for 10 s, and twice as long after
 each further failure, up to 5 minutes.
 
-If the store does not renew the lease, the service is stopped, and its cgroup is killed 2 s before the lease can end.
+If the store does not renew the lease, the service is stopped, and its processes are killed 2 s before the lease can end.
 
 Exit codes:
   1   it failed, and systemd starts it again
@@ -134,11 +134,12 @@ func (s *session) reportState(line string) {
 }
 
 func newServiceFenceCommand() *cobra.Command {
-	return &cobra.Command{
+	var killsOnly bool
+	cmd := &cobra.Command{
 		Use:   "fence UNIT",
 		Short: "Kill a service whose lease may end; lock-guard@.service runs this",
-		Long: `fence kills all processes of the service UNIT on this machine, and keeps it from starting. It needs neither the store
-nor any settings. To move a service without harm, use 'service move'.`,
+		Long: `fence kills the service UNIT and its parts on this machine, keeps them from starting, and waits for their cleanup. It needs
+neither the store nor any settings. To move a service without harm, use 'service move'.`,
 		Example:           `  systemctl stop lock-guard@scheduler`,
 		Args:              cobra.ExactArgs(1),
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // nothing may delay it
@@ -146,10 +147,16 @@ nor any settings. To move a service without harm, use 'service move'.`,
 			if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun { // the flag exists
 				return &failure{text: "-dry-run is not supported here."}
 			}
-			if err := app.FenceService(cmd.Context(), args[0]); err != nil {
+			fence := app.FenceService
+			if killsOnly {
+				fence = app.KillService
+			}
+			if err := fence(cmd.Context(), args[0]); err != nil {
 				return &failure{text: "Error: " + err.Error()}
 			}
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&killsOnly, "kill-only", false, "return when the processes are killed, without stopping the units")
+	return cmd
 }

@@ -46,7 +46,7 @@ overrides:
     depends: [systemd, dbus]
     suggests: [coordd, needrestart, polkitd]
   rpm:
-    depends: [systemd, dbus]
+    depends: [systemd, dbus, findutils, gawk, sed]
     suggests: [coordd, polkit]
 
 deb:

@@ -79,7 +79,9 @@ func (s *services) block(beginning string) string { return doccode.Find(s.T, "se
 func TestServiceAndTimerRunOnce(t *testing.T) {
 	s := newServices(t)
 	s.followFirstSteps()
-	s.sh(s.a, "! systemctl start lock-leader@scheduler || exit 1; systemctl status lock-leader@scheduler | grep 'systemctl enable'")
+	s.sh(s.a, "systemctl start lock-leader@scheduler")
+	s.awaitProblem("service_not_confined", "systemctl enable lock-leader@scheduler")
+	s.sh(s.a, "systemctl stop lock-leader@scheduler; rm -f /srv/shared/scheduler")
 	s.sh(s.a, "systemctl enable --now scheduler") // as before the guide
 	s.awaitLine("scheduler", " a works")
 	s.sh(s.a, s.block("systemctl enable"))

@@ -34,12 +34,16 @@ var elsewhere = map[string]string{
 
 	"kubernetes Credentials for an application": "e2e/kubernetes TestKubernetes",
 
-	"jobs An existing systemd timer": "e2e/machines TestServiceAndTimerRunOnce",
-	"first-service":                  "e2e/machines TestServiceAndTimerRunOnce",
-	"services Move it":               "e2e/machines TestServiceAndTimerRunOnce",
-	"services Set it up":             "e2e/machines TestServiceAndTimerRunOnce",
-	"services Undo it":               "e2e/machines TestServiceAndTimerRunOnce",
-	"services Add a health check":    "e2e/machines TestServiceAndTimerRunOnce",
+	"jobs An existing systemd timer":     "e2e/machines TestServiceAndTimerRunOnce",
+	"first-service":                      "e2e/machines TestServiceAndTimerRunOnce",
+	"floating-address Set it up":         "e2e/machines TestFloatingAddress",
+	"floating-address See that it works": "e2e/machines TestFloatingAddress",
+	"floating-address Undo it":           "e2e/machines TestFloatingAddress",
+	"services Stop it on all machines":   "e2e/machines TestServiceWithParts",
+	"services Move it":                   "e2e/machines TestServiceAndTimerRunOnce",
+	"services Set it up":                 "e2e/machines TestServiceAndTimerRunOnce",
+	"services Undo it":                   "e2e/machines TestServiceAndTimerRunOnce",
+	"services Add a health check":        "e2e/machines TestServiceAndTimerRunOnce",
 
 	"agent yaml":                        "e2e/machines TestExamplesInTheSandbox",
 	"blockers yaml":                     "e2e/machines TestExamplesInTheSandbox",

@@ -85,16 +85,25 @@ func explainUnfit(err error) error {
 	return err
 }
 
-// FenceService kills a unit that runs under Lead or RunTimer, and keeps it from starting.
+// FenceService kills a unit that runs under Lead or RunTimer and its parts, keeps them from starting, and waits for their cleanup.
 func FenceService(ctx context.Context, name string) error {
 	unit, err := serviceUnit(name)
 	if err != nil {
 		return err
 	}
-	if !unit.Fence(ctx) {
-		return fmt.Errorf("%s may still have processes: %w", unit.Name, ctx.Err())
+	if err := unit.Fence(ctx); err != nil {
+		return fmt.Errorf("%s may still have processes: %w", unit.Name, err)
 	}
 	return nil
+}
+
+// KillService is the first step of FenceService. It returns when the signals are sent.
+func KillService(ctx context.Context, name string) error {
+	unit, err := serviceUnit(name)
+	if err != nil {
+		return err
+	}
+	return unit.Kill(ctx)
 }
 
 // Services lists the services that the user may read or, with a name, that one.
@@ -133,6 +142,11 @@ func writeServices(w io.Writer, all []recipes.Service) {
 				state = "leader"
 			}
 			fmt.Fprintf(w, "  %s\t%s\n", line.Printable(candidate.Host), state)
+			for _, problem := range []string{candidate.Report.FailedCleanup, candidate.Report.Hazard, candidate.Report.FailedParts} {
+				if problem != "" {
+					fmt.Fprintf(w, "  \tproblem: %s\n", line.Printable(problem))
+				}
+			}
 		}
 	}
 }

@@ -141,6 +141,19 @@ var troubles = []struct {
 	}, "overdue by 2m30s"},
 	{ServiceWithoutLeader, func(f *facts) { f.services.value.items[0].Leader = nil }, "service forget scheduler"},
 	{ServiceWithoutStandby, func(f *facts) { f.services.value.items[0].Candidates[1].IsReady = false }, "restart lock-leader@scheduler  # on web-2"},
+	{ServiceWithoutLeader, func(f *facts) { f.services.value.items[0].Candidates[0].Report.Failure = "no start" }, "web-1: no start"},
+	{ServiceWithoutStandby, func(f *facts) {
+		f.services.value.items[0].Candidates[1].IsReady = false
+		f.services.value.items[0].Candidates[1].Report.IsMasked = true
+	}, "systemctl unmask lock-leader@scheduler"},
+	{ServiceCleanupFailed, func(f *facts) {
+		f.services.value.items[0].Candidates[1].Report = recipes.ServiceReport{Unit: "cron.service", FailedCleanup: "busy"}
+	}, "rm /run/lock-leader/cron.cleanup-failed"},
+	{ServiceNotConfined, func(f *facts) {
+		f.services.value.items[0].Candidates[0].Report.Hazard = "shared"
+		f.services.value.items[0].Candidates[1].Report.Hazard = "shared"
+	}, "web-2 while another machine leads"},
+	{ServicePartFailed, func(f *facts) { f.services.value.items[0].Candidates[0].Report.FailedParts = "x is failed" }, "x is failed"},
 	{MachineFailed, finding(overview.MachineFailed), "mend x  # now"},
 	{MachineUnhealthy, finding(overview.MachineUnhealthy), "x of group web"},
 	{AgentsOutdated, finding(overview.AgentsOutdated), "agents of group web"},

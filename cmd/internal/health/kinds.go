@@ -51,6 +51,9 @@ const (
 
 	ServiceWithoutLeader  Code = "service_without_leader"
 	ServiceWithoutStandby Code = "service_without_standby"
+	ServiceCleanupFailed  Code = "service_cleanup_failed"
+	ServiceNotConfined    Code = "service_not_confined"
+	ServicePartFailed     Code = "service_part_failed"
 
 	MachineFailed    Code = "machine_failed"
 	MachineUnhealthy Code = "machine_unhealthy"
@@ -113,7 +116,7 @@ func memberKinds() []Kind {
 			NoQuorum, Members, Critical, "Fewer than a majority of the voters work, so nothing can be written and no lock is granted.",
 			"Start the voters that are down, or repair the network. Then nothing is lost.", []string{"CoorddNoLeader"},
 		}, {
-			NoLeader, Members, Critical, "A majority of the voters answers, but none of them leads.",
+			NoLeader, Members, Critical, "A majority of the voters answers, but none of them leads, or it does not work on its leader.",
 			"An election takes a few seconds. If this lasts, check the network between the members, and their disks.", []string{"CoorddNoLeader"},
 		}, {
 			OtherCluster, Members, Critical, "Another cluster serves at an address of --join, so two clusters grant locks.",
@@ -226,6 +229,15 @@ func recipeKinds() []Kind {
 		}, {
 			ServiceWithoutStandby, Services, Warning, "A service has several candidates, but none could take over from its leader.",
 			"Repair a candidate, and start its unit lock-leader@.", nil,
+		}, {
+			ServiceCleanupFailed, Services, Critical, "The stop of a service has failed, so a machine may still have its mount or its address.",
+			"Reboot that machine. Or remove what is left there, and then the file that the problem names.", nil,
+		}, {
+			ServiceNotConfined, Services, Warning, "The election cannot keep a part or a process of a service to one machine.",
+			"Change the units on each machine as the cause says, and run systemctl daemon-reload.", nil,
+		}, {
+			ServicePartFailed, Services, Warning, "A part of a service has failed on the leader, and the service goes on without it.",
+			"Repair the part, and start it. To fail over instead, name the part in Requires= of the service.", nil,
 		},
 	}
 }

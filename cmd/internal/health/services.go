@@ -20,7 +20,8 @@ func judgeServices(f *facts, found *findings) (State, string) {
 	var places []string
 	for _, s := range services.items {
 		addService(s, found)
-		if s.Leader == nil {
+		addServiceReports(s, found)
+		if s.IsDown() {
 			places = append(places, s.Name+" nowhere")
 		} else if leading := s.Leading(); leading != nil {
 			places = append(places, s.Name+" on "+leading.Host)
@@ -32,30 +33,102 @@ func judgeServices(f *facts, found *findings) (State, string) {
 	return unlessPartial(services.isPartial, OK, line.Few(places, ", ", maxServices))
 }
 
+// addService adds a service that runs nowhere, or that no machine could take over.
 func addService(s recipes.Service, found *findings) {
-	var hosts, reasons []string // of the candidates that are not ready
+	var reasons, broken, idle, masked []string // the last three are hosts
 	standbys := 0
+	holder := ""
 	for _, c := range s.Candidates {
-		if !c.IsReady {
-			hosts, reasons = append(hosts, c.Host), append(reasons, c.Host+": "+c.WhyNotReady())
-		} else if s.Leader == nil || c.Lease != s.Leader.Lease {
+		isLeader := s.Leader != nil && c.Lease == s.Leader.Lease
+		switch {
+		case s.IsDown() && (isLeader || c.IsReady) && c.Report.Failure != "":
+			reasons = append(reasons, c.Host+": "+c.Report.Failure)
+		case !c.IsReady:
+			reasons = append(reasons, c.Host+": "+c.WhyNotReady())
+		case isLeader:
+			continue
+		default:
 			standbys++
+			continue
+		}
+		holder = input.ShellWord("lock-leader@" + instanceOf(s, c))
+		if c.Report.IsMasked {
+			masked = append(masked, c.Host)
+			continue
+		}
+		broken = append(broken, c.Host)
+		if !c.IsReady && !isLeader {
+			idle = append(idle, c.Host)
 		}
 	}
 	p := Problem{Subject: s.Name, Cause: cmp.Or(line.Few(reasons, "; ", maxNames), "a candidate is ready, and has not taken over yet")}
-	if len(hosts) > 0 {
-		unit := input.ShellWord("lock-leader@" + strings.TrimSuffix(s.Name, ".service"))
-		p.Commands = []string{commented("journalctl -n 20 -u "+unit, "on "+few(hosts)), commented("systemctl restart "+unit, "on "+few(hosts))}
-	}
+	forget := "locksmithctl service forget " + operand(s.Name)
 	switch {
-	case s.Leader == nil:
-		p.Code, p.Summary = ServiceWithoutLeader, "No machine runs the service "+s.Name+"."
-		p.Commands = append(p.Commands, commented("locksmithctl service forget "+operand(s.Name), "only if the service is retired"))
-	case standbys == 0 && len(hosts) > 0 && len(s.Candidates) > 1:
-		p.Code, p.Summary = ServiceWithoutStandby, "No machine could take over the service "+s.Name+"."
-		p.Commands = append(p.Commands, commented("locksmithctl service forget "+operand(s.Name)+" "+input.ShellWord(hosts[0]), "only if it is gone for good"))
+	case s.IsDown():
+		p.Code = ServiceWithoutLeader
+		p.Summary = "No machine runs the service " + s.Name + "."
+		p.Remedy = kindOf(p.Code).Remedy + " If the service is retired, run: " + forget
+	case standbys == 0 && len(reasons) > 0 && len(s.Candidates) > 1:
+		p.Code = ServiceWithoutStandby
+		p.Summary = "No machine could take over the service " + s.Name + "."
+		p.Remedy = kindOf(p.Code).Remedy + " If a machine is gone for good, run: " + forget + " HOST"
 	default:
 		return
 	}
+	if len(masked) > 0 {
+		p.Remedy = "An operator has masked the election on " + few(masked) + ". When that work is done, run there: " +
+			"systemctl unmask " + holder + " && systemctl start " + holder
+	}
+	if len(broken) > 0 {
+		p.Commands = append(p.Commands, commented("journalctl -n 20 -u "+holder, "on "+few(broken)))
+	}
+	if len(idle) > 0 && len(masked) == 0 {
+		p.Commands = append(p.Commands, commented("systemctl restart "+holder, "on "+few(idle)))
+	}
 	found.add(p)
+}
+
+// addServiceReports adds what the candidates have found on their machines. Machines that report the same share one problem.
+func addServiceReports(s recipes.Service, found *findings) {
+	type finding struct {
+		code            Code
+		cause, instance string
+	}
+	var all []finding
+	hosts := map[finding][]string{}
+	for _, c := range s.Candidates {
+		instance := instanceOf(s, c)
+		reported := []finding{{ServiceCleanupFailed, c.Report.FailedCleanup, instance}, {ServiceNotConfined, c.Report.Hazard, instance}}
+		if c.IsReady {
+			reported = append(reported, finding{ServicePartFailed, c.Report.FailedParts, instance})
+		}
+		for _, f := range reported {
+			if f.cause != "" && hosts[f] == nil {
+				all = append(all, f)
+			}
+			hosts[f] = append(hosts[f], c.Host)
+		}
+	}
+	for _, f := range all {
+		where := "on " + few(hosts[f])
+		p := Problem{Code: f.code, Subject: s.Name, Cause: f.cause}
+		p.Commands = []string{commented("systemctl status "+input.ShellWord("lock-leader@"+f.instance), where)}
+		switch f.code {
+		case ServiceCleanupFailed:
+			p.Summary = "The service " + s.Name + " may have left a mount, an address or other work " + where + "."
+			p.Remedy = "Reboot that machine. Or remove what is left there, and then run: rm " +
+				input.ShellWord("/run/lock-leader/"+f.instance+".cleanup-failed") +
+				" (if lock-leader@ no longer runs there: locksmithctl service forget " + operand(s.Name) + " HOST)"
+		case ServiceNotConfined:
+			p.Summary = "The service " + s.Name + " could run " + where + " while another machine leads."
+		default:
+			p.Summary = "A part of the service " + s.Name + " has failed " + where + "."
+		}
+		found.add(p)
+	}
+}
+
+// instanceOf returns the instance of lock-leader@ on a machine. A candidate of release 5 does not name its unit.
+func instanceOf(s recipes.Service, c recipes.ServiceCandidate) string {
+	return strings.TrimSuffix(cmp.Or(c.Report.Unit, s.Name), ".service")
 }

@@ -2,7 +2,9 @@ package bus
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -33,7 +35,12 @@ func (s *Service) IsDown() bool { return !s.HasJob && (s.Active == "inactive" ||
 const killed, dumped = 2, 3
 
 // Service reads the state of a service.
-func (Systemd) Service(ctx context.Context, name string) (s Service, err error) {
+func (Systemd) Service(ctx context.Context, name string) (Service, error) {
+	return readService(ctx, name, map[string]any{})
+}
+
+// readService also stores further properties in values, by name. Of another type of unit, it reads what all units have.
+func readService(ctx context.Context, name string, values map[string]any) (s Service, err error) {
 	var job struct {
 		ID   uint32
 		Path dbus.ObjectPath
@@ -45,11 +52,16 @@ func (Systemd) Service(ctx context.Context, name string) (s Service, err error) 
 		State             int32
 	}
 	var code int32
-	s.Unit, err = readUnit(ctx, name, map[string]any{
-		"Job": &job, "NRestarts": &s.Restarts, "MainPID": &s.MainPID, "InactiveExitTimestampMonotonic": &s.Starts,
-		"ExecMainCode": &code, "ControlGroup": &s.Cgroup, "Conditions": &conditions, "TriggeredBy": &s.Triggers,
-		"PAMName": &s.PAMName, "RefuseManualStart": &s.RefusesStart, "RefuseManualStop": &s.RefusesStop,
+	maps.Copy(values, map[string]any{
+		"Job": &job, "InactiveExitTimestampMonotonic": &s.Starts, "Conditions": &conditions, "TriggeredBy": &s.Triggers,
+		"RefuseManualStart": &s.RefusesStart, "RefuseManualStop": &s.RefusesStop,
 	})
+	if strings.HasSuffix(name, ".service") {
+		maps.Copy(values, map[string]any{
+			"NRestarts": &s.Restarts, "MainPID": &s.MainPID, "ExecMainCode": &code, "ControlGroup": &s.Cgroup, "PAMName": &s.PAMName,
+		})
+	}
+	s.Unit, err = readUnit(ctx, name, values)
 	s.HasJob = job.ID != 0
 	if slices.Contains([]int32{killed, dumped}, code) {
 		s.Signal = syscall.Signal(s.ExitStatus)
@@ -124,6 +136,11 @@ func (Systemd) Stop(ctx context.Context, unit string) error {
 	return unlessUnloaded(manager.call(ctx, "StopUnit", []any{unit, "replace"}))
 }
 
+// StopUnordered is Stop for a job that waits for no other unit. That also holds for a stop that is queued already.
+func (Systemd) StopUnordered(ctx context.Context, unit string) error {
+	return unlessUnloaded(manager.call(ctx, "StopUnit", []any{unit, "ignore-dependencies"}))
+}
+
 // Kill sends SIGKILL to all processes of a unit at once, without a job.
 func (Systemd) Kill(ctx context.Context, unit string) error {
 	return unlessUnloaded(manager.call(ctx, "KillUnit", []any{unit, "all", int32(syscall.SIGKILL)}))
@@ -134,15 +151,17 @@ func (Systemd) ResetFailed(ctx context.Context, unit string) error {
 	return unlessUnloaded(manager.call(ctx, "ResetFailedUnit", []any{unit}))
 }
 
-// Processes counts the processes in the cgroup of a unit, also those that a stop has left.
-func (Systemd) Processes(ctx context.Context, unit string) (int, error) {
-	var all []struct {
-		Cgroup  string
-		PID     uint32
-		Command string
-	}
-	err := manager.call(ctx, "GetUnitProcesses", []any{unit}, &all)
-	return len(all), unlessUnloaded(err)
+// Process is a process of a unit.
+type Process struct {
+	Cgroup  string
+	PID     uint32
+	Command string
+}
+
+// Processes lists the processes in the cgroup of a unit, also those that a stop has left, and its main process wherever that is.
+func (Systemd) Processes(ctx context.Context, unit string) (all []Process, err error) {
+	err = manager.call(ctx, "GetUnitProcesses", []any{unit}, &all)
+	return all, unlessUnloaded(err)
 }
 
 // unlessUnloaded drops the error for a unit that systemd has not loaded. Such a unit has no process.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -35,8 +36,12 @@ type Candidate struct {
 
 	// Run owns these.
 	backOff     time.Duration
-	lastFailure error
-	nextTurn    time.Time
+	lastFailure error     // not nil until the back-off for it has passed
+	nextTurn    time.Time // the end of that back-off
+
+	// controlling is held by whoever starts or stops units: the leader for its whole term, and else the surveyor.
+	controlling   sync.Mutex
+	reportChanged chan struct{} // wakes the surveyor; holds one signal
 
 	// enrolling is held while the machine becomes ready or withdraws, so that one of the two comes first.
 	enrolling sync.Mutex
@@ -46,13 +51,16 @@ type Candidate struct {
 	endTurn   context.CancelCauseFunc // nil between two turns
 	withdrawn withdrawals
 	refusal   refusal
+	parts     []string
+	report    recipes.ServiceReport
 }
 
 // store is the connection of one session.
 type store struct {
 	*recipes.Candidacy
-	client  *clientv3.Client
-	session *recipes.Session
+	client    *clientv3.Client
+	session   *recipes.Session
+	published atomic.Pointer[recipes.ServiceReport] // nil if the report in the store is unknown
 }
 
 // Run takes part in the election until ctx ends, through outages. It returns when the unit has no process.
@@ -62,6 +70,12 @@ func (c *Candidate) Run(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	if err := c.checkFit(ctx, leaderTemplate); errors.Is(err, ErrUnfit) {
+		c.reject(ctx, err)
+		return err
+	} else if err != nil {
+		return err
+	}
 	listener, err := c.Dir.Listen(c.Unit.Name)
 	if err != nil {
 		return err
@@ -76,12 +90,29 @@ func (c *Candidate) Run(ctx context.Context) error {
 	return c.takePart(ctx)
 }
 
+// reject stops a service that is unfit for the election, and tells the store why. A name that is misspelled leaves no trace.
+func (c *Candidate) reject(ctx context.Context, why error) {
+	s, err := c.read(ctx)
+	if err != nil || s.Load != "loaded" || s.ID != c.Unit.Name {
+		return
+	}
+	_ = c.beginStop(ctx) // a unit may refuse that, and why says so
+	c.changeReport(func(r *recipes.ServiceReport) { r.Hazard = reportText(why.Error()) })
+	c.leaveReport(why.Error())
+}
+
 // takePart opens one session after the other.
 func (c *Candidate) takePart(ctx context.Context) error {
 	if !c.takeOver(ctx) {
 		return nil
 	}
 	defer c.quit()
+	c.reportChanged = make(chan struct{}, 1)
+	surveying, stopSurveying := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stopSurveying()
+	running.Go(func() { (&surveyor{Candidate: c}).run(surveying) })
 	for {
 		err := c.withStore(ctx, func(s *store) error { return c.takeTurns(ctx, s) })
 		switch {
@@ -97,16 +128,16 @@ func (c *Candidate) takePart(ctx context.Context) error {
 
 func (c *Candidate) withStore(ctx context.Context, f func(*store) error) error {
 	return c.inSession(ctx, func(client *clientv3.Client, session *recipes.Session) error {
-		return f(&store{recipes.NewCandidacy(session, c.Name, c.MachineID), client, session})
+		return f(&store{Candidacy: recipes.NewCandidacy(session, c.Name, c.MachineID), client: client, session: session})
 	})
 }
 
 // takeOver ends what runs without this process: the term of one that has crashed, or a service from before lock-leader@.
 func (c *Candidate) takeOver(ctx context.Context) bool {
-	if s, err := c.read(ctx); err == nil && !s.IsDown() {
+	if s, err := c.readSet(ctx); err == nil && !s.isDown() {
 		c.setStatus(standby.Connecting, "stopping %s, which runs without the leadership", c.Unit.Name)
 	}
-	return c.stopGuard(ctx) == nil && c.stop(ctx)
+	return c.stopGuard(ctx) == nil && (c.stop(ctx) == nil || c.Fence(ctx) == nil)
 }
 
 // takeTurns ends with the session or with ctx.
@@ -130,12 +161,13 @@ func (c *Candidate) takeTurns(ctx context.Context, s *store) error {
 // awaitTurn waits until the back-off and all withdrawals have ended. It returns false if ctx ends first.
 func (c *Candidate) awaitTurn(ctx context.Context) bool {
 	const interval = 100 * time.Millisecond
-	if wait := time.Until(c.nextTurn); wait > 0 && ctx.Err() == nil {
+	if c.lastFailure != nil && ctx.Err() == nil {
 		c.setStatus(standby.BackingOff, "backing off until %s: %v", clockTime(c.nextTurn), c.lastFailure)
-		if !retry.Sleep(ctx, wait) {
+		if !retry.Sleep(ctx, time.Until(c.nextTurn)) {
 			return false
 		}
-		c.resetFailed(ctx)
+		c.lastFailure = nil
+		c.resetAllFailed(ctx)
 	}
 	return ctx.Err() == nil && retry.Until(ctx, interval, func() bool {
 		if !c.isWithdrawn() {
@@ -154,10 +186,12 @@ func (c *Candidate) takeTurn(inSession context.Context, s *store) error {
 		return err
 	}
 	defer c.setTurn(nil)
+	s.published.Store(nil) // an operator may have removed the record since the last turn
+	c.wakeSurveyor()
 	leadership, err := c.campaign(ctx, s)
 	switch {
 	case err == nil:
-		return c.lead(ctx, s, leadership)
+		return c.lead(inSession, ctx, s, leadership)
 	case ctx.Err() != nil, errors.Is(err, recipes.ErrKeyDeleted): // the last: a move has sent it to the end of the queue
 		return nil
 	}
@@ -175,14 +209,36 @@ func (c *Candidate) campaign(ctx context.Context, s *store) (*recipes.Leadership
 	return recipes.NewElection(s.session, c.Name, &recipes.ElectionOptions{Reason: c.Unit.Name}).Campaign(coordv1.WithReserve(ctx), host)
 }
 
-// quit removes a disabled candidate from the store. Any other one is expected back, so it stays, and counts as down.
+// quit removes a disabled candidate from the store, unless it has left something behind. Any other one is expected back, so it
+// stays, and counts as down.
 func (c *Candidate) quit() {
 	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
-	if !c.isDisabled(ctx, leaderTemplate) {
-		return
+	self, _ := c.readOf(ctx, leaderTemplate+"@"+c.Unit.Name) // without an answer, it only counts as down
+	switch {
+	case self.Load == "masked":
+		c.changeReport(func(r *recipes.ServiceReport) { r.IsMasked = true })
+		c.leaveReport("lock-leader@ is masked")
+	case c.failedCleanup() != "":
+		c.leaveReport(errStopping.Error())
+	case c.isDisabled(ctx, leaderTemplate):
+		if err := c.withStore(ctx, func(s *store) error { return s.Retire(ctx) }); err != nil {
+			c.Report(fmt.Sprintf("the store may still have this candidate (%v); to remove it: locksmithctl service forget %s HOST", err, c.Name))
+		}
 	}
-	if err := c.withStore(ctx, func(s *store) error { return s.Retire(ctx) }); err != nil {
-		c.Report(fmt.Sprintf("the store may still have this candidate (%v); to remove it: locksmithctl service forget %s HOST", err, c.Name))
+}
+
+// leaveReport writes the last report and note of a holder that ends.
+func (c *Candidate) leaveReport(note string) {
+	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
+	defer cancel()
+	err := c.withStore(ctx, func(s *store) error {
+		if err := s.Leave(ctx, reportText(note)); err != nil {
+			return err
+		}
+		return s.SetReport(ctx, c.currentReport())
+	})
+	if err != nil {
+		c.Report("cannot tell the store why this candidate ends: " + c.Explain(err))
 	}
 }

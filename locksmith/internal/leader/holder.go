@@ -20,6 +20,10 @@ const (
 	reloadTimeout = time.Minute
 )
 
+// mark is the content of the file by which a holder claims a unit. Holders of release 5 leave that file empty. They do not start
+// parts, so the generator gates none while such a holder runs.
+const mark = "parts\n"
+
 // Holder is what lock-leader@ and lock-timer@ have in common.
 type Holder struct {
 	Unit
@@ -36,12 +40,12 @@ type Holder struct {
 	Ready func()
 }
 
-// claim checks the unit, and makes the generator keep its condition until release, even if the holder is disabled meanwhile.
+// claim makes the generator gate the unit until release, however the holder was started, and even if it is disabled meanwhile.
 func (h *Holder) claim(ctx context.Context, template string) (release func(), err error) {
-	if err := h.checkFit(ctx, template); err != nil {
+	if err := os.WriteFile(h.path(template), []byte(mark), 0o600); err != nil {
 		return nil, err
 	}
-	return func() { h.release(template) }, os.WriteFile(h.path(template), nil, 0o600)
+	return func() { h.release(template) }, h.makeGate(ctx)
 }
 
 func (h *Holder) release(template string) {
@@ -59,8 +63,13 @@ func (h *Holder) release(template string) {
 	}
 }
 
+// isDisabled reports whether the next boot will neither start the holder nor gate its unit.
 func (h *Holder) isDisabled(ctx context.Context, template string) bool {
-	isEnabled, err := h.Systemd.IsEnabled(ctx, template+"@"+h.Unit.Name)
+	self, err := h.readOf(ctx, template+"@"+h.Unit.Name)
+	if err != nil || len(self.WantedBy) > 0 || len(self.RequiredBy) > 0 {
+		return false
+	}
+	isEnabled, err := h.Systemd.IsEnabled(ctx, self.ID) // the unit that wants it may not be loaded
 	return err == nil && !isEnabled
 }
 

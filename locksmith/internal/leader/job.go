@@ -46,6 +46,9 @@ func (j *Job) Run(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	if err := j.checkFit(ctx, timerTemplate); err != nil {
+		return err
+	}
 	err = j.serve(ctx)
 	if ctx.Err() != nil && !j.isReady { // the queued start must not outlive the condition
 		return j.beginStop(context.WithoutCancel(ctx))
@@ -94,7 +97,7 @@ func (j *Job) ready() {
 
 // catchUp runs the job if no timer will fire for a run that it needs. It also serves a timer that fires meanwhile: that start finds
 // this process active, and is skipped.
-func (j *Job) catchUp(ctx context.Context, s *bus.Service, before timers) error {
+func (j *Job) catchUp(ctx context.Context, s *bus.Component, before timers) error {
 	if before.times == nil {
 		j.report("no timer of " + j.Unit.Name + " is active")
 		return nil
@@ -117,7 +120,7 @@ func (j *Job) catchUp(ctx context.Context, s *bus.Service, before timers) error 
 }
 
 // runDueTimes also serves the due times that pass before this process ends: the timer's starts find it active, and are skipped.
-func (j *Job) runDueTimes(ctx context.Context, s *bus.Service, times *schedule.Schedule) error {
+func (j *Job) runDueTimes(ctx context.Context, s *bus.Component, times *schedule.Schedule) error {
 	for due := times.Due(time.Now()); !due.IsZero(); due = times.Due(time.Now()) {
 		if err := j.underLock(ctx, "the run of "+clockTime(due), func(hold *recipes.Hold) error { return j.runIfDue(ctx, hold, times, due) }); err != nil {
 			return err
@@ -233,25 +236,25 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	defer t.end() //nolint:errcheck // a kill has ended the wait below
 	ctx, cancel := t.whileSafe(ctx)
 	defer cancel()
-	if err := j.start(ctx, &before); err != nil {
+	if err := j.start(ctx); err != nil {
 		return nil, err
 	}
 	j.ready()
-	var s bus.Service
+	var s *set
 	if !poll(ctx, func() bool {
 		s, err = t.look(ctx)
-		return err == nil && (s.IsDown() || s.Sub == "exited") // the second with RemainAfterExit=
+		return err == nil && (s.main.IsDown() || s.main.Sub == "exited") // the second with RemainAfterExit=
 	}) {
 		return nil, context.Cause(ctx)
 	}
 	if err := t.feed(); err != nil { // the guard may have ended it
 		return nil, err
 	}
-	return j.outcome(ctx, &before, &s)
+	return j.outcome(ctx, &before, s.main)
 }
 
 // outcome is that of runUnit for a service that is down again.
-func (j *Job) outcome(ctx context.Context, before, s *bus.Service) (result, interrupted error) {
+func (j *Job) outcome(ctx context.Context, before, s *bus.Component) (result, interrupted error) {
 	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
 	switch {
 	case s.Starts == before.Starts, s.Result == "exec-condition":

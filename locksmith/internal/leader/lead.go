@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/standby"
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // After a failure, a machine stays out of the election for a time that doubles. A term of healthyTime resets that.
@@ -18,99 +19,265 @@ const (
 	healthyTime            = 10 * time.Minute
 )
 
+// stopRetryPause is the time between two tries of a stop that has failed, while the machine keeps the leadership.
+const stopRetryPause = 2 * time.Second
+
 var errShutdown = errors.New("the machine shuts down")
 
-// lead runs the unit until ctx ends or the machine must hand over. It resigns when the unit has no process. Its only error is
-// [ErrUnfit].
-func (c *Candidate) lead(ctx context.Context, s *store, leadership *recipes.Leadership) error {
-	began := time.Now()
-	c.setStatus(standby.Leading, "leading since %s; starting %s", clockTime(began), c.Unit.Name)
-	t, why := c.begin(ctx, leadership.Hold())
-	if t != nil {
-		defer t.dismissGuard()
-		why = c.watch(ctx, s, t, began)
-		c.setStatus(standby.Leading, "stopping %s: %v", c.Unit.Name, why)
-	}
-	// The others must not count on this machine while it stops, and the stop must not wait for the store.
-	var leaving sync.WaitGroup
-	defer leaving.Wait()
-	leaving.Go(func() { _ = s.Leave(context.Background(), line.Of(why.Error(), recipes.MaxReasonBytes)) }) // the end of the session says the same
-	if t != nil {
-		if killed := t.end(); killed != nil {
-			c.setStatus(standby.Leading, "killed %s: %v", c.Unit.Name, killed)
-		}
+// leader is a candidate that has won. It hands over only what has stopped, unless its lease or its machine ends.
+//
+//	watch ──► stop ──► resign
+//	  ▲         │ fails
+//	  │         ├── for a move or a drain: refuse it ──────────────────┐
+//	  │         ├── after a failure: retry the stop for the back-off ──┤
+//	  │         └── when the holder ends: retry the stop, then resign  │
+//	  └────────────────────────────────────────────────────────────────┘
+type leader struct {
+	*Candidate
+	store    *store
+	term     *term
+	began    time.Time
+	answered recipes.Holder // the last request for a handover
+	active   []string       // the parts that were active at the last look
+	leaving  sync.WaitGroup // for the write that makes the machine not ready
+}
+
+// lead runs the service until turn ends or the machine must hand over, and then resigns. Its only error is [ErrUnfit].
+func (c *Candidate) lead(inSession, turn context.Context, s *store, leadership *recipes.Leadership) error {
+	c.controlling.Lock()
+	defer c.controlling.Unlock()
+	l := &leader{Candidate: c, store: s, began: time.Now()}
+	defer l.leaving.Wait()
+	c.setStatus(standby.Leading, "leading since %s; starting %s", clockTime(l.began), c.Unit.Name)
+	err := l.begin(turn, leadership.Hold())
+	if err != nil {
+		l.leave(err, 0)
+	} else {
+		defer l.term.dismissGuard()
+		l.run(inSession, turn)
 	}
 	resigning, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
 	_ = leadership.Resign(resigning) // the session keeps trying, or has ended
-	if errors.Is(why, ErrUnfit) {
-		return why
-	}
-	if _, hasFailed := errors.AsType[failure](why); hasFailed {
-		c.noteFailure(why, time.Since(began))
+	c.nextTurn = time.Now().Add(c.backOff)
+	if errors.Is(err, ErrUnfit) {
+		return err
 	}
 	return nil
 }
 
-// begin begins a term. If this machine is why it cannot, the error is a [failure].
-func (c *Candidate) begin(ctx context.Context, hold *recipes.Hold) (t *term, err error) {
-	if err = c.checkFit(ctx, leaderTemplate); err == nil {
-		t, err = c.beginTerm(ctx, hold, c.TTL, "COORDD_LOCK="+c.Name)
+// begin begins the term. If this machine is why it cannot, the error is a [failure].
+func (l *leader) begin(ctx context.Context, hold *recipes.Hold) (err error) {
+	if err = l.checkFit(ctx, leaderTemplate); err == nil {
+		l.term, err = l.beginTerm(ctx, hold, l.TTL, "COORDD_LOCK="+l.Name)
 	}
 	if err != nil && ctx.Err() == nil && hold.Valid() == nil && !errors.Is(err, ErrUnfit) {
-		return nil, failure{err}
+		return failure{err}
 	}
-	return t, err
+	return err
 }
 
-// watch starts the unit, and returns why it must stop.
-func (c *Candidate) watch(ctx context.Context, s *store, t *term, began time.Time) error {
-	ctx, cancel := t.whileSafe(ctx)
+// run returns when the term has ended.
+func (l *leader) run(inSession, turn context.Context) {
+	safe, cancel := l.term.whileSafe(inSession)
 	defer cancel()
-	state, err := t.look(ctx)
-	if err == nil {
-		err = c.start(ctx, &state)
+	for {
+		started := time.Now()
+		why := l.watch(turn)
+		l.setStatus(standby.Leading, "stopping %s: %v", l.Unit.Name, why)
+		l.leave(why, time.Since(started))
+		failed := l.stopCleanly()
+		if failed == nil && !isFailure(why) && safe.Err() == nil {
+			failed = l.checkSharedParts(safe)
+		}
+		if failed == nil || !l.keepsLeading(safe, why, failed) {
+			break
+		}
+		turn = l.resume(safe)
 	}
-	if err != nil && ctx.Err() == nil {
-		return failure{fmt.Errorf("start %s: %w", c.Unit.Name, err)}
+	if killed := l.term.end(); killed != nil {
+		l.setStatus(standby.Leading, "killed %s: %v", l.Unit.Name, killed)
 	}
-	m, isReported := &monitor{unit: c.Unit.Name, check: c.Check, deadline: c.Deadline, invocation: state.Invocation, since: began}, false
+	l.setRefusal(refusal{})
+	l.wakeSurveyor()
+}
+
+// leave tells the others not to count on this machine while it stops. The stop must not wait for the store.
+func (l *leader) leave(why error, ran time.Duration) {
+	l.leaving.Go(func() {
+		_ = l.store.Leave(context.Background(), reportText(why.Error())) // the end of the session says the same
+	})
+	if !isFailure(why) {
+		return
+	}
+	if ran >= healthyTime {
+		l.backOff = 0
+	}
+	l.backOff = min(max(2*l.backOff, minBackOff), maxBackOff)
+	l.lastFailure = why
+	l.setFailure(why.Error())
+}
+
+// stopCleanly returns nil if another machine may start the service.
+func (l *leader) stopCleanly() error {
+	if err := l.stop(l.term.alive); err != nil {
+		return err
+	}
+	return l.checkClean()
+}
+
+// checkSharedParts fails if a shared part has outlasted the stop. That ends a move or a drain, but holds up no failover, because the
+// other service may keep the part for ever.
+func (l *leader) checkSharedParts(ctx context.Context) error {
+	s, err := l.readSet(ctx)
+	if err != nil {
+		return err
+	}
+	for _, part := range s.shared {
+		if !part.IsDown() || hasFailedStopCommand(part) {
+			return errNotStopped(part)
+		}
+	}
+	return nil
+}
+
+// keepsLeading handles a stop that has failed, and reports whether the service must start here again. why is the reason for the
+// stop. safe ends with the holder, and when the lease is in danger.
+func (l *leader) keepsLeading(safe context.Context, why, failed error) bool {
+	if l.term.safe.Err() != nil {
+		return false
+	}
+	l.setStatus(standby.Leading, "cannot hand over: %v", failed)
+	l.refuse(failed)
+	if safe.Err() == nil && !isFailure(why) {
+		return true
+	}
+	l.setFailure(fmt.Sprintf("cannot hand over: %v; it has stopped because %v", failed, why))
+	since := time.Now()
+	for retry.Sleep(l.term.safe, stopRetryPause) && l.stopCleanly() != nil {
+		switch {
+		case l.isShuttingDown(l.term.safe): // which ends the processes that keep a mount busy
+			if time.Since(since) >= l.TTL {
+				return false
+			}
+		case safe.Err() != nil:
+			if !l.mayHaveSuccessor() {
+				return false
+			}
+		case time.Since(since) >= l.backOff:
+			return true
+		}
+	}
+	return false
+}
+
+func (l *leader) mayHaveSuccessor() bool {
+	_, service := l.readStatus(l.term.safe)
+	return service == nil || slices.ContainsFunc(l.store.Others(service), func(c recipes.ServiceCandidate) bool {
+		return !c.Report.IsMasked
+	})
+}
+
+// refuse makes the move or the drain fail that waits for this machine.
+func (l *leader) refuse(why error) {
+	if l.checkClean() == nil { // otherwise the record refuses drains, for as long as it lasts
+		l.setRefusal(refusal{why.Error(), time.Now().Add(refusalTime)})
+	}
+	l.changeReport(func(r *recipes.ServiceReport) {
+		r.Refusal = reportText(why.Error())
+		r.RefusedAt = time.Now().UTC()
+	})
+}
+
+// resume makes the machine ready again after a stop that has failed, and returns its next turn.
+func (l *leader) resume(safe context.Context) context.Context {
+	l.leaving.Wait()
+	l.lastFailure = nil // the back-off is over
+	l.enrolling.Lock()
+	defer l.enrolling.Unlock()
+	turn, end := context.WithCancelCause(safe)
+	l.setTurn(end)
+	if err := l.store.Enroll(turn); err != nil {
+		end(failure{err})
+	} else if err := l.term.permit(); err != nil {
+		end(failure{err})
+	}
+	return turn
+}
+
+// watch starts the service, and returns why it must stop.
+func (l *leader) watch(ctx context.Context) error {
+	ctx, cancel := l.term.whileSafe(ctx)
+	defer cancel()
+	if err := l.start(ctx, l.active...); err != nil && ctx.Err() == nil {
+		return failure{fmt.Errorf("start %s: %w", l.Unit.Name, err)}
+	}
+	started := time.Now()
+	m := &monitor{unit: l.Unit.Name, check: l.Check, deadline: l.Deadline, waitsSince: started}
+	asked := l.term.hold.ReleaseAsked()
+	isReported := false
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-t.hold.ReleaseAsked():
-			return askedBy(t.hold.Asker())
-		case <-time.After(min(max(time.Since(began)/10, minFeedInterval), maxPoll)):
+		case <-asked:
+			asked = nil // it stays closed, so later requests are polled
+		case <-time.After(min(max(time.Since(started)/10, minFeedInterval), maxPoll)):
 		}
-		if state, err = t.look(ctx); err != nil { // the service manager may be reloading
+		if err := l.checkRequests(); err != nil {
+			return err
+		}
+		s, err := l.term.look(ctx)
+		if err != nil { // the service manager may be reloading
 			continue
 		}
-		if err := m.judge(ctx, &state, time.Now()); err != nil && ctx.Err() == nil {
-			return c.blame(ctx, t, err)
+		l.noteParts(s)
+		if err := m.judge(ctx, s, l.has(succeededFile), time.Now()); err != nil && ctx.Err() == nil {
+			return l.blame(ctx, err)
 		}
-		if m.isRunning && !isReported {
-			c.setStatus(standby.Leading, "leading since %s", clockTime(began))
-			isReported = s.SetRunning(ctx, began) == nil
+		switch {
+		case isReported:
+		case m.isRunning:
+			l.setStatus(standby.Leading, "leading since %s", clockTime(l.began))
+			l.setFailure("")
+			isReported = l.store.SetRunning(ctx, l.began) == nil
+		case time.Since(started) > l.Deadline:
+			l.setFailure(fmt.Sprintf("%s has been starting for more than %v", l.Unit.Name, l.Deadline))
 		}
 	}
+}
+
+func (l *leader) noteParts(s *set) {
+	l.setParts(s.partNames())
+	l.active = nil
+	for _, part := range s.parts {
+		if part.IsActive() {
+			l.active = append(l.active, part.ID)
+		}
+	}
+}
+
+// checkRequests returns a new request for a handover. It refuses one that is bound to fail, without a stop.
+func (l *leader) checkRequests() error {
+	asker := l.term.hold.Asker()
+	if asker == nil || asker.String() == l.answered.String() {
+		return nil
+	}
+	l.answered = *asker
+	if err := l.checkClean(); err != nil {
+		l.refuse(err)
+		return nil
+	}
+	return askedBy(asker)
 }
 
 // blame returns the failure of a service, unless the guard or a shutdown has ended it.
-func (c *Candidate) blame(ctx context.Context, t *term, failed error) error {
-	if err := t.feed(); err != nil {
+func (l *leader) blame(ctx context.Context, failed error) error {
+	if err := l.term.feed(); err != nil {
 		return err
 	}
-	if c.isShuttingDown(ctx) {
+	if l.isShuttingDown(ctx) {
 		return failure{errShutdown}
 	}
 	return failed
-}
-
-func (c *Candidate) noteFailure(why error, led time.Duration) {
-	if led >= healthyTime {
-		c.backOff = 0
-	}
-	c.backOff = min(max(2*c.backOff, minBackOff), maxBackOff)
-	c.lastFailure, c.nextTurn = why, time.Now().Add(c.backOff)
 }

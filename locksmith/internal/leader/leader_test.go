@@ -51,7 +51,7 @@ func (f *fleet) newHost() *host {
 	h := &host{fakeSystemd: &fakeSystemd{t: f.T, running: &f.running}, Line: f.server.NewLine()}
 	h.unit = &Unit{Name: "app.service", Dir: standby.Dir(f.TempDir()), Systemd: h.fakeSystemd}
 	must.Succeed(os.MkdirAll(h.unit.path(""), 0o700))
-	h.service = bus.Service{
+	h.service.Service = bus.Service{
 		Unit: bus.Unit{ID: h.unit.Name, Load: "loaded", Active: "inactive"}, Needs: []string{h.unit.path(permitFile)}, Triggers: []string{"app.timer"},
 	}
 	h.holder = Holder{
@@ -209,8 +209,9 @@ func TestMonitor(t *testing.T) {
 		"a check that never has": {"false", 30 * time.Second, []bus.Service{active("a", 0), active("a", 0), active("a", 0)}, "not passed within"},
 	} {
 		m, now := &monitor{unit: "app.service", check: []string{c.check}, deadline: time.Minute}, time.Now()
+		m.waitsSince = now
 		for i, s := range c.states {
-			err := m.judge(t.Context(), &s, now.Add(time.Duration(i)*c.every))
+			err := m.judge(t.Context(), &set{main: &bus.Component{Service: s}}, false, now.Add(time.Duration(i)*c.every))
 			if wantsFailure := i == len(c.states)-1 && c.want != ""; wantsFailure != (err != nil) || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s, at state %d: %v", name, i, err)
 			}

@@ -2,9 +2,11 @@ package leader
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -40,4 +42,30 @@ func (Manager) KillCgroup(path string) {
 		_, _ = file.WriteString("1") // the service manager kills too
 		_ = file.Close()             // nothing is buffered
 	}
+}
+
+// KillProcess needs CAP_KILL.
+func (Manager) KillProcess(pid uint32) error {
+	if pid == 0 { // a process of another PID namespace; kill(2) would take it for the caller's group
+		return syscall.EINVAL
+	}
+	if err := syscall.Kill(int(pid), syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {
+		return err
+	}
+	return nil
+}
+
+// IsDescendant follows the parents in /proc.
+func (Manager) IsDescendant(pid, ancestor uint32) bool {
+	for pid > 1 {
+		if pid == ancestor {
+			return true
+		}
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has ended
+		_, parent, _ := strings.Cut(string(status), "\nPPid:")
+		if _, err := fmt.Sscan(parent, &pid); err != nil {
+			return false
+		}
+	}
+	return false
 }

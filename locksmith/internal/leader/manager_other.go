@@ -15,3 +15,9 @@ func (Manager) Uptime() time.Duration { return 0 }
 
 // KillCgroup works only on Linux.
 func (Manager) KillCgroup(string) {}
+
+// KillProcess works only on Linux.
+func (Manager) KillProcess(uint32) error { return errors.ErrUnsupported }
+
+// IsDescendant works only on Linux.
+func (Manager) IsDescendant(uint32, uint32) bool { return false }

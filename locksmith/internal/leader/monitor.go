@@ -2,7 +2,10 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
@@ -11,7 +14,7 @@ import (
 
 const (
 	checkInterval = 5 * time.Second // also the time that one check may take
-	// maxFailures is how many failed checks in a row, or restarts by systemd, make the leader hand over.
+	// maxFailures is how many failed checks in a row, or restarts after failures, make the leader hand over.
 	maxFailures = 3
 	// stableTime is how long a service must run until its restarts are forgiven.
 	stableTime = time.Minute
@@ -22,6 +25,11 @@ const (
 // failure is why a leader hands over and backs off.
 type failure struct{ error }
 
+func isFailure(err error) bool {
+	_, is := errors.AsType[failure](err)
+	return is
+}
+
 // monitor judges a service that this machine leads. A restart or a reload by others is no failure.
 type monitor struct {
 	unit     string
@@ -29,39 +37,94 @@ type monitor struct {
 	deadline time.Duration
 
 	invocation   string    // at the last look
-	since        time.Time // when the service was last seen to start; it waits for its job, or is active, since then
-	activeSince  time.Time // zero unless it is active
-	forgiven     uint32    // restarts
+	restarts     uint32    // at the last look
+	crashes      uint32    // restarts after a failure, since the service was last stable
+	waitsSince   time.Time // since when its start may have waited for units outside the set
+	activeSince  time.Time // zero unless it works
 	isRunning    bool      // this invocation has settled, and has passed its check
 	nextCheck    time.Time
 	failedChecks int
 }
 
-// judge returns a [failure] if the machine must hand over.
-func (m *monitor) judge(ctx context.Context, s *bus.Service, now time.Time) error {
-	isActive := s.Active == "active" || s.Active == "reloading" || s.Active == "refreshing"
-	if s.Invocation != m.invocation || !isActive && s.Active != "inactive" { // systemd limits starts and stops itself
-		m.invocation, m.since, m.activeSince, m.isRunning, m.failedChecks = s.Invocation, now, time.Time{}, false, 0
-	}
-	if isActive && m.activeSince.IsZero() {
-		m.activeSince = now
-	}
-	if s.Restarts < m.forgiven || isActive && now.Sub(m.activeSince) >= stableTime {
-		m.forgiven = s.Restarts
-	}
-	switch {
-	case s.IsDown() && s.Active == "failed":
-		return failure{fmt.Errorf("%s is %s", m.unit, s.Unit)}
-	case s.IsDown():
-		return failure{fmt.Errorf("%s has ended, was stopped by hand, or did not start", m.unit)}
-	case s.Restarts >= m.forgiven+maxFailures:
-		return failure{fmt.Errorf("systemd has restarted %s %d times", m.unit, s.Restarts-m.forgiven)}
-	case s.Active == "inactive" && now.Sub(m.since) >= m.deadline:
+// judge returns a [failure] if the machine must hand over. hasSucceeded says that the last run of the service has ended well.
+func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time.Time) error {
+	main := s.main
+	isPausing := strings.HasPrefix(main.Sub, "auto-restart") && main.Result == "success"
+	isIdle := main.IsDown() && main.Active == "inactive" && hasSucceeded && (isTask(main) || isListening(s))
+	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.Sub == "start")
+	m.observe(s, works, hasSucceeded, now)
+	switch part := failedVitalPart(s); {
+	case hasFailed(main):
+		return failure{fmt.Errorf("%s is %s", m.unit, main.Unit)}
+	case part != nil:
+		return failure{fmt.Errorf("%s is %s", part.ID, part.Unit)}
+	case main.IsDown() && !isIdle:
+		return failure{fmt.Errorf("%s has ended, was stopped by hand, or did not start. To keep it stopped, run on the standbys "+
+			"and then on the leader: systemctl mask --now %s@%s", m.unit, leaderTemplate, strings.TrimSuffix(m.unit, ".service"))}
+	case m.crashes >= maxFailures:
+		return failure{fmt.Errorf("systemd has restarted %s %d times", m.unit, m.crashes)}
+	case now.Sub(m.waitsSince) >= m.deadline:
 		return failure{fmt.Errorf("the start of %s has waited for other units for %v", m.unit, m.deadline)}
-	case !isActive || now.Sub(m.activeSince) < settleTime || now.Before(m.nextCheck):
+	case !works, now.Sub(m.activeSince) < settleTime, now.Before(m.nextCheck), isPausing && m.isRunning:
 		return nil
 	}
 	return m.runCheck(ctx, now)
+}
+
+// observe updates the counters and times with one look.
+func (m *monitor) observe(s *set, works, hasSucceeded bool, now time.Time) {
+	main := s.main
+	// A worker that ends after each batch may never be active for long. Its runs count as one until it has settled.
+	isNextBatch := hasSucceeded && main.Restarts > 0 && !m.isRunning
+	if (main.Invocation != m.invocation || !works) && !isNextBatch {
+		m.activeSince = time.Time{}
+		m.isRunning = false
+		m.failedChecks = 0
+	}
+	if works && m.activeSince.IsZero() {
+		m.activeSince = now
+	}
+	switch {
+	case main.Restarts < m.restarts, hasSucceeded, works && now.Sub(m.activeSince) >= stableTime:
+		m.crashes = 0
+	default:
+		m.crashes += main.Restarts - m.restarts
+	}
+	isChanging := func(c *bus.Component) bool { return c.Active == "activating" || c.Active == "deactivating" }
+	if main.Active != "inactive" || !main.HasJob || slices.ContainsFunc(s.parts, isChanging) { // systemd limits those itself
+		m.waitsSince = now
+	}
+	m.invocation = main.Invocation
+	m.restarts = main.Restarts
+}
+
+// isTask reports whether a service is meant to end, and is never active.
+func isTask(c *bus.Component) bool { return c.OneShot && !c.RemainsAfterExit }
+
+// isListening reports whether a connection would start the service.
+func isListening(s *set) bool {
+	return slices.ContainsFunc(s.parts, func(c *bus.Component) bool { return c.IsActive() && slices.Contains(s.main.Triggers, c.ID) })
+}
+
+func hasFailed(c *bus.Component) bool { return c.IsDown() && c.Active == "failed" }
+
+// failedVitalPart returns a failed part without which the service does not work, or nil. A part is vital if the service requires
+// it. For a service that only stands for its daemons, so is the last one of them, and the last instance of a template.
+func failedVitalPart(s *set) *bus.Component {
+	isDaemon := func(c *bus.Component) bool { return isService(c.ID) && !c.OneShot }
+	for _, part := range s.parts {
+		if !hasFailed(part) {
+			continue
+		}
+		template := part.ID[:strings.Index(part.ID, "@")+1] // "" for a unit that is no instance
+		hasPeer := slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
+			return isDaemon(c) && !c.IsDown() && strings.HasPrefix(c.ID, template)
+		})
+		if slices.Contains(part.RequiredBy, s.main.ID) || (s.main.Sub == "exited" && isDaemon(part) && !hasPeer) {
+			return part
+		}
+	}
+	return nil
 }
 
 // runCheck gives a service that has just started until the deadline to pass.

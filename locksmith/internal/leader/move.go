@@ -48,6 +48,7 @@ func (m *Move) Target(s *recipes.Service) (int, error) {
 // Run asks the leader of s to hand over, and returns the service when it runs on the standby at an index of s.Waiting.
 func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.Service, error) {
 	from, to := *s.Leader, s.Waiting[target]
+	lastRefusal := leaderReport(&s).RefusedAt
 	if err := m.ask(ctx, from, s.Waiting[:target]); err != nil {
 		return s, err
 	}
@@ -59,6 +60,10 @@ func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.
 			return false
 		}
 		s = now
+		if report := leaderReport(&s); s.Leader != nil && s.Leader.Key == from.Key && !report.RefusedAt.Equal(lastRefusal) {
+			outcome = fmt.Errorf("%s keeps the service: %s", line.Printable(from.Holder.Host), line.Printable(report.Refusal))
+			return true
+		}
 		at := slices.IndexFunc(s.Candidates, func(c recipes.ServiceCandidate) bool { return c.Lease == to.Lease })
 		if at >= 0 && !s.Candidates[at].IsReady {
 			outcome = fmt.Errorf("%s has not taken over: %s", line.Printable(to.Holder.Host), WhyNotReady(s.Candidates[at]))
@@ -70,6 +75,13 @@ func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.
 		return s, ctx.Err()
 	}
 	return s, outcome
+}
+
+func leaderReport(s *recipes.Service) recipes.ServiceReport {
+	if leading := s.Leading(); leading != nil {
+		return leading.Report
+	}
+	return recipes.ServiceReport{}
 }
 
 // ask sends the standbys that are ahead to the end of the queue, and asks the leader. It never removes a leader: a standby that

@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,12 +19,33 @@ const maxStatusBytes = 1000
 func (c *Candidate) setStatus(state standby.State, format string, args ...any) {
 	status := standby.Status{State: state, Text: line.Of(fmt.Sprintf(format, args...), maxStatusBytes)}
 	c.mu.Lock()
-	isNew := status != c.status
-	c.status = status
-	c.mu.Unlock()
-	if isNew {
-		c.Report(status.Text)
+	defer c.mu.Unlock()
+	if status != c.status {
+		c.status = status
+		c.showStatus()
 	}
+}
+
+// setParts tells people, the guard and reboots which units belong to the service.
+func (c *Candidate) setParts(parts []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Equal(parts, c.parts) {
+		return
+	}
+	if c.Dir.WriteParts(c.Unit.Name, parts) == nil { // otherwise the next look tries again
+		c.parts = parts
+		c.showStatus()
+	}
+}
+
+// showStatus needs mu.
+func (c *Candidate) showStatus() {
+	text := c.status.Text
+	if len(c.parts) > 0 {
+		text += "; parts: " + line.Of(strings.Join(c.parts, ", "), maxStatusBytes)
+	}
+	c.Report(text)
 }
 
 // showLeader keeps the status of a standby up to date, until ctx ends.
@@ -49,6 +71,9 @@ func (c *Candidate) showLeaderOnce(ctx context.Context, s *store) (isSettled boo
 	if service.Leader != nil && service.Leader.Lease != s.session.Lease() {
 		c.setStatus(standby.Ready, "standby; %s", DescribeLeader(&service))
 	}
+	if leading := service.Leading(); leading != nil && leading.IsReady && isRunning(&service) {
+		c.setFailure("")
+	}
 	return service.Leader == nil || isRunning(&service)
 }
 
@@ -72,6 +97,8 @@ func DescribeLeader(s *recipes.Service) string {
 		return "nobody runs it until an old lease of " + line.Printable(s.Leader.Holder.Host) + " has ended"
 	case leading == nil:
 		return line.Printable(s.Leader.Holder.Identity) + " leads without lock-leader@"
+	case s.IsDown():
+		return line.Printable(leading.Host + " leads, but the service does not work: " + leading.Report.Failure)
 	case leading.RunningSince.IsZero():
 		return line.Printable(leading.Host) + " leads, and starts the service"
 	default:

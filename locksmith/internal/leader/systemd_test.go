@@ -14,7 +14,10 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/bus"
 )
 
-const guardPID = 7
+const (
+	guardPID  = 7
+	mountUnit = "srv.mount"
+)
 
 // fakeSystemd has one service with its drop-in, a timer, and the guard. It fails the test if the services of two machines run at once.
 type fakeSystemd struct {
@@ -22,19 +25,22 @@ type fakeSystemd struct {
 	unit    *Unit
 	running *atomic.Int32 // services with processes, on all machines
 
-	mu       sync.Mutex
-	service  bus.Service
-	token    string // of the last start
-	leftover bool   // a process outlives a stop
-	hasGuard bool
-	startsAt time.Time
-	watchdog *time.Timer
-	next     *time.Timer // the end of a stop or of a job
+	mu        sync.Mutex
+	service   bus.Component
+	isMounted bool
+	token     string // of the last start
+	leftover  bool   // a process outlives a stop
+	hasGuard  bool
+	startsAt  time.Time
+	watchdog  *time.Timer
+	next      *time.Timer // the end of a stop or of a job
 
 	// Tests set these.
 	stopTime, runTime time.Duration // 0: the service runs for ever
 	isPersistent      bool
 	isDisabled        bool
+	isBusy            bool // the mount, which tests add to ConsistsOf of the service
+	failsToStop       bool
 	isBroken          bool
 	isFrozen          bool // the holder's calls block
 	calendar          string
@@ -95,6 +101,8 @@ func (f *fakeSystemd) startService() {
 	token, _ := os.ReadFile(f.unit.path(tokenFile))
 	f.token, f.service.Result, f.service.Signal = string(token), "success", 0
 	f.service.Starts++
+	f.service.WasActive = true
+	f.isMounted = true
 	f.service.Invocation += "i"
 	f.set("active", 1, false)
 	switch {
@@ -125,9 +133,15 @@ func (f *fakeSystemd) endGuard() {
 
 func isGuard(name string) bool { return strings.HasPrefix(name, "lock-guard@") }
 
-func (f *fakeSystemd) Service(_ context.Context, name string) (s bus.Service, _ error) {
+func (f *fakeSystemd) Component(_ context.Context, name string) (s bus.Component, _ error) {
 	f.call(func() {
 		switch {
+		case name == mountUnit:
+			s.Unit = bus.Unit{ID: name, Load: "loaded", Active: "inactive"}
+			s.Needs = f.service.Needs
+			if f.isMounted {
+				s.Active = "active"
+			}
 		case !isGuard(name):
 			s = f.service
 		case f.hasGuard:
@@ -152,9 +166,13 @@ func (f *fakeSystemd) Start(_ context.Context, name string) error {
 
 func (f *fakeSystemd) Stop(_ context.Context, name string) error {
 	f.call(func() {
+		f.isMounted = f.isMounted && f.isBusy
 		switch {
 		case isGuard(name):
 			f.endGuard()
+		case f.service.Active == "active" && f.failsToStop:
+			f.service.Result = "exit-code"
+			f.set("failed", 0, false)
 		case f.service.Active == "active":
 			f.set("deactivating", 1, false)
 			f.after(f.stopTime+time.Millisecond, func() { f.service.Signal = syscall.SIGTERM; f.set("inactive", 0, true) })
@@ -177,6 +195,12 @@ func (f *fakeSystemd) SetWatchdog(pid uint32, after time.Duration) (err error) {
 func (f *fakeSystemd) Kill(context.Context, string) error { f.call(f.killService); return nil }
 func (f *fakeSystemd) KillCgroup(string)                  {}
 
+func (f *fakeSystemd) KillProcess(uint32) error { return f.Kill(context.Background(), f.unit.Name) }
+
+func (f *fakeSystemd) IsDescendant(pid, ancestor uint32) bool { return pid == ancestor }
+
+func (f *fakeSystemd) StopUnordered(ctx context.Context, name string) error { return f.Stop(ctx, name) }
+
 func (f *fakeSystemd) Uptime() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 func (f *fakeSystemd) ResetFailed(_ context.Context, name string) error {
@@ -188,13 +212,13 @@ func (f *fakeSystemd) ResetFailed(_ context.Context, name string) error {
 	return nil
 }
 
-func (f *fakeSystemd) Processes(context.Context, string) (n int, _ error) {
+func (f *fakeSystemd) Processes(context.Context, string) (all []bus.Process, _ error) {
 	f.call(func() {
 		if f.hasProcesses() {
-			n = 1
+			all = []bus.Process{{PID: 1}}
 		}
 	})
-	return n, nil
+	return all, nil
 }
 
 func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) {

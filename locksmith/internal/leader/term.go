@@ -11,15 +11,16 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
 	// killMargin is how long before the end of the lease the service is killed. It covers the 250 ms by which a watchdog may be
-	// late, the start of the fence, and minCleanupTime.
+	// late, the start of the fence, and minOrderedTime or killTimeout.
 	killMargin = 2 * time.Second
+	// killTimeout is how long a kill that spares the cleanup may wait for systemd. lock-guard@.service has the same limit.
+	killTimeout = time.Second
 	// MinTTL leaves time for a renewal beside that.
 	MinTTL = 6 * time.Second
 	// The watchdog is set more often as its end comes closer.
@@ -36,7 +37,7 @@ type term struct {
 	grace time.Duration // between the stop and the kill of a service whose lease is in danger
 
 	guardPID uint32
-	cgroup   atomic.Pointer[string] // as last read
+	lastSeen atomic.Pointer[set]
 	// safe ends when the service must stop, and alive when it must be killed. Their causes say why.
 	safe, alive      context.Context
 	endanger, expire context.CancelCauseFunc
@@ -58,8 +59,8 @@ func (u *Unit) beginTerm(ctx context.Context, hold *recipes.Hold, ttl time.Durat
 	}
 	t.alive, t.expire = context.WithCancelCause(context.Background())
 	t.safe, t.endanger = context.WithCancelCause(t.alive)
-	if err = t.feed(); err == nil {
-		err = u.permit(hold, variables...)
+	if err = u.writeToken(hold, variables...); err == nil {
+		err = t.permit()
 	}
 	if err != nil {
 		t.expire(err)
@@ -72,11 +73,22 @@ func (u *Unit) beginTerm(ctx context.Context, hold *recipes.Hold, ttl time.Durat
 	return t, nil
 }
 
+// permit lets the units start.
+func (t *term) permit() error {
+	if err := t.feed(); err != nil {
+		return err
+	}
+	if err := t.remove(succeededFile); err != nil {
+		return err
+	}
+	return os.WriteFile(t.path(permitFile), nil, 0o600)
+}
+
 // feed sets the watchdog to what is left of the lease. An error means that the service must be killed.
 func (t *term) feed() error {
 	now := t.Systemd.Uptime() // first, so that a delay makes the expiry earlier
 	left := t.hold.Remaining() - killMargin
-	_ = os.WriteFile(t.path(expiryFile), strconv.AppendInt(nil, int64(now+left+killMargin), 10), 0o600) // see cleanupTime
+	_ = os.WriteFile(t.path(expiryFile), strconv.AppendInt(nil, int64(now+left+killMargin), 10), 0o600) // see orderedTime
 	if err := t.hold.Valid(); err != nil && !errors.Is(err, recipes.ErrSessionExpired) {
 		return err
 	}
@@ -103,23 +115,35 @@ func (t *term) keepFeeding(ctx context.Context) {
 			return
 		}
 		if err := t.feed(); err != nil {
-			_ = t.remove(permitFile) // the fence tries again
-			if cgroup := t.cgroup.Load(); cgroup != nil {
-				t.Systemd.KillCgroup(*cgroup)
-			}
 			t.expire(err)
+			t.killInTime()
 			return
 		}
 	}
 }
 
-// look reads the state of the service.
-func (t *term) look(ctx context.Context) (bus.Service, error) {
-	s, err := t.read(ctx)
-	if s.Cgroup != "" {
-		t.cgroup.Store(&s.Cgroup)
+// killInTime kills the workload. If systemd does not say in time what the workload is, it kills the whole cgroups.
+func (t *term) killInTime() {
+	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
+	defer cancel()
+	if t.Kill(ctx) == nil {
+		return
 	}
-	return s, err
+	if s := t.lastSeen.Load(); s != nil {
+		for _, c := range s.owned() {
+			t.Systemd.KillCgroup(c.Cgroup)
+		}
+	}
+}
+
+// look reads the state of the set.
+func (t *term) look(ctx context.Context) (*set, error) {
+	s, err := t.readSet(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t.lastSeen.Store(s)
+	return s, nil
 }
 
 // whileSafe returns a context that also ends when the service must stop.
@@ -129,13 +153,12 @@ func (t *term) whileSafe(ctx context.Context) (context.Context, context.CancelFu
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// end stops the service, or kills it if the lease does not last that long. Nothing interrupts it: the caller may release the hold
-// only when the cgroup is empty. It returns why the service was killed, or nil. Call dismissGuard after the release.
+// end stops the service, or fences it if the stop fails or the lease does not last that long. Nothing interrupts it: the caller may
+// release the hold only when the workload has ended. It returns why the service was fenced, or nil. Call dismissGuard after the release.
 func (t *term) end() (killed error) {
-	if !t.stop(t.alive) {
-		killed = context.Cause(t.alive)
-		t.Fence(context.Background())
-		t.resetFailed(context.Background())
+	if killed = t.stop(t.alive); killed != nil {
+		killed = errors.Join(killed, t.Fence(context.Background()))
+		t.resetAllFailed(context.Background())
 	}
 	t.stopFeeding()
 	_ = t.remove(expiryFile) // the next term replaces it

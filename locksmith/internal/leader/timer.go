@@ -20,7 +20,7 @@ type timers struct {
 	fired        uint64             // changes when one fires
 }
 
-func (j *Job) readTimers(ctx context.Context, s *bus.Service) (all timers, err error) {
+func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var events []string

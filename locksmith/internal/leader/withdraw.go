@@ -51,6 +51,12 @@ func (c *Candidate) setTurn(end context.CancelCauseFunc) {
 	c.endTurn = end
 }
 
+func (c *Candidate) setRefusal(r refusal) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.refusal = r
+}
+
 // enroll begins a turn, unless the machine has just been withdrawn.
 func (c *Candidate) enroll(ctx context.Context, s *store, end context.CancelCauseFunc) (isEnrolled bool, err error) {
 	c.enrolling.Lock()
@@ -89,8 +95,10 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 	}
 	others := s.Others(&service)
 	status.IsSole, status.IsDown = len(others) == 0, !isRunning(&service)
-	switch {
+	switch unclean := c.checkClean(); {
 	case status.IsSole, status.State == standby.BackingOff:
+	case status.State == standby.Leading && unclean != nil:
+		status.Needed = "it cannot hand over: " + unclean.Error()
 	case status.State == standby.Leading && time.Now().Before(refusal.until):
 		status.Needed = fmt.Sprintf("its last handover has failed, so the next one waits until %s, or for 'locksmithctl service move %s': %s",
 			clockTime(refusal.until), c.Name, refusal.why)
@@ -130,10 +138,8 @@ func (c *Candidate) Withdraw(ctx context.Context) (status standby.Status, end fu
 		status, service = c.readStatus(ctx)
 		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || status.State == standby.Withdrawn && isRunning(service)
 	})
-	if hasLed && status.Needed != "" {
-		c.mu.Lock()
-		c.refusal = refusal{status.Needed, time.Now().Add(refusalTime)}
-		c.mu.Unlock()
+	if hasLed && status.Needed != "" && status.State != standby.Leading { // a leader whose stop has failed has refused already
+		c.setRefusal(refusal{status.Needed, time.Now().Add(refusalTime)})
 	}
 	if ctx.Err() != nil || status.Needed != "" {
 		c.endWithdrawal(true)

@@ -16,6 +16,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -26,6 +27,7 @@ type Dir string
 const (
 	defaultDir = "/run/lock-leader"
 	socketName = "socket"
+	partsName  = "parts" // one unit on each line; lock-guard@.service reads it too
 	// maxBytes bounds what one side reads from a connection.
 	maxBytes = 1 << 20
 )
@@ -102,9 +104,31 @@ func (d Dir) Units() (units []string, err error) {
 	return units, err
 }
 
-// Ask returns the status of the candidate for a unit, or [ErrNoCandidate]. Needed, IsSole and IsDown come from a linearizable read.
+// WriteParts records the units that run only where the service of a candidate does.
+func (d Dir) WriteParts(unit string, parts []string) error {
+	path := filepath.Join(d.Of(unit), partsName)
+	if err := os.WriteFile(path+".new", []byte(strings.Join(parts, "\n")), 0o644); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
+}
+
+// serviceOf returns the service that a unit is a part of, or else the unit.
+func (d Dir) serviceOf(unit string) string {
+	services, _ := d.Units() // a call of the unit's own socket then fails with the reason
+	for _, service := range services {
+		parts, _ := os.ReadFile(filepath.Join(d.Of(service), partsName)) // most services have none
+		if slices.Contains(strings.Fields(string(parts)), unit) {
+			return service
+		}
+	}
+	return unit
+}
+
+// Ask returns the status of the candidate for a service or one of its parts, or [ErrNoCandidate]. Needed, IsSole and IsDown come
+// from a linearizable read.
 func (d Dir) Ask(ctx context.Context, unit string) (Status, error) {
-	c, err := d.dial(ctx, unit)
+	c, err := d.dial(ctx, d.serviceOf(unit))
 	if err != nil {
 		return Status{}, err
 	}

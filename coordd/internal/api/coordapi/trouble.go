@@ -49,7 +49,7 @@ func (c *troubleCollector) Collect(out chan<- prometheus.Metric) {
 	sum, highest := func(a, b float64) float64 { return a + b }, func(a, b float64) float64 { return max(a, b) }
 	c.send(out, "coordd_jobs_failed", "Number of jobs whose last finished run has failed; on the leader.", found.failed, sum)
 	c.send(out, "coordd_jobs_overdue_seconds", "Longest time since a job was due and has not run; on the leader.", found.overdueSeconds, highest)
-	c.send(out, "coordd_services_leaderless", "Number of services that have candidates but no leader; on the leader.", found.leaderless, sum)
+	c.send(out, "coordd_services_leaderless", "Number of services that have candidates but work on none of them; on the leader.", found.leaderless, sum)
 	out <- prometheus.MustNewConstMetric(prometheus.NewDesc("coordd_jobs_search_failed",
 		"Whether the leader could not read all jobs and services: 1 or 0.", nil, nil), prometheus.GaugeValue, searchFailed)
 }
@@ -78,7 +78,7 @@ func (c *troubleCollector) search(trouble) (found trouble, next time.Time, err e
 	defer client.Close()
 	services, servicesErr := recipes.ListServices(c.Stopping, client)
 	for _, service := range services {
-		if service.Leader == nil {
+		if service.IsDown() {
 			found.leaderless[service.Name] = 1
 		}
 	}

@@ -1,0 +1,49 @@
+package bus
+
+import (
+	"context"
+	"maps"
+	"strings"
+)
+
+// Component is the state of a unit of any type, with its relations to other units. What only services have is zero for the others.
+type Component struct {
+	Service
+	DropIns    []string // paths
+	PartOf     []string
+	ConsistsOf []string // the loaded units that are PartOf= this one
+	Before     []string
+
+	WasActive        bool   // its last start has succeeded
+	ControlPID       uint32 // of ExecStartPre=, ExecStop= and the like
+	RemainsAfterExit bool
+	// IsStateOnly says that the service is active without a main process, or was so before its stop. Its commands set up
+	// something like a mount or an address, and take it down.
+	IsStateOnly bool
+}
+
+// Component reads the state of a unit.
+func (Systemd) Component(ctx context.Context, name string) (c Component, err error) {
+	var activated, deactivated, mainExited uint64
+	var lastMainPID uint32
+	values := map[string]any{
+		"DropInPaths": &c.DropIns, "PartOf": &c.PartOf, "ConsistsOf": &c.ConsistsOf,
+		"Before": &c.Before, "ActiveEnterTimestampMonotonic": &activated, "ActiveExitTimestampMonotonic": &deactivated,
+	}
+	if strings.HasSuffix(name, ".service") {
+		maps.Copy(values, map[string]any{
+			"ControlPID": &c.ControlPID, "RemainAfterExit": &c.RemainsAfterExit,
+			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &mainExited,
+		})
+	}
+	c.Service, err = readService(ctx, name, values)
+	c.WasActive = activated != 0 && activated >= c.Starts
+	hasOutlivedMain := c.MainPID == 0 && c.ExitStatus == 0 && (deactivated < activated || mainExited < deactivated)
+	c.IsStateOnly = c.RemainsAfterExit && (c.OneShot || lastMainPID == 0 || hasOutlivedMain)
+	return c, err
+}
+
+// IsActive reports whether the unit has started, and has not begun to stop.
+func (c *Component) IsActive() bool {
+	return c.Active == "active" || c.Active == "reloading" || c.Active == "refreshing"
+}

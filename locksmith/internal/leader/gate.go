@@ -1,0 +1,88 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+)
+
+// ErrUnfit says that a unit cannot run under a holder as it is. Another try will not help.
+var ErrUnfit = errors.New("cannot run")
+
+// isGated reports whether a unit starts only with the permit of u.
+func (u *Unit) isGated(c *bus.Component) bool { return slices.Contains(c.Needs, u.path(permitFile)) }
+
+// ungated returns the units of a set that need the gate and lack it. A socket that is not PartOf= the service needs none.
+func (u *Unit) ungated(s *set) []*bus.Component {
+	return slices.DeleteFunc(s.owned(), func(c *bus.Component) bool {
+		return u.isGated(c) || c.Load != "loaded" || (isSocket(c.ID) && len(c.PartOf) == 0)
+	})
+}
+
+// makeGate runs the generator again if a gate is missing. At a first boot, systemd applies the presets only after its generators.
+func (u *Unit) makeGate(ctx context.Context) error {
+	s, err := u.readSet(ctx)
+	if err != nil || len(u.ungated(s)) == 0 {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
+	defer cancel()
+	if err := u.Systemd.Reload(ctx); err != nil && !u.isGated(s.main) {
+		return fmt.Errorf("reload systemd for the gate of %s: %w", u.Name, err)
+	}
+	return nil // checkFit and findHazards tell what is still missing
+}
+
+// checkFit returns [ErrUnfit] unless the unit exists, can be fenced, and starts only with the permit. template names the holder's unit.
+func (u *Unit) checkFit(ctx context.Context, template string) error {
+	s, err := u.read(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("status of %s: %w", u.Name, err)
+	case s.Load != "loaded":
+		return fmt.Errorf("%w %s: systemd reports %s", ErrUnfit, u.Name, s.Load)
+	case s.ID != u.Name:
+		return fmt.Errorf("%w %s: it is an alias; use %s@%s", ErrUnfit, u.Name, template, strings.TrimSuffix(s.ID, ".service"))
+	case s.PAMName != "":
+		return fmt.Errorf("%w %s: with PAMName=, its processes leave its cgroup, and would outlive the lease. Reset that setting in a drop-in", ErrUnfit, u.Name)
+	case s.RefusesStart || s.RefusesStop:
+		return fmt.Errorf("%w %s: it has RefuseManualStart= or RefuseManualStop=. Set them to no in a drop-in", ErrUnfit, u.Name)
+	case !u.isGated(&s):
+		return fmt.Errorf("%w %s: nothing keeps it from starting by itself, because a drop-in resets its conditions, or "+
+			"locksmith-generator has failed. See: systemctl cat %[2]s", ErrUnfit, u.Name)
+	}
+	return nil
+}
+
+// findHazards says what of a set could run on two machines, each with its remedy.
+func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
+	for _, part := range s.shared {
+		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because another service uses it too. "+
+			"'systemctl cat %[1]s' names that service: make it PartOf=%s, or remove its dependency", part.ID, u.Name))
+	}
+	for _, c := range u.ungated(s) {
+		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because it has no gate. "+
+			"Put each PartOf= into a drop-in in /etc/systemd/system, reset no conditions, and run 'systemctl daemon-reload'", c.ID))
+	}
+	for _, c := range s.owned() {
+		if u.hasLeftCgroup(ctx, c) {
+			hazards = append(hazards, fmt.Sprintf("the main process of %s has left its cgroup, so its children would outlive "+
+				"the lease. Use User= or setpriv instead of su", c.ID))
+		}
+	}
+	return hazards
+}
+
+func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
+	if c.MainPID == 0 || !c.IsActive() {
+		return false
+	}
+	processes, _ := u.processesOf(ctx, c.ID) // the next survey asks again
+	return slices.ContainsFunc(processes, func(p bus.Process) bool {
+		return p.PID == c.MainPID && !strings.HasPrefix(p.Cgroup+"/", c.Cgroup+"/")
+	})
+}

@@ -1,0 +1,136 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
+)
+
+// beginStop takes the permit away, and queues the stop of the set in systemd's order.
+func (u *Unit) beginStop(ctx context.Context) error {
+	if err := u.remove(permitFile); err != nil {
+		return err
+	}
+	s, err := u.readSet(ctx)
+	if err != nil || s.isDown() { // a needless stop would also stop the shared parts
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := u.Systemd.Stop(ctx, u.Name); err != nil { // one transaction, which includes all that is PartOf= the service
+		return err
+	}
+	for _, part := range s.parts {
+		if isSocket(part.ID) {
+			_ = u.Systemd.Stop(ctx, part.ID) // a socket that stays active makes the stop fail
+		}
+	}
+	return nil
+}
+
+// stop gives each unit its own time to stop, and then kills what is left in the cgroups. It fails if a unit stays active, or if
+// ctx ends first. It records a stop command that has failed: see [Unit.failedCleanup].
+func (u *Unit) stop(ctx context.Context) error {
+	if u.stopOnce(ctx) == nil {
+		return nil
+	}
+	return u.stopOnce(ctx) // the processes that were left may have kept a mount busy
+}
+
+func (u *Unit) stopOnce(ctx context.Context) error {
+	var s *set
+	isQueued := func() bool { return u.beginStop(ctx) == nil }
+	hasSettled := func() bool {
+		var err error
+		s, err = u.readSet(ctx)
+		return err == nil && !s.isBusy() && u.killLeftovers(ctx, s)
+	}
+	if !poll(ctx, isQueued) || !poll(ctx, hasSettled) {
+		return context.Cause(ctx)
+	}
+	if err := u.recordFailedCommands(ctx, s); err != nil {
+		return err
+	}
+	for _, c := range s.owned() {
+		if !c.IsDown() {
+			return errNotStopped(c)
+		}
+	}
+	return nil
+}
+
+func errNotStopped(c *bus.Component) error {
+	return fmt.Errorf("%s is still %s (%s)", c.ID, c.Active, c.Sub)
+}
+
+// killLeftovers kills the processes of the units that are down, and reports whether there were none.
+func (u *Unit) killLeftovers(ctx context.Context, s *set) (isEmpty bool) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	isEmpty = true
+	for _, c := range s.owned() {
+		if !c.IsDown() {
+			continue
+		}
+		if left, err := u.processesOf(ctx, c.ID); err != nil || len(left) > 0 {
+			_ = u.Systemd.Kill(ctx, c.ID) // the next call shows whether that has worked
+			isEmpty = false
+		}
+	}
+	return isEmpty
+}
+
+// hasFailedStopCommand reports whether a unit may have left behind what it has set up. How a daemon ends does not matter, and a
+// timeout of an init script's unit is that of its daemon.
+func hasFailedStopCommand(c *bus.Component) bool {
+	return c.Active == "failed" && c.WasActive && c.IsStateOnly && (c.OneShot || c.Result != "timeout")
+}
+
+// recordFailedCommands moves the failures of stop commands from systemd, which forgets them at the next start, into the record.
+func (u *Unit) recordFailedCommands(ctx context.Context, s *set) error {
+	for _, c := range s.owned() {
+		if !hasFailedStopCommand(c) || u.isJob() {
+			continue
+		}
+		failed := fmt.Errorf("a stop command of %s has failed (%s)", c.ID, c.Result)
+		if err := u.recordFailedCleanup(failed); err != nil {
+			return errors.Join(failed, err)
+		}
+		u.resetFailed(ctx, c)
+	}
+	return nil
+}
+
+// cleanupRecord is beside the directory of the unit, which ends with the holder. coordctl status names this path too.
+func (u *Unit) cleanupRecord() string { return u.Dir.Of(u.Name) + ".cleanup-failed" }
+
+// failedCleanup says what the service may have left on this machine, or "". The record lasts until a boot, or until an operator
+// removes it. A later stop that succeeds proves nothing: it may only undo the later start, as with stacked mounts.
+func (u *Unit) failedCleanup() string {
+	text, _ := os.ReadFile(u.cleanupRecord()) // mostly, there is none
+	return strings.ReplaceAll(strings.TrimSpace(string(text)), "\n", "; ")
+}
+
+func (u *Unit) recordFailedCleanup(why error) error {
+	if u.isJob() || strings.Contains(u.failedCleanup(), why.Error()) {
+		return nil
+	}
+	file, err := os.OpenFile(u.cleanupRecord(), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(file, why)
+	return errors.Join(err, file.Close())
+}
+
+// checkClean fails while there is a record of a failed cleanup.
+func (u *Unit) checkClean() error {
+	if failed := u.failedCleanup(); failed != "" {
+		return fmt.Errorf("%s. Remove what it has left on that machine, and then the file %s", failed, u.cleanupRecord())
+	}
+	return nil
+}
