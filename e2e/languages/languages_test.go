@@ -60,6 +60,10 @@ func TestLibraries(t *testing.T) {
 		t.Parallel()
 		testSecret(t, libraries)
 	})
+	t.Run("servers", func(t *testing.T) {
+		t.Parallel()
+		testServers(t, shared, libraries[0])
+	})
 	t.Run("own tests", func(t *testing.T) {
 		t.Parallel()
 		testOwnTests(t, shared, libraries[0], libraries[1])

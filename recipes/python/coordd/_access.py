@@ -65,6 +65,10 @@ class Access:
             return TrustedConnection(url.netloc, trust)
         return HTTPSConnection(url.netloc, context=self._tls or ssl.create_default_context())
 
+    def reset(self) -> None:
+        if self._trust:
+            self._trust.reset()
+
     def _read_trust(self) -> Trust | None:
         if self._folder and not self._tls and not self._trust:
             self._trust = Trust(self._folder / "ca.pem")

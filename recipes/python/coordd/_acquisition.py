@@ -20,6 +20,7 @@ from ._request import Request
 from ._runtime import Runtime
 from ._scheduler import first
 from ._session import RETRY_SECONDS
+from ._transport import Outage
 
 T = TypeVar("T")
 
@@ -27,6 +28,7 @@ CLEANUP_SECONDS = 2  # A caller that gives up waits so long for its attempt to e
 _TRY_SECONDS = 0.1  # The first call is short, because its answer has the warnings.
 _POLL_SECONDS = 5  # A member that freezes delays the grant by this.
 _SHARED_POLL_SECONDS = 1  # With more names than connections, the waiters take turns.
+_FAILOVER_SECONDS = 1  # After a member has failed, an overdue wait gives the others so long to answer.
 _LOAD_SECONDS = 2  # The calls of a full pool slow each other down, so the member gets this much more time.
 
 
@@ -45,6 +47,7 @@ class Acquisition:
         self._interrupted: Future[None] = Future()
         self._abandoned: Future[None] = Future()
         self._keeps_place = False  # Whether it joins the cluster's queue, or only tries.
+        self._waiter: Waiter | None = None
         self._attempt: Attempt | None = None
         self._error_if_blocked: Error | None = None
 
@@ -70,14 +73,21 @@ class Acquisition:
             return self._abandoned.done() or self.grant.finished.done()
         return self._interrupted.done()
 
+    def blocked(self) -> bool:
+        """Report whether it waits for a holder, rather than for an answer. Only the scheduler may ask."""
+        return self._waiter is not None and not self.outcome.done() and self._waiter.queue.blocked()
+
     async def _run(self) -> None:
         try:
             with self.runtime.queues.join(self.request) as waiter:
+                self._waiter = waiter
                 await self._await_admission(waiter)
                 self.grant = await self._contend(waiter)
         except Exception as error:
-            if attempt := self._discard_attempt():
-                await first(attempt.closed, until=0 if isinstance(error, UnavailableError) else math.inf)
+            attempt = self._discard_attempt()
+            if attempt and not isinstance(error, UnavailableError):
+                while not attempt.closed.done() and not self._final_outage():
+                    await first(attempt.closed, until=now() + RETRY_SECONDS)
             self.outcome.fail(error)
         else:
             self.outcome.set(self.grant)
@@ -207,17 +217,31 @@ class Acquisition:
         return pool.submit(job)
 
     async def _wait(self, *futures: Future[Any], until: float = math.inf) -> None:
-        """Wait like first. Raise at an interrupt, and if a wait through an outage has reached its deadline."""
+        """Wait like first. Raise at an interrupt, and if an outage lasts beyond the deadline."""
         while True:
-            recheck = max(self.deadline, now() + RETRY_SECONDS) if self._through_outages else math.inf
+            recheck = max(self.deadline, now() + RETRY_SECONDS)
             await first(self._interrupted, *futures, until=min(until, recheck))
             if self._interrupted.done():
                 raise ClosedError("the client is closed")
             if not time_left(futures, until):
                 return
-            outage = self.runtime.transport.outage
-            if outage and outage.total and outage.last >= self._began:
+            if outage := self._final_outage():
                 raise outage.error()
+
+    def _final_outage(self) -> Outage | None:
+        """Return the outage that ends an overdue wait, if there is one.
+
+        A short wait must still get a free lock while the members elect a leader. So it has half of the client's
+        timeout, and a single try has all of it.
+        """
+        outage = self.runtime.transport.outage
+        if not outage or outage.last < self._began or now() < self.deadline:
+            return None
+        if self._through_outages and outage.total:
+            return outage
+        if self.request.wait == 0 or now() < self._began + self.runtime.options.timeout / 2:
+            return None
+        return outage if now() >= outage.first + _FAILOVER_SECONDS else None
 
     def _outlasts(self, error: UnavailableError) -> bool:
         """Report whether the wait goes on after this error. Waiting does not mend a certificate."""

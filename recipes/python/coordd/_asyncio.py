@@ -8,20 +8,23 @@ import math
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
 from ._acquisition import CLEANUP_SECONDS, Acquisition
-from ._base import BaseClient, BaseLock
+from ._base import BaseClient, BaseLock, Core
 from ._callbacks import check_arguments, check_result
 from ._clock import now
 from ._deadlock import enter_async_block
-from ._errors import Error
+from ._errors import BusyError, Error
 from ._future import Future, subscribed, time_left
 from ._grant import BaseHold, Grant, format_scheduled
+from ._holds import Blocks
 from ._owner import Owner
 from ._pool import Pool
+from ._request import Request
 
 T = TypeVar("T")
 
@@ -79,11 +82,16 @@ class AsyncHold(BaseHold):
         """Release the hold, and raise LostError if it has not lasted until now. Further calls do nothing."""
         await self._release(confirm=True)
 
-    async def _release(self, *, confirm: bool) -> None:
+    async def _release(self, *, confirm: bool, until: float = math.inf) -> None:
+        """Release the hold. After the time until, or a cancellation, the release goes on without this task."""
         grant = self._grant
-        if not grant.finished.done() and not grant.inherited():
-            grant.finished.set(None)
-            await _run_in(grant.pool, partial(grant.release, confirm=confirm))
+        if grant.finished.done() or grant.inherited():
+            return
+        grant.finished.set(None)
+        released = grant.pool.submit(partial(grant.release, grant.attempt.loss(), confirm=confirm))
+        await _first(released, until=until)
+        if released.done():
+            released.result()
 
 
 class _CancelScope:
@@ -116,17 +124,26 @@ class _CancelScope:
 class AsyncBlock(BaseLock):
     """The async with statement, which the locks of both clients have."""
 
+    def __init__(self, core: Core, request: Request) -> None:
+        super().__init__(core, request)
+        self._async_blocks: Blocks[tuple[AsyncHold, _CancelScope]] = Blocks(request.name)
+
     async def __aenter__(self) -> AsyncHold:
-        acquisition = self._new_acquisition()
+        acquisition = self._new_acquisition(self._request)
         enter_async_block(acquisition)
-        self._entered = await self._acquire_async(acquisition)
-        self._scope = _CancelScope(self._entered._grant)
-        return self._entered
+        hold = await self._acquire_async(acquisition)
+        self._async_blocks.enter((hold, _CancelScope(hold._grant)))
+        return hold
 
     async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        reason = self._scope.leave()
-        await self._entered._release(confirm=error is None)
-        if reason and isinstance(error, asyncio.CancelledError):
+        block = self._async_blocks.leave()
+        if not block:
+            return
+        hold, scope = block
+        reason = scope.leave()
+        cancelled = isinstance(error, asyncio.CancelledError)
+        await hold._release(confirm=error is None, until=now() + CLEANUP_SECONDS if cancelled else math.inf)
+        if reason and cancelled:
             raise reason from error
 
     async def _acquire_async(self, acquisition: Acquisition) -> AsyncHold:
@@ -142,6 +159,7 @@ class AsyncBlock(BaseLock):
                 await _first(acquisition.outcome)
             hold = AsyncHold(acquisition.outcome.result())
             hold.check()  # The loop may have been busy since the grant.
+            self._holds.add(hold)
             return hold
         except BaseException as error:
             acquisition.abandon()
@@ -151,23 +169,27 @@ class AsyncBlock(BaseLock):
 
 
 class AsyncLock(AsyncBlock):
-    """One acquisition of a lock, a semaphore or a leadership. Use async with, or acquire and release.
+    """A lock, a semaphore or a leadership, which tasks may share. Use async with, or acquire and release.
 
     If the hold is lost or the client is closed, the block is cancelled, and async with raises LostError or ClosedError.
     """
 
-    _hold: AsyncHold | None = None
-
     async def acquire(self) -> AsyncHold:
         """Wait for the hold. It lasts until release is awaited, here or on the hold. A loss cancels no task."""
-        self._hold = await self._acquire_async(self._new_acquisition())
-        return self._hold
+        return await self._acquire_async(self._new_acquisition(self._request))
+
+    async def try_acquire(self, *, wait: float = 0) -> AsyncHold | None:
+        """Acquire with this wait in place of the lock's, and return None instead of raising BusyError."""
+        try:
+            return await self._acquire_async(self._new_acquisition(replace(self._request, wait=wait)))
+        except BusyError:
+            return None
 
     async def release(self) -> None:
-        """Release what acquire has returned, like AsyncHold.release."""
-        if not self._hold:
-            raise RuntimeError(f"{self._request.name} was not acquired")
-        await self._hold.release()
+        """Release what acquire has returned, like Lock.release."""
+        hold = self._holds.to_release()
+        if isinstance(hold, AsyncHold):
+            await hold.release()
 
 
 class AsyncClient(BaseClient[AsyncLock]):

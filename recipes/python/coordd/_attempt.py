@@ -52,13 +52,13 @@ class Attempt(Claim):
             self.lost.set(str(refusal))
             raise LostError(f"lost {self.name}: {refusal}") from None
 
-    def close(self, pool: Pool, timeout: float, since: float) -> None:
-        """End the attempt with a blocking call. If that fails, the scheduler keeps trying."""
+    def close(self, pool: Pool, timeout: float, since: float) -> bool:
+        """End the attempt with a blocking call, and report success. If the call fails, the scheduler keeps trying."""
         try:
-            if self.session.shared:
-                self._release(pool, timeout, since)
-            else:
-                self.session.close(pool, timeout, since)
+            if not self.session.shared:
+                return self.session.close(pool, timeout, since)
+            self._release(pool, timeout, since)
+            return self._released
         finally:
             self.discard()
 

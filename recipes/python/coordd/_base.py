@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import os
+import socket
 import ssl
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from pathlib import Path
 from typing import Generic, TypeVar
 
 from ._access import Access
 from ._acquisition import Acquisition
 from ._answers import JSON, NOT_FOUND, is_foreign_token
+from ._deadlock import warn_if_nested
 from ._errors import ClosedError, RefusedError
+from ._holds import Holds
 from ._owner import Owner
 from ._registry import acquisitions, register
 from ._request import Request
@@ -22,26 +25,37 @@ from ._transport import Transport
 LockT = TypeVar("LockT")
 
 
+def _environment() -> Hashable:
+    """Return a value that changes at a fork, and when gevent or eventlet patches the standard library.
+
+    Locks, sockets and TLS contexts from before such a change are unusable after it. A worker of gunicorn --preload
+    goes through both changes after the application has made its client.
+    """
+    return os.getpid(), threading.Lock, socket.socket
+
+
 class Core:
     """The state of a client. The methods with the argument since block."""
 
     def __init__(self, transport: Transport, options: Options) -> None:
         self.transport = transport
         self.options = options
-        self._runtimes = {os.getpid(): Runtime(transport, options)}
+        self._runtimes = {_environment(): Runtime(transport, options)}
         self._closed = False
 
     def runtime(self) -> Runtime:
-        """Return the runtime of this process for new work. A fork leaves that of its parent untouched."""
+        """Return the runtime of this environment for new work. A fork leaves that of its parent untouched."""
         if self._closed:
             raise ClosedError("the client is closed")
-        if (pid := os.getpid()) not in self._runtimes:
-            self.transport.enter_process()
-            self._runtimes.setdefault(pid, Runtime(self.transport, self.options))
-        return self._runtimes[pid]
+        environment = _environment()
+        if environment not in self._runtimes:
+            self.transport.reset()
+            self._runtimes.setdefault(environment, Runtime(self.transport, self.options))
+        return self._runtimes[environment]
 
     def start(self, acquisition: Acquisition, owner: Owner) -> None:
         acquisition.start()
+        warn_if_nested(acquisition)
         register(acquisition, owner)
         if self._closed:  # A concurrent interrupt may have missed it.
             acquisition.interrupt()
@@ -101,7 +115,8 @@ class BaseClient(Generic[LockT]):
             out. It is read again for each connection and login. Without endpoints, user and tls, the default is the
             variable COORDD_CREDENTIALS.
         tls: has the CA of the members, and a certificate if they require one.
-        ttl: seconds after which the holds of a dead or frozen program end.
+        ttl: seconds after which the holds of a dead or frozen program end. A holder that cannot renew is told to stop
+            a tenth of this time earlier, but at most a second.
         timeout: seconds for which a call tries the members before it raises UnavailableError.
         identity: what lists of holders show, by default the host and the process ID.
         wait_through_outages: if no member answers, a wait logs that and goes on until its own limit.
@@ -140,14 +155,13 @@ class BaseClient(Generic[LockT]):
 
 
 class BaseLock:
-    """Serves one acquisition. It is no decorator: that would release the lock of a coroutine before it runs."""
+    """What Lock and AsyncLock share. It is no decorator: that would release the lock of a coroutine before it runs."""
 
     def __init__(self, core: Core, request: Request) -> None:
         self._core = core
         self._request = request
-        self._used = threading.Lock()
+        self._holds = Holds(request)
 
-    def _new_acquisition(self) -> Acquisition:
-        if not self._used.acquire(blocking=False):
-            raise RuntimeError("each with statement or acquire needs its own call of lock, semaphore or lead")
-        return Acquisition(self._core.runtime(), self._request)
+    def _new_acquisition(self, request: Request) -> Acquisition:
+        self._holds.note_contender()
+        return Acquisition(self._core.runtime(), request)

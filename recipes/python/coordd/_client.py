@@ -7,18 +7,21 @@ import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 
 from ._acquisition import CLEANUP_SECONDS
 from ._asyncio import AsyncBlock
-from ._base import BaseClient
+from ._base import BaseClient, Core
 from ._callbacks import check_callback, check_result
 from ._clock import now
 from ._deadlock import prevent_deadlock
-from ._errors import Error
+from ._errors import BusyError, Error
 from ._future import block_on
 from ._grant import BaseHold, Grant, format_scheduled
+from ._holds import Blocks
 from ._owner import Owner
+from ._request import Request
 
 
 class Hold(BaseHold):
@@ -64,7 +67,7 @@ class Hold(BaseHold):
 
     def _release(self, *, confirm: bool) -> None:
         if self._releasing.acquire(blocking=False):
-            self._grant.release(now(), confirm=confirm, await_work=self._join_watchers)
+            self._grant.release(self._grant.attempt.loss(), now(), confirm=confirm, await_work=self._join_watchers)
 
     def _await_stop(self, until: float) -> None:
         while self.valid and now() < until:
@@ -77,35 +80,56 @@ class Hold(BaseHold):
 
 
 class Lock(AsyncBlock):
-    """One acquisition of a lock, a semaphore or a leadership. Use with, async with, or acquire and release."""
+    """A lock, a semaphore or a leadership. Use with, async with, or acquire and release.
 
-    _hold: Hold | None = None
+    It can be used again, also by several threads or tasks at once. Each use has a hold of its own.
+    """
+
+    def __init__(self, core: Core, request: Request) -> None:
+        super().__init__(core, request)
+        self._blocks: Blocks[Hold] = Blocks(request.name)
 
     def __enter__(self) -> Hold:
-        return self._acquire(Owner(caller=sys._getframe(1)))
+        hold = self._acquire(self._request, Owner(caller=sys._getframe(1)))
+        self._blocks.enter(hold)
+        return hold
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        if self._hold:
-            self._hold._release(confirm=error_type is None)
+        if hold := self._blocks.leave():
+            hold._release(confirm=error_type is None)
 
     def acquire(self) -> Hold:
-        """Wait for the hold. It lasts until any thread calls release, here or on the hold."""
-        return self._acquire(Owner())
+        """Wait for the hold. It lasts until release is called, here or on the hold."""
+        return self._acquire(self._request, Owner())
+
+    def try_acquire(self, *, wait: float = 0) -> Hold | None:
+        """Acquire with this wait in place of the lock's, and return None instead of raising BusyError."""
+        try:
+            return self._acquire(replace(self._request, wait=wait), Owner())
+        except BusyError:
+            return None
 
     def release(self) -> None:
-        """Release what acquire has returned, like Hold.release."""
-        if not self._hold:
-            raise RuntimeError(f"{self._request.name} was not acquired")
-        self._hold.release()
+        """Release what acquire has returned, like Hold.release.
 
-    def _acquire(self, owner: Owner) -> Hold:
-        acquisition = self._new_acquisition()
+        It raises RuntimeError if this object has several holds, or if the caller has asked for a hold itself and the
+        present one belongs to another thread or task.
+        """
+        hold = self._holds.to_release()
+        if isinstance(hold, Hold):
+            hold.release()
+        elif hold:
+            raise RuntimeError(f"{self._request.name} is held by async with: await hold.release()")
+
+    def _acquire(self, request: Request, owner: Owner) -> Hold:
+        acquisition = self._new_acquisition(request)
         prevent_deadlock(acquisition, owner)
         try:
             self._core.start(acquisition, owner)
             block_on(acquisition.outcome)
-            self._hold = Hold(acquisition.outcome.result())
-            return self._hold
+            hold = Hold(acquisition.outcome.result())
+            self._holds.add(hold)
+            return hold
         except BaseException:  # This includes KeyboardInterrupt.
             acquisition.abandon()
             block_on(acquisition.ended, until=now() + CLEANUP_SECONDS)

@@ -1,7 +1,8 @@
-"""Keeps a call from waiting for what only its own thread or task can release."""
+"""Keeps a call from waiting for what only its own thread or task can release, and warns where that is likely."""
 
 import asyncio
 import math
+from contextvars import ContextVar
 from weakref import WeakKeyDictionary
 
 from ._acquisition import Acquisition
@@ -9,7 +10,12 @@ from ._clock import now
 from ._errors import BusyError, DeadlockError, RefusedError, UnavailableError
 from ._owner import Owner
 from ._registry import are_rivals, rivals
+from ._scheduler import first
 
+_WARN_AFTER_SECONDS = 1
+
+# The acquisitions of the running code. New tasks and asyncio.to_thread inherit them.
+_enclosing: ContextVar[tuple[Acquisition, ...]] = ContextVar("coordd acquisitions", default=())
 _async_blocks: WeakKeyDictionary[asyncio.Task[object], list[Acquisition]] = WeakKeyDictionary()
 
 
@@ -47,6 +53,29 @@ def enter_async_block(acquisition: Acquisition) -> None:
         if acquisition.deadline == math.inf and are_rivals(acquisition, other) and request.excludes(other.request):
             raise DeadlockError(f"this task holds {request.name} already: locks are not reentrant")
     _async_blocks[task] = [*enclosing, acquisition]
+
+
+def warn_if_nested(acquisition: Acquisition) -> None:
+    """Log a warning if an acquisition keeps waiting for a hold of the code that has started it.
+
+    This is no error, because the holder may never wait for the task that it has started.
+    """
+    enclosing = [other for other in _enclosing.get() if _stays(other)]
+    _enclosing.set((*enclosing, acquisition))
+    holders = [other for other in enclosing if are_rivals(acquisition, other)]
+    runtime = acquisition.runtime
+
+    async def watch() -> None:
+        while not acquisition.outcome.done():
+            await first(acquisition.outcome, until=now() + _WARN_AFTER_SECONDS)
+            if not any(map(_stays, holders)):
+                return
+            if acquisition.blocked():
+                runtime.starts.submit(lambda _: runtime.warnings.waiting_for_own_holder(acquisition.request.name))
+                return
+
+    if holders:
+        runtime.scheduler.spawn(watch)
 
 
 def _stays(acquisition: Acquisition) -> bool:

@@ -105,7 +105,7 @@ class Guard:
         self._resource = _canonical(resource, _MAX_RESOURCE)
         self._confirm = confirm
         self._marks = {_canonical(slot, _MAX_SLOT): _Mark() for slot in slots}
-        self._locks = {slot: threading.Lock() for slot in self._marks}
+        self._locks: dict[str, threading.Lock] = {}  # They are made on first use, after a patch by gevent or eventlet.
 
     @contextmanager
     def admit(self, text: str) -> Iterator[Token]:
@@ -118,6 +118,6 @@ class Guard:
         mark = self._marks[token.slot]  # without the lock, so that a slow confirmation does not stop the holder
         if self._confirm and mark.after(token) != mark and self._confirm(text) is not True:
             raise TokenError(f"stale token {token.sort_key}: the cluster does not confirm it", "stale")
-        with self._locks[token.slot]:
+        with self._locks.setdefault(token.slot, threading.Lock()):
             self._marks[token.slot] = self._marks[token.slot].after(token)
             yield token

@@ -36,6 +36,11 @@ class File(Generic[T]):
                 self._last = content, self._decode(content)
         return self._last[1]
 
+    def reparse(self) -> None:
+        """Make a new value from the last usable content."""
+        content = self._last[0]
+        self._last = content, self._decode(content)
+
     def _read(self) -> bytes:
         info = self.path.stat()  # Opening a pipe would block.
         if not stat.S_ISREG(info.st_mode) or info.st_size > _MAX_FILE_BYTES:

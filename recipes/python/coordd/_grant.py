@@ -11,6 +11,7 @@ from ._attempt import Attempt
 from ._errors import ClosedError, Error, LostError, RefusedError, UnavailableError
 from ._future import Future
 from ._runtime import Runtime
+from ._warnings import warn_of_unconfirmed_release
 
 
 def format_scheduled(scheduled: datetime) -> str:
@@ -69,24 +70,28 @@ class Grant:
             name = self.attempt.name
             raise LostError(f"lost {name}: the job has run, but that may not be recorded: {error}") from None
 
-    def release(self, since: float, *, confirm: bool, await_work: Callable[[], None] = lambda: None) -> None:
-        """Release the hold once await_work has returned.
+    def release(
+        self, loss: LostError | None, since: float, *, confirm: bool, await_work: Callable[[], None] = lambda: None
+    ) -> None:
+        """Release the hold once await_work has returned. loss is what Attempt.loss has said at the end of the work.
 
         With confirm, raise LostError unless the hold has lasted. Only the cluster knows whether it was broken since the
-        last renewal.
+        last renewal. A lease that runs out after the end of the work is no loss.
         """
         if self.inherited():
             return
         attempt = self.attempt
-        loss, timeout = attempt.loss(), min(self._timeout, attempt.remaining())
+        timeout = 0 if loss else min(self._timeout, attempt.session.remaining())
         try:
-            if confirm and not loss and attempt.session.renew(self.pool, timeout, since, only=attempt):
+            if confirm and timeout > 0 and attempt.session.renew(self.pool, timeout, since, only=attempt):
                 loss = attempt.loss()
             self.finished.set(None)
             await_work()
         finally:
             self.finished.set(None)
-            attempt.close(self.pool, timeout + 1, since)  # A failed confirmation has used the timeout up.
+            released = attempt.close(self.pool, timeout + 1, since)  # A failed confirmation has used the timeout up.
+        if not released:
+            warn_of_unconfirmed_release(attempt.name)
         if confirm and loss:
             raise loss
 

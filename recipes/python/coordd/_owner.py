@@ -9,6 +9,14 @@ import threading
 from collections.abc import Iterator
 from types import FrameType
 
+Caller = asyncio.Task[object] | threading.Thread
+
+
+def current_caller() -> Caller:
+    """Return the running task, or else the thread. Under gevent and eventlet, each greenlet counts as a thread."""
+    task = asyncio.current_task() if _running_loop() else None
+    return task or threading.current_thread()
+
 
 class Owner:
     """The code that begins an acquisition.
@@ -36,7 +44,7 @@ class Owner:
             return True
         if not self._has_block:
             return _is_only_thread()
-        return not self._with_statements.isdisjoint(map(id, _stack(inspect.currentframe())))
+        return not self._with_statements.isdisjoint(map(id, stack(inspect.currentframe())))
 
 
 def _is_only_thread() -> bool:
@@ -52,7 +60,8 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-def _stack(frame: FrameType | None) -> Iterator[FrameType]:
+def stack(frame: FrameType | None) -> Iterator[FrameType]:
+    """Yield a frame, and then its callers."""
     while frame:
         yield frame
         frame = frame.f_back
@@ -60,7 +69,7 @@ def _stack(frame: FrameType | None) -> Iterator[FrameType]:
 
 def _entering_frames(caller: FrameType | None) -> Iterator[FrameType]:
     """Yield the frames whose with statements lead to this __enter__, also through other context managers."""
-    for frame in _stack(caller):
+    for frame in stack(caller):
         code = frame.f_code
         if _enters_with_statement(frame):
             yield frame

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from ._answers import ABORTED
+from ._answers import ABORTED, JSON
 from ._clock import now
 from ._errors import Error, RefusedError, UnavailableError
 from ._future import Future
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 RETRY_SECONDS = 0.2
 _RENEW_WHEN_LEFT = 2 / 3  # This is a part of the validity.
+_MAX_GRACE_SECONDS = 1
 _MAX_UNSHARED_SESSIONS = 16
 _MAX_CLAIMS = 32  # A member checks the holds of a renewal one after another.
 _MAX_CLAIMS_EVER = 256  # Each leaves a key until the session ends.
@@ -56,7 +57,8 @@ class Session:
         self._lost: Future[str] = Future()
         self._revoked = False
         self._failure = ""  # That of the last renewal.
-        self._validity: float = opened["valid_for_ms"] / 1000
+        self._grace = min(options.ttl / 10, _MAX_GRACE_SECONDS)  # Holders have this long to stop before the lease ends.
+        self._validity = self._validity_of(opened)
         self._deadline: float = sent + self._validity
         runtime.scheduler.spawn(self._run)
 
@@ -99,20 +101,26 @@ class Session:
             if claim.token in asked:
                 claim.release_asked.set(None)
         if not only and self.remaining():
-            self._deadline = max(self._deadline, sent + answer["valid_for_ms"] / 1000)
+            self._deadline = max(self._deadline, sent + self._validity_of(answer))
         return bool(lost)
 
-    def close(self, pool: Pool, timeout: float, since: float) -> None:
-        """End the session with a blocking call. If no member answers, the scheduler keeps trying."""
+    def close(self, pool: Pool, timeout: float, since: float) -> bool:
+        """End the session with a blocking call, and report success. If no member answers, the scheduler tries on."""
+        confirmed = False
         try:
             with suppress(RefusedError, OSError, ValueError):  # The credentials are gone, so the lease must expire.
                 pool.call("sessions/close", {"session": self.id}, timeout, since)
+                confirmed = True
             self._revoked = True
         except UnavailableError:
             pass
         finally:
             self.discarded.set(None)
         self.closed.set(None)
+        return confirmed
+
+    def _validity_of(self, answer: JSON) -> float:
+        return float(answer["valid_for_ms"]) / 1000 - self._grace
 
     def _lose(self, why: str) -> None:
         """Tell all claims that the session has ended. The first reason stays."""

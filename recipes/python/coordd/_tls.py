@@ -21,6 +21,11 @@ class Trust:
         self._same_host = File(path, partial(parse_cas, path=path, check_hostname=True))
         self._unnamed: set[tuple[str, int]] = set()  # The certificates at these addresses lack _SERVER_NAME.
 
+    def reset(self) -> None:
+        """Make new contexts. Those from before a patch by gevent or eventlet cannot wrap the patched sockets."""
+        self._any_host.reparse()
+        self._same_host.reparse()
+
     def connect(self, address: tuple[str, int], timeout: float | None) -> ssl.SSLSocket:
         """Return a verified connection. Python can match a host only in a handshake, so that may take a second one."""
         try:

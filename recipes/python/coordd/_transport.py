@@ -111,10 +111,11 @@ class Transport:
         self.closed = False
         self.outage: Outage | None = None  # what all calls have met since the last answer
         self._idle: deque[_Connection] = deque()
-        self.enter_process()
+        self._logging_in = threading.Lock()
 
-    def enter_process(self) -> None:
-        """Drop what a fork must not share with its parent: connections, and locks that other threads held."""
+    def reset(self) -> None:
+        """Replace the connections, locks and TLS contexts, after a fork or a patch of the standard library."""
+        self._access.reset()
         self._take(turn=math.inf)
         self._logging_in = threading.Lock()
         self._member = _Member(self._member.turn)

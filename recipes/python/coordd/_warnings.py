@@ -9,6 +9,14 @@ from ._transport import Outage
 _MAX_REMEMBERED = 1000
 
 
+def warn_of_unconfirmed_release(name: str) -> None:
+    _log(f"the cluster has not confirmed the release of {name}: others may have to wait until its lease ends")
+
+
+def _log(text: str) -> None:
+    logging.getLogger("coordd").warning("%s", text)
+
+
 class Warnings:
     """Logs each warning once. Only pool threads use it, since a slow log handler must not stop the scheduler."""
 
@@ -22,6 +30,13 @@ class Warnings:
     def waiting_through(self, outage: Outage, name: str, error: UnavailableError) -> None:
         self._once(outage, f"still waiting for {name}: {error}")
 
+    def waiting_for_own_holder(self, name: str) -> None:
+        text = (
+            f"waiting for {name}, which the calling code holds already: "
+            "locks are not reentrant, so this is a deadlock if the holder waits for this call"
+        )
+        self._once(text, text)
+
     def _once(self, key: str | Outage, text: str) -> None:
         with self._lock:
             if key in self._seen:
@@ -29,4 +44,4 @@ class Warnings:
             self._seen[key] = None
             if len(self._seen) > _MAX_REMEMBERED:
                 del self._seen[next(iter(self._seen))]
-        logging.getLogger("coordd").warning("%s", text)
+        _log(text)

@@ -10,6 +10,8 @@ from unittest import mock
 from support import AsyncTest, Network, connect, revoke, until
 
 import coordd
+from coordd._clock import now
+from coordd._pool import Pool
 
 
 class AsyncioTest(AsyncTest):
@@ -135,6 +137,55 @@ class AsyncioTest(AsyncTest):
                 await self.use(self.client.lock(self.name))
         await child
         await self.use(self.client.lock(self.name))
+
+    async def test_wait_for_the_hold_of_a_parent_task_warns(self) -> None:
+        lock = self.client.lock(self.name)
+        with self.assertLogs("coordd") as logs:
+            async with lock:
+                children = asyncio.gather(self.use(lock), self.use(lock))
+                await until(lambda: logs.output)
+            await children
+        self.assertEqual(len(logs.output), 1)
+        self.assertIn(f"waiting for {self.name}, which the calling code holds", logs.output[0])
+
+    async def test_wait_for_the_hold_of_another_task_does_not_warn(self) -> None:
+        lock = self.client.lock(self.name)
+        await self.use(lock)
+        hold = await asyncio.create_task(lock.acquire())
+        with self.assertNoLogs("coordd"), mock.patch("coordd._deadlock._WARN_AFTER_SECONDS", 0.01):
+            self.assertIsNone(await lock.try_acquire(wait=0.5))
+        await hold.release()
+
+    def stall_releases(self) -> threading.Event:
+        """Make releases wait, as they do behind others in an outage, until the returned event is set."""
+        runtime = self.client._core.runtime()
+        resumed = threading.Event()
+        runtime.releases = Pool(runtime.scheduler, runtime.transport, "release", 1)
+        runtime.releases.submit(lambda _: resumed.wait())
+        self.addCleanup(resumed.set)
+        return resumed
+
+    async def test_lease_that_runs_out_after_the_work_is_no_loss(self) -> None:
+        resumed = self.stall_releases()
+        hold = await self.client.lock(self.name).acquire()
+        release = asyncio.create_task(hold.release())
+        await asyncio.sleep(0)
+        with mock.patch("coordd._session.now", return_value=now() + 600):
+            self.assertFalse(hold.valid)
+        resumed.set()
+        await release
+
+    async def test_cancelled_block_leaves_a_slow_release_to_the_client(self) -> None:
+        async def work() -> None:
+            async with self.client.lock(self.name) as hold:
+                task.cancel()
+                await hold.sleep()
+
+        resumed = self.stall_releases()
+        task = asyncio.create_task(work())
+        await until(task.cancelled)
+        resumed.set()
+        await self.assert_freed()
 
     async def test_blocking_call_waits_for_another_thread(self) -> None:
         blocking = connect(self)

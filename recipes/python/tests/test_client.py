@@ -65,10 +65,25 @@ class ClientTest(unittest.TestCase):
             self.assertFalse(hold.valid)
         self.assertTrue(stopped.is_set())
 
+    def test_holder_is_told_before_its_lease_ends(self) -> None:
+        answer = {"session": "1", "valid_for_ms": 600_000, "granted": {"token": "t", "sort_key": "k"}}
+        sent = int(now())
+        for ttl, grace in (5, 0.5), (600, 1):
+            client = coordd.Client("127.0.0.1:1", ttl=ttl)
+            with mock.patch.object(client._core.transport, "call", return_value=(answer, sent)):
+                hold = client.lock(self.id()).acquire()
+                hold._grant.attempt.session.renew(hold._grant.pool, 1, sent)
+                with mock.patch("coordd._session.now", return_value=sent + 600 - grace - 0.01):
+                    self.assertTrue(hold.valid)
+                with mock.patch("coordd._session.now", return_value=sent + 600 - grace):
+                    self.assertFalse(hold.valid)
+                self.assertRaises(coordd.LostError, hold.release)
+
     def test_release_is_repeated_after_an_outage(self) -> None:
         network = Network(self, self.client)
-        with self.client.lock(self.id()):
+        with self.assertLogs("coordd") as logs, self.client.lock(self.id()):
             network.fail_calls = True
+        self.assertIn("has not confirmed the release", logs.output[0])
         network.fail_calls = False
         with self.client.lock(self.id(), wait=100):
             pass
@@ -127,12 +142,8 @@ class ClientTest(unittest.TestCase):
             hold.sleep()
         self.assertEqual(held, [True, True])
 
-    def test_block_serves_one_with_statement(self) -> None:
-        block = self.client.lock(self.id())
-        self.assertFalse(callable(block))
-        with block as hold:
-            self.assertRaisesRegex(RuntimeError, "its own call", block.__enter__)
-            hold.check()
+    def test_lock_is_no_decorator(self) -> None:
+        self.assertFalse(callable(self.client.lock(self.id())))
 
     def test_verify_denies_what_is_no_token_of_the_name(self) -> None:
         with self.client.lock(self.id()) as hold:

@@ -142,6 +142,19 @@ class OutageTest(AsyncTest):
         with unreachable(client):
             self.assertEqual(await error_types([client.lock(self.name, wait=0.1)]), {coordd.UnavailableError})
 
+    async def test_outage_ends_an_overdue_wait_after_half_of_the_timeout(self) -> None:
+        client = self.connect(timeout=600)
+        runtime = client._core.runtime()
+        with unreachable(client, TimeoutError):
+            single_try = asyncio.create_task(self.use(client.lock(self.name + " try", wait=0)))
+            waiters = asyncio.gather(error_types(client.lock(self.name, wait=0.1) for _ in range(3)))
+            await until(lambda: runtime.transport.outage)
+            await asyncio.sleep(1.5)
+            self.assertFalse(waiters.done())
+            with mock.patch.object(runtime, "options", replace(runtime.options, timeout=3)):  # Calls keep their 600 s.
+                self.assertIn({coordd.UnavailableError}, await waiters)
+        await single_try
+
     async def test_refusals_are_no_outage(self) -> None:
         client = self.connect(wait_through_outages=True, password="wrong")
         self.assertEqual(await error_types([client.lock(self.name)]), {coordd.RefusedError})

@@ -1,0 +1,110 @@
+"""Tells apart the holds of a lock object that threads and tasks share.
+
+Neither __exit__ nor release has an argument that names the hold, and to release the wrong one would let a second
+holder in. Like Future, these classes rely on atomic operations, because signal handlers and forks use them.
+"""
+
+from __future__ import annotations
+
+import inspect
+from dataclasses import dataclass
+from types import CodeType
+from typing import Generic, TypeVar
+from weakref import WeakSet
+
+from ._grant import BaseHold
+from ._owner import Caller, current_caller, stack
+from ._request import Request
+
+T = TypeVar("T")
+
+_CONTEXT_METHODS = ("__enter__", "__exit__", "__aenter__", "__aexit__")
+
+_FrameID = tuple[int, CodeType]  # The frame itself would keep its variables alive.
+
+
+def _statement_frame() -> _FrameID | None:
+    """Identify the frame of the with statement that is entered or left, also through a wrapper or an ExitStack."""
+    for frame in stack(inspect.currentframe()):
+        module = frame.f_globals.get("__name__")
+        if module not in (__name__, "contextlib") and frame.f_code.co_name not in _CONTEXT_METHODS:
+            return id(frame), frame.f_code
+    return None
+
+
+@dataclass(frozen=True, eq=False)
+class _Block(Generic[T]):
+    frame: _FrameID | None
+    caller: Caller
+    value: T
+
+
+class Blocks(Generic[T]):
+    """Keeps a value for each open with statement. Only the methods of a context manager may call enter and leave.
+
+    A statement is known by its frame, because a generator can enter it on one thread and leave it on another. If
+    different functions enter and leave a block, the thread or task decides.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._open: dict[_Block[T], None] = {}  # The innermost block of a frame comes last.
+
+    def enter(self, value: T) -> None:
+        self._open[_Block(_statement_frame(), current_caller(), value)] = None
+
+    def leave(self) -> T | None:
+        """Return the value of the block that ends, or None if no block is open."""
+        blocks = list(self._open.copy())
+        if not blocks:
+            return None
+        block = blocks[0] if len(blocks) == 1 else self._find_own(blocks)
+        del self._open[block]
+        return block.value
+
+    def _find_own(self, blocks: list[_Block[T]]) -> _Block[T]:
+        frame = _statement_frame()
+        caller = current_caller()
+        own = [block for block in blocks if block.frame == frame]
+        if not own:
+            own = [block for block in blocks if block.caller is caller]
+        if not own:
+            raise RuntimeError(f"other threads or tasks have entered the blocks of {self._name}: use hold.release()")
+        return own[-1]
+
+
+class Holds:
+    """The holds of a lock object that are not released yet, including lost ones."""
+
+    def __init__(self, request: Request) -> None:
+        self._request = request
+        self._holders: dict[BaseHold, Caller] = {}
+        self._contenders: WeakSet[Caller] = WeakSet()
+        self._was_acquired = False
+
+    def note_contender(self) -> None:
+        """Note that the caller asks for a hold. From now on it can release only its own, even if it gets none."""
+        self._contenders.add(current_caller())
+
+    def add(self, hold: BaseHold) -> None:
+        self._was_acquired = True
+        self._holders[hold] = current_caller()
+        hold._grant.finished.subscribe(lambda: self._holders.pop(hold, None))
+
+    def to_release(self) -> BaseHold | None:
+        """Return the hold that the caller of release means, or None if all are released. Raise if that is in doubt."""
+        name = self._request.name
+        if not self._was_acquired:
+            raise RuntimeError(f"{name} was not acquired")
+        holders = {hold: holder for hold, holder in self._holders.copy().items() if not hold._grant.inherited()}
+        if not holders:
+            return None
+        caller = current_caller()
+        candidates = [hold for hold, holder in holders.items() if holder is caller or caller not in self._contenders]
+        # An exclusive lock has one real hold. A lost one beside it must not keep the real holder from releasing.
+        exclusive = self._request.excludes(self._request)
+        if len(candidates) > 1 or (len(holders) > 1 and not exclusive):
+            raise RuntimeError(f"{name} has several holds: call release on the hold that acquire has returned")
+        if not candidates:
+            raise RuntimeError(f"another thread or task has acquired {name}: only hold.release() releases its hold")
+        return candidates[0]

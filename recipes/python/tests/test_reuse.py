@@ -1,0 +1,131 @@
+"""Lock objects that are used again, and shared by threads and tasks."""
+
+import asyncio
+import unittest
+from collections.abc import Callable, Generator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from typing import TypeVar
+
+from support import AsyncTest, connect, revoke, until
+
+import coordd
+
+T = TypeVar("T")
+
+
+class ThreadsTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = connect(self)
+        self.lock = self.client.lock(self.id(), wait=100)
+        self.readers = self.client.lock(self.id(), shared=True)
+        self.other = ThreadPoolExecutor(1)
+        self.addCleanup(self.other.shutdown)
+
+    def on_other_thread(self, call: Callable[[], T]) -> T:
+        return self.other.submit(call).result()
+
+    def test_threads_take_turns(self) -> None:
+        def work(_: int) -> None:
+            with self.lock as hold:
+                self.assertTrue(self.client.verify(hold.token, self.id()))
+            hold = self.lock.acquire()
+            self.assertTrue(self.client.verify(hold.token, self.id()))
+            self.lock.release()
+            self.assertFalse(hold.valid)
+
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(work, range(8)))
+
+    def test_nested_blocks_end_from_the_inside(self) -> None:
+        with self.readers as outer:
+            with self.readers as inner:
+                pass
+            self.assertEqual((outer.valid, inner.valid), (True, False))
+
+    def test_generator_leaves_its_own_block_on_another_thread(self) -> None:
+        def plain() -> Generator[coordd.Hold, None, None]:
+            with self.readers as hold:
+                yield hold
+
+        def stacked() -> Generator[coordd.Hold, None, None]:
+            with ExitStack() as stack:
+                yield stack.enter_context(self.readers)
+
+        for dependency in plain, stacked:
+            first = dependency()
+            second = dependency()
+            holds = [self.on_other_thread(first.__next__), next(second)]
+            first.close()
+            self.assertEqual([hold.valid for hold in holds], [False, True])
+            second.close()
+
+    def test_block_that_another_function_leaves_belongs_to_its_thread(self) -> None:
+        def enter() -> coordd.Hold:
+            return self.readers.__enter__()
+
+        holds = [enter(), self.on_other_thread(enter)]
+        with ThreadPoolExecutor(1) as third:
+            self.assertRaises(RuntimeError, third.submit(self.readers.__exit__, None).result)
+        self.readers.__exit__(None)
+        self.assertEqual([hold.valid for hold in holds], [False, True])
+        self.readers.__exit__(None)
+        self.assertFalse(holds[1].valid)
+
+    def test_release_refuses_several_holds(self) -> None:
+        first = self.readers.acquire()
+        second = self.on_other_thread(self.readers.acquire)
+        self.assertRaisesRegex(RuntimeError, "several holds", self.readers.release)
+        self.assertTrue(first.valid and second.valid)
+        second.release()
+        self.readers.release()
+        self.assertFalse(first.valid)
+        self.readers.release()
+
+    def test_failed_try_does_not_release_the_holder(self) -> None:
+        hold = self.on_other_thread(self.lock.try_acquire)
+        self.assertIsNone(self.lock.try_acquire())
+        self.assertRaisesRegex(RuntimeError, "another thread", self.lock.release)
+        self.assertTrue(hold and hold.valid)
+        self.on_other_thread(self.lock.release)
+
+    def test_former_holder_neither_releases_nor_hinders_its_successors(self) -> None:
+        revoke(self.client, self.lock.acquire())
+        self.on_other_thread(self.lock.acquire)
+        self.on_other_thread(self.lock.release)
+        successor = self.on_other_thread(self.lock.acquire)
+        self.assertRaises(coordd.LostError, self.lock.release)
+        self.assertRaises(RuntimeError, self.lock.release)
+        self.assertTrue(self.client.verify(successor.token, self.id()))
+        successor.release()
+
+
+class TasksTest(AsyncTest):
+    async def test_each_task_leaves_its_own_block(self) -> None:
+        slots = self.client.semaphore(self.name, limit=3)
+        holds: list[coordd.AsyncHold] = []
+
+        async def work() -> None:
+            async with slots as hold:
+                holds.append(hold)
+                await hold.sleep()
+
+        tasks = [asyncio.create_task(work()) for _ in range(3)]
+        await until(lambda: len(holds) == 3)
+        for ending, valid in (1, [True, False, True]), (0, [False, False, True]), (2, [False, False, False]):
+            tasks[ending].cancel()
+            await asyncio.wait([tasks[ending]])
+            self.assertEqual([hold.valid for hold in holds], valid)
+
+    async def test_failed_try_does_not_release_the_holder(self) -> None:
+        lock = self.client.lock(self.name)
+
+        async def careless() -> None:
+            self.assertIsNone(await lock.try_acquire(wait=0.01))
+            await lock.release()
+
+        for _ in range(2):
+            self.assertTrue(await lock.try_acquire())
+            with self.assertRaisesRegex(RuntimeError, "another thread or task"):
+                await asyncio.create_task(careless())
+            await lock.release()
