@@ -2,13 +2,26 @@
 
 import { checkResult } from "./arguments.js";
 import { Attempt, type Outcome, type Target } from "./attempt.js";
-import { BusyError, CertificateError, Code, isRefusal, LostError, RefusedError, UnavailableError } from "./errors.js";
+import {
+  BusyError,
+  CertificateError,
+  ClosedError,
+  Code,
+  isRefusal,
+  LostError,
+  RefusedError,
+  UnavailableError,
+} from "./errors.js";
 import type { Hold } from "./hold.js";
+import { enclosingHolders, type Holder, runUnder } from "./nesting.js";
 import type { Queue, Queues, Waiter } from "./queue.js";
 import type { Sessions } from "./session.js";
 import { now, onDeadline } from "./time.js";
 import type { Transport } from "./transport.js";
 import type { Warnings } from "./warnings.js";
+
+const silenceCheckMs = 100;
+const nestingCheckMs = 1000;
 
 /** What the acquisitions of a client share. */
 export interface Context {
@@ -16,23 +29,28 @@ export interface Context {
   readonly sessions: Sessions;
   readonly queues: Queues;
   readonly warnings: Warnings;
+  readonly timeoutMs: number;
   readonly waitThroughOutages: boolean;
 }
 
 export type AttemptWork<T> = (hold: Hold, attempt: Attempt) => T | Promise<T>;
 
-export class Acquisition implements Waiter {
+export class Acquisition implements Waiter, Holder {
   readonly shared: boolean;
+  isHolding = false;
   // These two settle the promise of #enterQueue, so only the first call counts.
   admit = () => {};
   fail = (_error: unknown) => {};
   readonly #interrupt = new AbortController();
   readonly #queue: Queue;
   readonly #deadline: number;
+  readonly #silenceDeadline: number; // from when a silent cluster ends the wait
   readonly #waitsThroughOutages: boolean;
   #state: "waiting" | "overdue" | "done" = "waiting"; // of the wait
   #outage: UnavailableError | undefined; // the last one that it has waited in
   #cancelDeadline = () => {};
+  #silenceCheck: NodeJS.Timeout | undefined;
+  #nestingCheck: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly context: Context,
@@ -42,13 +60,20 @@ export class Acquisition implements Waiter {
     this.shared = target.kind === "shared_lock";
     this.#queue = context.queues.of(target);
     this.#deadline = now() + waitMs;
+    // A short wait must still get a free lock while the members elect a leader. A single try has the whole timeout.
+    this.#silenceDeadline = waitMs > 0 ? now() + Math.max(waitMs, context.timeoutMs / 2) : Infinity;
     this.#waitsThroughOutages = context.waitThroughOutages && waitMs > 0;
+  }
+
+  get key(): string {
+    return this.#queue.key;
   }
 
   /** Waits for the hold, runs the work, and releases the hold. */
   async run<T>(work: AttemptWork<T>): Promise<T> {
     const { transport, sessions } = this.context;
     try {
+      this.#warnIfNested();
       await this.#enterQueue();
       do {
         this.#interrupt.signal.throwIfAborted();
@@ -59,7 +84,7 @@ export class Acquisition implements Waiter {
           if (hold && !hold.signal.aborted) return await this.#work(work, hold, attempt);
           this.#interrupt.signal.throwIfAborted();
         } finally {
-          await attempt.release();
+          await this.#release(attempt);
         }
       } while (now() < this.#deadline);
       throw transport.outage ?? new UnavailableError(`the session ended during the wait for ${this.target.name}`);
@@ -96,6 +121,8 @@ export class Acquisition implements Waiter {
   #leaveQueue(): void {
     this.#state = "done";
     this.#cancelDeadline();
+    clearInterval(this.#silenceCheck);
+    clearInterval(this.#nestingCheck);
     this.#queue.remove(this);
   }
 
@@ -103,9 +130,27 @@ export class Acquisition implements Waiter {
   #expire(): void {
     const { outage } = this.context.transport;
     this.#state = "overdue";
+    this.#silenceCheck = setInterval(() => this.#abortIfSilent(), silenceCheckMs);
     if (outage && outage === this.#outage) this.abort(outage);
     else if (this.#queue.busy && !outage) this.fail(this.#busy());
     else this.admit();
+  }
+
+  #abortIfSilent(): void {
+    if (now() < this.#silenceDeadline) return;
+    const silence = this.context.transport.silence();
+    if (silence) this.abort(silence);
+  }
+
+  /** Warns if the wait is for a hold of the calling code. That is no error: the holder may never await this call. */
+  #warnIfNested(): void {
+    const holders = enclosingHolders().filter(({ key }) => key === this.key);
+    if (holders.length === 0) return;
+    this.#nestingCheck = setInterval(() => {
+      if (!this.#queue.busy) return;
+      clearInterval(this.#nestingCheck);
+      if (holders.some(({ isHolding }) => isHolding)) this.context.warnings.showWaitForOwnHolder(this.target.name);
+    }, nestingCheckMs);
   }
 
   /** Returns the hold, or undefined if another attempt may get it, as after an outage or a pause. */
@@ -156,14 +201,37 @@ export class Acquisition implements Waiter {
 
   async #work<T>(work: AttemptWork<T>, hold: Hold, attempt: Attempt): Promise<T> {
     this.#leaveQueue();
+    this.isHolding = true;
     try {
-      const result = checkResult(await work(hold, attempt));
-      await attempt.confirm();
+      const result = checkResult(await runUnder(this, () => work(hold, attempt)));
+      await this.#awaitCleanup(attempt.confirm());
       return result;
     } catch (error) {
       // Node's own functions wrap the reason of a signal.
       throw error instanceof Error && error.name === "AbortError" && hold.signal.aborted ? hold.signal.reason : error;
+    } finally {
+      this.isHolding = false;
     }
+  }
+
+  async #release(attempt: Attempt): Promise<void> {
+    const confirmed = await this.#awaitCleanup(attempt.release());
+    if (attempt.held && !confirmed) this.context.warnings.showUnconfirmedRelease(this.target.name);
+  }
+
+  /**
+   * Awaits a call that follows the wait or the work. If the caller's time is up and the cluster is silent, it returns
+   * undefined, and the call goes on in the background. `Client.close` has a limit of its own.
+   */
+  #awaitCleanup<T>(call: Promise<T>): Promise<T | undefined> {
+    const { signal } = this.#interrupt;
+    return new Promise((resolve, reject) => {
+      const check = setInterval(() => {
+        const timeIsUp = signal.aborted && !(signal.reason instanceof ClosedError);
+        if (timeIsUp && this.context.transport.silence()) resolve(undefined);
+      }, silenceCheckMs);
+      void call.then(resolve, reject).finally(() => clearInterval(check));
+    });
   }
 
   #busy(): BusyError {

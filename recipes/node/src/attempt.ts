@@ -124,13 +124,13 @@ export class Attempt implements Participant {
     throw this.#end.signal.reason;
   }
 
-  /** Gives up the hold or the place. If no member answers, that goes on in the background. */
-  async release(): Promise<void> {
+  /** Gives up the hold or the place, and returns whether that is confirmed. If not, it goes on in the background. */
+  release(): Promise<boolean> {
     const validMs = Math.min(this.session.options.timeoutMs, this.session.validForMs());
-    const hurry = this.isLost || (!this.held && this.transport.outage);
+    const hurry = this.isLost || (!this.held && (this.transport.outage || this.transport.silence()));
     this.#ignoreAbort();
     this.#finish(new ClosedError(`${this.target.name} was released`));
-    await this.session.leave(this, Math.max(minReleaseTimeoutMs, hurry ? 0 : validMs), (ms) => this.#release(ms));
+    return this.session.leave(this, Math.max(minReleaseTimeoutMs, hurry ? 0 : validMs), (ms) => this.#release(ms));
   }
 
   async #release(timeoutMs: number): Promise<boolean> {

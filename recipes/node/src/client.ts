@@ -7,7 +7,8 @@ import { isForeignToken } from "./answers.js";
 import { checkOptions, checkResult, type Kinds } from "./arguments.js";
 import type { Target } from "./attempt.js";
 import { ClosedError, Code, isRefusal } from "./errors.js";
-import type { Hold } from "./hold.js";
+import type { AcquiredHold, Hold } from "./hold.js";
+import { continueUnder } from "./nesting.js";
 import { Queues } from "./queue.js";
 import { Sessions } from "./session.js";
 import { Settings } from "./settings.js";
@@ -17,7 +18,10 @@ import { Transport } from "./transport.js";
 import { Warnings } from "./warnings.js";
 
 export interface ClientOptions extends Access {
-  /** After how long the holds of a dead or frozen program end; by default 10. */
+  /**
+   * After how long the holds of a dead or frozen program end; by default 10. A holder that cannot renew is told to stop
+   * a tenth of this time earlier, but at most a second.
+   */
   ttlSeconds?: number;
   /** How long a call tries the members before it rejects with an `UnavailableError`; by default 10,000. */
   timeoutMs?: number;
@@ -64,6 +68,8 @@ const clientKinds = {
   identity: "String",
   waitThroughOutages: "Boolean",
 };
+const acquireKinds = { waitMs: "Number", signal: "AbortSignal", reason: "String" };
+const lockKinds = { shared: "Boolean" };
 const pem = "String Uint8Array";
 
 /** Returns the checked options and work of a call. `kinds` has the options besides those of `AcquireOptions`. */
@@ -72,8 +78,20 @@ function split<Options, T>(args: Arguments<Options, T>, kinds: Kinds = {}): [Par
   if (typeof work !== "function" || args.length > 2) {
     throw new TypeError("the last argument must be the function that does the work");
   }
-  checkOptions(options, { waitMs: "Number", signal: "AbortSignal", reason: "String", ...kinds });
+  checkOptions(options, { ...acquireKinds, ...kinds });
   return [options as Partial<Options>, work];
+}
+
+/** Gives a hold its method `release`, which calls `endWork` and awaits `released`. */
+function withRelease(hold: Hold, endWork: () => void, released: Promise<void>): AcquiredHold {
+  let isFirstCall = true;
+  const release = async () => {
+    if (!isFirstCall) return released.catch(() => {}); // the first call reports a loss
+    isFirstCall = false;
+    endWork();
+    return released;
+  };
+  return { ...hold, release };
 }
 
 /** A client of one cluster. It connects on first use. */
@@ -108,6 +126,7 @@ export class Client {
       sessions: new Sessions(this.#transport, { ttlSeconds, timeoutMs }),
       queues: new Queues(),
       warnings: new Warnings(),
+      timeoutMs,
       waitThroughOutages,
     };
     this.#timeoutMs = timeoutMs;
@@ -119,8 +138,21 @@ export class Client {
    * `LostError`, unless the work throws an error of its own. The lock is not reentrant.
    */
   async lock<T>(name: string, ...args: Arguments<LockOptions, T>): Promise<T> {
-    const [{ shared, ...options }, work] = split(args, { shared: "Boolean" });
+    const [{ shared, ...options }, work] = split(args, lockKinds);
     return this.#run({ kind: shared ? "shared_lock" : "lock", name }, options, (hold) => work(hold));
+  }
+
+  /** Waits for a lock like `lock`, and returns the hold. It is renewed until its `release` is called. */
+  async acquire(name: string, options: LockOptions = {}): Promise<AcquiredHold> {
+    checkOptions(options, { ...acquireKinds, ...lockKinds });
+    const acquisition = this.#newAcquisition({ kind: options.shared ? "shared_lock" : "lock", name }, options);
+    continueUnder(acquisition);
+    return new Promise((resolve, reject) => {
+      const holdUntilRelease = (hold: Hold) =>
+        new Promise<void>((endWork) => resolve(withRelease(hold, endWork, released)));
+      const released: Promise<void> = this.#supervise(acquisition, options.signal, holdUntilRelease);
+      released.catch(reject);
+    });
   }
 
   /** Runs work with slots of a semaphore, like `lock`. */
@@ -190,8 +222,8 @@ export class Client {
   }
 
   /**
-   * Ends all waits and aborts the signals of all holds, with a `ClosedError`. Each hold is kept until its work has ended.
-   * Resolves when all are released, or after `timeoutMs`.
+   * Ends all waits and aborts the signals of all holds, with a `ClosedError`. Each hold is kept until its work has ended
+   * or its `release` is called. Resolves when all are released, or after `timeoutMs`.
    */
   async close(): Promise<void> {
     this.#closed ??= new ClosedError("the client is closed");
@@ -208,13 +240,22 @@ export class Client {
     return (await this.#transport.limited<T>("begin", method, request, { timeoutMs: this.#timeoutMs })).answer;
   }
 
-  /** Runs one acquisition, which `close` and the caller's signal can interrupt. */
-  async #run<T>(target: Target, options: AcquireOptions, work: AttemptWork<T>): Promise<T> {
+  #run<T>(target: Target, options: AcquireOptions, work: AttemptWork<T>): Promise<T> {
+    return this.#supervise(this.#newAcquisition(target, options), options.signal, work);
+  }
+
+  /** Returns an acquisition, which the caller must pass to `#supervise` at once. */
+  #newAcquisition(target: Target, options: AcquireOptions): Acquisition {
     const { waitMs = Infinity, signal, reason } = options;
+    if (typeof target.name !== "string") throw new TypeError("the name must be one string");
     if (!(waitMs >= 0)) throw new RangeError(`waitMs is ${waitMs}; give a number from 0`);
     if (this.#closed) throw this.#closed;
     signal?.throwIfAborted();
-    const acquisition = new Acquisition(this.#context, { ...target, reason, identity: this.#identity }, waitMs);
+    return new Acquisition(this.#context, { ...target, reason, identity: this.#identity }, waitMs);
+  }
+
+  /** Runs an acquisition, which `close` and the caller's signal can interrupt. */
+  async #supervise<T>(acquisition: Acquisition, signal: AbortSignal | undefined, work: AttemptWork<T>): Promise<T> {
     const ignoreAbort = onAbort(signal, (reason) => acquisition.abort(reason));
     const result = acquisition.run(work);
     this.#active.set(acquisition, result);

@@ -115,6 +115,9 @@ export class Connections {
         body += chunk;
         if (body.length > maxAnswerBytes) throw new Error("the answer is too long");
       }
+      // After a block of the event loop, the answer can arrive before Node has noted the end of the request. Until
+      // then the connection is not free, and the next renewal would need a handshake.
+      if (!call.writableFinished) await nextTurn();
       return { answer: decode(response.statusCode ?? 0, body) as T, sent };
     } catch (error) {
       if (error instanceof RefusedError || signal?.aborted) throw error;

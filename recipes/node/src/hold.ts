@@ -14,3 +14,9 @@ export interface Hold {
   /** Aborts when somebody asks for a release. The holder decides. */
   readonly releaseAsked: AbortSignal;
 }
+
+/** What `Client.acquire` returns. */
+export interface AcquiredHold extends Hold {
+  /** Releases the hold, and rejects with a `LostError` if it has not lasted until now. Further calls do nothing. */
+  release(): Promise<void>;
+}

@@ -11,4 +11,4 @@ export {
 } from "./errors.js";
 export type { GuardOptions, Token } from "./fence.js";
 export { Guard, parseToken } from "./fence.js";
-export type { Hold } from "./hold.js";
+export type { AcquiredHold, Hold } from "./hold.js";

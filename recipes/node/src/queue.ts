@@ -20,7 +20,10 @@ export class Queue {
   busy = false;
   readonly #waiters = new Set<Waiter>();
 
-  constructor(private readonly onEmpty: () => void) {}
+  constructor(
+    readonly key: string,
+    private readonly onEmpty: () => void,
+  ) {}
 
   add(waiter: Waiter): void {
     this.#waiters.add(waiter);
@@ -54,7 +57,7 @@ export class Queues {
   /** Returns the queue of a target. The caller must add a waiter at once. */
   of({ kind, name }: Target): Queue {
     const key = `${kind === "shared_lock" ? "lock" : kind} ${name}`;
-    const queue = this.#byName.get(key) ?? new Queue(() => this.#byName.delete(key));
+    const queue = this.#byName.get(key) ?? new Queue(key, () => this.#byName.delete(key));
     this.#byName.set(key, queue);
     return queue;
   }

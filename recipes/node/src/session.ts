@@ -8,6 +8,7 @@ import type { Transport } from "./transport.js";
 
 /** The rest of the TTL must cover two blocks of the event loop: one before the request, and one before its answer. */
 const renewalsPerTTL = 4;
+const maxGraceMs = 1000;
 const renewalRetryMs = 200;
 const releaseRetryMs = 1000;
 /** How much longer a member may take to answer a renewal, for each further hold that it checks. */
@@ -129,8 +130,9 @@ export class Session {
   /**
    * Removes an attempt. The last one closes the session; any other calls `release`. What the cluster does not confirm
    * is repeated in the background: renewals would keep the lock, and after an outage each lease gets its TTL again.
+   * Returns whether nothing is left to repeat.
    */
-  async leave(participant: Participant, timeoutMs: number, release: Release): Promise<void> {
+  async leave(participant: Participant, timeoutMs: number, release: Release): Promise<boolean> {
     this.#participants.delete(participant);
     const isLast = this.#participants.size === 0;
     if (isLast) {
@@ -138,9 +140,10 @@ export class Session {
       this.transport.unreserve(this.#connections);
     }
     const end: Release = async (ms) => (isLast ? this.#close(ms) : this.#participants.size === 0 || release(ms));
-    if (!this.id || (await end(timeoutMs))) return;
+    if (!this.id || (await end(timeoutMs))) return true;
     this.retire();
     void this.#repeat(end);
+    return false;
   }
 
   async #repeat(release: Release): Promise<void> {
@@ -167,21 +170,22 @@ export class Session {
         options,
       );
       this.id = reply.answer.session;
-      this.#setDeadline(reply.sent + reply.answer.valid_for_ms);
-      void this.#keepAlive(reply.sent, reply.answer.valid_for_ms / renewalsPerTTL);
+      const validityMs = this.#validityMs(reply.answer);
+      this.#setDeadline(reply.sent + validityMs);
+      void this.#keepAlive(reply.sent, validityMs / renewalsPerTTL);
     } catch (error) {
       this.retire();
       throw error;
     }
   }
 
-  /** Renews the lease until the session ends. Its timer keeps the process alive. */
+  /** Renews the lease until the session ends. Its timer keeps the process alive, unless the client is closed. */
   async #keepAlive(opened: number, intervalMs: number): Promise<void> {
     let due = opened + intervalMs;
     while (this.validForMs() > 0) {
       try {
         const pauseMs = due - now();
-        if (pauseMs > 0) await sleep(pauseMs, undefined, { signal: this.ended });
+        if (pauseMs > 0) await sleep(pauseMs, undefined, { signal: this.ended, ref: !this.transport.closed });
         due = (await this.#renew()) + intervalMs;
         this.#failure = "";
       } catch (error) {
@@ -211,13 +215,18 @@ export class Session {
   }
 
   #extend({ answer, sent }: Reply<Renewed>): void {
-    if (this.validForMs() > 0) this.#setDeadline(Math.max(this.#deadline, sent + answer.valid_for_ms));
+    if (this.validForMs() > 0) this.#setDeadline(Math.max(this.#deadline, sent + this.#validityMs(answer)));
+  }
+
+  /** Returns how long an answer lets holders work. The rest of the lease is their time to stop. */
+  #validityMs(answer: Opened | Renewed): number {
+    return answer.valid_for_ms - Math.min((this.options.ttlSeconds * 1000) / 10, maxGraceMs);
   }
 
   #setDeadline(deadline: number): void {
     this.#deadline = deadline;
     this.#cancelExpiry();
-    if (!this.ended.aborted) this.#cancelExpiry = onDeadline(deadline, () => this.validForMs());
+    if (!this.ended.aborted) this.#cancelExpiry = onDeadline(deadline, () => this.validForMs(), { ref: false });
   }
 
   #finish(why: string): void {

@@ -9,9 +9,15 @@ const ioTurns = 5;
 /** Milliseconds of a monotonic clock. On Linux it runs while the machine is suspended, as a session's TTL does. */
 export const now: () => number = process.platform === "linux" ? () => uptime() * 1000 : () => performance.now();
 
-/** Calls `reached` when `now` has reached a deadline, which may be infinite. Returns a function that cancels that. */
-export function onDeadline(deadline: number, reached: () => void): () => void {
-  const start = (): NodeJS.Timeout => setTimeout(check, Math.min(Math.max(deadline - now(), 1), maxTimerMs));
+/**
+ * Calls `reached` when `now` has reached a deadline, which may be infinite. Returns a function that cancels that.
+ * `ref` says whether the timer keeps the process alive.
+ */
+export function onDeadline(deadline: number, reached: () => void, { ref = true } = {}): () => void {
+  const start = (): NodeJS.Timeout => {
+    const started = setTimeout(check, Math.min(Math.max(deadline - now(), 1), maxTimerMs));
+    return ref ? started : started.unref();
+  };
   const check = () => {
     if (now() >= deadline) reached();
     else timer = start();

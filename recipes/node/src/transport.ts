@@ -11,6 +11,8 @@ import type { Settings } from "./settings.js";
 const maxSpareConnections = 16;
 /** A connection may stay silent after an outage has ended. With this limit, a client is back within 10 s. */
 const maxTryMs = 8000;
+/** After a member has failed, the others have so long to answer before the cluster counts as silent. */
+const failoverMs = 1000;
 
 export interface CallOptions {
   timeoutMs: number;
@@ -41,6 +43,7 @@ export class Transport {
   readonly #slow: Connections; // of calls that wait at the member, so that these never take the common ones
   readonly #spare: Connections[] = [];
   readonly #login: Login;
+  #unanswered: { since: number; failures: Map<string, unknown> } | undefined; // the first failing call since an answer
   #urls: URL[];
   #turn = 0; // how many members were left; it selects the present one
 
@@ -74,17 +77,18 @@ export class Transport {
       const start = performance.now();
       try {
         const reply = await this.#login.withToken({ url, timeoutMs: loginMs, signal }, post);
-        this.outage = undefined;
+        this.#noteAnswer();
         return reply;
       } catch (error) {
         signal?.throwIfAborted();
         if (error instanceof RefusedError) {
-          this.outage = undefined;
+          this.#noteAnswer();
           throw error.code === Code.permissionDenied ? withGrant(error, request, this.settings.user()) : error;
         }
         if (error instanceof UnknownCallError) this.#refuseIfAllUnaware(url, error, unaware);
         // The first failure says the most, because the last try may have had little time.
         if (!failures.has(url.origin) || error instanceof CertificateError) failures.set(url.origin, error);
+        this.#unanswered ??= { since: performance.now(), failures };
       }
       if (this.#turn === turn) this.#turn++; // otherwise another call has left that member already
       leftMs -= Math.min(performance.now() - start, timeoutMs); // any further time was the event loop's
@@ -96,6 +100,12 @@ export class Transport {
     }
     signal?.throwIfAborted();
     throw unavailable(failures);
+  }
+
+  /** Returns an error if a try has failed and no member has answered since. Members that hang are an outage later. */
+  silence(): UnavailableError | undefined {
+    if (!this.#unanswered || performance.now() < this.#unanswered.since + failoverMs) return undefined;
+    return unavailable(this.#unanswered.failures);
   }
 
   /** Is `call` within a limit. */
@@ -126,8 +136,13 @@ export class Transport {
   #refuseIfAllUnaware(url: URL, failure: UnknownCallError, unaware: Set<string>): void {
     unaware.add(url.href);
     if (!this.#urls.every(({ href }) => unaware.has(href))) return;
-    this.outage = undefined;
+    this.#noteAnswer();
     throw new RefusedError(`${url.origin}: ${failure.message}`, Code.unimplemented);
+  }
+
+  #noteAnswer(): void {
+    this.outage = undefined;
+    this.#unanswered = undefined;
   }
 
   #reportOutage(error: UnavailableError): void {

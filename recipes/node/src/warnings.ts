@@ -5,12 +5,24 @@ export class Warnings {
   readonly #shown = new Set<string>(); // the oldest first
   #outage: Error | undefined; // the last one that was shown
 
-  /** Shows a member's warning, once for each text. */
+  /** Shows a warning, once for each text. */
   show(text: string): void {
     if (this.#shown.has(text)) return;
     const [oldest = ""] = this.#shown;
     if (this.#shown.size >= maxTexts) this.#shown.delete(oldest);
     this.#shown.add(text);
+    process.emitWarning(text, "CoorddWarning");
+  }
+
+  showWaitForOwnHolder(name: string): void {
+    this.show(
+      `waiting for ${name}, which the calling code holds already: ` +
+        "locks are not reentrant, so this is a deadlock if the holder waits for this call",
+    );
+  }
+
+  showUnconfirmedRelease(name: string): void {
+    const text = `the cluster has not confirmed the release of ${name}: others may have to wait until its lease ends`;
     process.emitWarning(text, "CoorddWarning");
   }
 

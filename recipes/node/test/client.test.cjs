@@ -1,10 +1,12 @@
 // What only Node has. e2e/languages runs this, with the credentials folder of a cluster in CREDENTIALS.
 
 const assert = require("node:assert/strict");
+const { execFile } = require("node:child_process");
 const { once } = require("node:events");
 const { createServer } = require("node:http");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { promisify } = require("node:util");
 const { BusyError, Client, ClosedError, Guard, RefusedError, UnavailableError } = require("coordd");
 
 const connect = () => new Client({ credentials: process.env.CREDENTIALS, ttlSeconds: 600, timeoutMs: 120_000 });
@@ -35,6 +37,37 @@ test("a signal ends a wait, and reaches the work", async ({ name }) => {
   await assert.rejects(held, /enough/);
   const signal = await client.lock(name, { waitMs: 0 }, (hold) => hold.signal);
   assert.throws(() => signal.throwIfAborted(), ClosedError);
+});
+
+test("acquire holds until release, even after its signal has aborted", async ({ name }) => {
+  const caller = new AbortController();
+  const hold = await client.acquire(name, { signal: caller.signal });
+  caller.abort();
+  assert.ok(hold.signal.aborted);
+  await assert.rejects(client.acquire(name, { waitMs: 0 }), BusyError);
+  await hold.release();
+  const readers = await Promise.all([1, 2].map(() => client.acquire(name, { shared: true, waitMs: 0 })));
+  await hold.release();
+  for (const { token, signal, release } of readers) {
+    assert.ok(await client.verify(token, name));
+    await release();
+    assert.throws(() => signal.throwIfAborted(), ClosedError);
+  }
+});
+
+test("a hold that nobody releases does not keep the process alive after close", async () => {
+  const program = `
+    const answer = JSON.stringify({ session: "1", valid_for_ms: 3000, granted: { token: "t" } });
+    const member = require("node:http").createServer((_, response) => response.end(answer)).unref();
+    member.on("connection", (socket) => socket.unref()).listen(0, "127.0.0.1", async () => {
+      const endpoints = "127.0.0.1:" + member.address().port;
+      const client = new (require("coordd").Client)({ endpoints, timeoutMs: 200, waitThroughOutages: true });
+      await client.acquire("a");
+      await client.close();
+      console.log("closed");
+    });`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { timeout: 120_000 });
+  assert.equal(stdout, "closed\n");
 });
 
 test("close resolves after the release", async ({ name }) => {
@@ -122,6 +155,10 @@ test("bad input", async () => {
   ]) {
     await assert.rejects(client.lock("a", ...args), TypeError);
   }
+  await assert.rejects(client.acquire(["a", "b"]), /one string/);
+  for (const options of [5000, assert.fail, { retryCount: 0 }]) {
+    await assert.rejects(client.acquire("a", options), TypeError);
+  }
   for (const options of [{ verify: assert.fail }, assert.fail, { confirm: true }, { slots: 3 }]) {
     assert.throws(() => new Guard("/r", options), TypeError);
   }
@@ -139,9 +176,11 @@ test("a release is repeated after an outage", async (t) => {
   await once(server, "listening");
   const flaky = new Client({ endpoints: `127.0.0.1:${server.address().port}`, timeoutMs: 5000 });
   t.after(() => flaky.close().then(() => server.close()));
+  const warned = once(process, "warning");
   await flaky.lock("l", () => {
     outage = true;
   });
+  assert.match((await warned)[0].message, /has not confirmed the release of l/);
   outage = false;
   await new Promise((resolve) => {
     released = resolve;

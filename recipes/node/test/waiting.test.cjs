@@ -3,8 +3,11 @@
 const assert = require("node:assert/strict");
 const { EventEmitter, once } = require("node:events");
 const { createServer } = require("node:http");
+const https = require("node:https");
+const os = require("node:os");
 const { json } = require("node:stream/consumers");
 const { test } = require("node:test");
+const { setTimeout: sleep } = require("node:timers/promises");
 const { rootCertificates } = require("node:tls");
 const { BusyError, Client, ClosedError, LostError, RefusedError, UnavailableError } = require("coordd");
 
@@ -159,6 +162,88 @@ for (const method of ["open", "acquire"]) {
   });
 }
 
+test("release reports a loss once", async (t) => {
+  const { client } = await fake(t, { renew: () => ({ valid_for_ms: 600_000, lost: ["a"] }) });
+  const hold = await client.acquire("a");
+  await assert.rejects(hold.release(), LostError);
+  await hold.release();
+});
+
+test("a holder is told before its lease ends", async (t) => {
+  let seconds;
+  t.mock.method(os, "uptime", () => seconds);
+  for (const [ttlSeconds, graceSeconds] of [
+    [5, 0.5],
+    [600, 1],
+  ]) {
+    seconds = 0;
+    const { client } = await fake(t, {}, { ttlSeconds });
+    const hold = await client.acquire("a");
+    seconds = 600 - graceSeconds - 0.01;
+    assert.equal(hold.signal.aborted, false);
+    seconds = 600 - graceSeconds;
+    assert.equal(hold.signal.aborted, true);
+    await assert.rejects(hold.release(), LostError);
+  }
+});
+
+test("a wait for a hold of the calling code warns, and goes on", async (t) => {
+  const warnings = recordWarnings(t);
+  const waiters = [];
+  const nest = async (name) => {
+    waiters.push(client.lock(name, () => {}));
+    while (!warnings().some((text) => text.startsWith(`waiting for ${name}, which the calling code`))) await sleep(10);
+  };
+  await client.lock("nested in lock", () => client.lock("in between", () => nest("nested in lock")));
+  const hold = await client.acquire("nested in acquire");
+  await nest("nested in acquire");
+  await hold.release();
+  await Promise.all(waiters);
+  assert.equal(warnings().length, 2);
+});
+
+test("a wait for another caller's hold does not warn", async (t) => {
+  const warnings = recordWarnings(t);
+  await times(2, async (i) => {
+    const hold = await client.acquire(t.name);
+    if (i === 0) await sleep(1500);
+    await hold.release();
+  });
+  assert.deepEqual(warnings(), []);
+});
+
+test("a silent cluster ends an overdue wait after half of the timeout", async (t) => {
+  let seconds = 0;
+  t.mock.method(os, "uptime", () => seconds);
+  const answers = { acquire: () => away, close: () => away };
+  const { client, reached } = await fake(t, answers, { timeoutMs: 1_000_000 });
+  const singleTry = client.lock("b", { waitMs: 0 }, () => {});
+  const waiters = times(3, () => assert.rejects(client.acquire("a", { waitMs: 100 }), UnavailableError));
+  await reached("acquire", 2);
+  seconds = 499;
+  assert.equal(await Promise.race([waiters, sleep(1500, "waiting")]), "waiting");
+  seconds = 500;
+  await waiters;
+  delete answers.acquire;
+  delete answers.close;
+  await singleTry;
+});
+
+test("a signal bounds the release of finished work, and the result stands", async (t) => {
+  const warnings = recordWarnings(t);
+  const answers = { renew: () => away, close: () => away };
+  const { client, counts, reached } = await fake(t, answers, { timeoutMs: 1_000_000 });
+  const caller = new AbortController();
+  const result = client.lock("a", { signal: caller.signal }, () => "done");
+  await reached("renew", 1);
+  caller.abort();
+  assert.equal(await result, "done");
+  assert.match(warnings()[0], /has not confirmed the release of a/);
+  delete answers.close;
+  await reached("close", (counts.close ?? 0) + 1);
+  await client.verify("token", "a"); // the answer to the release arrives meanwhile
+});
+
 test("a wrong CA is no outage to wait through", async ({ name }) => {
   const wrong = connect({ tls: { ca: rootCertificates[0] }, waitThroughOutages: true });
   await assert.rejects(wrong.lock(name, assert.fail), { name: "UnavailableError", message: /certificate/ });
@@ -171,6 +256,20 @@ test("an answer that arrives while the event loop is blocked is no timeout", asy
   };
   const { client } = await fake(t, { verify }, { timeoutMs: 200 });
   assert.equal(await client.verify("token", "a"), true);
+});
+
+test("a blocked event loop costs no handshake", async (t) => {
+  const own = connect();
+  await own.verify("token", "a");
+  await sleep(1); // the request and the block come before the loop's next poll, as for a renewal
+  t.mock.timers.enable({ apis: ["setTimeout"] }); // no call leaves a slow member
+  const { mock } = t.mock.method(https, "request");
+  const blocked = own.verify("token", "a");
+  while (!mock.calls[0]?.result.socket) await new Promise(process.nextTick);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
+  await blocked;
+  await own.verify("token", "a");
+  assert.ok(mock.calls[1].result.reusedSocket);
 });
 
 test("COORDD_CREDENTIALS applies unless the caller chooses", async (t) => {
