@@ -2,9 +2,9 @@ package coordd
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"os"
 
+	"github.com/coordd/coordd/coordd/internal/transport/tlsconfig"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -34,13 +34,8 @@ func sameKey(a, b *x509.Certificate) bool {
 }
 
 // readCAs returns the usable certificates of a PEM file. Package tlsconfig reports the faults of that file.
-func readCAs(file string) (all []*x509.Certificate) {
+func readCAs(file string) []*x509.Certificate {
 	text, _ := os.ReadFile(file)
 	text, _ = input.PEM(text)
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
-			all = append(all, ca)
-		}
-	}
-	return all
+	return tlsconfig.ParseCertificates(text)
 }

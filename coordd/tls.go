@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
@@ -221,13 +222,20 @@ func (s security) collectors() (all []prometheus.Collector) {
 }
 
 // expiresSeconds returns the Unix time at which the first of those certificates expires, or 0 if none does.
-func (s security) expiresSeconds() (first int64) {
+func (s security) expiresSeconds() int64 { return s.earliestSeconds((*tlsconfig.Source).NotAfter) }
+
+// caExpiresSeconds is expiresSeconds for the CAs.
+func (s security) caExpiresSeconds() int64 {
+	return s.earliestSeconds(func(source *tlsconfig.Source) time.Time { return source.CANotAfter(time.Now()) })
+}
+
+func (s security) earliestSeconds(notAfter func(*tlsconfig.Source) time.Time) (first int64) {
 	for _, source := range []*tlsconfig.Source{s.client, s.peer} {
-		if source == nil || source.NotAfter().IsZero() {
+		if source == nil {
 			continue
 		}
-		if expires := source.NotAfter().Unix(); first == 0 || expires < first {
-			first = expires
+		if end := notAfter(source); !end.IsZero() && (first == 0 || end.Unix() < first) {
+			first = end.Unix()
 		}
 	}
 	return first

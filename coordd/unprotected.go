@@ -10,7 +10,10 @@ import (
 // unprotected returns a sentence for each way in which others than its users can use a member. A member that only its
 // own machine reaches may be open, unless its clients need certificates.
 func (c *Config) unprotected(hasUsers bool) (all []string) {
-	const page = "The flag --secret-file protects both ports. See docs/guides/secret.md."
+	page := "The flag --secret-file protects both ports. See docs/guides/secret.md."
+	if c.ClientTLS.Enabled() || c.PeerTLS.Enabled() {
+		page = "See docs/guides/tls.md."
+	}
 	switch {
 	case c.AllowPlain:
 		return []string{"With --allow-plain, anyone who reaches the peer port can replace the whole store. Finish the move to the secret: 'coordctl secret status' shows the next step."}
@@ -32,7 +35,7 @@ func (c *Config) unprotected(hasUsers bool) (all []string) {
 		switch {
 		case err == nil && isSecure(u) && c.PeerTLS.verifies() && c.peersAcceptClients():
 			all = append(all, fmt.Sprintf("Every client with a certificate can copy and replace the whole store at %s: that port trusts the CA of the clients. "+
-				"Give --peer-trusted-ca-file a CA that signs only members. %s", address, page))
+				"See docs/guides/tls.md#give-the-members-a-ca-of-their-own.", address))
 		case err != nil || isSecure(u) && c.PeerTLS.verifies():
 		case !isLocal(u):
 			all = append(all, fmt.Sprintf("Anyone who reaches %s can replace the whole store: members need no certificate. %s", address, page))

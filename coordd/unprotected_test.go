@@ -34,8 +34,12 @@ func TestUnprotected(t *testing.T) {
 			if len(got) != len(c.want) {
 				t.Fatalf("%q, want %d sentences", got, len(c.want))
 			}
+			page := "docs/guides/secret.md"
+			if c.clientTLS.Enabled() {
+				page = "docs/guides/tls.md"
+			}
 			for i, want := range c.want {
-				if !strings.Contains(got[i], want) || !strings.Contains(got[i], "docs/guides/secret.md") {
+				if !strings.Contains(got[i], want) || !strings.Contains(got[i], page) {
 					t.Errorf("%q does not say %q and which page helps", got[i], want)
 				}
 			}

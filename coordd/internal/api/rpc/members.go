@@ -108,7 +108,10 @@ func (s *Server) MemberState() *coordv1.MemberState {
 		Status: s.MemberStatus(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
 		HasRoom: s.Quota.HasRoom(), Stuck: s.stall.isStuck() || s.Node.DiskHangs(), ActiveFormat: s.Store.ActiveFormat(),
 		LimitUsePercent: uint32(min(math.Ceil(100*s.Quota.FullestLimit()), 100)), KnowsMirroredLocks: true,
+		Reaches: s.reaches(),
 	}
+	usage, _ := s.Store.Usage(nil, 0)
+	state.HistoryBytes = &usage[0].History
 	if s.Quota.Disks != nil {
 		state.Disk = s.Quota.Disks.Meter.State()
 	}
@@ -128,6 +131,17 @@ func (s *Server) MemberState() *coordv1.MemberState {
 	}
 	state.RequestSeconds = took.Seconds()
 	return state
+}
+
+// reaches returns whether this member is connected to each other member.
+func (s *Server) reaches() map[uint64]bool {
+	connected := map[uint64]bool{}
+	for _, m := range s.Store.Members() {
+		if id := m.GetId(); id != s.MemberID {
+			connected[id] = !s.ActiveSince(id).IsZero()
+		}
+	}
+	return connected
 }
 
 // MemberStatus returns what the call Status answers.

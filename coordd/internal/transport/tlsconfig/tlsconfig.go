@@ -155,10 +155,11 @@ func (s *Source) read() (contents, error) {
 // credentials is the parsed content of the files. It is immutable.
 type credentials struct {
 	read         contents
-	cert, client *tls.Certificate // nil where there is none
-	cas          *x509.CertPool   // nil: the system's
-	revoked      map[string]bool  // serial numbers
-	secret       *derived         // nil without one
+	cert, client *tls.Certificate    // nil where there is none
+	cas          *x509.CertPool      // nil: the system's
+	trusted      []*x509.Certificate // the content of cas
+	revoked      map[string]bool     // serial numbers
+	secret       *derived            // nil without one
 }
 
 func (c contents) parse(config *Config) (m *credentials, err error) {
@@ -170,8 +171,12 @@ func (c contents) parse(config *Config) (m *credentials, err error) {
 		return nil, err
 	}
 	if name := config.TrustedCAFile; name != "" {
+		m.trusted = ParseCertificates(c[name])
 		m.cas = x509.NewCertPool()
-		if !m.cas.AppendCertsFromPEM(c[name]) {
+		for _, ca := range m.trusted {
+			m.cas.AddCert(ca)
+		}
+		if len(m.trusted) == 0 {
 			return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("it contains no certificate; give a PEM file with one or more CAs")}
 		}
 	}
@@ -192,6 +197,19 @@ func (c contents) pair(certFile, keyFile string) (*tls.Certificate, error) {
 		return nil, &fs.PathError{Op: "use", Path: certFile, Err: fmt.Errorf("with the key %s: %w", keyFile, err)}
 	}
 	return &cert, nil
+}
+
+// ParseCertificates returns the usable certificates of a PEM file, as [x509.CertPool.AppendCertsFromPEM] chooses them.
+func ParseCertificates(text []byte) (all []*x509.Certificate) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" || len(block.Headers) > 0 {
+			continue
+		}
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, cert)
+		}
+	}
+	return all
 }
 
 func parseCRL(data []byte) (map[string]bool, error) {
@@ -222,14 +240,6 @@ func (s *Source) warnOfExpiry(cert *tls.Certificate, file string) {
 	case time.Until(end) < end.Sub(begin)/10:
 		log.Warn("a certificate expires soon", "cert-file", file, "not-after", end)
 	}
-}
-
-// NotAfter returns when the server's certificate expires. It is zero without a certificate.
-func (s *Source) NotAfter() (t time.Time) {
-	if cert := s.load().cert; cert != nil {
-		t = cert.Leaf.NotAfter
-	}
-	return t
 }
 
 // Server returns the configuration of a listener that offers these application protocols in order.
