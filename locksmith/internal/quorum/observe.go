@@ -41,10 +41,10 @@ type observation struct {
 	maybeLocal []uint64          // if none is known: those of which one may
 	leaving    map[uint64]string // the members that other slots may take down, and why
 
-	listed []*pb.Member
-	view   *coordv1.ObserveMembersResponse // nil before the first round
-	disks  map[uint64]*coordv1.DiskState   // by member; etcd's status lacks them
-	took   time.Duration                   // the age of the oldest answer, at most
+	listed  []*pb.Member
+	view    *coordv1.ObserveMembersResponse // nil before the first round
+	reports map[uint64]*coordv1.MemberState // by member; they have what etcd's status lacks
+	took    time.Duration                   // the age of the oldest answer, at most
 }
 
 func (o observation) whyNotStop() []string {
@@ -60,6 +60,16 @@ func (o observation) whyNotStop() []string {
 		o = o.without(o.leaving)
 	}
 	return o.view.WhyNotStop(o.local...)
+}
+
+// losesData returns a reason for each local member whose data exist only while it runs.
+func (o observation) losesData() (reasons []string) {
+	for _, m := range o.voters() {
+		if slices.Contains(o.local, m.GetId()) && len(m.GetState().GetMissingFiles()) > 0 {
+			reasons = append(reasons, "the data files of "+m.Label()+" are gone, and it may have the last copy: see 'coordctl status'")
+		}
+	}
+	return reasons
 }
 
 // without returns o with these members as silent ones, each for its reason.
@@ -106,9 +116,9 @@ func (o observation) showsElection() bool {
 //
 // A member that was silent once stays so, and is not asked again. All other answers are those of the last round.
 func (s observer) observe(ctx context.Context, o observation) (observation, error) {
-	o.disks = map[uint64]*coordv1.DiskState{}
+	o.reports = map[uint64]*coordv1.MemberState{}
 	for _, m := range reportedMembers(ctx, s.store) { // before the rounds, whose answers must not age
-		o.disks[m.GetId()] = m.GetState().GetDisk()
+		o.reports[m.GetId()] = m.GetState()
 	}
 	o = s.round(ctx, o)
 	electionDeadline := time.Now().Add(s.timeout)
@@ -152,8 +162,11 @@ func (s observer) round(ctx context.Context, o observation) observation {
 	start := time.Now()
 	view := s.askMembers(ctx, ask)
 	for _, m := range view.Members {
-		if m.State != nil && m.State.Disk == nil {
-			m.State.Disk = o.disks[m.Id]
+		if report := o.reports[m.Id]; report != nil && m.State != nil && m.State.Disk == nil {
+			m.State.Disk = report.GetDisk()
+			m.State.Alarms = report.GetAlarms()
+			m.State.MissingFiles = report.GetMissingFiles()
+			m.State.Reaches = report.GetReaches()
 		}
 	}
 	view.Members = append(view.Members, skipped...)

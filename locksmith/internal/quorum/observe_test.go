@@ -206,32 +206,61 @@ func TestOldAnswersAllowNothing(t *testing.T) {
 	})
 }
 
-// fullDiskView says that the disk of member 3 is full.
-type fullDiskView struct {
+// fixedView reports the same states of members each time.
+type fixedView struct {
 	coordv1.UnimplementedMembersServer
+	members []*coordv1.MemberView
 }
 
-func (fullDiskView) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
-	full := &coordv1.MemberView{Id: 3, State: &coordv1.MemberState{Disk: &coordv1.DiskState{Full: true}}}
-	return stream.Send(&coordv1.ObserveMembersResponse{Members: []*coordv1.MemberView{full}})
+func (v fixedView) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
+	return stream.Send(&coordv1.ObserveMembersResponse{Members: v.members})
 }
+
+const oneHealthyLeft = "without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2"
 
 // TestFullDiskLeavesNoSpareVoter: without another voter, no majority would have room, and the store would refuse new data.
 func TestFullDiskLeavesNoSpareVoter(t *testing.T) {
+	expectFirstIsNeeded(t, &coordv1.MemberState{Disk: &coordv1.DiskState{Full: true}}, oneHealthyLeft, "n3: has a full disk")
+}
+
+func TestDeletedFilesLeaveNoSpareVoter(t *testing.T) {
+	expectFirstIsNeeded(t, &coordv1.MemberState{MissingFiles: []string{"db"}}, oneHealthyLeft, "n3: has lost its data files")
+}
+
+func TestBrokenLinkLeavesNoSpareVoter(t *testing.T) {
+	expectFirstIsNeeded(t, &coordv1.MemberState{Reaches: map[uint64]bool{1: true, 2: false}},
+		"without this machine too few members of the store would reach each other for a quorum")
+}
+
+func TestLastCopyDoesNotStop(t *testing.T) {
+	gone := &coordv1.MemberView{Id: 1, State: &coordv1.MemberState{MissingFiles: []string{"db"}}}
+	store := storeThatReports(t, at(0, after), gone)
+	why, err := (&Guard{Store: store, Unit: "store.service", Stops: "n1"}).check(t.Context(), statusTimeout)
+	testenv.Must(t, err)
+	expect(t, why, "the data files of n1 are gone, and it may have the last copy: see 'coordctl status'")
+}
+
+// storeThatReports returns a scripted store that also has coordd's report about a member.
+func storeThatReports(t *testing.T, only scene, reported *coordv1.MemberView) *clientv3.Client {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	server := grpc.NewServer()
-	coordv1.RegisterMembersServer(server, fullDiskView{})
+	coordv1.RegisterMembersServer(server, fixedView{members: []*coordv1.MemberView{reported}})
 	go func() { _ = server.Serve(listener) }() // Stop ends it
-	defer server.Stop()
+	t.Cleanup(server.Stop)
 	store, err := clientv3.New(clientv3.Config{Endpoints: []string{listener.Addr().String()}})
 	testenv.Must(t, err)
-	defer store.Close()
-	scripted := newScriptedStore([]scene{at(0, after, after, after)})
+	t.Cleanup(func() { store.Close() })
+	scripted := newScriptedStore([]scene{only})
 	store.Cluster, store.Maintenance = scripted.Cluster, scripted.Maintenance
+	return store
+}
 
+// expectFirstIsNeeded checks that n3 may stop while it reports a state, and that n1 may not.
+func expectFirstIsNeeded(t *testing.T, third *coordv1.MemberState, reasons ...string) {
+	store := storeThatReports(t, at(0, after, after, after), &coordv1.MemberView{Id: 3, State: third})
 	for stops, want := range map[string][]string{
-		"n1": {"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: has a full disk"},
+		"n1": reasons,
 		"n3": nil,
 	} {
 		why, err := (&Guard{Store: store, Unit: "store.service", Stops: stops, Strict: true}).check(t.Context(), statusTimeout)

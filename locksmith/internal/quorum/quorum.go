@@ -134,6 +134,8 @@ func (g *Guard) checkVoters(ctx context.Context, members observer, p *Placement,
 	switch {
 	case why == nil && !slices.Equal(votersOf(o.listed), votersOf(p.roster.listed)): // a new one may run here
 		return []string{"the voters of the store have just changed"}, nil
+	case why != nil && o.losesData() != nil:
+		return o.losesData(), nil
 	case g.Strict && g.Unit == "":
 		return quorumReasons(o), nil
 	case why == nil || p.roster.canSpare(1):
