@@ -94,6 +94,7 @@ var startsGoroutines = []string{
 	"kvcore/load_keys.go",
 	"recipes/connection/members.go",
 	"cmd/internal/health/check.go",
+	"cmd/internal/health/observe.go",
 	"cmd/internal/health/ports.go",
 	"cmd/internal/health/route.go",
 	"locksmith/internal/host/probe.go",

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/coordd/coordd/cmd/internal/secrets"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -67,6 +68,9 @@ func (i *issuer) refresh(r request) error {
 	}
 	if err := i.folder.write(credentials.CAFile, string(i.certifier.keyring.ClientCAsPEM())); err != nil {
 		return err
+	}
+	if len(i.certifier.keyring.Fingerprints()) > 1 {
+		r.notef("Before the new secret moves to the top, copy the folder to its clients, and %s.", secrets.RestartClients)
 	}
 	if !i.certifier.wanted {
 		return r.print(i.refreshed(credentials.CAFile))

@@ -144,6 +144,7 @@ func printNextSteps(r request, cfg datatool.RestoreConfig) {
 	} else {
 		r.notef("  3. With --join, start the other machines when this one serves: without data, and with the same secret.")
 	}
+	r.notef("  4. Check your backup: nothing warns if it does not resume. For a continuous one, 'coordctl status backup' must say complete.")
 }
 
 // hasOthers reports whether the new cluster has more than one member.

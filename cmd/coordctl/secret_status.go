@@ -77,7 +77,7 @@ func (r request) awaitSecrets(timeout time.Duration, lost []string, enough func(
 		if err != nil {
 			return nil, noView(ctx, err)
 		}
-		if report.Update(view); first {
+		if report.Update(view, time.Now()); first {
 			limit.Reset(timeout)
 		}
 	}

@@ -34,7 +34,7 @@ func switchToSecret(r request) error {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	if len(report.Machines[0].Fingerprints) == 0 {
-		return errors.New("nothing was changed: no machine has a secret. " + secrets.RestartWithSecret)
+		return errors.New("nothing was changed: no machine has a secret. " + report.FirstStep())
 	}
 	for _, m := range report.SwitchOrder() {
 		if err := switchMember(r, m); err != nil {

@@ -149,6 +149,9 @@ func askHealth(r request, locksmithPrefix string) (*health.Report, error) {
 	report, err := health.Check(ctx, health.Cluster{
 		Endpoints: r.endpoints, User: cfg.Username, Password: cfg.Password, LocksmithPrefix: locksmithPrefix,
 		Probe: func(ctx context.Context, url string) error { return diagnose.Probe(ctx, url, cfg.TLS) },
+		Rejects: func(ctx context.Context, endpoint string) bool {
+			return diagnose.AllReject(ctx, []string{endpoint}, cfg.TLS)
+		},
 		Connect: func(ctx context.Context, endpoint string, logIn bool) (health.Connection, error) {
 			return r.connectUntil(ctx, cfg, endpoint, logIn)
 		},

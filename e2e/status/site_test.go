@@ -5,13 +5,17 @@ package status
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -152,19 +156,86 @@ func find(t *testing.T, r report, words string) string {
 	return ""
 }
 
-// follow pastes commands of a report into the shell of root.
+// awaitAdvice returns the first report that has some words.
+func awaitAdvice(t *testing.T, d door, words string) (r report) {
+	t.Helper()
+	var seen string
+	if !retry.Until(harness.Context(t), 300*time.Millisecond, func() bool {
+		r, seen = d()
+		return strings.Contains(seen, words)
+	}) {
+		t.Fatalf("status does not advise %q:\n%s", words, seen)
+	}
+	return r
+}
+
+// follow pastes some commands of a report into the shell of root.
 func (s *site) follow(r report, words ...string) {
 	s.t.Helper()
 	for _, w := range words {
-		cmd := exec.CommandContext(harness.Context(s.t), "sh", "-c", find(s.t, r, w))
-		endpoints := strings.Join(s.Endpoints(), ",")
-		cmd.Env = []string{
-			"PATH=" + testenv.Bin(s.t) + ":" + os.Getenv("PATH"), "RUNTIME_DIRECTORY=" + s.Dir,
-			"COORDCTL_SECRET_FILE=" + s.SecretFile, "COORDCTL_ENDPOINTS=" + endpoints, "COORDCTL_COMMAND_TIMEOUT=1m",
-			"LOCKSMITHCTL_SECRET_FILE=" + s.SecretFile, "LOCKSMITHCTL_ENDPOINT=" + endpoints, "LOCKSMITHCTL_TIMEOUT=1m",
-		}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			s.t.Fatalf("%s: %v\n%s", cmd, err, out)
+		s.paste(find(s.t, r, w))
+	}
+}
+
+// pasteAll runs every command of a report, as an operator does who reads only on which machine.
+func (s *site) pasteAll(r report) {
+	s.t.Helper()
+	for _, p := range r.Problems {
+		for _, line := range p.Commands {
+			switch words := strings.Fields(line); {
+			case words[0] == "journalctl", words[1] == "status", words[1] == "list-timers": // these only look
+			case words[0] == "systemctl":
+				_, comment, _ := strings.Cut(line, "#")
+				s.systemctl(words[1], comment)
+			default:
+				s.paste(line)
+			}
 		}
 	}
+}
+
+// systemctl stands in for systemd on the members that a comment names.
+func (s *site) systemctl(verb, comment string) {
+	var flags []string
+	settings, _ := os.ReadFile(filepath.Join(s.Dir, "coordd.env")) // only advice writes it
+	if strings.Contains(string(settings), "COORDD_REBUILD_FROM_PEERS=true") {
+		flags = []string{harness.RebuildFlag}
+	}
+	for _, m := range s.Members {
+		if !strings.Contains(comment, m.Name) {
+			continue
+		}
+		if verb != "start" {
+			m.Stop()
+		}
+		if !m.Running() {
+			harness.StartReady(s.t, m, flags...)
+		}
+	}
+}
+
+func (s *site) paste(line string) {
+	s.t.Helper()
+	cmd := exec.CommandContext(harness.Context(s.t), "sh", "-c", strings.ReplaceAll(line, "/etc/coordd", s.Dir))
+	endpoints := strings.Join(s.Endpoints(), ",")
+	cmd.Dir = s.Dir
+	cmd.Env = []string{
+		"PATH=" + testenv.Bin(s.t) + ":" + os.Getenv("PATH"), "RUNTIME_DIRECTORY=" + s.Dir,
+		"COORDCTL_SECRET_FILE=" + s.SecretFile, "COORDCTL_ENDPOINTS=" + endpoints, "COORDCTL_COMMAND_TIMEOUT=1m",
+		"LOCKSMITHCTL_SECRET_FILE=" + s.SecretFile, "LOCKSMITHCTL_ENDPOINT=" + endpoints, "LOCKSMITHCTL_TIMEOUT=1m",
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		s.t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+}
+
+// fill writes values until the store refuses one.
+func (s *site) fill(key func(i int) string) {
+	client := s.rootClient()
+	written := 0
+	harness.AwaitEvery(s.t, time.Millisecond, "the store does not fill", func() bool {
+		written++
+		_, err := client.Put(harness.Context(s.t), key(written), strings.Repeat("x", 50_000))
+		return errors.Is(err, rpctypes.ErrNoSpace)
+	})
 }

@@ -35,15 +35,14 @@ func TestMembersFail(t *testing.T) {
 
 	second, third := s.Members[1], s.Members[2]
 	third.Signal(syscall.SIGSTOP)
-	find(t, s.await("member_down "+unseen), "systemctl restart coordd  # on "+third.Name)
+	s.pasteAll(s.await("member_down " + unseen))
 	await(t, console, "member_down "+unseen)
 
 	second.Kill()
-	find(t, s.await(withoutQuorum), "systemctl restart coordd  # on "+second.Name+", "+third.Name)
 	await(t, console, withoutQuorum)
+	s.pasteAll(s.await(withoutQuorum))
 
 	third.Signal(syscall.SIGCONT)
-	harness.StartReady(t, second)
 	s.await("")
 }
 
@@ -84,23 +83,21 @@ func TestSpaceAndBackup(t *testing.T) {
 	s := newSite(t, 1)
 	s.Coordctl(t, "limit", "/small/", "--keys", "1")
 	s.Coordctl(t, "put", "/small/a", "1")
-	s.follow(s.await("limit_nearly_reached"), "limit /small/")
+	s.pasteAll(s.await("limit_nearly_reached"))
 	s.await("")
 
-	harness.Await(t, "the store does not fill", func() bool {
-		put := s.Command(t, harness.Coordctl, append(s.AsRoot(), "put", "large")...)
-		put.Stdin = strings.NewReader(strings.Repeat("x", 1_400_000))
-		out, _ := put.CombinedOutput() // its text says enough
-		return strings.Contains(string(out), "database space exceeded")
-	})
-	s.follow(s.await("store_full"), "du", "compaction", "defrag", "disarm")
+	s.fill(func(int) string { return "large" })
+	s.await("store_full")
+	s.pasteAll(awaitAdvice(t, s.with(s.AsRoot()...), "compaction --physical"))
 	s.await("")
 
 	member := s.Members[0]
 	member.Stop()
 	harness.WriteFile(t, filepath.Join(member.DataDir, "member", "backup"), []byte(`{"revision": "5", "timeMillis": "1000"}`))
 	harness.StartReady(t, member)
-	s.follow(s.await("backup_old"), "backup forget")
+	s.pasteAll(s.await("backup_old"))
+	s.await("backup_old") // no command hides the problem
+	s.Coordctl(t, "backup", "forget")
 	s.await("")
 	member.Stop()
 	harness.StartReady(t, member)
@@ -130,9 +127,11 @@ func TestLocksAndJobs(t *testing.T) {
 	if err := root("run", "--once-per", "1h", "--lock", "a job", "--", "false").Run(); err == nil {
 		t.Fatal("the job has not failed")
 	}
-	s.follow(s.await("job_failed"), "jobs 'a job'", "jobs forget")
+	s.pasteAll(s.await("job_failed"))
+	s.Coordctl(t, "jobs", "forget", "a job")
 	s.Coordctl(t, "run", "--schedule", "*:*:*", "--lock", "tick", "--", "true")
-	s.follow(s.await("job_overdue"), "jobs forget")
+	s.pasteAll(s.await("job_overdue"))
+	s.Coordctl(t, "jobs", "forget", "tick")
 	s.await("")
 
 	s.Coordctl(t, "put", "data/a", "1")
@@ -141,7 +140,9 @@ func TestLocksAndJobs(t *testing.T) {
 	client := harness.Connect(t, folder.Config())
 	lease := harness.GrantLease(t, client, 600)
 	harness.Put(t, client, fmt.Sprintf("data/%x", lease), "", clientv3.WithLease(lease)) // as etcd's library waits
-	s.follow(await(t, s.with(s.AsRoot()...), "lock_blocked"), "get", "del")
+	s.pasteAll(await(t, s.with(s.AsRoot()...), "lock_blocked"))
+	harness.WantKeys(t, client, "data/a", 1)
+	s.Coordctl(t, "del", "data/a")
 	s.await("")
 }
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// FirstStepOfMove is what to do about the result of [MissingSecret].
-const FirstStepOfMove = "restart each machine with --secret-file and --allow-plain, one after the other (step 1 in docs/guides/protect-open-cluster.md)"
+// FirstStepOfMove is what to do about the result of [MissingSecret]. It names no flags, because the peer ports may have TLS.
+const FirstStepOfMove = "check in docs/guides/protect-open-cluster.md whether its steps apply, and take step 1"
 
 // MissingSecret is for a client that has got secure from path, which is a secret file or a folder of credentials. If no
 // endpoint serves that client, and some answer without TLS, it says so. Otherwise it returns "".

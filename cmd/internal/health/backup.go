@@ -26,11 +26,8 @@ func judgeBackup(f *facts, found *findings) (State, string) {
 	if since > backupMaxAge {
 		found.add(Problem{
 			Code: BackupOld, Summary: "The continuous backup has saved nothing for " + Age(since) + ".",
-			Cause: fmt.Sprintf("it has stopped, or does not reach the members; its last report had revision %d", last.GetRevision()),
-			Commands: []string{
-				commented("journalctl -n 20 -u coordd-backup", "on its machine"), commented("systemctl restart coordd-backup", "on its machine"),
-				commented("coordctl backup forget", "only if you have ended it on purpose"),
-			},
+			Cause:    fmt.Sprintf("it has stopped, or does not reach the members; its last report had revision %d", last.GetRevision()),
+			Commands: []string{commented("journalctl -n 20 -u coordd-backup", "on its machine")},
 		})
 	}
 	return OK, fmt.Sprintf("complete %s ago, with revision %d", Age(since), last.GetRevision())

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/cmd/internal/safety"
 	"github.com/coordd/coordd/cmd/internal/secrets"
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -31,6 +32,8 @@ type Cluster struct {
 	User, Password string
 	// Probe returns nil if a client URL answers from here. A member that checks its own cluster has none.
 	Probe func(ctx context.Context, url string) error
+	// Rejects reports whether an endpoint answers, and disagrees with the caller about TLS. It may be nil.
+	Rejects func(ctx context.Context, endpoint string) bool
 
 	LocksmithPrefix string
 }
@@ -43,9 +46,10 @@ type Connection struct {
 
 // facts is all that the members have said.
 type facts struct {
-	now         time.Time
-	members     fact[memberView]
-	closedPorts []closedPort
+	now             time.Time
+	members         fact[memberView]
+	closedPorts     []closedPort
+	failedEndpoints []attempt[memberView] // those of several endpoints that have given no view
 
 	readErr  error                 // nil if a member has proved that it is current; otherwise also the error of each fact below
 	secrets  fact[*secrets.Report] // without its machines
@@ -71,12 +75,14 @@ func Check(ctx context.Context, c Cluster) (*Report, error) {
 	f, routes := &facts{}, routesTo(ctx, c)
 	var reading sync.WaitGroup
 	reading.Go(func() { f.read(ctx, routes, c.LocksmithPrefix) })
-	if f.members = factOf(observe(ctx, routes)); !f.members.value.mayServe() {
+	f.observe(ctx, c, routes)
+	if !f.members.value.mayServe() {
 		cancel()
-	} else if c.Probe != nil && !f.members.value.isEtcd { // those were asked at their client URLs
-		f.closedPorts = probePorts(ctx, f.members.value, c.Probe)
 	}
 	reading.Wait()
+	if split, ok := errors.AsType[*splitError](f.members.err); ok {
+		f.failReads(split)
+	}
 	if storeerr.IsAccess(f.members.err) && f.readErr != nil {
 		return nil, f.members.err
 	}
@@ -88,8 +94,7 @@ func Check(ctx context.Context, c Cluster) (*Report, error) {
 func (f *facts) read(ctx context.Context, routes []*route, locksmithPrefix string) {
 	member, failures := first(ctx, routes, confirm)
 	if failures != nil {
-		f.readErr = errors.Join(errNotCurrent, failures[0].err)
-		f.secrets.err, f.locks.err, f.jobs.err, f.services.err, f.fleet.err = f.readErr, f.readErr, f.readErr, f.readErr, f.readErr
+		f.failReads(errors.Join(errNotCurrent, failures[0].err))
 		return
 	}
 	c := member.Client
@@ -104,6 +109,21 @@ func (f *facts) read(ctx context.Context, routes []*route, locksmithPrefix strin
 	reading.Go(func() { f.services = factOf(readVisible(ctx, c, recipes.DefaultElectionPrefix, recipes.ListServices)) })
 	reading.Go(func() { f.fleet = factOf(overview.Read(ctx, c, locksmithPrefix, time.Now())) })
 	reading.Wait()
+}
+
+// failReads makes all facts unknown that come from keys.
+func (f *facts) failReads(err error) {
+	f.readErr = err
+	f.secrets.err = err
+	f.locks.err = err
+	f.jobs.err = err
+	f.services.err = err
+	f.fleet.err = err
+}
+
+// rollingRestart judges a restart of all members.
+func (f *facts) rollingRestart() safety.RollingRestart {
+	return safety.PlanRollingRestart(f.members.value.ObserveMembersResponse, f.now)
 }
 
 var errNotCurrent = errors.New("no member has confirmed that its data are current")

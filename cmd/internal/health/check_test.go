@@ -143,3 +143,57 @@ func TestOutdatedListOfLocksIsRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestEndpointsAreCompared(t *testing.T) {
+	viewOf := func(asked uint64, change func(*facts)) *coordv1.ObserveMembersResponse {
+		return viewWith(func(f *facts) {
+			f.members.value.AskedId = asked
+			f.each(func(s *coordv1.MemberState) { s.Status.Header.ClusterId = 7 })
+			f.state(1).HostId = "first"
+			change(f)
+		})
+	}
+	whole := viewOf(1, func(*facts) {})
+	alone := viewOf(3, func(f *facts) {
+		f.state(3).Status.Leader = 3
+		f.members.value.Members = f.members.value.Members[2:]
+	})
+	foreign := viewOf(1, func(f *facts) { f.state(1).Status.Header.ClusterId = 8 })
+	twin := viewOf(1, func(f *facts) { f.state(1).HostId = "second" })
+	added := viewOf(4, func(f *facts) { f.member(3).Id = 4 })
+	leftBehind := viewOf(2, func(f *facts) {
+		f.silence(1, 3)
+		f.state(2).Status.Leader = 0
+	})
+	cut := viewOf(1, func(f *facts) { f.state(2).Reaches = map[uint64]bool{3: false} })
+	follower := viewOf(2, func(f *facts) { f.silence(3) })
+	for name, c := range map[string]struct {
+		a, b fakeMember
+		want []Code
+	}{
+		"one cluster":                   {fakeMember{whole}, fakeMember{whole}, nil},
+		"an observer":                   {fakeMember{whole}, fakeMember{viewOf(9, func(*facts) {})}, nil},
+		"a new member":                  {fakeMember{whole}, fakeMember{added}, nil},
+		"a retired machine":             {fakeMember{whole}, nil, nil},
+		"a link that heals":             {fakeMember{cut, whole}, nil, nil},
+		"a broken link":                 {fakeMember{follower}, fakeMember{cut}, []Code{MembersDisconnected}},
+		"another ID":                    {fakeMember{whole}, fakeMember{foreign}, []Code{OtherCluster}},
+		"the same flags on two hosts":   {fakeMember{whole}, fakeMember{twin}, []Code{OtherCluster}},
+		"an erased member":              {fakeMember{alone}, fakeMember{whole}, []Code{OtherCluster}},
+		"a forced member and a remnant": {fakeMember{leftBehind}, fakeMember{alone}, []Code{OtherCluster}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), DefaultTimeout)
+			defer cancel()
+			r, err := Check(ctx, Cluster{Endpoints: []string{"a", "b"}, Connect: func(_ context.Context, endpoint string, _ bool) (Connection, error) {
+				return Connection{Conn: map[string]fakeMember{"a": c.a, "b": c.b}[endpoint]}, nil
+			}})
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if !slices.EqualFunc(r.Problems, c.want, func(p Problem, code Code) bool { return p.Code == code }) {
+				t.Errorf("%s: the problems are %+v, want %v", name, r.Problems, c.want)
+			}
+		})
+	}
+}

@@ -69,7 +69,7 @@ func failedJob(job recipes.Job, now time.Time) Problem {
 	if run.ExitCode != 0 {
 		cause += fmt.Sprintf(" with exit code %d", run.ExitCode)
 	}
-	return Problem{Code: JobFailed, Subject: job.Name, Summary: "The job " + job.Name + " has failed.", Cause: cause, Commands: jobCommands(job)}
+	return Problem{Code: JobFailed, Subject: job.Name, Summary: "The job " + job.Name + " has failed.", Cause: cause, Commands: []string{showRuns(job)}}
 }
 
 func overdueJob(job recipes.Job, now time.Time) Problem {
@@ -84,15 +84,12 @@ func overdueJob(job recipes.Job, now time.Time) Problem {
 	if len(job.Runs) > 0 {
 		p.Cause += ", and it last ran on " + job.Runs[0].Host
 	}
-	p.Commands = append([]string{commented("systemctl list-timers --all", "on its hosts")}, jobCommands(job)[1:]...)
+	p.Commands = []string{showRuns(job), commented("systemctl list-timers --all", "on its hosts")}
 	return p
 }
 
-func jobCommands(job recipes.Job) []string {
-	return []string{
-		commented("coordctl jobs "+operand(job.Name), "shows its runs"),
-		commented("coordctl jobs forget "+operand(job.Name), "only if the job is retired"),
-	}
+func showRuns(job recipes.Job) string {
+	return commented("coordctl jobs "+operand(job.Name), "shows its runs")
 }
 
 // operand returns a name as the last argument of a command.

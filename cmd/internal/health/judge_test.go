@@ -69,7 +69,9 @@ func (f *facts) silence(members ...int) {
 }
 
 func alarm(kind pb.AlarmType, id uint64) func(*facts) {
-	return func(f *facts) { f.state(1).Alarms = []*pb.AlarmMember{{Alarm: kind, MemberID: id}} }
+	return func(f *facts) {
+		f.state(1).Alarms = append(f.state(1).Alarms, &pb.AlarmMember{Alarm: kind, MemberID: id})
+	}
 }
 
 func finding(kind overview.Kind) func(*facts) {
@@ -88,7 +90,7 @@ var troubles = []struct {
 		f.members = factOf(memberView{}, error(&unreachableError{reasons: []string{"a: refused"}}))
 	}, "a: refused"},
 	{WaitsForCluster, func(f *facts) { f.members = factOf(memberView{}, error(&unreachableError{waits: "a: for n2"})) }, "a: for n2"},
-	{NoQuorum, func(f *facts) { f.silence(2, 3) }, "systemctl restart coordd  # on n2, n3"},
+	{NoQuorum, func(f *facts) { f.silence(2, 3) }, "systemctl start --no-block coordd  # on n2, n3"},
 	{NoQuorum, func(f *facts) { f.silence(2, 3); f.state(1).Secret.Stranger = "10.0.0.2" }, "copy their secret file to n1"},
 	{NoLeader, func(f *facts) { f.each(func(s *coordv1.MemberState) { s.Status.Leader = 0 }) }, "journalctl"},
 	{OtherCluster, func(f *facts) { f.members.value.OtherClusters = []string{"at 10.0.0.9"} }, "at 10.0.0.9"},
@@ -96,10 +98,18 @@ var troubles = []struct {
 	{MembersDiffer, alarm(pb.AlarmType_CORRUPT, 0), "snapshot save"},
 	{MemberDown, func(f *facts) { f.silence(3) }, "Member n3 does not answer. connection refused "},
 	{MemberNotStarted, func(f *facts) { f.silence(3); f.member(3).Name = "" }, "coordctl member remove 3"},
+	{OtherCluster, func(f *facts) { f.state(1).ClaimedBy = []string{"https://n9"} }, "https://n9 counts it"},
+	{OtherCluster, func(f *facts) { f.silence(3); f.member(3).SecondCluster = true }, "n3 serves a cluster of its own"},
+	{DataFilesGone, func(f *facts) { f.state(2).MissingFiles = []string{"/data/db"} }, "/data/db"},
+	{MembersDisconnected, func(f *facts) { f.state(2).Reaches = map[uint64]bool{3: false} }, "n2 does not reach n3"},
+	{EndpointRefuses, func(f *facts) {
+		f.failedEndpoints = []attempt[memberView]{{factOf(memberView{}, errRejected), &route{endpoint: "n9"}}}
+	}, "n9 refuses"},
+	{CAExpires, func(f *facts) { f.state(2).CaExpiresSeconds = now.Add(time.Hour).Unix() }, "A CA of n2 expires in 1h"},
 	{MemberStuck, func(f *facts) { f.state(2).Stuck = true }, "# on n2"},
 	{MemberCutOff, func(f *facts) { f.state(2).Status.Leader = 0 }, "# on n2"},
 	{MemberBehind, func(f *facts) { f.state(2).Status.RaftAppliedIndex = 3999 }, "5001 entries"},
-	{MemberDown, func(f *facts) { f.silence(3); f.state(2).Secret.Stranger = "10.0.0.3" }, "scp /etc/coordd/secret n3:/etc/coordd/secret  # on n2"},
+	{MemberDown, func(f *facts) { f.silence(3); f.state(2).Secret.Stranger = "10.0.0.3" }, "copy the secret file of n2"},
 	{ClientPortClosed, func(f *facts) { f.closedPorts = []closedPort{{"n3", "https://n3", syscall.ECONNREFUSED}} }, "https://n3: connection refused"},
 	{TooFewVoters, func(f *facts) { f.member(3).IsLearner = true }, "coordctl member promote 3"},
 	{TooFewVoters, func(f *facts) { f.members.value.Policy = &coordv1.VoterPolicy{Voters: 5} }, "it wants 5"},
@@ -119,7 +129,8 @@ var troubles = []struct {
 		f.state(1).Secret.ClientNames, f.state(1).Secret.CertifiedHosts = []string{"store"}, []string{"store"}
 	}, "lacks store on n2, n3"},
 	{CertificateExpires, func(f *facts) { f.state(2).CertificateExpiresSeconds-- }, "n2 expires in 6d23h"},
-	{DisksFull, alarm(pb.AlarmType_NOSPACE, coordv1.DiskAlarmID), "compaction --physical 77"},
+	{DisksFull, alarm(pb.AlarmType_NOSPACE, coordv1.DiskAlarmID), "Enlarge the volumes"},
+	{StoreFull, fill(2e9, 2e9, 1e9), "compaction --physical 77"},
 	{StoreFull, alarm(pb.AlarmType_NOSPACE, 2), "coordctl alarm disarm"},
 	{DiskNearlyFull, func(f *facts) { f.state(2).Disk.Low = true }, "n2 is nearly full"},
 	{DiskNearlyFull, func(f *facts) { f.state(2).Disk.RoomBytes = minDiskRoomBytes - 1 }, "n2 is nearly full"},
@@ -130,12 +141,12 @@ var troubles = []struct {
 	{LimitNearlyReached, func(f *facts) { f.state(2).LimitUsePercent++ }, "91 %"},
 	{LimitNearlyReached, func(f *facts) {
 		f.state(2).LimitUsePercent, f.limits = 100, []*coordv1.Folder{{Prefix: []byte("a/"), Keys: 5, MaxKeys: 5}, {Prefix: []byte("b/"), Keys: 1, MaxKeys: 5}}
-	}, "coordctl limit a/ --keys 10"},
+	}, "coordctl limit --keys 10 a/"},
 	{StoreFragmented, func(f *facts) { f.state(2).Status.DbSize++ }, "defrag"},
 	{BackupOld, func(f *facts) { f.each(func(s *coordv1.MemberState) { s.Backup.TimeMillis-- }) }, "coordctl backup forget"},
 	{LockBlocked, func(f *facts) { f.locks.value.blocked = []blockedLock{{"jobs", "jobs/a b"}} }, "coordctl get -- 'jobs/a b'"},
 	{JobFailed, func(f *facts) { f.jobs.value.items[0].Runs[0].Result = recipes.RunLost }, "its run on web-2"},
-	{JobOverdue, func(f *facts) { f.now = now.Add(time.Second); f.each(keepYoung) }, "coordctl jobs forget report"},
+	{JobOverdue, func(f *facts) { f.now = now.Add(time.Second); f.each(keepYoung) }, "coordctl jobs report"},
 	{JobOverdue, func(f *facts) {
 		f.jobs.value.items[0].Schedule, f.jobs.value.items[0].Next = "minutely", now.Add(-150*time.Second)
 	}, "overdue by 2m30s"},
@@ -221,10 +232,17 @@ func TestEachTroubleIsOneProblem(t *testing.T) {
 }
 
 func TestUnhealthyMemberIsNoSpare(t *testing.T) {
-	f := healthy()
-	f.state(3).Disk.Full = true
-	if got := judge(f).Areas[0].Summary; !strings.HasSuffix(got, "none may fail") {
-		t.Errorf("the members are %q", got)
+	for name, change := range map[string]func(*facts){
+		"full disk":   func(f *facts) { f.state(3).Disk.Full = true },
+		"corrupt":     alarm(pb.AlarmType_CORRUPT, 3),
+		"files gone":  func(f *facts) { f.state(3).MissingFiles = []string{"db"} },
+		"broken link": func(f *facts) { f.state(3).Reaches = map[uint64]bool{1: true, 2: false} },
+	} {
+		f := healthy()
+		change(f)
+		if got := judge(f).Areas[0].Summary; !strings.HasSuffix(got, "none may fail") {
+			t.Errorf("%s: the members are %q", name, got)
+		}
 	}
 }
 

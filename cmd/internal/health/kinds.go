@@ -16,6 +16,7 @@ const (
 	NoLeader         Code = "no_leader"
 	OtherCluster     Code = "other_cluster"
 	MembersDiffer    Code = "members_differ"
+	DataFilesGone    Code = "data_files_gone"
 	MemberDown       Code = "member_down"
 	MemberNotStarted Code = "member_not_started"
 	MemberStuck      Code = "member_stuck"
@@ -23,6 +24,9 @@ const (
 	MemberBehind     Code = "member_behind"
 	ClientPortClosed Code = "client_port_closed"
 	TooFewVoters     Code = "too_few_voters"
+
+	MembersDisconnected Code = "members_disconnected"
+	EndpointRefuses     Code = "endpoint_refuses"
 
 	MixedReleases Code = "mixed_releases"
 
@@ -33,6 +37,7 @@ const (
 	UsersOff               Code = "users_off"
 	ClientNamesDiffer      Code = "client_names_differ"
 	CertificateExpires     Code = "certificate_expires"
+	CAExpires              Code = "ca_expires"
 
 	DisksFull          Code = "disks_full"
 	StoreFull          Code = "store_full"
@@ -119,9 +124,12 @@ func memberKinds() []Kind {
 			NoLeader, Members, Critical, "A majority of the voters answers, but none of them leads, or it does not work on its leader.",
 			"An election takes a few seconds. If this lasts, check the network between the members, and their disks.", []string{"CoorddNoLeader"},
 		}, {
-			OtherCluster, Members, Critical, "Another cluster serves at an address of --join, so two clusters grant locks.",
-			"Choose the cluster to keep. Stop the machines of the other one, move their data away, and start them again. " +
-				"If the clusters are unrelated, correct --join.", []string{"CoorddOtherCluster"},
+			OtherCluster, Members, Critical, "Another cluster serves at an endpoint, at the address of a member, or at one of --join, so two clusters grant locks.",
+			"If the clusters are unrelated, correct the endpoints or --join. Otherwise save a snapshot of each, and choose the one to keep. " +
+				"Stop the machines of the other one, move their data aside, and let them join as new members. Its writes are then only in its snapshot.", []string{"CoorddOtherCluster"},
+		}, {
+			DataFilesGone, Members, Critical, "Files of a running member were deleted or replaced. It still serves, and loses these data when it stops.",
+			"Do not stop it or reboot its machine before you have saved a snapshot. Then follow " + rebuildPage + "#the-files-of-a-running-member-are-gone.", nil,
 		}, {
 			MembersDiffer, Members, Critical, "The alarm CORRUPT is active: the members do not have the same data.",
 			"Check the member's disk and memory, and start it once with --rebuild-from-peers. That also ends the alarm.", []string{"CoorddMembersDiffer"},
@@ -130,10 +138,13 @@ func memberKinds() []Kind {
 			"Start it, or repair the network. If it does not start, the last line of its log says why.", []string{"CoorddMemberDown"},
 		}, {
 			MemberNotStarted, Members, Warning, "A member was added, and has never run.",
-			"Start it with the flags that 'coordctl member add' has printed, or remove it.", nil,
+			"Start it with the flags that 'coordctl member add' has printed. While the cluster has a quorum, you can also remove it.", nil,
 		}, {
 			MemberStuck, Members, Warning, "A member answers, but applies no writes.",
-			"Check its disk. Restart the member if the disk works.", nil,
+			"Check its disk. If the disk works and the other members are healthy, restart it.", nil,
+		}, {
+			MembersDisconnected, Members, Warning, "Two members answer, but one does not reach the other. The cluster may not survive the loss of its leader.",
+			"Check the firewall, the routes and the certificates of their peer ports, in both directions. Stop no member meanwhile.", nil,
 		}, {
 			MemberCutOff, Members, Warning, "A member answers, but does not follow the leader.",
 			"Check the network between it and the leader, in both directions.", nil,
@@ -144,11 +155,14 @@ func memberKinds() []Kind {
 			ClientPortClosed, Members, Warning, "A member answers the other members, but not at its client URL from the machine that runs the command. Other members do.",
 			"Open its client port in the firewall, or correct its --listen-client-urls and --advertise-client-urls.", nil,
 		}, {
+			EndpointRefuses, Members, Warning, "One of several endpoints runs, but fails the TLS handshake, refuses the login, or still waits for its cluster.",
+			"Read the log of its machine. If it belongs to another cluster, take it out of the endpoints of all clients.", nil,
+		}, {
 			TooFewVoters, Members, Warning, "The cluster has two voters, or fewer than it wants.",
 			"Start another machine with --join, or add a member.", []string{"CoorddVoterNotReplaced"},
 		}, {
 			MixedReleases, Releases, Warning, "The members and observers do not all run the same release.",
-			"Finish the upgrade: install the same release on each machine, and restart one after the other.", nil,
+			"When all members are healthy, finish the upgrade: install the same release on each machine, and restart one after the other.", nil,
 		},
 	}
 }
@@ -157,17 +171,16 @@ func protectionKinds() []Kind {
 	return []Kind{
 		{
 			Unprotected, Protection, Warning, "Others than its users can read or change the store.",
-			"Make a secret, and restart one machine after the other with --secret-file and --allow-plain. Then check again for the next step.", nil,
+			"If no port has TLS, follow docs/guides/protect-open-cluster.md. Otherwise keep the certificates, and follow docs/guides/tls.md.", nil,
 		}, {
 			SecretsDiffer, Protection, Warning, "The machines use different secrets, or one cannot use its secret file.",
-			"Copy the file that was edited last to all machines of the store. If you do not know which that is, take one with all the lines. " +
-				"The machines read it again within a second.", nil,
+			"Do what 'coordctl secret status' says. The machines read their files again within a second.", nil,
 		}, {
 			SecretMoveUnfinished, Protection, Warning, "The cluster moves to a secret, and still serves or calls without TLS.",
-			"Take the next step of the move.", nil,
+			"Take the next step of the move, which 'coordctl secret status' names.", nil,
 		}, {
 			SecretChangeUnfinished, Protection, Warning, "The machines trust more than one secret, so the old one still gives access.",
-			"Take the next step of the change.", nil,
+			"Take the next step of the change, which 'coordctl secret status' names.", nil,
 		}, {
 			UsersOff, Protection, Warning, "The cluster has a secret and users, but users are off, so it refuses their credentials.",
 			"Turn users on.", nil,
@@ -177,6 +190,9 @@ func protectionKinds() []Kind {
 		}, {
 			CertificateExpires, Protection, Warning, "A certificate of a member expires in less than a week, or has expired.",
 			"Replace the file of --cert-file or --peer-cert-file. The member reads it again without a restart.", []string{"CoorddCertificateExpires"},
+		}, {
+			CAExpires, Protection, Warning, "A CA that a member trusts, or an intermediate of its certificate, expires in less than a week, or has expired.",
+			"Replace it on all members and clients, in the order of docs/guides/tls.md#replace-a-ca. The members need no restart.", nil,
 		},
 	}
 }
@@ -185,8 +201,8 @@ func spaceKinds() []Kind {
 	return []Kind{
 		{
 			DisksFull, Space, Critical, "No majority of the voters has disk space, so the cluster refuses new data.",
-			"Enlarge the volumes, delete files of other programs from them, or give up the history of all keys. " +
-				"The alarm ends by itself when a majority has room.", []string{"CoorddDisksFull"},
+			"Enlarge the volumes, or delete files of other programs from them. The alarm ends by itself when a majority has room. " +
+				"If the store itself fills the disks, see docs/guides/nospace.md#the-disks-are-full.", []string{"CoorddDisksFull"},
 		}, {
 			StoreFull, Space, Critical, "The alarm NOSPACE is active because a store has reached its quota, so the cluster refuses new data.",
 			"Delete keys that you do not need, give up the history, and defragment. Or raise --quota-backend-bytes on all members.", []string{"CoorddStoreFull"},
@@ -201,13 +217,13 @@ func spaceKinds() []Kind {
 			"Enlarge the volume, delete files of other programs from it, or lower --quota-backend-bytes.", []string{"CoorddDiskBelowQuota"},
 		}, {
 			LimitNearlyReached, Space, Warning, "A prefix uses more than 90 % of its limit of keys, bytes or history.",
-			"Delete some of its keys, compact the history, or raise the limit.", []string{"CoorddLimitNearlyReached"},
+			"Raise the limit if the store has room. A deletion lowers its keys and bytes, but only a compaction frees its history.", []string{"CoorddLimitNearlyReached"},
 		}, {
 			StoreFragmented, Space, Warning, "A store file has more than 100 MB, and more than half of it is free space.",
-			"Defragment it. The member serves requests meanwhile.", []string{"CoorddFragmented"},
+			"Defragment it. No data are lost.", []string{"CoorddFragmented"},
 		}, {
 			BackupOld, Backup, Warning, "The continuous backup has not been complete for 5 minutes.",
-			"Read its log, and start 'coordctl backup run' again.", []string{"CoorddBackupOld"},
+			"Read its log, and start 'coordctl backup run' again. If you have ended it for good, 'coordctl backup forget' ends this warning.", []string{"CoorddBackupOld"},
 		},
 	}
 }
@@ -216,13 +232,13 @@ func recipeKinds() []Kind {
 	return []Kind{
 		{
 			LockBlocked, Locks, Warning, "The first waiter of a lock waits for a key that belongs to no lock, and that never expires.",
-			"Give the lock another name. Or delete the key, if nothing needs it.", nil,
+			"Give the lock another name. It stays blocked while any other key is below its present name.", nil,
 		}, {
 			JobFailed, Jobs, Warning, "The last finished run of a job has failed.",
-			"Read the job's log on its host. The next run that succeeds ends this problem.", []string{"CoorddJobFailed"},
+			"Read the job's log on its host. The next run that succeeds ends this problem. 'coordctl jobs forget' is for a job that is retired.", []string{"CoorddJobFailed"},
 		}, {
 			JobOverdue, Jobs, Warning, "A job was due 15 minutes ago, or has missed two further due times, and no host has run it.",
-			"Check that a timer or cron starts it on some host. A start now makes up for the missed run.", []string{"CoorddJobOverdue"},
+			"Check that a timer or cron starts it on some host. A start now makes up for the missed run. 'coordctl jobs forget' is for a job that is retired.", []string{"CoorddJobOverdue"},
 		}, {
 			ServiceWithoutLeader, Services, Critical, "A service has candidates, but none of them leads.",
 			"Repair a candidate, and start its unit lock-leader@.", []string{"CoorddServiceWithoutLeader"},

@@ -187,7 +187,7 @@ func judgeLocks(f *facts, found *findings) (State, string) {
 		found.add(Problem{
 			Code: LockBlocked, Subject: b.name, Summary: "Nobody can get the lock " + b.name + ".",
 			Cause:    "its first waiter waits for the key " + b.key + ", which is not part of the lock and never expires",
-			Commands: []string{"coordctl get -- " + input.ShellWord(b.key), commented("coordctl del -- "+input.ShellWord(b.key), "only if nothing needs it")},
+			Commands: []string{commented("coordctl get -- "+input.ShellWord(b.key), "shows the key")},
 		})
 	}
 	if l.holders+l.waiters+l.leaders == 0 {

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/cmd/internal/safety"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // noView is the summary of an area that needs the state of the members.
@@ -18,6 +21,10 @@ const noView = "the state of the members is unknown"
 
 func judgeMembers(f *facts, found *findings) (State, string) {
 	view := f.members.value
+	if split, ok := errors.AsType[*splitError](f.members.err); ok {
+		found.add(split.problem())
+		return Critical, split.Error()
+	}
 	switch err := f.members.err; {
 	case storeerr.IsAccess(err):
 		return Unknown, "etcd tells the status of its members only to the role root"
@@ -27,14 +34,11 @@ func judgeMembers(f *facts, found *findings) (State, string) {
 	case view.isEtcd && !view.hasMajority() && f.readErr == nil:
 		return Unknown, "a majority works, but most members do not answer at their client URLs from here"
 	}
-	working, healthy := 0, 0
+	working := 0
 	for _, m := range sortedMembers(view) {
-		fault := view.addFault(found, m)
+		fault := view.addFault(found, m, f.now)
 		if !m.GetIsLearner() && fault != coordv1.FaultSilent && fault != coordv1.FaultStuck {
 			working++
-		}
-		if !m.GetIsLearner() && fault == coordv1.FaultNone {
-			healthy++
 		}
 	}
 	summary := fmt.Sprintf("%d of %s answering", view.answeringVoters(), count(len(view.Voters()), "voter"))
@@ -45,17 +49,20 @@ func judgeMembers(f *facts, found *findings) (State, string) {
 	case leader == nil:
 		found.add(Problem{
 			Code: NoLeader, Summary: "The cluster has no leader, so writes wait.", Cause: summary + ", and none of them leads",
-			Commands: []string{commented("journalctl -n 20 -u "+view.unit(), "on each member")},
+			Commands: []string{view.readLog("each member")},
 		})
 		summary += ", no leader"
 	default:
-		summary += fmt.Sprintf(", %s leads, %s may fail", leader.Label(), numberOrNone(healthy-view.Quorum()))
+		summary += fmt.Sprintf(", %s leads, %s may fail", leader.Label(), numberOrNone(view.mayFail()))
 	}
 	addClosedPorts(f, found)
 	view.addVoterCount(found)
-	view.addOtherClusters(found)
-	view.addCorruption(found)
-	return OK, summary + view.others()
+	view.addBrokenLinks(found)
+	view.addSecondClusters(found)
+	view.addMissingFiles(found)
+	view.addCorruption(found, f.now)
+	silentEndpoints := addFailedEndpoints(f, found)
+	return OK, summary + view.others() + silentEndpoints
 }
 
 func unreachable(err error) Problem {
@@ -68,7 +75,7 @@ func unreachable(err error) Problem {
 	}
 	return Problem{
 		Code: Unreachable, Summary: "No endpoint answers.", Cause: err.Error(),
-		Commands: []string{commented(status, "on each member"), commented("systemctl restart coordd", "where it is down or hangs")},
+		Commands: []string{commented(status, "on each member")},
 	}
 }
 
@@ -91,6 +98,37 @@ func (v memberView) unit() string {
 	return "coordd"
 }
 
+func (v memberView) readLog(machine string) string {
+	return commented("journalctl -n 20 -u "+v.unit(), "on "+machine)
+}
+
+// start returns the command that starts members, unless there are two clusters: one of them is then stopped on purpose. A member
+// is ready only with a quorum, so the command does not wait for that.
+func (v memberView) start(machines string) []string {
+	if len(safety.SecondClusters(v.ObserveMembersResponse)) > 0 {
+		return nil
+	}
+	return []string{commented("systemctl start --no-block "+v.unit(), "on "+machines+"; leaves a running member alone")}
+}
+
+// endpointsFlag returns the flag with which coordctl calls only these members.
+func endpointsFlag(members ...*coordv1.MemberView) string {
+	var urls []string
+	for _, m := range members {
+		if all := m.GetClientUrls(); len(all) > 0 {
+			urls = append(urls, all[0])
+		}
+	}
+	return "--endpoints " + input.ShellWord(strings.Join(urls, ","))
+}
+
+func labels(members []*coordv1.MemberView) (names []string) {
+	for _, m := range members {
+		names = append(names, m.Label())
+	}
+	return names
+}
+
 // others continues the summary with the machines that do not vote.
 func (v memberView) others() (text string) {
 	if learners := len(v.GetMembers()) - len(v.Voters()); learners > 0 {
@@ -105,29 +143,23 @@ func (v memberView) others() (text string) {
 	return text
 }
 
-// addFault adds the problem of one member, and returns its fault. A lack of room belongs to the area Space.
-func (v memberView) addFault(found *findings, m *coordv1.MemberView) coordv1.Fault {
+// addFault adds the problem of one member, and returns its fault. A lack of room and damaged data have problems of their own.
+func (v memberView) addFault(found *findings, m *coordv1.MemberView, now time.Time) coordv1.Fault {
 	name := m.Label()
-	readLog, restart := commented("journalctl -n 20 -u "+v.unit(), "on "+name), commented("systemctl restart "+v.unit(), "on "+name)
-	remove := fmt.Sprintf("coordctl member remove %x", m.GetId())
 	fault, text := v.FaultOf(m)
-	p := Problem{Subject: name, Cause: "it " + text, Commands: []string{readLog}}
+	p := Problem{Subject: name, Cause: "it " + text, Commands: []string{v.readLog(name)}}
 	switch {
+	case m.GetSecondCluster(): // the other cluster names it
+		return fault
 	case fault == coordv1.FaultSilent && m.GetName() == "":
-		p.Code, p.Summary, p.Cause = MemberNotStarted, "Member "+name+" has never started.", "it was added, and has not joined"
-		p.Commands = []string{commented(remove, "if you do not want it")}
+		p = v.notStarted(m)
 	case fault == coordv1.FaultSilent && !v.hasMajority(): // the lost quorum names it
 		return fault
 	case fault == coordv1.FaultSilent:
-		p.Code, p.Summary, p.Cause = MemberDown, "Member "+name+" does not answer.", whyNoAnswer(text)
-		p.Commands = []string{restart, readLog, commented(remove, "only if its machine is lost; then add another")}
-		if v.GetPolicy() != nil {
-			p.Commands = []string{restart, readLog, commented("coordctl member plan", "if its machine is lost: shows when another gets its vote")}
-		}
-		v.explainSilence(&p, m)
+		p = v.down(m, whyNoAnswer(text), now)
 	case fault == coordv1.FaultStuck:
 		p.Code, p.Summary, p.Cause = MemberStuck, "Member "+name+" applies no writes.", "its disk hangs, or applying a write takes very long"
-		p.Commands = []string{readLog, restart}
+		p.Remedy = "Check its disk. " + v.adviseRestart(m, "If the disk works", now)
 	case fault == coordv1.FaultNoLeader && v.hasMajority() && v.Leader() != nil:
 		p.Code, p.Summary = MemberCutOff, "Member "+name+" does not follow the leader."
 	case fault == coordv1.FaultBehind:
@@ -139,21 +171,64 @@ func (v memberView) addFault(found *findings, m *coordv1.MemberView) coordv1.Fau
 	return fault
 }
 
-// explainSilence replaces the remedy for a silent member if the others know more.
-func (v memberView) explainSilence(p *Problem, m *coordv1.MemberView) {
+// adviseRestart returns a sentence on the restart of a member. Only the operator can check the condition under which it helps.
+func (v memberView) adviseRestart(m *coordv1.MemberView, condition string, now time.Time) string {
+	if why := safety.WhyNotRestart(v.ObserveMembersResponse, m, now); why != "" {
+		return "A restart is a risk, because " + why + "."
+	}
+	return condition + ", restart it: the others keep the quorum."
+}
+
+func (v memberView) notStarted(m *coordv1.MemberView) Problem {
+	p := Problem{
+		Code:     MemberNotStarted,
+		Subject:  m.Label(),
+		Summary:  "Member " + m.Label() + " has never started.",
+		Cause:    "it was added, and has not joined",
+		Remedy:   "Start it with the flags that 'coordctl member add' has printed.",
+		Commands: []string{commented("coordctl member list", "shows its peer URL")},
+	}
+	if safety.WhyNotChange(v.ObserveMembersResponse) == "" {
+		p.Remedy += fmt.Sprintf(" If you do not want it, run 'coordctl member remove %x'.", m.GetId())
+	}
+	return p
+}
+
+// down returns the problem of a silent member, in a cluster whose majority answers.
+func (v memberView) down(m *coordv1.MemberView, cause string, now time.Time) Problem {
+	name := m.Label()
+	p := Problem{
+		Code:     MemberDown,
+		Subject:  name,
+		Summary:  "Member " + name + " does not answer.",
+		Cause:    cause,
+		Remedy:   "Start it, or repair the network. " + v.adviseRestart(m, "If it hangs", now),
+		Commands: []string{v.readLog(name)},
+	}
 	isRebooting := func(planned *coordv1.PlannedMember) bool {
 		return planned.GetId() == m.GetId() && planned.GetRebooting()
 	}
-	if slices.ContainsFunc(v.Leader().GetState().GetPlan().GetMembers(), isRebooting) {
+	asked := v.member(v.GetAskedId())
+	connected := v.connectedTo(m)
+	switch {
+	case asked.CannotReach(m) && len(connected) > 0:
+		p.Remedy = "It is still connected to " + few(connected) + ". If that lasts, repair the network between it and " + asked.Label() + "."
+		return p
+	case slices.ContainsFunc(v.Leader().GetState().GetPlan().GetMembers(), isRebooting):
 		p.Remedy = "Its machine has a reboot slot, so wait until it is back. If the machine runs, start the member."
+		return p
 	}
-	if host, by := v.stranger(); host != "" {
-		p.Remedy = "The members have refused " + host + ", which has another secret. If that is this member, copy the secret file of " +
-			by + " to it; it needs no restart. Otherwise start it, or repair the network."
-		// Anybody can claim another secret, so the file goes to the member's name, and not to that host.
-		p.Commands = slices.Insert(p.Commands, 0, commented("scp /etc/coordd/secret "+operand(p.Subject+":/etc/coordd/secret"),
-			"on "+by+"; never to a machine that was lost"))
+	if host, by := v.stranger(); host != "" { // anybody can claim another secret, so no command copies the file
+		p.Remedy = "The members have refused " + host + ", which has another secret. If that is this member, and it was not lost, " +
+			"copy the secret file of " + by + " to it; it needs no restart. Otherwise start it, or repair the network."
 	}
+	p.Commands = append(p.Commands, v.start(name)...)
+	if v.GetPolicy() == nil {
+		p.Remedy += " If its machine is lost, see docs/guides/static-cluster.md."
+	} else {
+		p.Commands = append(p.Commands, commented("coordctl member plan", "if its machine is lost: shows when another gets its vote"))
+	}
+	return p
 }
 
 // stranger returns a host that has lately called with another secret, and the member that has refused it. Both are "" if there is none.
@@ -175,6 +250,8 @@ func (v memberView) noQuorum(working int) Problem {
 	for _, m := range sortedMembers(v) {
 		switch fault, text := v.FaultOf(m); {
 		case m.GetIsLearner():
+		case fault == coordv1.FaultSilent && m.GetName() == "":
+			causes = append(causes, m.Label()+" has never started")
 		case fault == coordv1.FaultSilent:
 			causes, silent = append(causes, m.Label()+": "+whyNoAnswer(text)), append(silent, m.Label())
 		case fault == coordv1.FaultStuck:
@@ -183,15 +260,15 @@ func (v memberView) noQuorum(working int) Problem {
 	}
 	p.Cause = strings.Join(causes, "; ")
 	if len(silent) == 0 {
-		p.Remedy = "Repair the disks of these voters. Then nothing is lost."
+		p.Remedy = "Mend the problems of these voters. Then nothing is lost. If you cannot, see docs/guides/lost-quorum.md."
 		return p
 	}
 	asked := v.labelOf(v.GetAskedId())
 	p.Remedy = "This is what " + asked + " sees. If the others have a leader, repair the network of " + asked + ". Otherwise start them. Then nothing is lost."
 	p.Commands = []string{
 		commented("coordctl status members", "on "+few(silent)+": do they run, and have a leader?"),
-		commented("systemctl restart "+v.unit(), "on "+few(silent)+", if they are down or hang"),
 	}
+	p.Commands = append(p.Commands, v.start(few(silent))...)
 	if host, _ := v.stranger(); host != "" {
 		p.Remedy = "This is what " + asked + " sees. It has refused " + host + ", which has another secret. If the others have a leader, " +
 			"copy their secret file to " + asked + ". Otherwise start them. Then nothing is lost."
@@ -218,47 +295,24 @@ func (v memberView) addVoterCount(found *findings) {
 		p.Cause, p.Remedy = "a write needs both, so neither may fail", "Add a third voter."
 		p.Commands = []string{"coordctl member add --help"}
 		for _, m := range v.GetMembers() {
-			if m.GetIsLearner() {
-				p.Commands = []string{commented(fmt.Sprintf("coordctl member promote %x", m.GetId()), "when the learner "+m.Label()+" has caught up")}
+			if v.mayPromote(m) {
+				promote := fmt.Sprintf("coordctl member promote %x", m.GetId())
+				p.Commands = []string{commented(promote, "the learner "+m.Label()+" then counts for the quorum")}
 			}
 		}
 	default:
 		return
 	}
+	if why := safety.WhyNotChange(v.ObserveMembersResponse); why != "" {
+		p.Remedy = notYet(why)
+		p.Commands = nil
+	}
 	found.add(p)
 }
 
-func (v memberView) addOtherClusters(found *findings) {
-	if others := v.GetOtherClusters(); len(others) > 0 {
-		found.add(Problem{
-			Code: OtherCluster, Summary: "There is another cluster, which grants locks too.", Cause: strings.Join(others, "; "),
-			Commands: []string{"coordctl member plan"},
-		})
-	}
-}
-
-func (v memberView) addCorruption(found *findings) {
-	for _, id := range v.alarmed(pb.AlarmType_CORRUPT) {
-		if id == 0 {
-			found.add(Problem{
-				Code: MembersDiffer, Summary: "The members have different data, and serve no keys.", Cause: "the alarm CORRUPT is active, and no majority agrees",
-				Remedy:   "Save a snapshot of each member, find the right one, and restore the cluster from it.",
-				Commands: []string{commented("coordctl snapshot save member.db", "on each member")},
-			})
-			continue
-		}
-		name := v.labelOf(id)
-		p := Problem{Code: MembersDiffer, Subject: name, Summary: "Member " + name + " has other data than the majority.", Cause: "the alarm CORRUPT is active"}
-		if v.isEtcd {
-			p.Remedy, p.Commands = "Replace the member, and then end the alarm.", []string{fmt.Sprintf("coordctl member remove %x", id), "coordctl alarm disarm"}
-		} else {
-			p.Commands = []string{
-				commented("echo COORDD_REBUILD_FROM_PEERS=true >> /etc/coordd/coordd.env", "on "+name),
-				"systemctl restart coordd", "sed -i /REBUILD_FROM_PEERS/d /etc/coordd/coordd.env",
-			}
-		}
-		found.add(p)
-	}
+// mayPromote reports whether a member is a learner that would be of use as a voter, and that the autopilot does not manage.
+func (v memberView) mayPromote(m *coordv1.MemberView) bool {
+	return m.GetIsLearner() && v.isHealthy(m) && len(v.brokenLinks()) == 0 && v.GetPolicy() == nil
 }
 
 // alarmed returns the IDs for which an alarm is active. A member that is behind may know alarms that have ended, so the
@@ -284,10 +338,8 @@ func (v memberView) labelOf(id uint64) string {
 			return o.GetName()
 		}
 	}
-	for _, m := range v.GetMembers() {
-		if m.GetId() == id {
-			return m.Label()
-		}
+	if m := v.member(id); m != nil {
+		return m.Label()
 	}
 	return fmt.Sprintf("%x", id)
 }

@@ -3,8 +3,10 @@ package health
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -22,6 +24,29 @@ type memberView struct {
 	*coordv1.ObserveMembersResponse
 	// isEtcd says that the members were asked from here, and have told only their status and alarms.
 	isEtcd bool
+}
+
+// member returns nil if no member has the ID.
+func (v memberView) member(id uint64) *coordv1.MemberView {
+	for _, m := range v.GetMembers() {
+		if m.GetId() == id {
+			return m
+		}
+	}
+	return nil
+}
+
+func (v memberView) isHealthy(m *coordv1.MemberView) bool {
+	fault, _ := v.FaultOf(m)
+	return fault == coordv1.FaultNone
+}
+
+// revision returns the newest revision of any member.
+func (v memberView) revision() (newest int64) {
+	for _, m := range v.GetMembers() {
+		newest = max(newest, statusOf(m).GetHeader().GetRevision())
+	}
+	return newest
 }
 
 func (v memberView) answeringVoters() (n int) {
@@ -74,28 +99,81 @@ func (e *unreachableError) add(endpoint string, err error) {
 
 func (e *unreachableError) Error() string { return strings.Join(e.reasons, "; ") }
 
-// observe returns the first view in which a majority has a leader, or else the one in which most voters answer.
-func observe(ctx context.Context, routes []*route) (memberView, error) {
-	best, failures := first(ctx, routes, observeAt)
-	if failures == nil {
-		return best, nil
+// compareTimeout is how long the other endpoints get after one has answered. A member waits a second for a silent peer.
+const compareTimeout = 1500 * time.Millisecond
+
+// observe asks each endpoint for its view of the members. It probes the members' client ports as soon as it knows them.
+func (f *facts) observe(ctx context.Context, c Cluster, routes []*route) {
+	asking, stopAsking := context.WithCancel(ctx)
+	defer stopAsking()
+	limitWait := sync.OnceFunc(func() { time.AfterFunc(compareTimeout, stopAsking) })
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	mayProbe := c.Probe != nil
+
+	attempts := askAll(asking, routes, observeOrDiagnose)
+	var all []attempt[memberView]
+	for range routes {
+		a := <-attempts
+		all = append(all, a)
+		if mayProbe && a.value.hasMajority() && !a.value.isEtcd { // those were asked at their client URLs
+			mayProbe = false
+			probing.Go(func() { f.closedPorts = probePorts(ctx, a.value, c.Probe) })
+		}
+		if a.err != nil && !storeerr.IsAccess(a.err) {
+			continue
+		}
+		if len(c.Endpoints) == 1 {
+			break
+		}
+		limitWait()
+	}
+	slices.SortFunc(all, func(a, b attempt[memberView]) int {
+		return slices.Index(routes, a.route) - slices.Index(routes, b.route)
+	})
+	f.members = factOf(chooseView(all))
+	if len(c.Endpoints) > 1 {
+		f.failedEndpoints = slices.DeleteFunc(all, hasView)
+	}
+}
+
+func hasView(a attempt[memberView]) bool { return a.value.ObserveMembersResponse != nil }
+
+// chooseView returns the view in which most voters answer. Among those, it prefers one in which all follow the leader.
+func chooseView(all []attempt[memberView]) (memberView, error) {
+	views := slices.DeleteFunc(slices.Clone(all), func(a attempt[memberView]) bool { return !hasView(a) })
+	if err := findSplit(views); err != nil {
+		return memberView{}, err
+	}
+	if len(views) > 0 {
+		best := views[0]
+		for _, a := range views[1:] {
+			more := a.value.answeringVoters() - best.value.answeringVoters()
+			if more > 0 || (more == 0 && a.err == nil && best.err != nil) {
+				best = a
+			}
+		}
+		return best.value, nil
 	}
 	unreachable := &unreachableError{}
-	for _, a := range failures {
-		switch {
-		case storeerr.IsAccess(a.err):
+	for _, a := range all {
+		if storeerr.IsAccess(a.err) {
 			return a.value, a.err
-		case a.value.ObserveMembersResponse == nil && a.route.delay == 0:
+		}
+		if a.route.delay == 0 {
 			unreachable.add(a.route.endpoint, a.err)
-		case a.value.ObserveMembersResponse == nil:
-		case best.ObserveMembersResponse == nil, a.value.answeringVoters() > best.answeringVoters():
-			best = a.value
 		}
 	}
-	if best.ObserveMembersResponse == nil {
-		return best, unreachable
+	return memberView{}, unreachable
+}
+
+// observeOrDiagnose is observeAt, and marks an error of TLS with [errRejected]. gRPC reports it like a closed port.
+func observeOrDiagnose(ctx context.Context, r *route) (memberView, error) {
+	view, err := observeAt(ctx, r)
+	if view.ObserveMembersResponse == nil && len(r.Endpoints) > 1 && r.Rejects != nil && r.Rejects(ctx, r.endpoint) {
+		return view, fmt.Errorf("%w: %w", errRejected, err)
 	}
-	return best, nil
+	return view, err
 }
 
 // observeAt asks one member. It sends the password with the request, because a login needs a majority.
@@ -125,7 +203,11 @@ func observeAt(ctx context.Context, r *route) (memberView, error) {
 	return awaitLeader(ctx, member.Conn, &coordv1.ObserveMembersRequest{})
 }
 
-// awaitLeader follows the views of a member until an election has ended, or cannot begin.
+// reconnectTime is how long a broken link between members gets to heal. It covers the next view, which comes after a second.
+const reconnectTime = 1200 * time.Millisecond
+
+// awaitLeader follows the views of a member until an election has ended, or cannot begin. It looks at a broken link twice, because
+// the others need a moment to connect to a member that has just started.
 func awaitLeader(ctx context.Context, conn grpc.ClientConnInterface, question *coordv1.ObserveMembersRequest) (last memberView, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -133,17 +215,26 @@ func awaitLeader(ctx context.Context, conn grpc.ClientConnInterface, question *c
 	if err != nil {
 		return last, err
 	}
+	awaitsLinks := false
 	for {
 		view, err := stream.Recv()
+		if err != nil && awaitsLinks { // a member sends no view that is unchanged
+			return last, nil
+		}
 		if err != nil {
 			return last, err
 		}
 		if last = (memberView{ObserveMembersResponse: view}); !last.hasMajority() {
 			return last, errUnsettled
 		}
-		if !last.showsElection() {
+		if last.showsElection() {
+			continue
+		}
+		if awaitsLinks || len(last.brokenLinks()) == 0 {
 			return last, nil
 		}
+		awaitsLinks = true
+		time.AfterFunc(reconnectTime, cancel)
 	}
 }
 

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -21,23 +20,40 @@ func judgeProtection(f *facts, found *findings) (State, string) {
 	if f.secrets.err == nil {
 		report = f.secrets.value
 	}
-	report.Update(view.ObserveMembersResponse)
-	report.Machines = slices.DeleteFunc(report.Machines, func(m secrets.Machine) bool { return m.IsSilent }) // they are problems of Members
-	if report.Names(func(m secrets.Machine) bool { return len(m.Fingerprints) > 0 || m.Error != "" }) == "" {
-		return judgeWithoutSecret(f, found)
+	report.Update(view.ObserveMembersResponse, f.now)
+	answering := report.Answering() // silent members are problems of Members
+	if answering.Names(func(m secrets.Machine) bool { return len(m.Fingerprints) > 0 || m.Error != "" }) == "" {
+		return judgeWithoutSecret(f, report, found)
 	}
-	for _, note := range report.MissingNames() {
-		found.add(Problem{Code: ClientNamesDiffer, Summary: "The members have certificates for different names.", Cause: note})
+	for _, note := range answering.MissingNames() {
+		found.add(Problem{
+			Code: ClientNamesDiffer, Summary: "The members have certificates for different names.", Cause: note,
+			Remedy: f.rollingRestart().Advise("Give all members the same --client-names, and restart one after the other") + ".",
+		})
 	}
-	if err := report.Disagreement(); err != nil {
-		found.add(disagreement(report, err))
+	if !answering.Agrees() {
+		found.add(adviseSecret(disagreement(answering), report))
 		return OK, "the machines do not agree on the secret"
 	}
 	if f.secrets.err != nil {
 		return unknown(f.secrets.err)
 	}
-	step, _ := report.NextStep() // they agree
-	return OK, addStep(step, report, found) + usersText(f)
+	return OK, addStage(report, found) + usersText(f)
+}
+
+// adviseSecret completes a problem with what 'coordctl secret status' says.
+func adviseSecret(p Problem, report *secrets.Report) Problem {
+	p.Commands = []string{commented("coordctl secret status", "after each step")}
+	step, err := report.NextStep()
+	if err != nil {
+		p.Remedy = "For now, " + err.Error() + "."
+		return p
+	}
+	p.Remedy = step.Text
+	if step.Command != "" {
+		p.Commands = []string{commented(step.Command, step.Cost)}
+	}
+	return p
 }
 
 func usersText(f *facts) string {
@@ -51,25 +67,24 @@ func usersText(f *facts) string {
 }
 
 // judgeWithoutSecret relies on what each member says about its own ports.
-func judgeWithoutSecret(f *facts, found *findings) (State, string) {
+func judgeWithoutSecret(f *facts, report *secrets.Report, found *findings) (State, string) {
 	summary := "no secret, and no port is open to strangers on other machines"
 	for _, m := range sortedMembers(f.members.value) {
 		if ways := m.GetState().GetUnprotected(); len(ways) > 0 {
 			summary = "no secret"
 			found.add(Problem{
 				Code: Unprotected, Subject: m.Label(), Summary: "Member " + m.Label() + " is not protected.", Cause: ways[0],
-				Commands: []string{commented("coordctl secret new /etc/coordd/secret", "once; copy the file to all machines of the store")},
+				Remedy: report.FirstStep() + ".",
 			})
 		}
 	}
 	return OK, summary + usersText(f)
 }
 
-func disagreement(report *secrets.Report, why error) Problem {
-	p := Problem{Code: SecretsDiffer, Summary: "The machines do not use the same secrets.", Cause: why.Error(), Commands: []string{"coordctl secret status"}}
+func disagreement(report *secrets.Report) Problem {
+	p := Problem{Code: SecretsDiffer, Summary: "The machines do not use the same secrets."}
 	if lack := report.Names(func(m secrets.Machine) bool { return len(m.Fingerprints) == 0 && m.Error == "" }); lack != "" {
-		p.Code, p.Summary, p.Cause, p.Remedy = SecretMoveUnfinished, moveUnfinished, "no secret on "+lack, secrets.RestartWithSecret+"."
-		return p
+		return Problem{Code: SecretMoveUnfinished, Summary: moveUnfinished, Cause: "no secret on " + lack}
 	}
 	var uses []string
 	for _, m := range report.Machines {
@@ -85,50 +100,53 @@ func disagreement(report *secrets.Report, why error) Problem {
 
 const moveUnfinished = "The move to the secret is not finished."
 
-// addStep adds the problem of an unfinished step, and returns the summary of the area.
-func addStep(step secrets.Step, report *secrets.Report, found *findings) string {
-	p := Problem{Remedy: step.Text, Commands: []string{commented("coordctl secret status", "after each step")}}
-	if step.Command != "" {
-		p.Commands = []string{step.Command}
-	}
+// addStage adds the problem of an unfinished move or change, and returns the summary of the area. The answering machines must agree.
+func addStage(report *secrets.Report, found *findings) string {
+	answering := report.Answering()
+	step, _ := answering.NextStep() // they agree
 	summary := "a secret and TLS"
-	switch inUse := report.Machines[0].Fingerprints; step.Stage {
+	var p Problem
+	switch inUse := answering.Machines[0].Fingerprints; step.Stage {
 	case secrets.Moving:
-		p.Code, p.Summary, p.Cause = SecretMoveUnfinished, moveUnfinished, "the machines still serve or call without TLS, so the secret protects nothing yet"
+		p = Problem{Code: SecretMoveUnfinished, Summary: moveUnfinished}
+		p.Cause = "the machines still serve or call without TLS, so the secret protects nothing yet"
 		summary = "moving to a secret"
 	case secrets.Changing:
-		p.Code, p.Summary = SecretChangeUnfinished, "The change of the secret is not finished."
+		p = Problem{Code: SecretChangeUnfinished, Summary: "The change of the secret is not finished."}
 		p.Cause = "the secret file has several lines: the machines sign with " + inUse[0] + ", and also trust " + few(inUse[1:])
-		p.Remedy += " If you do not know which is new, finish as if the first line were, and then change the secret again."
-		p.Commands = []string{
-			commented("coordctl credentials refresh FOLDER", "first, for each client, this one too"),
-			commented(`"${EDITOR:-vi}" /etc/coordd/secret`, "then copy the file to all machines of the store"),
-		}
 		summary = count(len(inUse), "secret") + " and TLS"
 	case secrets.UsersOff:
-		p.Code, p.Summary, p.Cause, p.Remedy = UsersOff, "Clients with credentials are refused.", "users are off, so only holders of the secret are served", ""
+		p = Problem{Code: UsersOff, Summary: "Clients with credentials are refused."}
+		p.Cause = "users are off, so only holders of the secret are served"
+		report = answering // this step is a write, which a silent member gets later
 	default:
 		return summary
 	}
-	found.add(p)
+	found.add(adviseSecret(p, report))
 	return summary
 }
 
 func addCertificates(f *facts, found *findings) {
-	for _, m := range sortedMembers(f.members.value) {
-		seconds := m.GetState().GetCertificateExpiresSeconds()
+	add := func(code Code, what, member string, seconds int64) {
 		expires := time.Unix(seconds, 0)
 		left := expires.Sub(f.now)
 		if seconds == 0 || left >= certificateNotice {
-			continue
+			return
 		}
-		when := "expires in " + Age(left)
+		p := Problem{
+			Code:    code,
+			Subject: member,
+			Summary: what + " of " + member + " expires in " + Age(left) + ".",
+			Cause:   "its validity ends at " + expires.UTC().Format(time.RFC3339),
+		}
 		if left <= 0 {
-			when = "has expired"
+			p.Summary = what + " of " + member + " has expired, so new connections fail."
+			p.Remedy = "Restart nothing, because open connections still work. " + kindOf(code).Remedy
 		}
-		found.add(Problem{
-			Code: CertificateExpires, Subject: m.Label(), Summary: "A certificate of " + m.Label() + " " + when + ".",
-			Cause: "its validity ends at " + expires.UTC().Format(time.RFC3339),
-		})
+		found.add(p)
+	}
+	for _, m := range sortedMembers(f.members.value) {
+		add(CertificateExpires, "A certificate", m.Label(), m.GetState().GetCertificateExpiresSeconds())
+		add(CAExpires, "A CA", m.Label(), m.GetState().GetCaExpiresSeconds())
 	}
 }

@@ -35,7 +35,8 @@ func judgeReleases(f *facts, found *findings) (State, string) {
 		}
 		found.add(Problem{
 			Code: MixedReleases, Summary: "The machines of the store run different releases.", Cause: strings.Join(parts, "; "),
-			Commands: []string{commented("systemctl restart "+view.unit(), "on one machine after the other, when it has the new package")},
+			Remedy: f.rollingRestart().Advise("Install the same release on each machine, and restart one after the other") +
+				". See docs/guides/upgrade.md.",
 		})
 		return OK, strings.Join(releases, ", ")
 	case releases[0] == earlier:

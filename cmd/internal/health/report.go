@@ -2,6 +2,10 @@
 // 'coordctl status', the console and the manual.
 //
 // [Check] gathers facts from the members within a time limit. The file of each area then judges them, without any I/O.
+//
+// Operators paste all commands of a problem. So a command that changes something appears only if the facts show that it is safe
+// and helps, and its comment says what it costs. Package safety has the common preconditions. What depends on the operator's
+// intent, such as retiring a job, belongs in the text of the remedy.
 package health
 
 import (
@@ -164,6 +168,11 @@ func judge(f *facts) *Report {
 
 // commented returns a command with a comment for its reader.
 func commented(command, comment string) string { return command + "  # " + comment }
+
+// notYet is the remedy of a problem that must wait for another one.
+func notYet(why string) string {
+	return "Change nothing for this yet, because " + why + ". Mend that first, and then check again."
+}
 
 func few(names []string) string { return line.Few(names, ", ", maxNames) }
 

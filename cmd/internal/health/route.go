@@ -50,11 +50,8 @@ type attempt[T any] struct {
 	route *route
 }
 
-// first asks on all routes at once, and returns the first answer without an error. Otherwise it returns the failures in the order
-// of the routes or, if a member refuses the caller, only that one. It does not wait for the others: they end with ctx.
-func first[T any](ctx context.Context, routes []*route, ask func(context.Context, *route) (T, error)) (value T, failures []attempt[T]) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+// askAll asks on all routes at once. The channel gets one attempt for each route, at the latest when ctx ends.
+func askAll[T any](ctx context.Context, routes []*route, ask func(context.Context, *route) (T, error)) <-chan attempt[T] {
 	attempts := make(chan attempt[T], len(routes))
 	for _, r := range routes {
 		go func() {
@@ -65,6 +62,15 @@ func first[T any](ctx context.Context, routes []*route, ask func(context.Context
 			attempts <- attempt[T]{factOf(ask(ctx, r)), r}
 		}()
 	}
+	return attempts
+}
+
+// first asks on all routes at once, and returns the first answer without an error. Otherwise it returns the failures in the order
+// of the routes or, if a member refuses the caller, only that one. It does not wait for the others: they end with ctx.
+func first[T any](ctx context.Context, routes []*route, ask func(context.Context, *route) (T, error)) (value T, failures []attempt[T]) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	attempts := askAll(ctx, routes, ask)
 	failures = make([]attempt[T], len(routes))
 	for range routes {
 		switch a := <-attempts; {

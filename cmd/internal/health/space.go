@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/cmd/internal/safety"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -24,9 +25,9 @@ func judgeSpace(f *facts, found *findings) (State, string) {
 		found.add(p)
 	}
 	for _, m := range reporting {
-		view.addStore(found, m, isFull)
+		view.addStore(found, m, isFull, f.rollingRestart())
 	}
-	addLimits(reporting, f.limits, found)
+	view.addLimits(reporting, f.limits, found)
 
 	largest := slices.MaxFunc(reporting, func(a, b *coordv1.MemberView) int {
 		return cmp.Or(cmp.Compare(quotaUse(a), quotaUse(b)), cmp.Compare(statusOf(a).GetDbSize(), statusOf(b).GetDbSize()))
@@ -39,6 +40,9 @@ func judgeSpace(f *facts, found *findings) (State, string) {
 		return Unknown, summary + "; etcd does not tell its disks"
 	}
 	if at := slices.IndexFunc(reporting, func(m *coordv1.MemberView) bool { return m.GetState().GetDisk() == nil }); at >= 0 {
+		if len(reporting[at].GetState().GetMissingFiles()) > 0 {
+			return Unknown, summary + "; " + reporting[at].Label() + " has lost its data files"
+		}
 		return Unknown, summary + "; " + reporting[at].Label() + " does not tell its disk, and may need an upgrade"
 	}
 	free := func(m *coordv1.MemberView) int64 { return m.GetState().GetDisk().GetFreeBytes() }
@@ -68,54 +72,44 @@ func (v memberView) addAlarms(found *findings) (isFull bool) {
 		}
 		found.add(Problem{
 			Code: DisksFull, Summary: "The cluster refuses new data, because no majority of the voters has room on its disk.",
-			Cause: strings.Join(VoterDisks(v.ObserveMembersResponse), ". "), Commands: v.shrinkCommands(),
+			Cause: strings.Join(VoterDisks(v.ObserveMembersResponse), ". "), Commands: append(v.showUsage(), showDisk("each voter")),
 		})
 	}
 	if len(full) > 0 {
 		slices.Sort(full)
-		found.add(Problem{
+		found.add(v.adviseShrink(Problem{
 			Code: StoreFull, Subject: full[0], Summary: "The store is full, so the cluster refuses new data.",
-			Cause:    "the alarm NOSPACE is active, because the store has reached its quota on " + few(full),
-			Commands: append(v.shrinkCommands(), "coordctl alarm disarm"),
-		})
+			Cause: "the alarm NOSPACE is active, because the store has reached its quota on " + few(full),
+		}))
 	}
 	return len(full) > 0
 }
 
-// shrinkCommands returns the commands that make the store smaller.
-func (v memberView) shrinkCommands() (commands []string) {
-	var revision int64
-	for _, m := range v.GetMembers() {
-		revision = max(revision, statusOf(m).GetHeader().GetRevision())
-	}
-	if !v.isEtcd {
-		commands = []string{commented("coordctl du", "shows what fills the store")}
-	}
-	return append(commands, commented(fmt.Sprintf("coordctl compaction --physical %d", revision), "deletes the history of all keys"), defragment)
-}
-
-const defragment = "coordctl defrag --cluster"
-
 // addStore adds the problems of one member's store file.
-func (v memberView) addStore(found *findings, m *coordv1.MemberView, isFull bool) {
+func (v memberView) addStore(found *findings, m *coordv1.MemberView, isFull bool, restart safety.RollingRestart) {
 	name, disk := m.Label(), m.GetState().GetDisk()
 	file, inUse, quota := statusOf(m).GetDbSize(), statusOf(m).GetDbSizeInUse(), statusOf(m).GetDbSizeQuota()
 	usage := fmt.Sprintf("its file has %s, of which %s are in use", size(file), size(inUse))
 	switch {
 	case isFull:
 	case isNearlyFull(file, quota):
-		found.add(Problem{
+		found.add(v.adviseShrink(Problem{
 			Code: StoreNearlyFull, Subject: name, Summary: "The store of " + name + " is nearly full.",
-			Cause: usage + ", and its quota is " + size(quota), Commands: v.shrinkCommands(),
-		})
+			Cause: usage + ", and its quota is " + size(quota),
+		}))
 	case file > minFragmentedBytes && inUse < file/2:
-		found.add(Problem{Code: StoreFragmented, Subject: name, Summary: "The store of " + name + " is mostly free space.", Cause: usage, Commands: []string{defragment}})
+		p := Problem{Code: StoreFragmented, Subject: name, Summary: "The store of " + name + " is mostly free space.", Cause: usage}
+		found.add(v.adviseDefragment(p, m))
 	}
 	if fits := disk.GetFittingQuotaBytes(); fits > 0 && fits < quota && diskTrouble(disk, inUse) == "" {
+		remedy := "Enlarge the volume, or delete files of other programs from it."
+		if restart.Obstacle == "" && !exceeds(file, fits, roomyPercent) { // otherwise the lower quota would soon be reached
+			remedy += " " + restart.Advise(fmt.Sprintf("Or restart the member with --quota-backend-bytes below %d", fits)) + "."
+		}
 		found.add(Problem{
 			Code: DiskBelowQuota, Subject: name, Summary: "The disk of " + name + " is too small for its quota.",
 			Cause:    fmt.Sprintf("%s, and the quota is %s", freeText(disk), size(quota)),
-			Remedy:   fmt.Sprintf("Enlarge the volume, or delete files of other programs from it. Or restart the member with --quota-backend-bytes well below %d.", fits),
+			Remedy:   remedy,
 			Commands: []string{showDisk(name)},
 		})
 	}
@@ -127,7 +121,7 @@ func readLimits(ctx context.Context, member Connection) []*coordv1.Folder {
 	return usage.GetFolders()
 }
 
-func addLimits(members []*coordv1.MemberView, limits []*coordv1.Folder, found *findings) {
+func (v memberView) addLimits(members []*coordv1.MemberView, limits []*coordv1.Folder, found *findings) {
 	var percent uint32
 	for _, m := range members {
 		percent = max(percent, m.GetState().GetLimitUsePercent())
@@ -139,13 +133,13 @@ func addLimits(members []*coordv1.MemberView, limits []*coordv1.Folder, found *f
 	for _, l := range limits {
 		prefix := string(l.GetPrefix())
 		p := Problem{Code: LimitNearlyReached, Subject: prefix, Summary: "The prefix " + prefix + " is at or near its limit, where it takes no more."}
-		switch raise := "coordctl limit " + operand(prefix); {
+		switch {
 		case isNearlyFull(l.GetKeys(), l.GetMaxKeys()):
 			p.Cause = fmt.Sprintf("it has %d of %d keys", l.GetKeys(), l.GetMaxKeys())
-			p.Commands = []string{commented(fmt.Sprintf("%s --keys %d", raise, 2*l.GetMaxKeys()), "doubles the limit")}
+			p.Commands = v.raiseLimit(l, "--keys", l.GetKeys())
 		case isNearlyFull(l.GetBytes(), l.GetMaxBytes()):
 			p.Cause = fmt.Sprintf("it has %s of %s", size(l.GetBytes()), size(l.GetMaxBytes()))
-			p.Commands = []string{commented(fmt.Sprintf("%s --bytes %d", raise, 2*l.GetMaxBytes()), "doubles the limit")}
+			p.Commands = v.raiseLimit(l, "--bytes", l.GetBytes())
 		default:
 			continue
 		}
@@ -159,8 +153,28 @@ func addLimits(members []*coordv1.MemberView, limits []*coordv1.Folder, found *f
 	}
 }
 
-func isNearlyFull(used, limit int64) bool {
-	return limit > 0 && float64(used) > float64(limit)*nearlyFullPercent/100
+// raiseLimit returns the command that lets a prefix grow to twice what it uses, if every store and disk has room for that.
+func (v memberView) raiseLimit(l *coordv1.Folder, flag string, used int64) []string {
+	prefix := operand(string(l.GetPrefix()))
+	lacksRoom := func(m *coordv1.MemberView) bool {
+		grown := statusOf(m).GetDbSize() + l.GetBytes()
+		return exceeds(grown, statusOf(m).GetDbSizeQuota(), roomyPercent) ||
+			diskTrouble(m.GetState().GetDisk(), grown) != "" ||
+			!fitsCopy(m, l.GetBytes())
+	}
+	isFull := len(v.alarmed(pb.AlarmType_NOSPACE)) > 0
+	if isFull || slices.ContainsFunc(v.GetMembers(), lacksRoom) || safety.WhyNotChange(v.ObserveMembersResponse) != "" {
+		return []string{commented("coordctl du "+prefix, "shows what fills it")}
+	}
+	raise := fmt.Sprintf("coordctl limit %s %d %s", flag, 2*used, prefix)
+	return []string{commented(raise, "lets it take about "+size(l.GetBytes())+" more of the store")}
+}
+
+func isNearlyFull(used, limit int64) bool { return exceeds(used, limit, nearlyFullPercent) }
+
+// exceeds reports whether more than some percent of a limit are used. A limit that is not positive is none.
+func exceeds(used, limit int64, percent float64) bool {
+	return limit > 0 && float64(used) > float64(limit)*percent/100
 }
 
 // DiskProblems returns a problem for each member and observer that is short of disk space. The view may be nil.

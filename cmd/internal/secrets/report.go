@@ -8,9 +8,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/internal/safety"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -29,6 +31,10 @@ type Report struct {
 	halfSwitched bool   // other members have TLS already
 	leader       uint64 // 0 if no member leads
 	hasClients   bool   // users are off, and there are some besides root
+	allPeerTLS   bool   // the peer URLs of all members have TLS
+	restart      safety.RollingRestart
+	whyNotChange string // see safety.WhyNotChange
+	hasOwnTLS    bool   // a machine without the secret has a port with TLS
 }
 
 // Machine has the fields of coordv1.SecretState.
@@ -90,7 +96,10 @@ func MachinesOf(view *coordv1.ObserveMembersResponse) (all []Machine) {
 }
 
 // Update replaces what the machines have said.
-func (s *Report) Update(view *coordv1.ObserveMembersResponse) {
+func (s *Report) Update(view *coordv1.ObserveMembersResponse, now time.Time) {
+	s.restart = safety.PlanRollingRestart(view, now)
+	s.whyNotChange = safety.WhyNotChange(view)
+	s.hasOwnTLS = hasOwnTLS(view)
 	s.Machines, s.Lost, s.leader = nil, nil, cmp.Or(view.Leader().GetId(), s.leader)
 	for _, m := range MachinesOf(view) {
 		if m.Role == "observer" && slices.Contains(s.LostNames, m.Name) {
@@ -99,6 +108,29 @@ func (s *Report) Update(view *coordv1.ObserveMembersResponse) {
 			s.Machines = append(s.Machines, m)
 		}
 	}
+}
+
+// hasOwnTLS reports whether an answering machine has TLS without a secret. Earlier releases show that only in their URLs.
+func hasOwnTLS(view *coordv1.ObserveMembersResponse) bool {
+	for _, m := range view.GetMembers() {
+		if m.GetState().GetSecret() == nil && m.GetState().GetCertificateExpiresSeconds() != 0 {
+			return true
+		}
+	}
+	return slices.ContainsFunc(MachinesOf(view), func(m Machine) bool {
+		return !m.IsSilent && len(m.Fingerprints) == 0 && slices.ContainsFunc(m.ClientURLs, isSecure)
+	})
+}
+
+func isSecure(url string) bool {
+	return strings.HasPrefix(url, "https:") || strings.HasPrefix(url, "unixs:")
+}
+
+// Answering returns the report without the machines that are silent.
+func (s *Report) Answering() *Report {
+	answering := *s
+	answering.Machines = slices.DeleteFunc(slices.Clone(s.Machines), func(m Machine) bool { return m.IsSilent })
+	return &answering
 }
 
 // AskCluster fills in what is the same on all machines.
@@ -117,6 +149,7 @@ func (s *Report) AskCluster(ctx context.Context, c *clientv3.Client) error {
 		}
 	}
 	s.halfSwitched = 0 < len(s.withoutTLS) && len(s.withoutTLS) < len(list.Members)
+	s.allPeerTLS = len(s.withoutTLS) == 0
 	auth, err := c.AuthStatus(ctx)
 	if err != nil {
 		return err

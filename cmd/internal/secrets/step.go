@@ -8,13 +8,25 @@ import (
 )
 
 const (
-	// RestartWithSecret is the first step of the move to a secret.
-	RestartWithSecret = "Restart each machine with --secret-file and --allow-plain, one after the other"
-	ifLost            = "A machine that is lost or stolen must get no new secret: 'coordctl member remove' it, or 'member retire' an observer, and name it in 'secret status --lost'"
+	// RestartClients says which clients a change of the secret shuts out, unless they restart in time.
+	RestartClients = "restart those that read ca.pem only at their start, such as kube-apiserver and all programs with etcd's libraries"
 
-	switchCommand = "coordctl secret switch"
-	enableCommand = "coordctl auth enable"
+	ifLost = "A machine that is lost or stolen must get no new secret: 'coordctl member remove' it, or 'member retire' an observer, and name it in 'secret status --lost'"
 )
+
+// FirstStep says how to protect machines that have no secret, without a final period. The move with --allow-plain is only for a
+// cluster without TLS: it would open the ports that certificates keep closed.
+func (s *Report) FirstStep() string {
+	if s.hasOwnTLS || s.allPeerTLS {
+		return s.restart.Advise("The cluster has certificates of its own, so keep their flags, and follow docs/guides/tls.md. " +
+			"It says how to give the members a CA of their own, and how to move to a secret")
+	}
+	if silent := s.Names(func(m Machine) bool { return m.IsSilent }); silent != "" {
+		return "The move to a secret needs all machines, so first mend " + silent
+	}
+	return s.restart.Advise("Follow docs/guides/protect-open-cluster.md: give all machines the same secret, " +
+		"and restart each with --secret-file and --allow-plain, one after the other")
+}
 
 // Agrees reports whether there is no [Report.Disagreement].
 func (s *Report) Agrees() bool { return s.Disagreement() == nil }
@@ -35,7 +47,7 @@ func (s *Report) Disagreement() error {
 	if len(s.MayVote) > 0 {
 		return fmt.Errorf("a lost observer can still get a vote. First run 'coordctl member retire %s'", s.MayVote[0])
 	}
-	if names := s.Names(Machine.differsInTLS); names != "" {
+	if names := s.Names(Machine.differsInTLS); names != "" && !s.hasOwnTLS {
 		return fmt.Errorf("the asked machine and %s do not both use TLS. During a move, --secret-file needs --allow-plain beside it, on every machine", names)
 	}
 	if names := s.Names(func(m Machine) bool { return m.Error != "" }); names != "" {
@@ -48,9 +60,10 @@ func (s *Report) Disagreement() error {
 	case differ == "":
 		return nil
 	case lack != "":
-		return fmt.Errorf("no secret on %s. %s", lack, RestartWithSecret)
+		return fmt.Errorf("no secret on %s. %s", lack, s.FirstStep())
 	}
-	return fmt.Errorf("the secret file on %s differs from that on %s. Your machines need the same lines in the same order. %s", differ, first.Name, ifLost)
+	return fmt.Errorf("the secret file on %s differs from that on %s. Your machines need the same lines in the same order: "+
+		"copy the file that was edited last to all of them. %s", differ, first.Name, ifLost)
 }
 
 // Stage is how far a cluster is in its move to a secret, or in a change of it.
@@ -69,7 +82,30 @@ const (
 type Step struct {
 	Stage   Stage
 	Text    string
-	Command string // that takes the step, if one does
+	Command string // that takes the step, if one does and the facts show that it is safe
+	Cost    string // of the command
+}
+
+// switchStep returns the step that makes the members reconnect with TLS. That cuts off one after the other for a moment.
+func (s *Report) switchStep() Step {
+	step := Step{
+		Stage:   Moving,
+		Text:    "Next: run 'coordctl secret switch'.",
+		Command: "coordctl secret switch",
+		Cost:    "from then on, no machine starts without the secret",
+	}
+	if s.halfSwitched {
+		step.Text += " The switch is half done, so every machine needs the secret already."
+	}
+	return step.unless(s.restart.Obstacle)
+}
+
+// unless returns the step, or advice to wait if there is an obstacle.
+func (s Step) unless(obstacle string) Step {
+	if obstacle == "" {
+		return s
+	}
+	return Step{Stage: s.Stage, Text: "The next step must wait, because " + obstacle + ". Mend that first."}
 }
 
 // NextStep returns an error if the machines disagree.
@@ -81,43 +117,47 @@ func (s *Report) NextStep() (Step, error) {
 	open, inUse := s.Names(func(m Machine) bool { return m.AllowPlain }), s.Machines[0].Fingerprints
 	switch {
 	case len(inUse) == 0:
-		return Step{NoSecret, "The cluster has no secret. To move it to one: " + RestartWithSecret + ".", ""}, nil
-	case s.halfSwitched:
-		return Step{Moving, "Next: run 'coordctl secret switch'. The switch is half done, so every machine needs the secret already.", switchCommand}, nil
+		return Step{Stage: NoSecret, Text: "The cluster has no secret. " + s.FirstStep() + "."}, nil
 	case !s.Switched():
-		return Step{Moving, "Next: run 'coordctl secret switch'.", switchCommand}, nil
+		return s.switchStep(), nil
 	case open != "":
 		return s.nextOfMove(open), nil
 	case len(inUse) > 1:
-		return Step{Changing, s.nextOfChange(), ""}, nil
+		return Step{Stage: Changing, Text: s.nextOfChange()}, nil
 	case slices.ContainsFunc(s.Lost, func(m Machine) bool { return slices.Contains(m.Fingerprints, inUse[0]) }):
-		return Step{Changing, "Next: change the secret. A lost machine has it.", ""}, nil
+		return Step{Stage: Changing, Text: "Next: change the secret. A lost machine has it."}, nil
 	case len(s.Lost) < len(s.LostNames):
-		return Step{Changing, fmt.Sprintf("Next: change the secret, unless you have made %s after the loss. "+
-			"Not every machine of --lost is connected, so its secret is unknown.", inUse[0]), ""}, nil
+		return Step{Stage: Changing, Text: fmt.Sprintf("Next: change the secret, unless you have made %s after the loss. "+
+			"Not every machine of --lost is connected, so its secret is unknown.", inUse[0])}, nil
 	case strangers != "":
-		return Step{Settled, "The listed machines agree. They have lately kept out " + strangers + ", which had another secret. " +
-			"If it is not listed, give it the file only if it is yours, and was not lost.", ""}, nil
+		return Step{Stage: Settled, Text: "The listed machines agree. They have lately kept out " + strangers + ", which had another secret. " +
+			"If it is not listed, give it the file only if it is yours, and was not lost."}, nil
 	case s.hasClients:
-		return Step{UsersOff, "Next: run 'coordctl auth enable'. While users are off, clients with credentials are refused.", enableCommand}, nil
+		enable := Step{
+			Stage:   UsersOff,
+			Text:    "Next: run 'coordctl auth enable'. While users are off, clients with credentials are refused.",
+			Command: "coordctl auth enable",
+			Cost:    "admits every user of 'coordctl user list'",
+		}
+		return enable.unless(s.whyNotChange), nil
 	}
-	return Step{Settled, "All machines use the same secret, and nothing is left to do on them. After a change, give the clients ca.pem again. " +
-		"Passwords stay valid, also one of root: after a theft or a move, review them.", ""}, nil
+	return Step{Stage: Settled, Text: "All machines use the same secret, and nothing is left to do on them. After a change, give the clients ca.pem again: until they read it, they trust the old secret. " +
+		"Passwords stay valid, also one of root: after a theft or a move, review them."}, nil
 }
 
 // nextOfMove returns the step after the switch, while the machines in open still run with --allow-plain.
 func (s *Report) nextOfMove(open string) Step {
-	restart := "Next: restart " + open + " without --allow-plain, one after the other."
+	restart := "Next: restart " + open + " without --allow-plain, one after the other"
 	switch plain := s.PlainClients(); {
 	case plain != "" && s.UsersEnabled:
-		return Step{Moving, restart + " That cuts off the clients that have lately called without TLS: " + plain + ".", ""}
+		restart += ". That cuts off the clients that have lately called without TLS: " + plain
 	case plain != "":
-		return Step{Moving, "Next: give credentials and https endpoints to the clients that have lately called without TLS: " + plain +
-			". Restart those that discover members, such as Patroni.", ""}
+		return Step{Stage: Moving, Text: "Next: give credentials and https endpoints to the clients that have lately called without TLS: " + plain +
+			". Restart those that discover members, such as Patroni."}
 	case !s.UsersEnabled:
-		return Step{Moving, "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others.", enableCommand}
+		return Step{Stage: Moving, Text: "Next: if all clients have credentials or the secret, run 'coordctl auth enable'. It refuses the others."}
 	}
-	return Step{Moving, restart, ""}
+	return Step{Stage: Moving, Text: s.restart.Advise(restart) + "."}
 }
 
 // nextOfChange returns the next step while the machines have several secrets. Their files do not say which one is new.
@@ -127,8 +167,9 @@ func (s *Report) nextOfChange() string {
 		return "Next: run 'coordctl credentials refresh' for the users that have lately been connected with a certificate of an old line: " +
 			strings.Join(users, ", ") + ". Copy their folders, and restart their programs. Clients that are off are not listed. Then delete the other lines."
 	}
-	return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem with 'coordctl credentials refresh', then move the new line to the top. "+
-		"If it is the new one, refresh the folders that have a certificate, then delete the other lines.", s.Machines[0].Fingerprints[0])
+	return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem with 'coordctl credentials refresh', and %s. "+
+		"Only then move the new line to the top, or they fail when they next connect. "+
+		"If it is the new one, refresh the folders that have a certificate, then delete the other lines.", s.Machines[0].Fingerprints[0], RestartClients)
 }
 
 // SwitchOrder puts the leader last. If TLS does not pass between the machines, the switch then cuts off only one follower.
@@ -150,7 +191,7 @@ func (s *Report) DiscoveryWarning() string {
 		return ""
 	}
 	const risk = "Until then, clients that discover members, such as Patroni, may send their passwords without TLS."
-	if open := s.Names(func(m Machine) bool { return !m.IsSilent && len(m.Fingerprints) == 0 }); open != "" {
+	if open := s.Names(func(m Machine) bool { return !m.IsSilent && len(m.Fingerprints) == 0 }); open != "" && !s.hasOwnTLS {
 		return "Warning: restart " + open + " with --secret-file and --allow-plain before you hand out credentials. " + risk
 	}
 	// The releases that tell http URLs to a caller with TLS are those that report no certified hosts.

@@ -1,0 +1,103 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/cmd/internal/safety"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+const rebuildPage = "docs/guides/rebuild-member.md"
+
+func (v memberView) addSecondClusters(found *findings) {
+	signs := safety.SecondClusters(v.ObserveMembersResponse)
+	if len(signs) == 0 {
+		return
+	}
+	p := Problem{Code: OtherCluster, Summary: "There is another cluster, which grants locks too.", Cause: strings.Join(signs, "; ")}
+	if len(v.GetOtherClusters()) > 0 {
+		p.Commands = []string{"coordctl member plan"}
+	} else {
+		p.Remedy = "That machine was erased or restored. Decide which cluster to keep, and remove no member while both run. " +
+			"See " + rebuildPage + "#the-first-member-has-lost-its-data."
+	}
+	found.add(p)
+}
+
+func (v memberView) addMissingFiles(found *findings) {
+	for _, m := range sortedMembers(v) {
+		if files := m.GetState().GetMissingFiles(); len(files) > 0 {
+			found.add(Problem{
+				Code:     DataFilesGone,
+				Subject:  m.Label(),
+				Summary:  "The data files of " + m.Label() + " are gone, so it loses its data when it stops.",
+				Cause:    "deleted or replaced: " + few(files),
+				Commands: []string{saveSnapshot(m)},
+			})
+		}
+	}
+}
+
+// saveSnapshot returns the command that saves the data of one member. The file's name keeps it from replacing other data.
+func saveSnapshot(m *coordv1.MemberView) string {
+	command := fmt.Sprintf("coordctl snapshot save %s %x-%d.db", endpointsFlag(m), m.GetId(), statusOf(m).GetHeader().GetRevision())
+	return commented(command, "saves the data of "+m.Label()+" in up to "+size(statusOf(m).GetDbSize()))
+}
+
+func (v memberView) addCorruption(found *findings, now time.Time) {
+	for _, id := range v.alarmed(pb.AlarmType_CORRUPT) {
+		if id == 0 {
+			found.add(v.allDiffer())
+		} else {
+			found.add(v.oneDiffers(id, now))
+		}
+	}
+}
+
+func (v memberView) allDiffer() Problem {
+	p := Problem{
+		Code:    MembersDiffer,
+		Summary: "The members have different data, and serve no keys.",
+		Cause:   "the alarm CORRUPT is active, and no majority agrees",
+		Remedy:  "Save a snapshot of each member, find the right one, and restore the cluster from it. See docs/guides/restore.md.",
+	}
+	for _, m := range sortedMembers(v) {
+		if m.GetAnswered() {
+			p.Commands = append(p.Commands, saveSnapshot(m))
+		}
+	}
+	return p
+}
+
+func (v memberView) oneDiffers(id uint64, now time.Time) Problem {
+	name := v.labelOf(id)
+	p := Problem{
+		Code:     MembersDiffer,
+		Subject:  name,
+		Summary:  "Member " + name + " has other data than the majority.",
+		Cause:    "the alarm CORRUPT is active",
+		Commands: []string{"coordctl alarm list"},
+	}
+	m := v.member(id)
+	if m == nil {
+		p.Remedy = "That member has left the cluster. 'coordctl alarm disarm' ends all alarms, so mend the others first."
+		return p
+	}
+	switch why := safety.WhyNotRestart(v.ObserveMembersResponse, m, now); {
+	case why != "":
+		p.Remedy = "Do not rebuild it yet, because " + why + ". See " + rebuildPage + "."
+	case v.isEtcd:
+		p.Remedy = "Replace the member with an empty one, and then end the alarm."
+	default:
+		p.Commands = []string{
+			commented("echo COORDD_REBUILD_FROM_PEERS=true >> /etc/coordd/coordd.env", "on "+name),
+			commented("systemctl restart coordd", "on "+name+": moves its store aside, and is down until it has copied another"),
+			commented("sed -i /REBUILD_FROM_PEERS/d /etc/coordd/coordd.env", "on "+name),
+		}
+	}
+	return p
+}

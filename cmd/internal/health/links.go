@@ -1,0 +1,64 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// brokenLinks returns a clause for each pair of answering members that lacks a connection.
+func (v memberView) brokenLinks() (links []string) {
+	answering := slices.DeleteFunc(sortedMembers(v), func(m *coordv1.MemberView) bool { return !m.GetAnswered() })
+	for i, a := range answering {
+		for _, b := range answering[i+1:] {
+			switch {
+			case a.CannotReach(b) && b.CannotReach(a):
+				links = append(links, a.Label()+" and "+b.Label()+" do not reach each other")
+			case a.CannotReach(b):
+				links = append(links, a.Label()+" does not reach "+b.Label())
+			case b.CannotReach(a):
+				links = append(links, b.Label()+" does not reach "+a.Label())
+			}
+		}
+	}
+	return links
+}
+
+func (v memberView) addBrokenLinks(found *findings) {
+	if links := v.brokenLinks(); len(links) > 0 {
+		found.add(Problem{
+			Code:     MembersDisconnected,
+			Summary:  "Some members do not reach each other.",
+			Cause:    line.Few(links, "; ", maxNames),
+			Commands: []string{v.readLog("these members: says why a connection fails")},
+		})
+	}
+}
+
+// connectedTo returns the names of the members that have a connection to m.
+func (v memberView) connectedTo(m *coordv1.MemberView) (names []string) {
+	for _, other := range sortedMembers(v) {
+		if other.GetState().GetReaches()[m.GetId()] {
+			names = append(names, other.Label())
+		}
+	}
+	return names
+}
+
+// mayFail returns how many voters may fail at least, whichever they are.
+func (v memberView) mayFail() int {
+	spare := -v.Quorum()
+	for _, m := range v.Voters() {
+		if v.WhyNotStop(m.GetId()) != nil {
+			return 0
+		}
+		if v.isHealthy(m) {
+			spare++
+		}
+	}
+	if len(v.brokenLinks()) > 0 { // the loop has tried only single failures
+		return min(spare, 1)
+	}
+	return spare
+}
