@@ -36,7 +36,7 @@ declare -A needs=(
     patroni postgresql python3-etcd python3-etcd3"
   [cluster]="$programs make:released iproute2 mount patroni postgresql python3-etcd"
   [compatibility]="$programs make:released make:nfpm etcd-server lintian rpm systemd"
-  [libraries]="$programs $libraries make:released curl jq sqlite3"
+  [libraries]="$programs $libraries make:released curl jq sqlite3 python3-eventlet python3-gevent python3-gunicorn python3-uvicorn"
   [simulation]=''
   [systemd]="$booting debian-archive-keyring mmdebstrap nginx"
   [store]="$programs make:released curl jq openssl strace"
