@@ -110,8 +110,10 @@ func (c *child) supervise(hold *recipes.Hold) (result supervisor.Result, err err
 	if hold != nil {
 		c.Lease, asked = hold, hold.ReleaseAsked()
 		c.Env = append(c.Env, c.options.enclosingHoldsWith(hold))
-		c.SuspendNotice = fmt.Sprintf("Warning: a stopped job does not renew %s, so %s will be ended in less than %ds; continue it with fg",
+		c.Notices.Suspended = fmt.Sprintf("Warning: a stopped job does not renew %s, so %s will be ended in less than %ds; continue it with fg",
 			c.options.lock, c.Args[0], c.options.ttlSeconds)
+		c.Notices.Unstoppable = fmt.Sprintf("Warning: %s continues in the background and keeps %s, "+
+			"because this user could not kill its processes if the lock expired; fg brings it back", c.Args[0], c.options.lock)
 	}
 	stop, waiting, ended := make(chan struct{}), make(chan []supervisor.Process, 1), make(chan struct{})
 	c.Stop, c.Waiting = stop, waiting

@@ -295,3 +295,18 @@ func TestStoppedJobDoesNotOutliveItsLock(t *testing.T) {
 		})
 	}
 }
+
+// TestJobThatCannotBeKilledKeepsItsLock stops a job with another user's process, as under sudo, for longer than the TTL.
+// The process reads from the terminal, so it stops its group again whenever it is continued in the background.
+func TestJobThatCannotBeKilledKeepsItsLock(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.NeedProgram(t, "setpriv")
+	t.Parallel()
+	s := startUserShell(t, "setpriv --bounding-set=-kill --inh-caps=-kill coordctl run --lock job --ttl 8 --")
+	s.play(dialog{
+		"$LOCKED setpriv --reuid 65534 sh -c 'echo ready:$?; read answer; echo got:$answer'\n", "ready:0",
+		suspKey, "continues in the background and keeps job",
+		"coordctl run --lock job --timeout 10s true\n", "[124]",
+		"fg\nyes\n", "got:yes", "", "[0]",
+	})
+}

@@ -33,7 +33,7 @@ type spec struct {
 	Args, Env     []string
 	Placement     placement
 	AwaitGroup    bool
-	SuspendNotice string
+	Notices       Notices
 	Margin, Grace time.Duration
 	Expiry        time.Duration
 	CallerPID     int
@@ -59,6 +59,8 @@ type state struct {
 	Action    Action
 	Remaining time.Duration
 	Suspended bool
+
+	Unstoppable bool // the supervisor has continued the caller, which must keep its process group running from now on
 }
 
 // startError restores the error of exec.Cmd.Start.

@@ -56,7 +56,7 @@ func run(c Command, separate bool) (Result, error) {
 	j.states = receive[state](gob.NewDecoder(ours))
 	j.send(spec{
 		Path: c.Path, Args: c.Args, Env: c.Env,
-		Placement: where, AwaitGroup: c.AwaitGroup, SuspendNotice: c.SuspendNotice,
+		Placement: where, AwaitGroup: c.AwaitGroup, Notices: c.Notices,
 		Margin: c.Margin, Grace: c.Grace, Expiry: j.expiry(), CallerPID: os.Getpid(),
 	})
 	j.await()
@@ -123,6 +123,9 @@ func (j *job) await() {
 			j.send(request{Expiry: j.expiry()})
 		case <-time.After(j.pollDelay()):
 			j.send(request{Expiry: j.expiry()})
+			if j.state.Unstoppable && slices.ContainsFunc(j.process.descendants(), isStoppedInOurGroup) {
+				continueGroup()
+			}
 		}
 		if j.died != nil {
 			j.state.Empty = j.process.killOrphans()
@@ -149,6 +152,10 @@ func (j *job) result() Result {
 
 // observe notes a new state, and whether it shows an interruption.
 func (j *job) observe(s state) {
+	if s.Unstoppable && !j.state.Unstoppable {
+		signal.Ignore(stopSignals...) // a prompt in the background stops the group again and again
+		continueGroup()
+	}
 	j.state = s
 	if s.Ended { // Ctrl-C also reaches the command directly, and its end can overtake the caller's copy of the signal
 		flushSignals(j.signals, j.handleSignal)
@@ -166,9 +173,16 @@ func (j *job) handleSignal(s syscall.Signal) {
 		sentToGroup := sharesGroup && j.Terminal.claim(s)
 		j.forward(request{Signal: s, SentToGroup: sentToGroup})
 	case sharesGroup: // the caller does not stop, so no shell would continue the command
-		_ = syscall.Kill(0, syscall.SIGCONT) // a process may continue its own group
+		continueGroup()
 	}
 }
+
+// continueGroup continues the caller's process group. A shell does not do that for a job that it sees running.
+func continueGroup() {
+	_ = syscall.Kill(0, syscall.SIGCONT) // a process may continue its own group
+}
+
+func isStoppedInOurGroup(p Process) bool { return p.stopped && p.group == syscall.Getpgrp() }
 
 // forward completes and sends a request with a signal.
 func (j *job) forward(r request) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -95,7 +96,7 @@ func (s *server) loop(requests <-chan request, exits <-chan os.Signal) {
 			s.relay.send(caught.(syscall.Signal))
 		case <-exits:
 		case <-due:
-			s.noticeSuspension()
+			s.handleSuspension()
 		}
 	}
 }
@@ -124,20 +125,34 @@ func (s *server) handle(r request) {
 }
 
 func (s *server) isCallerStopped() bool {
-	if !s.tree.separate {
+	if !s.tree.separate || os.Getppid() != s.CallerPID {
 		return false
 	}
 	caller, ok := readProcess(s.CallerPID)
 	return ok && caller.stopped
 }
 
-// noticeSuspension writes the SuspendNotice when it is due.
-func (s *server) noticeSuspension() {
-	if s.SuspendNotice == "" || s.Placement != callersGroup || !s.isCallerStopped() {
+// handleSuspension acts if job control has stopped the caller, and with it the renewals of the lease.
+func (s *server) handleSuspension() {
+	if s.Placement != callersGroup || s.Expiry == never || !s.isCallerStopped() {
 		return
 	}
-	go fmt.Fprintln(os.Stderr, s.SuspendNotice) // a blocked write must not delay the supervisor
-	s.SuspendNotice = ""
+	if !slices.ContainsFunc(s.tree.list(), func(p Process) bool { return !p.zombie && !p.killable() }) {
+		writeOnce(&s.Notices.Suspended)
+		return
+	}
+	// The caller continues the rest of the job: CONT reaches another user's process only from the same session.
+	s.state.Unstoppable = true
+	_ = syscall.Kill(s.CallerPID, syscall.SIGCONT) // fails if the caller has just died
+	writeOnce(&s.Notices.Unstoppable)
+}
+
+// writeOnce writes a notice to standard error, and clears the notice.
+func writeOnce(notice *string) {
+	if *notice != "" {
+		go fmt.Fprintln(os.Stderr, *notice) // a blocked write must not delay the supervisor
+		*notice = ""
+	}
 }
 
 func (s *server) remaining() time.Duration { return max(s.Expiry-now(), 0) }

@@ -14,7 +14,8 @@
 //   - If the supervisor dies, the caller, which is a subreaper too, kills all processes.
 //
 // Without a controlling terminal, the command gets a process group of its own. With one, it joins the caller's group:
-// see Terminal. Job control then stops the caller and the command together, but never the supervisor.
+// see Terminal. Job control then stops the caller and the command together, but never the supervisor. If the
+// command has processes that the supervisor may not kill, the job is continued, because they would outlive the lease.
 //
 // On other Unix systems, and on Linux without /proc, the supervisor is a goroutine of the caller. It then knows only the
 // command and the command's own process group, and Ctrl-Z has no effect. On Windows, no command runs.
@@ -56,13 +57,18 @@ type Command struct {
 	Margin time.Duration // between KILL and the expiry of the lease
 	Grace  time.Duration // between TERM and KILL, but at most 5 s if the caller is dead; 0: no TERM
 
-	// SuspendNotice is written to standard error, at most once, when a caller with a Terminal is found stopped.
-	SuspendNotice string
+	Notices Notices
 	// Stop has the effect of a caught TERM when it is closed.
 	Stop <-chan struct{}
 	// Waiting receives, at most once, the processes that keep Run waiting after an interrupted command has exited. It
 	// needs a buffer. From then on, a caught TERM or INT also sends TERM to those that it does not reach.
 	Waiting chan<- []Process
+}
+
+// Notices are written to standard error, each at most once, when a caller with a Terminal and a Lease is found stopped.
+type Notices struct {
+	Suspended   string // the command will be ended, unless the caller is continued in time
+	Unstoppable string // the command could not be ended, so the caller and the command are continued
 }
 
 // Parent says what kind of process has started the caller.
