@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -27,14 +29,22 @@ type lockUsers struct {
 	session           string
 }
 
+// open opens a session at the upgraded member.
+func (u lockUsers) open() string {
+	return harness.Retry(u.T, func(ctx context.Context) (*coordv1.OpenSessionResponse, error) {
+		return u.upgraded.Open(ctx, &coordv1.OpenSessionRequest{TtlSeconds: 3600})
+	}).GetSession()
+}
+
 // acquire begins or continues an attempt. It returns nil if the attempt waits.
 func (u lockUsers) acquire(member coordv1.SessionsClient, name string) *coordv1.Granted {
-	request := &coordv1.AcquireRequest{
-		Session: u.session, Attempt: name, Name: &coordv1.AcquireRequest_Lock{Lock: name}, KeepPlace: true,
-	}
 	return harness.Retry(u.T, func(ctx context.Context) (*coordv1.AcquireResponse, error) {
-		return member.Acquire(ctx, request)
+		return member.Acquire(ctx, u.request(name))
 	}).GetGranted()
+}
+
+func (u lockUsers) request(name string) *coordv1.AcquireRequest {
+	return &coordv1.AcquireRequest{Session: u.session, Attempt: name, Name: &coordv1.AcquireRequest_Lock{Lock: name}, KeepPlace: true}
 }
 
 func (u lockUsers) release(member coordv1.SessionsClient, name string) {
@@ -73,9 +83,7 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 	u := lockUsers{T: t, client: harness.NewClient(t, c.Members[0].ClientURL)}
 	u.upgraded = coordv1.NewSessionsClient(u.client.ActiveConnection())
 	u.earlier = coordv1.NewSessionsClient(harness.NewClient(t, c.Members[1].ClientURL).ActiveConnection())
-	u.session = harness.Retry(t, func(ctx context.Context) (*coordv1.OpenSessionResponse, error) {
-		return u.upgraded.Open(ctx, &coordv1.OpenSessionRequest{TtlSeconds: 3600})
-	}).GetSession()
+	u.session = u.open()
 
 	u.checkEarlierClientsWait()
 	u.checkBreaks()
@@ -87,12 +95,36 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 	round := 0
 	harness.Await(t, "after the last upgrade, a member's locks still end with the data", func() bool {
 		round++
+		u.session = u.open()
 		name := fmt.Sprint("upgraded-", round)
 		holds := []*coordv1.HeldToken{{Token: u.acquire(u.upgraded, name).GetToken()}}
 		u.deleteData(name)
 		renewed, err := u.upgraded.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
 		return err == nil && len(renewed.GetLost()) == 0
 	})
+	u.checkRollback(c.Members[1])
+}
+
+// checkRollback has a client that waits behind one of etcd's tools, and continues at a member that has gone back meanwhile.
+func (u lockUsers) checkRollback(m *cluster.Member) {
+	const name = "rollback"
+	u.lock(name, recipes.LayoutEtcd)
+	if u.acquire(u.upgraded, name) != nil {
+		u.Fatal("the lock has two holders")
+	}
+	harness.RestartWith(u.T, m, harness.Released)
+	earlier := coordv1.NewSessionsClient(harness.NewClient(u.T, m.ClientURL).ActiveConnection())
+	harness.Await(u.T, "the earlier member does not say that the session has ended", func() bool {
+		answer, err := earlier.Acquire(harness.Context(u), u.request(name))
+		if err == nil {
+			u.Fatalf("the earlier member has continued the attempt: %v", answer)
+		}
+		return status.Code(err) == codes.Aborted
+	})
+	harness.Retry(u.T, func(ctx context.Context) (*coordv1.CloseSessionResponse, error) {
+		return earlier.Close(ctx, &coordv1.CloseSessionRequest{Session: u.session})
+	})
+	harness.WantKeys(u.T, u.client, name+"/", 1) // that of the holder
 }
 
 // checkEarlierClientsWait has a new holder that deletes the data below its name.

@@ -11,8 +11,15 @@ import (
 )
 
 func TestPlainLockOutlivesTheDataBelowItsName(t *testing.T) {
+	for _, epoch := range []string{"0", "18446744073709551000"} {
+		t.Run("epoch "+epoch, func(t *testing.T) { testPlainLockOutlivesTheData(t, epoch) })
+	}
+}
+
+func testPlainLockOutlivesTheData(t *testing.T, epoch string) {
 	const lock = `"lock": "prices"`
 	r := newHarness(t, nil)
+	r.Put(t, recipes.EpochKey, epoch)
 	holder := r.open(t, t.Context(), 600)
 	waiter := r.open(t, t.Context(), 600)
 	grant := holder.granted(1, lock)

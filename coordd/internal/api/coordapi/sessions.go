@@ -29,6 +29,10 @@ const maxRenewedHolds = 128
 
 // sessionID names a session. It has the epoch because a backup has leases too: a restore brings back sessions that had
 // ended, with what they held.
+//
+// A session whose locks outlive their key in etcd's layout has the bitwise complement of the epoch. A member of an earlier
+// release would overlook that key, and grant such a lock while one of etcd's tools holds it. With the complement, that
+// member answers that the session has ended, and the client opens another one.
 type sessionID struct {
 	lease clientv3.LeaseID
 	epoch uint64
@@ -69,6 +73,9 @@ func (s *sessionsServer) Open(ctx context.Context, r *coordv1.OpenSessionRequest
 		return nil, err
 	}
 	id := sessionID{clientv3.LeaseID(granted.GetID()), epoch}
+	if s.AllKnowMirroredLocks() {
+		id.epoch = ^epoch
+	}
 	return &coordv1.OpenSessionResponse{Session: id.String(), TtlSeconds: int32(granted.GetTTL()), ValidForMs: validForMs(granted.GetTTL())}, nil
 }
 
@@ -86,7 +93,7 @@ func (s *sessionsServer) Renew(ctx context.Context, r *coordv1.RenewSessionReque
 	switch epoch, _, err := recipes.ReadEpoch(ctx, client); {
 	case err != nil:
 		return nil, err
-	case epoch != id.epoch:
+	case id.epoch != epoch && id.epoch != ^epoch:
 		return nil, id.ended(recipes.ErrEpochChanged)
 	}
 	renewed, err := s.etcd.KeepAlive(ctx, &pb.LeaseKeepAliveRequest{ID: int64(id.lease)})

@@ -103,7 +103,6 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	if s.isFull(id, c) {
 		return nil, errSessionFull
 	}
-	c.endsWithEtcdKey = !s.AllKnowMirroredLocks()
 	wait := milliseconds(r.GetWaitMs())
 	if r.GetKeepPlace() {
 		wait = max(wait, minKeptWait)
@@ -116,7 +115,8 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	options.Warn = func(warning error) {
 		response.Warnings = append(response.Warnings, strings.TrimPrefix(warning.Error(), "recipes: "))
 	}
-	return response, s.borrow(ctx, id, options, func(session *recipes.Session) error {
+	return response, s.borrow(ctx, id, options, func(session *recipes.Session, mirrored bool) error {
+		c.endsWithEtcdKey = !mirrored
 		hold, err := s.await(waiting, session, c, wait)
 		gaveUp := err != nil && waiting.Err() != nil && s.Stopping.Err() == nil // the wait is over, or the caller has gone
 		switch {
@@ -175,7 +175,7 @@ func (s *sessionsServer) Release(ctx context.Context, r *coordv1.ReleaseAttemptR
 		return nil, errSessionFull
 	}
 	response := &coordv1.ReleaseAttemptResponse{}
-	return response, s.borrow(ctx, id, &recipes.SessionOptions{}, func(session *recipes.Session) (err error) {
+	return response, s.borrow(ctx, id, &recipes.SessionOptions{}, func(session *recipes.Session, _ bool) (err error) {
 		finishing, cancel := s.whileServing(context.WithoutCancel(ctx), s.RequestTimeout)
 		defer cancel()
 		response.Released, err = c.attemptOf(session).Release(finishing)
@@ -183,19 +183,27 @@ func (s *sessionsServer) Release(ctx context.Context, r *coordv1.ReleaseAttemptR
 	})
 }
 
-// borrow calls f with the caller's session and permissions.
-func (s *sessionsServer) borrow(ctx context.Context, id sessionID, options *recipes.SessionOptions, f func(*recipes.Session) error) error {
+// borrow calls f with the caller's session and permissions. mirrored says whether its locks outlive their key in etcd's
+// layout: see sessionID.
+func (s *sessionsServer) borrow(
+	ctx context.Context, id sessionID, options *recipes.SessionOptions, f func(session *recipes.Session, mirrored bool) error,
+) error {
 	ctx, cancel := s.whileServing(s.LongCall(ctx), s.RequestTimeout)
 	defer cancel()
 	client, leases := s.etcd.ClientFor(ctx)
 	defer client.Close()
 	options.Leases = leases
-	session, err := recipes.BorrowSession(ctx, client, id.lease, id.epoch, options)
+	epoch := min(id.epoch, ^id.epoch) // the greater one is the epoch only if somebody has set it by hand
+	session, err := recipes.BorrowSession(ctx, client, id.lease, epoch, options)
+	if errors.Is(err, recipes.ErrEpochChanged) {
+		epoch = ^epoch
+		session, err = recipes.BorrowSession(ctx, client, id.lease, epoch, options)
+	}
 	if err != nil {
 		return rpc.WithCause(ctx, err)
 	}
 	defer session.Detach()
-	return f(session)
+	return f(session, id.epoch != epoch)
 }
 
 // whileServing returns a context that also ends after timeout, and when this member stalls or stops. Its cause then sends

@@ -120,9 +120,9 @@ func (s *Server) askFormats(before map[uint64]uint32) (formats map[uint64]uint32
 	return formats, time.Now().Add(formatsTTL), nil
 }
 
-// AllKnowMirroredLocks reports whether a client's lock may outlive its key in etcd's layout. The client's next request
-// can reach any member or observer, and an earlier release would overlook that key: it would grant the lock while one of
-// etcd's tools holds it. Only the first call may wait for other members; LearnFormats keeps the answer current.
+// AllKnowMirroredLocks reports whether a client's lock should outlive its key in etcd's layout. The client's next request
+// can reach any member or observer, and an earlier release ends such a lock instead of continuing it. So the answer is
+// only a hint. The first call may wait for other members; LearnFormats keeps the answer current.
 func (s *Server) AllKnowMirroredLocks() bool {
 	if s.earlierLocks.Load() == nil {
 		_, _, _ = s.formats.Poll(s.askFormats) // askFormats never fails
