@@ -46,11 +46,9 @@ func (r request) wrapping(f func(request) error) (err error) {
 	}
 	defer r.terminal.Close()
 	err = f(r)
-	switch parent := r.terminal.InterruptedParent(); {
-	case parent != supervisor.NoShell && exitCode(err) == exitSignalBase+int(syscall.SIGINT):
-		return ctrlCError{err} // a shell shows the same code for the signal
-	case parent == supervisor.Script && errors.Is(err, errInterrupted):
-		return ctrlCError{err} // the script would go on without the command
+	interrupted := errors.Is(err, errInterrupted) || exitCode(err) == exitSignalBase+int(syscall.SIGINT)
+	if interrupted && r.terminal.InterruptedUnderShell() {
+		return ctrlCError{err}
 	}
 	return err
 }

@@ -256,17 +256,27 @@ func TestCtrlCReachesACommandWithItsOwnGroup(t *testing.T) {
 	})
 }
 
-// TestCtrlCWhileWaiting checks that a script does not go on without its command, and that others get the usual code.
+// TestCtrlCWhileWaiting checks that no shell goes on without the command, and that kill -INT gives the usual code.
 func TestCtrlCWhileWaiting(t *testing.T) {
 	t.Parallel()
 	s := startUserShell(t, wrappers["run"])
 	s.startJob("$LOCKED sh -c '. ./ready; sleep 600' &")
-	for line, prompt := range map[string]string{"bash -c '$LOCKED true; exit 7'\n": "[130]", "$LOCKED true\n": "[124]"} {
+	for _, line := range []string{"bash -c '$LOCKED true; exit 7'\n", "for i in 1 2; do $LOCKED true; done\n"} {
 		s.press(line)
 		awaitKeys(t, s.client, "job/", 2)
-		s.play(dialog{intrKey, prompt})
+		s.play(dialog{intrKey, "[130]"})
 		awaitKeys(t, s.client, "job/", 1)
 	}
+	s.press("$LOCKED true &\n")
+	awaitKeys(t, s.client, "job/", 2)
+	s.play(dialog{"kill -INT $!; wait $!\n", "[124]"})
+}
+
+func TestSecondCtrlCEndsBackgroundJobs(t *testing.T) {
+	onUserShells(t, func(s *userShell) {
+		s.startJob("$LOCKED sh -c '(. ./ready; exec sleep 600) & wait'")
+		s.play(dialog{intrKey, "interrupt coordctl to signal them", intrKey, "[130]"})
+	})
 }
 
 func TestRunOnATerminalAwaitsTheGroup(t *testing.T) {

@@ -68,7 +68,7 @@ ended. A daemon that has left the group lives on. If the cluster does not confir
 
 After TERM, INT or --yield, or if the command has died of a signal, coordctl keeps the lock until
 all descendants of the command have ended, in any group or session. It names those for which it waits. A further TERM or
-INT then also sends TERM to those outside the group.
+INT then sends TERM to all of them.
 
 If the cluster does not confirm the lock in time, or coordctl is stopped (Ctrl-Z), all descendants get TERM and, after
 --kill-after, KILL. Only then can another client get the lock. If coordctl is killed, they get TERM at once and KILL within
@@ -100,7 +100,7 @@ If somebody asks for the lock (coordctl locks ask), coordctl prints who and why.
 
 Exit codes:
   the command's, or 128 and the number of the signal that ended it
-  124  no lock within --timeout, or interrupted before
+  124  no lock within --timeout, or interrupted before; after Ctrl-C, a shell shows 130
   125  the lock was in danger or lost, so coordctl ended the command
   126  the command cannot be run
   127  the command is not found

@@ -40,11 +40,11 @@ type spec struct {
 }
 
 type request struct {
-	Expiry          time.Duration
-	Signal          syscall.Signal // to pass on, or 0
-	SentToGroup     bool           // the caller's process group has got Signal already
-	TerminateOthers bool           // the processes that Signal does not reach get TERM
-	Dismiss         bool           // the supervisor exits, and leaves the remaining processes alone
+	Expiry       time.Duration
+	Signal       syscall.Signal // to pass on, or 0
+	SentToGroup  bool           // the caller's process group has got Signal already
+	TerminateAll bool           // each process gets TERM, if Signal is not that already
+	Dismiss      bool           // the supervisor exits, and leaves the remaining processes alone
 }
 
 type state struct {

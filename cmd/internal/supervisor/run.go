@@ -188,7 +188,7 @@ func isStoppedInOurGroup(p Process) bool { return p.stopped && p.group == syscal
 func (j *job) forward(r request) {
 	if r.Signal == syscall.SIGTERM || r.Signal == syscall.SIGINT {
 		j.interrupted = true
-		r.TerminateOthers = j.announced
+		r.TerminateAll = j.announced
 	}
 	r.Expiry = j.expiry()
 	j.send(r)

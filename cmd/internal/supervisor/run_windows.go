@@ -23,8 +23,8 @@ func OpenTerminal() (*Terminal, error) { return nil, nil }
 // Close does nothing on Windows.
 func (*Terminal) Close() {}
 
-// InterruptedParent returns NoShell on Windows.
-func (*Terminal) InterruptedParent() Parent { return NoShell }
+// InterruptedUnderShell returns false on Windows.
+func (*Terminal) InterruptedUnderShell() bool { return false }
 
 // RaiseINT does nothing on Windows.
 func RaiseINT() {}

@@ -112,12 +112,15 @@ func (s *server) handle(r request) {
 	if !sentToGroup && !s.relay.admit(r.Signal, now()) {
 		return
 	}
-	if r.TerminateOthers {
+	if r.TerminateAll {
 		terminate(s.tree.others())
 	}
 	s.tree.signalOwnGroup(r.Signal)
 	if !sentToGroup {
 		s.tree.signalInCallersGroup(r.Signal)
+	}
+	if r.TerminateAll && r.Signal != syscall.SIGTERM { // the background jobs of a script ignore INT
+		s.tree.signal(syscall.SIGTERM)
 	}
 	if asksToEnd(r.Signal) { // a stopped process, such as one that has read from the terminal, cannot act on it
 		s.tree.signal(syscall.SIGCONT)

@@ -61,7 +61,7 @@ type Command struct {
 	// Stop has the effect of a caught TERM when it is closed.
 	Stop <-chan struct{}
 	// Waiting receives, at most once, the processes that keep Run waiting after an interrupted command has exited. It
-	// needs a buffer. From then on, a caught TERM or INT also sends TERM to those that it does not reach.
+	// needs a buffer. From then on, a caught TERM or INT sends TERM to all of them.
 	Waiting chan<- []Process
 }
 
@@ -70,16 +70,6 @@ type Notices struct {
 	Suspended   string // the command will be ended, unless the caller is continued in time
 	Unstoppable string // the command could not be ended, so the caller and the command are continued
 }
-
-// Parent says what kind of process has started the caller.
-type Parent int
-
-// The kinds of parent.
-const (
-	NoShell          Parent = iota // outside the caller's session, such as sshd
-	InteractiveShell               // in the caller's session, but in another process group
-	Script                         // in the caller's process group
-)
 
 // Action is what the supervisor has done to all processes of a command.
 type Action int

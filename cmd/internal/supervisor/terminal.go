@@ -109,29 +109,19 @@ func (t *Terminal) reset() {
 	t.unclaimed = 0
 }
 
-// InterruptedParent returns the kind of the caller's parent if the caller's process group has got INT, as from Ctrl-C.
-// Otherwise it returns NoShell.
-func (t *Terminal) InterruptedParent() Parent {
+// InterruptedUnderShell reports whether the caller's process group has got INT, as from Ctrl-C, and the caller's parent is
+// on the same terminal. A shell or a script is, while sshd and a container's runtime are not.
+func (t *Terminal) InterruptedUnderShell() bool {
 	if t == nil {
-		return NoShell
+		return false
 	}
 	t.poll()
 	parent := os.Getppid() // 0 for a parent outside the container
-	switch {
-	case !t.interrupted, parent == 0:
-		return NoShell
-	case sharesID(unix.Getpgid, parent):
-		return Script
-	case sharesID(unix.Getsid, parent):
-		return InteractiveShell
+	if !t.interrupted || parent == 0 {
+		return false
 	}
-	return NoShell
-}
-
-// sharesID reports whether idOf returns the same for a process as for this one.
-func sharesID(idOf func(pid int) (int, error), pid int) bool {
-	ours, ourErr := idOf(os.Getpid())
-	theirs, theirErr := idOf(pid)
+	ours, ourErr := unix.Getsid(0)
+	theirs, theirErr := unix.Getsid(parent)
 	return ourErr == nil && theirErr == nil && ours == theirs
 }
 
