@@ -66,6 +66,9 @@ func (d *decision) refuses(t *operation, v *Snapshot) (refused, err error) {
 	if refused := d.refusesAlone(v, v.Holders(), returned); refused != nil {
 		return refused, nil
 	}
+	if refused := d.refusesAfterGap(v); refused != nil {
+		return refused, nil
+	}
 	if d.want.followsCanaries() {
 		d.returnedAtHome = d.group.homeSkew.correct(v.group(d.want.Home), d.now)
 	}

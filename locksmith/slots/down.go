@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/health"
 )
 
 // Absence is a listed machine whose agent has no status, and that has neither a slot nor a place in the queue.
@@ -29,7 +31,7 @@ func (a *Absence) Record() Record {
 func (s *Snapshot) Absent(group string) []Absence { return s.census().absent(group) }
 
 // Down returns the machines that the limits count: the holders of all groups and, where the policy has CountMissing, the
-// absent and the unhealthy machines. Their phase is [Silent], [Missing] or "unhealthy". Silent ones count because
+// absent and the unhealthy machines. Their phase is [Silent], [Missing], "unhealthy" or "suspect". Silent ones count because
 // a doubt must not allow a reboot.
 func (s *Snapshot) Down() []Record { return s.census().down() }
 
@@ -207,16 +209,21 @@ type downCounts struct {
 	members []*Record            // machines that are members of the store
 	slots   map[string][]*Record // by machine id
 
-	forFailing *downCounts // what counts for a machine whose checks fail; nil if there is no such machine
+	forFailing map[health.Verdict]*downCounts // what counts for a machine whose checks fail; nil if there is no such machine
 }
 
 func newDownCounts(down []Record) *downCounts {
+	c := countDown(down)
+	if slices.ContainsFunc(down, func(r Record) bool { return r.isFailing() }) {
+		c.addViewsOfFailing(down)
+	}
+	return c
+}
+
+func countDown(down []Record) *downCounts {
 	c := &downCounts{groups: map[string]*usage{}, slots: map[string][]*Record{}}
 	for i := range down {
 		c.add(&down[i])
-	}
-	if slices.ContainsFunc(down, func(r Record) bool { return r.isFailing() }) {
-		c.forFailing = newDownCounts(slices.DeleteFunc(slices.Clone(down), func(r Record) bool { return r.isUnhealthy() }))
 	}
 	return c
 }

@@ -23,6 +23,8 @@ type Scope struct {
 	group  string // "" for all groups together
 	base   string // key prefix of policy and standing
 	dryRun bool   // changes decide, and write nothing
+
+	continuity *continuity // nil unless the scope is a group
 }
 
 func (s *Scope) policyKey() string   { return s.base + "policy" }
@@ -188,7 +190,8 @@ func NewGroup(c *clientv3.Client, prefix, name string) (*Group, error) {
 }
 
 func groupOf(c *clientv3.Client, prefix, name string) *Group {
-	return &Group{Scope: Scope{c, prefix, name, prefix + termsOfGroups + url.QueryEscape(name) + "/", false}, Fleet: NewFleet(c, prefix)}
+	base := prefix + termsOfGroups + url.QueryEscape(name) + "/"
+	return &Group{Scope: Scope{client: c, prefix: prefix, group: name, base: base, continuity: &continuity{}}, Fleet: NewFleet(c, prefix)}
 }
 
 // DryRun makes all later changes through g and g.Fleet write nothing. They return what they would return, but a new

@@ -3,27 +3,34 @@ package slots
 import (
 	"context"
 	"slices"
+
+	"github.com/coordd/coordd/locksmith/internal/health"
 )
 
 // CheckLimits returns a [*RefusedError] if the other machines that are down leave no room for the machine of this slot. That can
-// happen after the grant: a machine breaks or gets a slot because it is down, or an operator lowers a limit. isFailing says that
-// the machine's own checks fail. Then missing and unhealthy machines do not count. CheckLimits writes nothing.
-func (s *Slot) CheckLimits(ctx context.Context, isFailing bool) error {
+// happen after the grant: a machine breaks or gets a slot because it is down, or an operator lowers a limit. The verdict is that on the
+// machine itself. If the machine is down, only holders count. If it is suspect, other suspects do not. CheckLimits writes nothing.
+func (s *Slot) CheckLimits(ctx context.Context, verdict health.Verdict) error {
 	t := s.group.begin(ctx, "check the limits for "+s.Record.ID)
-	d := &decision{group: s.group, want: s.Record}
+	d := &decision{group: s.group, want: s.Record, isFailing: verdict != health.MayServe}
 	v, err := d.view(t)
 	if err != nil {
 		return err
 	}
-	if !isFailing {
+	if verdict != health.Down {
+		if err := d.refusesAfterGap(v); err != nil {
+			return err
+		}
 		if err := d.addList(t, v); err != nil {
 			return err
 		}
 	}
-	others := newDownCounts(slices.DeleteFunc(v.Down(), func(r Record) bool { return !r.IsAbsent() && r.key() == s.Record.key() }))
+	others := newDownCounts(slices.DeleteFunc(v.Down(), func(r Record) bool {
+		return (!r.IsAbsent() && r.key() == s.Record.key()) || r.isPassedBy(verdict)
+	}))
 	rules := v.Rules(s.Record.Group)
 	mayServe := func(own *Record) bool { return own.Failed != "" && own.isSameMachine(&s.Record) }
-	if isFailing || !slices.ContainsFunc(others.slots[s.Record.ID], mayServe) { // otherwise a restart is no repair
+	if verdict == health.Down || !slices.ContainsFunc(others.slots[s.Record.ID], mayServe) { // otherwise a restart is no repair
 		rules = rules.applyingTo(others, &s.Record)
 	}
 	return rules.refusesLimits(others, &s.Record)

@@ -29,7 +29,7 @@ func (r *Rules) Refuses(holders []Record, want Record) error {
 
 func (r *Rules) refuses(down *downCounts, want *Record) error {
 	if down.isFailing(want) {
-		down = down.forFailing
+		down = down.forFailing[down.verdictOn(want)]
 	}
 	r = r.applyingTo(down, want)
 	if err := r.refusesPaused(want); err != nil {
@@ -223,7 +223,9 @@ func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
 	default:
 		t.then.add(want)
 		if t.then.isFailing(want) {
-			t.then.forFailing.add(want)
+			for _, view := range t.then.forFailing {
+				view.add(want)
+			}
 		}
 		t.first = append(t.first, want.Name())
 	}

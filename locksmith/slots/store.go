@@ -164,10 +164,14 @@ func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	var copies atomic.Int32
+	sent := time.Now()
 	resp, err := recipes.Hedge(ctx, t.client, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 		copies.Add(1)
 		return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
 	})
+	if t.continuity != nil {
+		t.continuity.observe(sent, resp, err)
+	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" { // callers of Txn know their keys better
 		err = withNeededRole(err, t.prefix, ops)
 	}

@@ -7,18 +7,31 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/internal/health"
 )
 
 // With Policy.CountMissing, a machine without a slot counts as down while it is not healthy. A reboot, an update or a restart may
 // be its repair, and takes nothing more out of service. So a machine whose checks keep failing waits neither for other
 // unhealthy machines, nor for the healthy ones before it in the queue. Those leave room for it, because they count it.
+//
+// A suspect machine may still serve. It passes other suspects, so that one cause on all machines does not block its own repair.
+// But it waits for the other unhealthy machines.
 
-// unhealthyPhase is the phase of such a machine in [Snapshot.Down]. No stored record has it.
-const unhealthyPhase Phase = "unhealthy"
+// The phases of such machines in [Snapshot.Down]. No stored record has them.
+const (
+	unhealthyPhase Phase = "unhealthy"
+	suspectPhase   Phase = "suspect"
+)
 
-func (r *Record) isUnhealthy() bool { return r.Phase == unhealthyPhase }
+func (r *Record) isUnhealthy() bool { return r.Phase == unhealthyPhase || r.Phase == suspectPhase }
 
 func (r *Record) isFailing() bool { return r.isUnhealthy() && r.Failed != "" }
+
+// isPassedBy reports whether a machine with this verdict need not count r as down.
+func (r *Record) isPassedBy(verdict health.Verdict) bool {
+	return (verdict == health.Down && r.isUnhealthy()) || (verdict == health.Suspect && r.Phase == suspectPhase)
+}
 
 func (s *Status) isUnhealthy() bool { return s.Unhealthy || s.State == failedState }
 
@@ -36,6 +49,9 @@ func (c *census) unhealthy(group string) (found []Record) {
 		if a.KeepsFailing {
 			r.Failed = "its health checks keep failing"
 		}
+		if a.Suspect {
+			r.Phase = suspectPhase
+		}
 		if !slices.ContainsFunc(c.holders, func(h Record) bool { return h.isSameMachine(&r) }) {
 			found = append(found, r)
 		}
@@ -43,10 +59,28 @@ func (c *census) unhealthy(group string) (found []Record) {
 	return found
 }
 
-// isFailing reports whether the machine of want counts as down because its checks keep failing.
-func (c *downCounts) isFailing(want *Record) bool {
-	isOwn := func(r *Record) bool { return r.isFailing() && r.isSameMachine(want) }
-	return slices.ContainsFunc(c.of("").byID[want.ID], isOwn)
+// verdictOn returns what the status of the machine of want says, if the machine counts as down because its checks keep failing.
+func (c *downCounts) verdictOn(want *Record) health.Verdict {
+	for _, r := range c.of("").byID[want.ID] {
+		if !r.isFailing() || !r.isSameMachine(want) {
+			continue
+		}
+		if r.Phase == suspectPhase {
+			return health.Suspect
+		}
+		return health.Down
+	}
+	return health.MayServe
+}
+
+func (c *downCounts) isFailing(want *Record) bool { return c.verdictOn(want) != health.MayServe }
+
+// addViewsOfFailing sets forFailing.
+func (c *downCounts) addViewsOfFailing(down []Record) {
+	c.forFailing = map[health.Verdict]*downCounts{}
+	for _, verdict := range []health.Verdict{health.Suspect, health.Down} {
+		c.forFailing[verdict] = countDown(slices.DeleteFunc(slices.Clone(down), func(r Record) bool { return r.isPassedBy(verdict) }))
+	}
 }
 
 // awaitedPresences returns the read of the first presence key of an awaited machine, from a stage on.
@@ -80,8 +114,9 @@ func (g *Group) findUnhealthy(t *operation, awaited *mvccpb.KeyValue, revision, 
 	return found, isAll, nil
 }
 
-// unhealthyThatMatter is findUnhealthy for a decision. A machine whose own checks fail counts none of the others, and reads a few
-// only to keep their order in a short queue. So a grant costs no more if one cause has broken the whole fleet.
+// unhealthyThatMatter is findUnhealthy for a decision. A machine whose own checks keep failing reads only a few of the others:
+// enough for the order in a short queue, and for a suspect in a small group. So a grant costs no more if one cause has broken the
+// whole fleet.
 func (d *decision) unhealthyThatMatter(t *operation, g *Group, awaited *mvccpb.KeyValue, revision int64) (_ []Record, isAll bool, _ error) {
 	if !d.isFailing {
 		return g.findUnhealthy(t, awaited, revision, maxExceptions)

@@ -268,7 +268,7 @@ func fleetKinds() []Kind {
 			"Find out why, and repair the machine.", nil,
 		}, {
 			AgentsOutdated, Machines, Warning, "A group has the policy --count-missing, and agents of an earlier release, which go down beside unhealthy machines.",
-			"Upgrade locksmith on these machines. Until then, pause the group while a machine is unhealthy.", nil,
+			"Upgrade locksmith on these machines. Until then, their own failures show only in a group with a soak time.", nil,
 		}, {
 			MachineStuck, Machines, Warning, "A machine has been in one step, or blocked, for more than 15 minutes, or no window will open for it.",
 			"Find out what it waits for, and end that. If you free its slot, the next machine goes down, perhaps into the same fault.", []string{"RebootSlotHeldForLong"},

@@ -99,8 +99,8 @@ func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
 	p.Request.Group = m.Agent.Machine.Group // its rollouts are there, whichever slot the command takes
 	c := &p.Admission
 	c.HasHooks, c.Blocks = m.Agent.Rules.HasHooks, control.Checks{Input: m.Input}.Blocks
-	c.IsFailing = func(ctx context.Context) bool {
-		return health.KeepsFailing(ctx, m.Agent.Rules.StableFor, control.Checks{Input: m.Input}.Health)
+	c.Examine = func(ctx context.Context) health.Verdict {
+		return health.Examine(ctx, m.Agent.Rules.StableFor, control.Checks{Input: m.Input}.Health)
 	}
 	if m.Agent.Quorum {
 		m.addQuorum(p, quorum.Guard{Setting: m.Agent.Machine.StoreMember})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/handover"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -41,8 +42,8 @@ type Controller struct {
 	Blocks func(context.Context, []rules.Rule) reason.List
 	// Quorum returns why the store cannot spare what goes down.
 	Quorum func(context.Context) reason.List
-	// IsFailing runs the health checks, and reports whether they have shown an outage for health.stable_for.
-	IsFailing func(context.Context) bool
+	// Examine runs the health checks, and returns what they have shown for health.stable_for.
+	Examine func(context.Context) health.Verdict
 
 	Cache *Cache // nil: each check reads the store
 }

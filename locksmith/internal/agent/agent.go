@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/canary"
 	"github.com/coordd/coordd/locksmith/internal/follower"
 	"github.com/coordd/coordd/locksmith/internal/handover"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/journal"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/presence"
@@ -242,7 +243,7 @@ func (a *Agent) current() *pipeline.Pipeline {
 	if a.follower.RequestsUpdate() {
 		r.Way = rules.RolloutUpdate
 	}
-	repairsRelapse := r.Way == rules.RolloutUpdate && a.follower.HasRelapsed() && a.canary.KeepsFailing()
+	repairsRelapse := r.Way == rules.RolloutUpdate && a.follower.HasRelapsed() && a.canary.Verdict() != health.MayServe
 	r.IsRepair = a.journal.Update.NeedsRepair || repairsRelapse
 	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
 	// If the hooks have only stopped a service, a package may have started it again.
@@ -262,9 +263,9 @@ func (a *Agent) current() *pipeline.Pipeline {
 // withChecks is current for a step in which the pipeline may ask whether the machine serves.
 func (a *Agent) withChecks(now time.Time) *pipeline.Pipeline {
 	p := a.current()
-	p.Admission.IsFailing = func(ctx context.Context) bool {
+	p.Admission.Examine = func(ctx context.Context) health.Verdict {
 		a.canary.Check(ctx, now)
-		return a.canary.KeepsFailing()
+		return a.canary.Verdict()
 	}
 	return p
 }

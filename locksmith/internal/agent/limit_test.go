@@ -133,6 +133,32 @@ func TestMachineWhoseChecksCannotRunMayServe(t *testing.T) {
 	})
 }
 
+func TestSuspectsDoNotBlockEachOther(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		healthy := one.peer("healthy", 0)
+		one.becomes(silentBus)
+		two.becomes(silentBus)
+		for _, w := range []*world{healthy, one, two} {
+			w.machine.wanted = []string{"libc"}
+		}
+		healthy.rebooted(0)
+		one.rebooted(1)
+		two.rebooted(0)
+	})
+}
+
+// A suspect that waits for a dead machine must not keep that machine from its repair.
+func TestDeadMachinePassesASuspect(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		one.becomes("nginx is down")
+		two.becomes(silentBus)
+		two.machine.wanted = []string{"libc"}
+		two.rebooted(0)
+		one.machine.wanted = []string{"libc"}
+		one.rebooted(1)
+	})
+}
+
 func TestLimitIsCheckedAgainBeforeTheDrain(t *testing.T) {
 	t.Run("another machine breaks", func(t *testing.T) {
 		inPair(t, func(one, two *world) {

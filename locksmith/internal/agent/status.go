@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/follower"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/setup"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -31,7 +32,8 @@ func (a *Agent) status() slots.Status {
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
 	isChecked := a.state.isWithoutSlot() || (a.state == Failed && a.why.Has(reason.Unhealthy))
-	s.KeepsFailing = isChecked && a.canary.KeepsFailing()
+	s.KeepsFailing = isChecked && a.canary.Verdict() != health.MayServe
+	s.Suspect = isChecked && a.canary.Verdict() == health.Suspect
 	if q.Wanted != "" {
 		s.NextKernel = a.journal.Upgrade.To.Kernel
 	}

@@ -28,18 +28,18 @@ type Watch struct {
 	sameUntil time.Time // see Confirm
 	checkedAt time.Time
 	recovery  health.Tracker
-	outage    health.Outage
+	failures  health.Failures
 }
 
 // SetHealthy notes that the machine has passed its checks for long enough.
 func (w *Watch) SetHealthy() {
 	w.Expire()
-	w.outage = health.Outage{}
+	w.failures = health.Failures{}
 	w.Journal.SetUnhealthy(reason.Reason{})
 }
 
-// KeepsFailing reports whether the checks have shown an outage for health.stable_for.
-func (w *Watch) KeepsFailing() bool { return w.outage.HasLasted(w.Settings.Health.StableFor) }
+// Verdict returns what the checks have shown for health.stable_for.
+func (w *Watch) Verdict() health.Verdict { return w.failures.Verdict(w.Settings.Health.StableFor) }
 
 // Expire makes the next step read the policy.
 func (w *Watch) Expire() { w.askedAt, w.hasAnswer = time.Time{}, false }
@@ -67,16 +67,16 @@ func (w *Watch) readPolicy(ctx context.Context) error {
 	w.Soak = time.Duration(terms.Policy.SoakSeconds) * time.Second
 	w.isNeeded = w.Soak > 0 || terms.Policy.CountMissing
 	if !w.isNeeded {
-		w.outage = health.Outage{}
+		w.failures = health.Failures{}
 		w.Journal.SetUnhealthy(reason.Reason{})
 	}
 	return nil
 }
 
-// Run runs the checks now. Their result counts for [Watch.KeepsFailing].
+// Run runs the checks now. Their result counts for [Watch.Verdict].
 func (w *Watch) Run(ctx context.Context, now time.Time) (instances string, failed error) {
 	instances, failed = w.CheckHealth(ctx)
-	w.outage.Observe(now, failed, w.Settings.Poll+setup.CheckTimeout)
+	w.failures.Observe(now, failed, w.Settings.Poll+setup.CheckTimeout)
 	return instances, failed
 }
 

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -27,46 +28,77 @@ func AsOutage(failed error) error {
 // ShowsOutage reports whether a failure has the mark of [AsOutage].
 func ShowsOutage(failed error) bool { return errors.As(failed, new(outageError)) }
 
-// Outage measures for how long consecutive checks have shown an outage.
-type Outage struct {
-	first, last time.Time // of those checks; zero: the last check has shown none
+// Verdict is what repeated checks say about the service of a machine. A higher verdict passes more limits.
+type Verdict int
+
+// The verdicts.
+const (
+	MayServe Verdict = iota // the checks pass, or have not been failing for long
+	Suspect                 // they keep failing, but do not keep showing an outage
+	Down                    // they keep showing an outage
+)
+
+// verdictOf returns the verdict that a result earns if it lasts.
+func verdictOf(failed error) Verdict {
+	switch {
+	case failed == nil:
+		return MayServe
+	case ShowsOutage(failed):
+		return Down
+	}
+	return Suspect
+}
+
+// Failures measures for how long consecutive checks have been failing.
+type Failures struct {
+	since       time.Time // zero: the last checks have passed
+	outageSince time.Time // zero: the last checks have shown no outage
+	checkedAt   time.Time
 }
 
 // Observe adds the result of the checks that ran now. After more than maxGap without a check, the measurement begins again.
-func (o *Outage) Observe(now time.Time, failed error, maxGap time.Duration) {
-	if !ShowsOutage(failed) {
-		*o = Outage{}
-		return
+func (f *Failures) Observe(now time.Time, failed error, maxGap time.Duration) {
+	if failed == nil || now.Sub(f.checkedAt).Abs() > maxGap {
+		*f = Failures{}
 	}
-	if o.first.IsZero() || now.Sub(o.last).Abs() > maxGap {
-		o.first = now
+	f.checkedAt = now
+	if failed != nil {
+		f.since = cmp.Or(f.since, now)
 	}
-	o.last = now
+	if ShowsOutage(failed) {
+		f.outageSince = cmp.Or(f.outageSince, now)
+	} else {
+		f.outageSince = time.Time{}
+	}
 }
 
-// HasLasted reports whether the checks have shown an outage for a period.
-func (o *Outage) HasLasted(period time.Duration) bool {
-	return !o.first.IsZero() && o.last.Sub(o.first) >= period
+// Verdict returns what the checks have shown for a whole period.
+func (f *Failures) Verdict(period time.Duration) Verdict {
+	hasLasted := func(since time.Time) bool { return !since.IsZero() && f.checkedAt.Sub(since) >= period }
+	switch {
+	case hasLasted(f.outageSince):
+		return Down
+	case hasLasted(f.since):
+		return Suspect
+	}
+	return MayServe
 }
 
-// outagePoll is the pause between the checks of KeepsFailing.
-const outagePoll = time.Second
+// examinePoll is the pause between the checks of Examine.
+const examinePoll = time.Second
 
-// KeepsFailing repeats the checks for a period, and reports whether all of them have shown an outage. It is for a command, which
-// has no earlier results.
-func KeepsFailing(ctx context.Context, period time.Duration, check func(context.Context) (instances string, failed error)) bool {
+// Examine repeats the checks for a period, or until they pass. It is for a command, which has no earlier results.
+func Examine(ctx context.Context, period time.Duration, check func(context.Context) (instances string, failed error)) Verdict {
 	end := time.Now().Add(period)
-	for {
+	verdict := Down
+	for ctx.Err() == nil {
 		isLast := !time.Now().Before(end)
 		_, failed := check(ctx)
-		if ctx.Err() != nil || !ShowsOutage(failed) {
-			return false
+		verdict = min(verdict, verdictOf(failed))
+		if ctx.Err() == nil && (isLast || verdict == MayServe) {
+			return verdict
 		}
-		if isLast {
-			return true
-		}
-		if !retry.Sleep(ctx, outagePoll) {
-			return false
-		}
+		retry.Sleep(ctx, examinePoll)
 	}
+	return MayServe
 }

@@ -12,23 +12,23 @@ func TestOutageMustLast(t *testing.T) {
 	for name, c := range map[string]struct {
 		interval time.Duration
 		results  []error
-		want     bool
+		want     Verdict
 	}{
-		"long enough":           {5 * time.Second, []error{nil, down, down, down}, true},
-		"too short":             {5 * time.Second, []error{down, down}, false},
-		"a pass between":        {5 * time.Second, []error{down, down, nil, down}, false},
-		"no answer between":     {5 * time.Second, []error{down, down, silent, down}, false},
-		"no answer at all":      {5 * time.Second, []error{silent, silent, silent}, false},
-		"nobody looked between": {time.Hour, []error{down, down}, false},
+		"long enough":           {5 * time.Second, []error{nil, down, down, down}, Down},
+		"too short":             {5 * time.Second, []error{down, down}, MayServe},
+		"a pass between":        {5 * time.Second, []error{down, down, nil, down}, MayServe},
+		"no answer between":     {5 * time.Second, []error{down, down, silent, down}, Suspect},
+		"no answer at all":      {5 * time.Second, []error{silent, silent, silent}, Suspect},
+		"nobody looked between": {time.Hour, []error{down, down}, MayServe},
 	} {
-		var outage Outage
+		var failures Failures
 		now := time.Unix(1, 0)
 		for _, failed := range c.results {
 			now = now.Add(c.interval)
-			outage.Observe(now, failed, time.Minute)
+			failures.Observe(now, failed, time.Minute)
 		}
-		if got := outage.HasLasted(10 * time.Second); got != c.want {
-			t.Errorf("%s: HasLasted returns %v", name, got)
+		if got := failures.Verdict(10 * time.Second); got != c.want {
+			t.Errorf("%s: Verdict returns %v", name, got)
 		}
 	}
 }

@@ -87,7 +87,9 @@ func (h *Host) check(ctx context.Context) (all probes) {
 		add("tcp "+address, func(ctx context.Context) error { return checkTCP(ctx, address) })
 	}
 	for _, argv := range c.Exec {
-		add("exec "+argv[0], func(ctx context.Context) error { return checkProgram(ctx, argv) })
+		add("exec "+argv[0], func(ctx context.Context) error {
+			return checkProgram(ctx, argv, len(c.HTTP)+len(c.TCP)+len(c.Units) == 0)
+		})
 	}
 	all.run(ctx, checksAtOnce, c.Timeout)
 	return all
@@ -112,17 +114,19 @@ const (
 	exitNotFound      = 127
 )
 
-func checkProgram(ctx context.Context, argv []string) error {
+// checkProgram runs a check of the operator's. A program can fail for reasons of its own, such as the agent's sandbox. So it shows
+// an outage only if no other kind of check looks at a service.
+func checkProgram(ctx context.Context, argv []string, isOnlyKind bool) error {
 	result, err := command.Run(ctx, argv, command.Options{})
-	switch {
-	case errors.Is(err, context.DeadlineExceeded): // it waits for a service that hangs
-		return health.AsOutage(err)
-	case err != nil:
-		return err
-	case result.ExitCode == exitNotExecutable, result.ExitCode == exitNotFound:
-		return result.ExitError()
+	hasRun := errors.Is(err, context.DeadlineExceeded) // it waits for a service that hangs
+	if err == nil {
+		hasRun = result.ExitCode != exitNotExecutable && result.ExitCode != exitNotFound
+		err = result.ExitError()
 	}
-	return health.AsOutage(result.ExitError())
+	if hasRun && isOnlyKind {
+		return health.AsOutage(err)
+	}
+	return err
 }
 
 // requestError marks the error of a request as an outage if the service refuses it, drops it or hangs. Other errors, such as those

@@ -31,6 +31,7 @@ func TestWhichFailuresShowAnOutage(t *testing.T) {
 		"a program that fails":    {config.Health{Exec: [][]string{{"false"}}}, true},
 		"a program that hangs":    {config.Health{Exec: [][]string{{"sleep", "600"}}, Timeout: short}, true},
 		"one of two failures":     {config.Health{Exec: [][]string{{"false"}, {"/missing"}}}, true},
+		"a program beside a port": {config.Health{Exec: [][]string{{"false"}}, TCP: []string{broken.Listener.Addr().String()}}, false},
 		"a missing program":       {config.Health{Exec: [][]string{{"/missing"}}}, false},
 		"a script that lacks one": {config.Health{Exec: [][]string{{"sh", "-c", "/missing"}}}, false},
 		"an unknown CA":           {config.Health{HTTP: []config.HTTPCheck{{URL: untrusted.URL}}}, false},

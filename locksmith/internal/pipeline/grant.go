@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -45,33 +46,40 @@ func (p *Pipeline) Regain(ctx context.Context, r slots.Record, now time.Time) er
 	return nil
 }
 
-// ErrServes accompanies a refusal of [Pipeline.CheckRoom] unless the checks keep failing. An agent may then give up the slot
+// ErrServes accompanies a refusal of [Pipeline.CheckRoom] unless the checks keep showing an outage. An agent may then give up the slot
 // that it has kept after a failure, and queue again.
 var ErrServes = errors.New("the machine may be serving")
 
 // CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained
-// machine always has room. A machine whose checks keep failing needs it at most from other holders.
+// machine always has room. A machine whose checks keep showing an outage needs it at most from other holders.
 func (p *Pipeline) CheckRoom(ctx context.Context) error {
 	if p.Slot() == nil || p.Request.IsDrained {
 		return nil
 	}
-	checkLimits := func(isFailing bool) error {
+	checkLimits := func(own health.Verdict) error {
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		return p.Slot().CheckLimits(ctx, isFailing)
+		return p.Slot().CheckLimits(ctx, own)
 	}
-	err := checkLimits(false)
+	err := checkLimits(health.MayServe)
 	if !errors.Is(err, slots.ErrRefused) {
 		return err
 	}
-	if p.Admission.IsFailing == nil || !p.Admission.IsFailing(ctx) {
-		return fmt.Errorf("%w: %w", ErrServes, err)
+	verdict := health.MayServe
+	if p.Admission.Examine != nil {
+		verdict = p.Admission.Examine(ctx)
 	}
 	repairsRestart := p.Request.Unit != "" && p.Slot().Record.Phase != slots.Held
-	if repairsRestart || p.Request.WasDrained {
+	if verdict == health.Down && (repairsRestart || p.Request.WasDrained) {
 		return nil
 	}
-	return checkLimits(true)
+	if verdict != health.MayServe {
+		err = checkLimits(verdict)
+	}
+	if verdict != health.Down && errors.Is(err, slots.ErrRefused) {
+		return fmt.Errorf("%w: %w", ErrServes, err)
+	}
+	return err
 }
 
 // Reuse lets a machine drain again with the slot that it has kept after Undo or after an update. It returns [slots.ErrRefused]

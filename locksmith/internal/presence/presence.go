@@ -94,7 +94,7 @@ func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (e
 	}
 	s.Member = p.Member
 	isSame := p.Waiter.HasReported(s)
-	if isSame && now.Sub(p.reportedAt).Abs() < ReportPoll {
+	if isSame && !s.Unhealthy && now.Sub(p.reportedAt).Abs() < ReportPoll { // a restore must not make a broken machine look healthy
 		return err
 	}
 	reportErr := p.InStore(ctx, func(ctx context.Context) error { return p.Waiter.Report(ctx, s) })

@@ -26,6 +26,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -162,8 +163,8 @@ func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error 
 		return nil
 	}
 	own := t.Pipeline // confirm may run in another goroutine, which must not wait for FailingFor
-	wasFailing := t.wasFailing
-	own.Admission.IsFailing = func(ctx context.Context) bool { return wasFailing && c.isFailing(ctx, systemd, 0) }
+	earlier := t.verdict
+	own.Admission.Examine = func(ctx context.Context) health.Verdict { return min(earlier, c.examine(ctx, systemd, 0)) }
 	return c.Proceed(ctx, own.Confirm)
 }
 

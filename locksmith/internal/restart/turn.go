@@ -71,7 +71,7 @@ const blockedInterval = 2 * time.Second
 type turn struct {
 	pipeline.Pipeline // has the slots of Group and of Former; their records are as they were granted
 	allowShutdown     func()
-	wasFailing        bool // the limits have left room only because the unit or its machine was out of service
+	verdict           health.Verdict // on the machine, if the limits have needed one
 }
 
 func (c *Config) newTurn() *turn {
@@ -80,19 +80,21 @@ func (c *Config) newTurn() *turn {
 	return t
 }
 
-// isFailing reports whether the unit is down before the restart, or the machine stays out of service for a period. The unit's own
+// examine finds out whether the unit is down before the restart, or the machine's checks keep failing for a period. The unit's own
 // check does not count: it may ask for what only the restart brings.
-func (c *Config) isFailing(ctx context.Context, systemd Systemd, period time.Duration) bool {
+func (c *Config) examine(ctx context.Context, systemd Systemd, period time.Duration) health.Verdict {
 	ctx, cancel := context.WithTimeout(ctx, period+c.Deadline)
 	defer cancel()
 	u, err := systemd.Unit(ctx, c.Unit)
-	if err != nil {
-		return false
+	switch {
+	case err != nil:
+		return health.MayServe
+	case u.Active == "failed", u.Sub == "auto-restart", u.Active == "inactive" && !u.OneShot:
+		return health.Down
+	case c.Health == nil:
+		return health.MayServe
 	}
-	if u.Active == "failed" || u.Sub == "auto-restart" || (u.Active == "inactive" && !u.OneShot) {
-		return true
-	}
-	return c.Health != nil && health.KeepsFailing(ctx, period, c.Health)
+	return health.Examine(ctx, period, c.Health)
 }
 
 // wasKept reports whether an earlier restart has kept the slot.
@@ -200,9 +202,9 @@ func (c *Config) confirm(ctx context.Context, t *turn, systemd Systemd) reason.L
 		return why
 	}
 	c.Warn(ctx)
-	t.Admission.IsFailing = func(ctx context.Context) bool {
-		t.wasFailing = c.isFailing(ctx, systemd, c.FailingFor)
-		return t.wasFailing
+	t.Admission.Examine = func(ctx context.Context) health.Verdict {
+		t.verdict = c.examine(ctx, systemd, c.FailingFor)
+		return t.verdict
 	}
 	return t.Confirm(ctx)
 }
