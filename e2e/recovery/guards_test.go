@@ -64,7 +64,7 @@ func moveAsideAsAdvised(t *testing.T, m *cluster.Member) {
 
 func deleteAsAdvised(t *testing.T, m *cluster.Member) {
 	t.Helper()
-	harness.RemoveAll(t, advised(t, m, `delete the file (\S+/member/[a-z-]+)`))
+	harness.RemoveAll(t, advised(t, m, `delete the file (\S+/member/[a-z0-9-]+)`))
 }
 
 func rebuildAsAdvised(t *testing.T, m *cluster.Member) {
@@ -134,6 +134,36 @@ func TestLeftOverForceLosesNoWrite(t *testing.T) {
 	expectRefusal()
 	deleteAsAdvised(t, forced)
 	harness.StartReady(t, forced, forceFlag)
+}
+
+// The members that a forced start has removed are a majority of the old cluster.
+func TestRemovedMembersRemember(t *testing.T) {
+	t.Parallel()
+	c := grow(t, cluster.Spec{}, 3)
+	forced := c.Members[0]
+	removed := c.Members[1:]
+	forceAlone := func() {
+		t.Helper()
+		c.Kill()
+		harness.StartReady(t, forced, forceFlag)
+		for _, m := range removed {
+			harness.ExpectRefusal(t, m, harness.WasRemoved)
+		}
+	}
+	forceAlone()
+	forced.Kill()
+	for _, m := range removed {
+		harness.ExpectRefusal(t, m, harness.WasRemoved)
+		deleteAsAdvised(t, m)
+	}
+	harness.StartAll(t, removed...)
+	harness.WantKeys(t, harness.NewClient(t, removed[0].ClientURL), "kept", 1)
+
+	forceAlone()
+	c.Kill()
+	harness.StartReady(t, removed[1], forceFlag) // the last data that are left
+	removed[1].Stop()
+	harness.StartReady(t, removed[1])
 }
 
 // The second loss meets a member whose ID does not come from its flags. After a conversion, that of the cluster does not either.

@@ -47,6 +47,9 @@ func (s *Storage) force() error {
 			return err
 		}
 	}
+	if err := s.Dir.ClearNote(s.FS, datadir.Removed(s.MemberID)); err != nil {
+		return err
+	}
 	if err := s.noteForced(); err != nil {
 		return err
 	}

@@ -1,12 +1,14 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -14,6 +16,9 @@ import (
 // directory would allow that. A member may return with another name or with other peer URLs, because
 // both can change while it is down. If both differ, the flags are another member's.
 func (s *Storage) checkOwner() error {
+	if err := s.checkNotRemoved(); err != nil {
+		return err
+	}
 	if s.Store.Removed(s.MemberID) {
 		return nil // the others may still need its vote: see package replica
 	}
@@ -46,6 +51,34 @@ func (c *Config) isAt(m *coordpb.Member) bool {
 
 // isExactly reports whether the flags have both the name and a peer URL of m.
 func (c *Config) isExactly(m *coordpb.Member) bool { return m.Name == c.Name && c.isAt(m) }
+
+// StopRemoved records that another member has reported the removal of this one, so that every later Open fails. After a forced start,
+// the removed members may be a majority of the old cluster, and would serve again whenever the forced one is down. It returns the
+// reason for which this member must end.
+func (s *Storage) StopRemoved() error {
+	if s.Observes() {
+		return s.RemovedError(s.MemberID)
+	}
+	return errors.Join(s.notedRemovalError(), s.Dir.SetNote(s.FS, datadir.Removed(s.MemberID)))
+}
+
+// checkNotRemoved refuses the data after StopRemoved.
+func (s *Storage) checkNotRemoved() error {
+	removed, err := s.Dir.HasNote(s.FS, datadir.Removed(s.MemberID))
+	if err != nil || !removed {
+		return err
+	}
+	return s.notedRemovalError()
+}
+
+func (s *Storage) notedRemovalError() error {
+	if s.Store.Removed(s.MemberID) { // its own cluster has decided that
+		return s.RemovedError(s.MemberID)
+	}
+	return fmt.Errorf("%w. Only if another member was forced by mistake, and you give up what was written there since: "+
+		"stop all members of the forced cluster for good, and delete the file %s",
+		s.RemovedError(s.MemberID), s.Dir.NotePath(datadir.Removed(s.MemberID)))
+}
 
 // RemovedError tells the user why a removed member ends and what to do.
 func (s *Storage) RemovedError(id uint64) error {

@@ -109,11 +109,13 @@ func (r *Replica) refused() {
 		}
 		return
 	}
-	err := storage.ErrNewRole
-	if !r.Joins() {
-		err = r.RemovedError(r.MemberID)
-	}
-	time.AfterFunc(r.ElectionTimeout, func() { r.Fail(err) })
+	r.leaving.Do(func() {
+		err := storage.ErrNewRole
+		if !r.Joins() {
+			err = r.StopRemoved()
+		}
+		time.AfterFunc(r.ElectionTimeout, func() { r.Fail(err) })
+	})
 }
 
 // calledBy connects to a member that has called. This member may not know yet that the caller was

@@ -72,6 +72,7 @@ type Replica struct {
 	awaits        atomic.Pointer[string] // see AwaitsVote
 	ready         chan struct{}
 	claims        claims
+	leaving       sync.Once                // see refused
 	missingFiles  atomic.Pointer[[]string] // set by checkFiles
 
 	reservedAt   int64       // see ReserveGrowth; owned by measureDisk

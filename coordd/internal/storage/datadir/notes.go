@@ -22,6 +22,9 @@ const (
 	MovesToSecret Note = "moves-to-secret"
 )
 
+// Removed returns the note that another member has reported the removal of the member with this ID.
+func Removed(member uint64) Note { return Note(fmt.Sprintf("removed-%x", member)) }
+
 // NotePath returns the path of a note's file.
 func (l Layout) NotePath(n Note) string { return filepath.Join(l.Member(), string(n)) }
 
