@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import math
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -21,12 +21,22 @@ from ._deadlock import enter_async_block
 from ._errors import BusyError, Error
 from ._future import Future, subscribed, time_left
 from ._grant import BaseHold, Grant, format_scheduled
-from ._holds import Blocks
-from ._owner import Owner
+from ._holds import Blocks, Use
+from ._owner import Caller, Owner, current_caller
 from ._pool import Pool
 from ._request import Request
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., object])
+
+
+def _coroutine_function(function: F) -> F:
+    """Mark a plain function that returns a coroutine, so that asyncio and mocks treat it like an async def."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:
+        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return function
 
 
 def _on_this_loop(callback: Callable[[], object]) -> Callable[[], None]:
@@ -129,24 +139,26 @@ class AsyncBlock(BaseLock):
         self._async_blocks: Blocks[tuple[AsyncHold, _CancelScope]] = Blocks(request.name)
 
     async def __aenter__(self) -> AsyncHold:
+        use = self._holds.begin_use(by_block=True)
         acquisition = self._new_acquisition(self._request)
         enter_async_block(acquisition)
-        hold = await self._acquire_async(acquisition)
+        hold = await self._acquire_async(acquisition, use)
         self._async_blocks.enter((hold, _CancelScope(hold._grant)))
         return hold
 
     async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        block = self._async_blocks.leave()
-        if not block:
-            return
-        hold, scope = block
-        reason = scope.leave()
+        caller = current_caller()
+        block = self._async_blocks.leave(caller_has_acquired=bool(self._holds.acquired_by(caller)))
+        entered, scope = block or (None, None)
+        reason = scope.leave() if scope else None
         cancelled = isinstance(error, asyncio.CancelledError)
-        await hold._release(confirm=error is None, until=now() + CLEANUP_SECONDS if cancelled else math.inf)
+        hold = self._holds.to_exit(entered, caller)
+        if isinstance(hold, AsyncHold):
+            await hold._release(confirm=error is None, until=now() + CLEANUP_SECONDS if cancelled else math.inf)
         if reason and cancelled:
             raise reason from error
 
-    async def _acquire_async(self, acquisition: Acquisition) -> AsyncHold:
+    async def _acquire_async(self, acquisition: Acquisition, use: Use) -> AsyncHold:
         loop = asyncio.get_running_loop()
 
         def abandon_if_orphaned() -> None:
@@ -159,7 +171,7 @@ class AsyncBlock(BaseLock):
                 await _first(acquisition.outcome)
             hold = AsyncHold(acquisition.outcome.result())
             hold.check()  # The loop may have been busy since the grant.
-            self._holds.add(hold)
+            self._holds.add(hold, use)
             return hold
         except BaseException as error:
             acquisition.abandon()
@@ -174,20 +186,34 @@ class AsyncLock(AsyncBlock):
     If the hold is lost or the client is closed, the block is cancelled, and async with raises LostError or ClosedError.
     """
 
-    async def acquire(self) -> AsyncHold:
-        """Wait for the hold. It lasts until release is awaited, here or on the hold. A loss cancels no task."""
-        return await self._acquire_async(self._new_acquisition(self._request))
+    # These methods note their caller before the coroutine starts: wait_for, shield and gather run it in another task.
 
-    async def try_acquire(self, *, wait: float = 0) -> AsyncHold | None:
+    @_coroutine_function
+    def acquire(self) -> Coroutine[Any, Any, AsyncHold]:
+        """Wait for the hold. It lasts until release is awaited, here or on the hold. A loss cancels no task."""
+        return self._acquire(self._request, self._holds.begin_use())
+
+    @_coroutine_function
+    def try_acquire(self, *, wait: float = 0) -> Coroutine[Any, Any, AsyncHold | None]:
         """Acquire with this wait in place of the lock's, and return None instead of raising BusyError."""
+        return self._try_acquire(wait, self._holds.begin_use())
+
+    @_coroutine_function
+    def release(self) -> Coroutine[Any, Any, None]:
+        """Release what acquire has returned, like Lock.release."""
+        return self._release(current_caller())
+
+    async def _acquire(self, request: Request, use: Use) -> AsyncHold:
+        return await self._acquire_async(self._new_acquisition(request), use)
+
+    async def _try_acquire(self, wait: float, use: Use) -> AsyncHold | None:
         try:
-            return await self._acquire_async(self._new_acquisition(replace(self._request, wait=wait)))
+            return await self._acquire(replace(self._request, wait=wait), use)
         except BusyError:
             return None
 
-    async def release(self) -> None:
-        """Release what acquire has returned, like Lock.release."""
-        hold = self._holds.to_release()
+    async def _release(self, caller: Caller) -> None:
+        hold = self._holds.to_release(caller)
         if isinstance(hold, AsyncHold):
             await hold.release()
 

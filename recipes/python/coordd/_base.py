@@ -163,5 +163,4 @@ class BaseLock:
         self._holds = Holds(request)
 
     def _new_acquisition(self, request: Request) -> Acquisition:
-        self._holds.note_contender()
         return Acquisition(self._core.runtime(), request)

@@ -20,7 +20,7 @@ from ._errors import BusyError, Error
 from ._future import block_on
 from ._grant import BaseHold, Grant, format_scheduled
 from ._holds import Blocks
-from ._owner import Owner
+from ._owner import Owner, current_caller
 from ._request import Request
 
 
@@ -90,12 +90,15 @@ class Lock(AsyncBlock):
         self._blocks: Blocks[Hold] = Blocks(request.name)
 
     def __enter__(self) -> Hold:
-        hold = self._acquire(self._request, Owner(caller=sys._getframe(1)))
+        hold = self._acquire(self._request, Owner(caller=sys._getframe(1)), by_block=True)
         self._blocks.enter(hold)
         return hold
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        if hold := self._blocks.leave():
+        caller = current_caller()
+        entered = self._blocks.leave(caller_has_acquired=bool(self._holds.acquired_by(caller)))
+        hold = self._holds.to_exit(entered, caller)
+        if isinstance(hold, Hold):
             hold._release(confirm=error_type is None)
 
     def acquire(self) -> Hold:
@@ -115,20 +118,21 @@ class Lock(AsyncBlock):
         It raises RuntimeError if this object has several holds, or if the caller has asked for a hold itself and the
         present one belongs to another thread or task.
         """
-        hold = self._holds.to_release()
+        hold = self._holds.to_release(current_caller())
         if isinstance(hold, Hold):
             hold.release()
         elif hold:
             raise RuntimeError(f"{self._request.name} is held by async with: await hold.release()")
 
-    def _acquire(self, request: Request, owner: Owner) -> Hold:
+    def _acquire(self, request: Request, owner: Owner, *, by_block: bool = False) -> Hold:
+        use = self._holds.begin_use(by_block=by_block)
         acquisition = self._new_acquisition(request)
         prevent_deadlock(acquisition, owner)
         try:
             self._core.start(acquisition, owner)
             block_on(acquisition.outcome)
             hold = Hold(acquisition.outcome.result())
-            self._holds.add(hold)
+            self._holds.add(hold, use)
             return hold
         except BaseException:  # This includes KeyboardInterrupt.
             acquisition.abandon()

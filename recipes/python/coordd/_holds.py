@@ -53,24 +53,29 @@ class Blocks(Generic[T]):
     def enter(self, value: T) -> None:
         self._open[_Block(_statement_frame(), current_caller(), value)] = None
 
-    def leave(self) -> T | None:
-        """Return the value of the block that ends, or None if no block is open."""
+    def leave(self, *, caller_has_acquired: bool) -> T | None:
+        """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
         blocks = list(self._open.copy())
-        if not blocks:
-            return None
-        block = blocks[0] if len(blocks) == 1 else self._find_own(blocks)
-        del self._open[block]
-        return block.value
-
-    def _find_own(self, blocks: list[_Block[T]]) -> _Block[T]:
         frame = _statement_frame()
         caller = current_caller()
         own = [block for block in blocks if block.frame == frame]
         if not own:
             own = [block for block in blocks if block.caller is caller]
-        if not own:
+        if not own and (caller_has_acquired or not blocks):
+            return None
+        if not own and len(blocks) > 1:
             raise RuntimeError(f"other threads or tasks have entered the blocks of {self._name}: use hold.release()")
-        return own[-1]
+        block = (own or blocks)[-1]
+        del self._open[block]
+        return block.value
+
+
+@dataclass(frozen=True)
+class Use:
+    """Who asks for a hold, and how."""
+
+    caller: Caller
+    by_block: bool
 
 
 class Holds:
@@ -78,33 +83,47 @@ class Holds:
 
     def __init__(self, request: Request) -> None:
         self._request = request
-        self._holders: dict[BaseHold, Caller] = {}
+        self._holders: dict[BaseHold, Use] = {}
         self._contenders: WeakSet[Caller] = WeakSet()
         self._was_acquired = False
 
-    def note_contender(self) -> None:
+    def begin_use(self, *, by_block: bool = False) -> Use:
         """Note that the caller asks for a hold. From now on it can release only its own, even if it gets none."""
-        self._contenders.add(current_caller())
+        caller = current_caller()
+        self._contenders.add(caller)
+        return Use(caller, by_block)
 
-    def add(self, hold: BaseHold) -> None:
+    def add(self, hold: BaseHold, use: Use) -> None:
         self._was_acquired = True
-        self._holders[hold] = current_caller()
+        self._holders[hold] = use
         hold._grant.finished.subscribe(lambda: self._holders.pop(hold, None))
 
-    def to_release(self) -> BaseHold | None:
+    def acquired_by(self, caller: Caller) -> list[BaseHold]:
+        """Return the holds that the caller has got outside of with statements, the latest last."""
+        return [hold for hold, use in self._holders.copy().items() if use.caller is caller and not use.by_block]
+
+    def to_exit(self, entered: BaseHold | None, caller: Caller) -> BaseHold | None:
+        """Return the hold that the end of a block releases. entered is the hold with which the block began."""
+        acquired = self.acquired_by(caller)
+        if not entered:
+            return acquired[-1] if acquired else self.to_release(caller)
+        if entered not in self._holders and acquired and acquired[-1].sort_key > entered.sort_key:
+            return acquired[-1]  # The block has released the lock, and acquired it again.
+        return entered
+
+    def to_release(self, caller: Caller) -> BaseHold | None:
         """Return the hold that the caller of release means, or None if all are released. Raise if that is in doubt."""
         name = self._request.name
         if not self._was_acquired:
             raise RuntimeError(f"{name} was not acquired")
-        holders = {hold: holder for hold, holder in self._holders.copy().items() if not hold._grant.inherited()}
+        holders = {hold: use.caller for hold, use in self._holders.copy().items() if not hold._grant.inherited()}
         if not holders:
             return None
-        caller = current_caller()
         candidates = [hold for hold, holder in holders.items() if holder is caller or caller not in self._contenders]
         # An exclusive lock has one real hold. A lost one beside it must not keep the real holder from releasing.
         exclusive = self._request.excludes(self._request)
-        if len(candidates) > 1 or (len(holders) > 1 and not exclusive):
+        if len(holders) > 1 and not (exclusive and caller in self._contenders):
             raise RuntimeError(f"{name} has several holds: call release on the hold that acquire has returned")
         if not candidates:
             raise RuntimeError(f"another thread or task has acquired {name}: only hold.release() releases its hold")
-        return candidates[0]
+        return candidates[-1]

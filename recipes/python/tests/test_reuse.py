@@ -6,6 +6,7 @@ from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import TypeVar
+from unittest import mock
 
 from support import AsyncTest, connect, revoke, until
 
@@ -99,8 +100,56 @@ class ThreadsTest(unittest.TestCase):
         self.assertTrue(self.client.verify(successor.token, self.id()))
         successor.release()
 
+    def test_exit_without_enter_releases_the_own_hold(self) -> None:
+        others = self.on_other_thread(self.readers.__enter__)
+        with ExitStack() as stack:
+            own = self.readers.acquire()
+            stack.push(self.readers)
+        self.assertEqual((own.valid, others.valid), (False, True))
+        others.release()
+
+    def test_block_releases_what_it_has_acquired_again_but_no_earlier_hold(self) -> None:
+        with self.lock:
+            self.lock.release()
+            again = self.lock.acquire()
+        self.assertFalse(again.valid)
+        earlier = self.readers.acquire()
+        with self.readers as hold:
+            hold.release()
+        self.assertTrue(earlier.valid)
+        earlier.release()
+
+    def test_release_takes_the_hold_that_has_replaced_a_lost_one(self) -> None:
+        revoke(self.client, self.lock.acquire())
+        again = self.lock.acquire()
+        self.lock.release()
+        self.assertFalse(again.valid)
+
 
 class TasksTest(AsyncTest):
+    async def test_helper_task_acts_for_its_caller(self) -> None:
+        lock = self.client.lock(self.name)
+
+        async def careless() -> None:
+            try:
+                await asyncio.wait_for(lock.acquire(), 0)
+            finally:
+                await asyncio.shield(lock.release())
+
+        async with lock:
+            pass
+        hold = await asyncio.create_task(lock.acquire())
+        with self.assertRaisesRegex(RuntimeError, "another thread or task"):
+            await asyncio.create_task(careless())
+        self.assertTrue(hold.valid)
+        await lock.release()
+        self.assertFalse(hold.valid)
+
+    async def test_mock_of_a_lock_can_be_awaited(self) -> None:
+        lock = mock.create_autospec(coordd.AsyncLock, instance=True)
+        await lock.acquire()
+        await lock.release()
+
     async def test_each_task_leaves_its_own_block(self) -> None:
         slots = self.client.semaphore(self.name, limit=3)
         holds: list[coordd.AsyncHold] = []
