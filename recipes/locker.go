@@ -177,6 +177,9 @@ func (l Locker) acquire(ctx context.Context, group *callerGroup, t target, acqui
 	trying, stopTrying := context.WithTimeout(ctx, max(l.MaxWait, tryTimeout))
 	defer stopTrying()
 	hold, err := group.acquireInSession(trying, t, acquire, true)
+	if IsOutage(err) && ctx.Err() == nil {
+		return nil, fmt.Errorf("recipes: the store has not said whether the %s %q is free: %w", t.kind, t.name, err)
+	}
 	if l.Try || !errors.Is(err, ErrLocked) {
 		return hold, err
 	}
