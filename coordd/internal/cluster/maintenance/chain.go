@@ -53,7 +53,7 @@ func (c *Comparer) checkChain(ctx context.Context) error {
 		}
 		return nil
 	}
-	wrong := c.withoutAlarm(found.wrong())
+	wrong := c.newlyWrong(found)
 	if len(wrong) == 0 || c.wait(found, wrong) {
 		return nil
 	}

@@ -103,7 +103,7 @@ func (c *Comparer) compare(ctx context.Context, revision int64) (all bool, err e
 		return uint64(h.Hash), err == nil && h.CompactRevision == local.CompactRevision
 	})
 	c.Logger.Debug("compared the members' stores", "revision", revision, "members_by_hash", found.byMember())
-	if wrong := c.withoutAlarm(found.wrong()); len(wrong) > 0 {
+	if wrong := c.newlyWrong(found); len(wrong) > 0 {
 		c.raiseCorrupt(ctx, wrong, "revision", revision, "members_by_hash", found.byMember())
 	}
 	return found.all(), nil
@@ -153,12 +153,20 @@ func (c comparison) byMember() map[string]string {
 	return sums
 }
 
-// withoutAlarm removes the members whose CORRUPT alarm is already raised.
-func (c *Comparer) withoutAlarm(wrong []uint64) []uint64 {
-	if len(wrong) > 0 {
-		c.different.Add(1)
+// newlyWrong returns the members that need a CORRUPT alarm. The sum of a member that has the alarm does not count: while a third
+// member restarts, the known difference would otherwise leave no majority, and stop all members.
+func (c *Comparer) newlyWrong(found comparison) []uint64 {
+	if len(found.wrong()) == 0 {
+		return nil
 	}
-	return slices.DeleteFunc(wrong, func(id uint64) bool { return c.Store.HasAlarm(pb.AlarmType_CORRUPT, id) })
+	c.different.Add(1)
+	hasAlarm := func(id uint64) bool { return c.Store.HasAlarm(pb.AlarmType_CORRUPT, id) }
+	trusted := comparison{sums: maps.Clone(found.sums), members: found.members}
+	maps.DeleteFunc(trusted.sums, func(id, _ uint64) bool { return hasAlarm(id) })
+	if len(trusted.sums) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(trusted.wrong(), hasAlarm)
 }
 
 // raiseCorrupt raises the alarm for the members in wrong. what describes the difference for the log.

@@ -124,6 +124,22 @@ func TestWhichMembersAreWrong(t *testing.T) {
 	}
 }
 
+func TestKnownDifferenceStopsNoOtherMember(t *testing.T) {
+	c, d := newCluster(t, other, same)
+	expect := func(when string, want ...uint64) {
+		t.Helper()
+		_, err := d.compare(t.Context(), d.Store.Revision())
+		if got := alarmsOf(d.Store, pb.AlarmType_CORRUPT); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: alarms for %v, %v; want %v", when, got, err, want)
+		}
+	}
+	expect("one member differs", 2)
+	c.set(3, silent)
+	expect("another one restarts", 2)
+	c.set(3, third)
+	expect("the remaining two differ", 0, 2)
+}
+
 func TestWhenMembersAreCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, d := newCluster(t, same, same)
