@@ -94,6 +94,7 @@ func convert(r request, cfg datatool.ConvertConfig) error {
 		}{m.DataDir, m.Name, hexID(m.MemberID), m.PeerURLs}, "Created %s for member %s at %s", m.DataDir, m.Name, strings.Join(m.PeerURLs, ", "))
 	}
 	files.finish(r)
-	r.record(nil, "Move each directory to the machine of its member. Start coordd there with the flags of etcd, but with this --data-dir and without --wal-dir.")
+	r.record(nil, "Move each directory to the machine of its member. Start coordd there with the flags of etcd, but with this --data-dir and without --wal-dir. "+
+		"List all members in --initial-cluster, and set --initial-cluster-state existing: then a member that loses its disk begins no second cluster.")
 	return nil
 }

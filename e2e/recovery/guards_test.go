@@ -179,6 +179,8 @@ func TestErasedFirstMemberStops(t *testing.T) {
 			first := c.Members[0]
 			for range 2 {
 				erase(t, first)
+				testenv.Must(t, first.Start(harness.RebuildFlag))
+				harness.ExpectExit(t, first, "Add the others to --initial-cluster")
 				testenv.Must(t, first.Start("--election-timeout", "30000")) // so that a stall of the others does not end its wait
 				harness.ExpectExit(t, first, beganEmpty)
 				if strings.Contains(harness.LogOf(t, first), "ready to serve") {

@@ -80,7 +80,7 @@ func (r *rebuild) askOthers(ctx context.Context) (*coordpb.MembersResponse, erro
 		return nil, err
 	}
 	if len(known) == 0 {
-		return nil, fmt.Errorf("%w: the store and --initial-cluster name no other member. %s", ErrNoHealthyPeer, r.report.Remedy())
+		return nil, r.noOthersError()
 	}
 	answer, err := r.askMembers(ctx, known, func(m *coordpb.MembersResponse) error {
 		if r.ClusterID != 0 && m.GetClusterId() != r.ClusterID {
@@ -92,6 +92,19 @@ func (r *rebuild) askOthers(ctx context.Context) (*coordpb.MembersResponse, erro
 		return nil, fmt.Errorf("%w: no answer from %s: %w. %s", ErrNoHealthyPeer, member.Describe(known), err, otherwise)
 	}
 	return answer, err
+}
+
+// noOthersError is for a member that knows no other one. The flags of the member from which a cluster has grown name only itself.
+func (r *rebuild) noOthersError() error {
+	if r.report.Contents != nil && len(r.report.Contents.Members) == 1 {
+		return fmt.Errorf("%w: the store and --initial-cluster name no other member. %s", ErrNoHealthyPeer, r.report.Remedy())
+	}
+	list := "--initial-cluster, as NAME=PEER-URL"
+	if r.Joins() {
+		list = "--join"
+	}
+	return fmt.Errorf("%w: the settings name no other member. Add the others to %s, and start again; 'coordctl member list' on one of them "+
+		"shows them. If this was the only member, restore a backup with 'coordctl snapshot restore'", ErrNoHealthyPeer, list)
 }
 
 // known returns the other members that the store and the flags name.
