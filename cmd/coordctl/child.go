@@ -79,6 +79,9 @@ func (c *child) run(hold *recipes.Hold) error {
 	result, err := c.supervise(hold)
 	_, supervisorDied := errors.AsType[*supervisor.DiedError](err)
 	if err != nil && !supervisorDied {
+		if errors.Is(err, os.ErrPermission) { // not wrapped: the general advice for this error is about reading and writing
+			return &advisedError{errors.New(err.Error()), "this user may not execute " + c.Path + "; check its mode with ls -l"}
+		}
 		if cause := setting.Script(c.Args); cause != nil {
 			return fmt.Errorf("%w; %w", err, cause)
 		}

@@ -143,7 +143,8 @@ export class Client {
   }
 
   /** Waits for a lock like `lock`, and returns the hold. It is renewed until its `release` is called. */
-  async acquire(name: string, options: LockOptions = {}): Promise<AcquiredHold> {
+  async acquire(name: string, options: LockOptions = {}, ...extra: never[]): Promise<AcquiredHold> {
+    if (extra.length > 0) throw new TypeError("acquire takes only a name and options; lock takes a function");
     checkOptions(options, { ...acquireKinds, ...lockKinds });
     const acquisition = this.#newAcquisition({ kind: options.shared ? "shared_lock" : "lock", name }, options);
     continueUnder(acquisition);

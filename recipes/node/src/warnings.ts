@@ -16,7 +16,7 @@ export class Warnings {
 
   showWaitForOwnHolder(name: string): void {
     this.show(
-      `waiting for ${name}, which the calling code holds already: ` +
+      `waiting for ${name}, which this process holds already: ` +
         "locks are not reentrant, so this is a deadlock if the holder waits for this call",
     );
   }

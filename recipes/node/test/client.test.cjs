@@ -156,6 +156,7 @@ test("bad input", async () => {
     await assert.rejects(client.lock("a", ...args), TypeError);
   }
   await assert.rejects(client.acquire(["a", "b"]), /one string/);
+  await assert.rejects(client.acquire("a", {}, assert.fail), TypeError);
   for (const options of [5000, assert.fail, { retryCount: 0 }]) {
     await assert.rejects(client.acquire("a", options), TypeError);
   }

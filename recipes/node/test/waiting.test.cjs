@@ -192,7 +192,7 @@ test("a wait for a hold of the calling code warns, and goes on", async (t) => {
   const waiters = [];
   const nest = async (name) => {
     waiters.push(client.lock(name, () => {}));
-    while (!warnings().some((text) => text.startsWith(`waiting for ${name}, which the calling code`))) await sleep(10);
+    while (!warnings().some((text) => text.startsWith(`waiting for ${name}, which this process`))) await sleep(10);
   };
   await client.lock("nested in lock", () => client.lock("in between", () => nest("nested in lock")));
   const hold = await client.acquire("nested in acquire");
