@@ -144,8 +144,7 @@ func (c *clients) newRPC(p *ports) (*api.Server, error) {
 			s.MissingFiles = c.replica.MissingFiles()
 			s.AutoCompaction, s.HostId = c.replica.Compaction.Flags(), coordv1.HostID()
 			s.Backup, s.Secret, s.Version = c.backup.get(), c.replica.Secret(), c.replica.Version
-			s.CertificateExpiresSeconds = p.security.expiresSeconds()
-			s.CaExpiresSeconds = p.security.caExpiresSeconds()
+			p.security.reportFiles(s)
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxPartialRequests: c.cfg.budget().unfinished, MaxUnsent: c.cfg.budget().unsent,

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/transport/tlsconfig"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // TLS has the fields of [tlsconfig.Config]. The zero value disables TLS.
@@ -221,14 +222,22 @@ func (s security) collectors() (all []prometheus.Collector) {
 	return all
 }
 
-// expiresSeconds returns the Unix time at which the first of those certificates expires, or 0 if none does.
-func (s security) expiresSeconds() int64 { return s.earliestSeconds((*tlsconfig.Source).NotAfter) }
-
-// caExpiresSeconds is expiresSeconds for the CAs.
-func (s security) caExpiresSeconds() int64 {
-	return s.earliestSeconds(func(source *tlsconfig.Source) time.Time { return source.CANotAfter(time.Now()) })
+// reportFiles reads the certificate files again, and adds to a member's state when they expire and whether they are usable.
+// The state must have its secret already: an unusable secret file is reported only there.
+func (s security) reportFiles(state *coordv1.MemberState) {
+	state.CertificateExpiresSeconds = s.earliestSeconds((*tlsconfig.Source).NotAfter)
+	state.CaExpiresSeconds = s.earliestSeconds(func(source *tlsconfig.Source) time.Time { return source.CANotAfter(time.Now()) })
+	for _, source := range []*tlsconfig.Source{s.client, s.peer} {
+		if source == nil || state.GetSecret().GetError() != "" {
+			continue
+		}
+		if err := source.Unusable(); err != nil {
+			state.CertificateError = err.Error()
+		}
+	}
 }
 
+// earliestSeconds returns the earliest time of both sides as a Unix time, or 0 if neither has one.
 func (s security) earliestSeconds(notAfter func(*tlsconfig.Source) time.Time) (first int64) {
 	for _, source := range []*tlsconfig.Source{s.client, s.peer} {
 		if source == nil {

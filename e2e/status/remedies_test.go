@@ -27,16 +27,33 @@ func (s *site) rootClient() *clientv3.Client {
 	return harness.NewTLSClient(s.t, config, s.Members[0].ClientURL)
 }
 
+func (s *site) raiseCorrupt(id uint64) {
+	maintenance := pb.NewMaintenanceClient(s.rootClient().ActiveConnection())
+	harness.Retry(s.t, func(ctx context.Context) (*pb.AlarmResponse, error) {
+		return maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: id})
+	})
+}
+
+func TestKnownCorruptMemberNeedsNoRestore(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 3)
+	corrupt := s.Members[1]
+	s.raiseCorrupt(harness.MemberID(t, s.rootClient(), corrupt))
+	s.raiseCorrupt(0)
+	s.pasteAll(awaitAdvice(t, s.with(append(s.AsRoot(), "members")...), "Do not restore from "+corrupt.Name))
+	corrupt.Stop()
+	s.Coordctl(t, "alarm", "disarm")
+	harness.StartReady(t, corrupt, harness.RebuildFlag)
+	harness.AwaitLog(t, corrupt, "installed a snapshot of another member")
+	s.await("")
+}
+
 func TestCorruptMemberWaitsForTheOneThatIsDown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 3)
 	root := s.with(append(s.AsRoot(), "members")...)
-	client := s.rootClient()
 	corrupt := s.Members[1]
-	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: harness.MemberID(t, client, corrupt)}
-	harness.Retry(t, func(ctx context.Context) (*pb.AlarmResponse, error) {
-		return pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(ctx, alarm)
-	})
+	s.raiseCorrupt(harness.MemberID(t, s.rootClient(), corrupt))
 	s.Members[2].Stop()
 	process := corrupt.PID()
 	s.pasteAll(await(t, root, "members_differ member_down"))
@@ -118,7 +135,8 @@ func TestOneCAForBothPorts(t *testing.T) {
 	t.Parallel()
 	ca := harness.NewCA(t, "ca")
 	own := ca.Issue(t, "own")
-	flags := append(ca.ClientFlags(own), ca.PeerFlags(own)...)
+	served := ca.Issue(t, "served")
+	flags := append(ca.ClientFlags(served), ca.PeerFlags(own)...)
 	store := harness.StartSpec(t, cluster.Spec{Size: 1, ClientScheme: "https", PeerScheme: "https", Flags: flags})
 	run := func(args ...string) *exec.Cmd {
 		cmd := harness.Command(t, harness.Coordctl, ca.Args(own, append(args, "--endpoints", store.Members[0].ClientURL)...)...)
@@ -143,5 +161,11 @@ func TestOneCAForBothPorts(t *testing.T) {
 	harness.WriteFile(t, ca.File, append(harness.ReadFile(t, ending.CertFile), lasting...))
 	await(t, protection, "unprotected ca_expires")
 	harness.WriteFile(t, ca.File, lasting)
+	await(t, protection, "unprotected")
+
+	key := harness.ReadFile(t, served.KeyFile)
+	harness.WriteFile(t, served.KeyFile, harness.ReadFile(t, own.KeyFile))
+	await(t, protection, "unprotected certificate_unusable")
+	harness.WriteFile(t, served.KeyFile, key)
 	await(t, protection, "unprotected")
 }

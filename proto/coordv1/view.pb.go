@@ -593,9 +593,12 @@ type MemberState struct {
 	// ca_expires_seconds is like certificate_expires_seconds, for the CAs on which the member's ports depend.
 	CaExpiresSeconds int64 `protobuf:"varint,29,opt,name=ca_expires_seconds,json=caExpiresSeconds,proto3" json:"ca_expires_seconds,omitempty"`
 	// history_bytes is Folder.history of all keys. Earlier releases leave it absent.
-	HistoryBytes  *int64 `protobuf:"varint,30,opt,name=history_bytes,json=historyBytes,proto3,oneof" json:"history_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HistoryBytes *int64 `protobuf:"varint,30,opt,name=history_bytes,json=historyBytes,proto3,oneof" json:"history_bytes,omitempty"`
+	// certificate_error says why the member cannot use the present content of its files of certificates, keys, CAs and
+	// revocation lists. It serves with what it has read before, and would not start again.
+	CertificateError string `protobuf:"bytes,31,opt,name=certificate_error,json=certificateError,proto3" json:"certificate_error,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *MemberState) Reset() {
@@ -843,6 +846,13 @@ func (x *MemberState) GetHistoryBytes() int64 {
 		return *x.HistoryBytes
 	}
 	return 0
+}
+
+func (x *MemberState) GetCertificateError() string {
+	if x != nil {
+		return x.CertificateError
+	}
+	return ""
 }
 
 // DiskState is what a machine reports about the file system of its store, or about that of its log if that has less room.
@@ -3436,7 +3446,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12%\n" +
-	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\xa0\v\n" +
+	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\xcd\v\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -3470,7 +3480,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\rmissing_files\x18\x1b \x03(\tR\fmissingFiles\x12<\n" +
 	"\areaches\x18\x1c \x03(\v2\".coord.v1.MemberState.ReachesEntryR\areaches\x12,\n" +
 	"\x12ca_expires_seconds\x18\x1d \x01(\x03R\x10caExpiresSeconds\x12(\n" +
-	"\rhistory_bytes\x18\x1e \x01(\x03H\x00R\fhistoryBytes\x88\x01\x01\x1a?\n" +
+	"\rhistory_bytes\x18\x1e \x01(\x03H\x00R\fhistoryBytes\x88\x01\x01\x12+\n" +
+	"\x11certificate_error\x18\x1f \x01(\tR\x10certificateError\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a:\n" +

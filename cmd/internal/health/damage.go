@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,26 +50,37 @@ func saveSnapshot(m *coordv1.MemberView) string {
 }
 
 func (v memberView) addCorruption(found *findings, now time.Time) {
-	for _, id := range v.alarmed(pb.AlarmType_CORRUPT) {
-		if id == 0 {
-			found.add(v.allDiffer())
-		} else {
-			found.add(v.oneDiffers(id, now))
-		}
+	ids := v.alarmed(pb.AlarmType_CORRUPT)
+	if slices.Contains(ids, 0) {
+		found.add(v.allDiffer(ids))
+		return
+	}
+	for _, id := range ids {
+		found.add(v.oneDiffers(id, now))
 	}
 }
 
-func (v memberView) allDiffer() Problem {
+// allDiffer returns the problem of the alarm for all members. Members with an alarm of their own are known to be wrong.
+func (v memberView) allDiffer(alarmed []uint64) Problem {
 	p := Problem{
 		Code:    MembersDiffer,
 		Summary: "The members have different data, and serve no keys.",
 		Cause:   "the alarm CORRUPT is active, and no majority agrees",
 		Remedy:  "Save a snapshot of each member, find the right one, and restore the cluster from it. See docs/guides/restore.md.",
 	}
+	var wrong []string
 	for _, m := range sortedMembers(v) {
-		if m.GetAnswered() {
+		if slices.Contains(alarmed, m.GetId()) {
+			wrong = append(wrong, m.Label())
+		} else if m.GetAnswered() {
 			p.Commands = append(p.Commands, saveSnapshot(m))
 		}
+	}
+	if len(wrong) > 0 {
+		p.Cause = "the alarm CORRUPT is active for all members, and a majority has found other data on " + few(wrong)
+		p.Remedy = "Do not restore from " + few(wrong) + ". If the other members are a majority and have equal hashes, you need no restore: " +
+			"stop " + few(wrong) + ", end the alarms, and then rebuild as in " + rebuildPage + ". Otherwise see docs/guides/restore.md."
+		p.Commands = append(p.Commands, commented("coordctl endpoint hashkv --cluster", "shows the hashes"))
 	}
 	return p
 }

@@ -105,6 +105,7 @@ var troubles = []struct {
 	{EndpointRefuses, func(f *facts) {
 		f.failedEndpoints = []attempt[memberView]{{factOf(memberView{}, errRejected), &route{endpoint: "n9"}}}
 	}, "n9 refuses"},
+	{CertificateUnusable, func(f *facts) { f.state(2).CertificateError = "no such file" }, "no such file"},
 	{CAExpires, func(f *facts) { f.state(2).CaExpiresSeconds = now.Add(time.Hour).Unix() }, "A CA of n2 expires in 1h"},
 	{MemberStuck, func(f *facts) { f.state(2).Stuck = true }, "# on n2"},
 	{MemberCutOff, func(f *facts) { f.state(2).Status.Leader = 0 }, "# on n2"},

@@ -146,6 +146,14 @@ func addCertificates(f *facts, found *findings) {
 		found.add(p)
 	}
 	for _, m := range sortedMembers(f.members.value) {
+		if why := m.GetState().GetCertificateError(); why != "" {
+			found.add(Problem{
+				Code:    CertificateUnusable,
+				Subject: m.Label(),
+				Summary: "Member " + m.Label() + " cannot use its certificate files, so it would not start again.",
+				Cause:   why,
+			})
+		}
 		add(CertificateExpires, "A certificate", m.Label(), m.GetState().GetCertificateExpiresSeconds())
 		add(CAExpires, "A CA", m.Label(), m.GetState().GetCaExpiresSeconds())
 	}

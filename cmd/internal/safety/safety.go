@@ -67,6 +67,8 @@ func whyNoReturn(view *coordv1.ObserveMembersResponse, m *coordv1.MemberView, no
 		return m.Label() + " has lost its data files"
 	case m.GetState().GetSecret().GetError() != "":
 		return m.Label() + " cannot use its secret file"
+	case m.GetState().GetCertificateError() != "":
+		return m.Label() + " cannot use its certificate files"
 	}
 	hasPassed := func(seconds int64) bool { return seconds != 0 && seconds <= now.Unix() }
 	for _, peer := range view.GetMembers() {

@@ -50,13 +50,7 @@ func derive(content []byte, s Secret) (d *derived, err error) {
 
 // Fingerprints returns those of the secrets in use, and why the present content of the files is not in use.
 func (s *Source) Fingerprints() (inUse []string, unusable error) {
-	s.load()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.reported != "" {
-		unusable = errors.New(s.reported)
-	}
-	return s.current.secret.Fingerprints(), unusable
+	return s.load().secret.Fingerprints(), s.Unusable()
 }
 
 // Hosts returns the names and addresses for which a client port with a secret has a certificate. The addresses in a given

@@ -95,6 +95,16 @@ func (s *Source) load() *credentials {
 	return s.current
 }
 
+// Unusable returns why the content of the files was not taken into use when they were last read, or nil.
+func (s *Source) Unusable() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reported == "" {
+		return nil
+	}
+	return errors.New(s.reported)
+}
+
 // refresh reads the files, and replaces current if they have changed.
 func (s *Source) refresh() error {
 	read, err := s.read()
