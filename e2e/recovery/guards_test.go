@@ -193,6 +193,19 @@ func TestErasedFirstMemberStops(t *testing.T) {
 	}
 }
 
+// After a restore with a new token, the flags yield neither ID. The caller has no leader without the erased member.
+func TestErasedFirstMemberStopsWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	c := grow(t, cluster.Spec{}, 2)
+	first := c.Members[0]
+	c.Kill()
+	testenv.Must(t, c.Members[1].Start())
+	testenv.Must(t, first.Start("--data-dir", t.TempDir(), "--initial-cluster-token", "earlier"))
+	harness.ExpectExit(t, first, beganEmpty)
+	harness.StartReady(t, first) // its disk is back
+	harness.WantKeys(t, harness.NewClient(t, first.ClientURL), "kept", 1)
+}
+
 func growAndConvert(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	c := grow(t, cluster.Spec{Program: harness.Etcd}, 3)

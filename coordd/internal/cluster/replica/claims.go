@@ -57,11 +57,10 @@ func (r *Replica) checkClaim(ctx context.Context, c peer.Claim) {
 	if member.ByID(members, c.From) != nil || r.Store.Removed(c.From) || c.Logs[r.MemberID] == r.Recovered.ID {
 		return
 	}
-	isMeant, isCertain := r.matchClaim(ctx, c)
-	if !isMeant {
+	if !r.isMeant(ctx, c) {
 		return
 	}
-	if isCertain && c.Authenticated && isSole && r.beganEmpty {
+	if c.Authenticated && isSole && r.beganEmpty {
 		if r.claims.isErased.CompareAndSwap(false, true) {
 			r.Node.Retire() // a program that embeds the member may call Stop late
 			r.Fail(r.StopErased(c.PeerURL, c.Cluster))
@@ -76,21 +75,20 @@ func (r *Replica) checkClaim(ctx context.Context, c peer.Claim) {
 	r.claims.last.Store(&claim{peerURL: c.PeerURL, at: time.Now()})
 }
 
-// matchClaim reports whether a caller means the member with the flags of this one, and has not merely a wrong address.
+// isMeant reports whether a caller means the member with the flags of this one, and has not merely a wrong address.
 //
 // Equal flags yield equal IDs. But a conversion from etcd gives the cluster a new ID, and a rebuild gives the member one. After both,
-// only the name and the address are left. These may have been reused, so they are certain only if the caller's cluster still serves.
-func (r *Replica) matchClaim(ctx context.Context, c peer.Claim) (isMeant, isCertain bool) {
+// only the name and the address are left. Both may have been reused, but an operator can undo a stop, and not a second cluster.
+func (r *Replica) isMeant(ctx context.Context, c peer.Claim) bool {
 	if c.To == r.MemberID || c.Cluster == r.ClusterID {
-		return true, true
+		return true
 	}
 	if last := r.claims.askedBack.Load(); last != nil && time.Since(*last) < askBackInterval {
-		return false, false
+		return false
 	}
 	r.claims.askedBack.Store(new(time.Now()))
 	answers, _ := r.Network.Members(ctx, []string{c.PeerURL}, &coordpb.MembersRequest{})
-	isMeant = member.ByID(answers[0].GetMembers(), c.To).GetName() == r.Name
-	return isMeant, isMeant && answers[0].GetMachine().GetHasLeader()
+	return member.ByID(answers[0].GetMembers(), c.To).GetName() == r.Name
 }
 
 // awaitClaims lets the members of an earlier cluster call before a new sole voter serves its first client. It reports whether
