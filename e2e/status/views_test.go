@@ -23,7 +23,7 @@ func TestEndpointsOfTwoClusters(t *testing.T) {
 	await(t, beside(sameSecret, "--credentials", s.viewer), "endpoint_refuses")
 	await(t, beside(harness.StartProtected(t, 1).Cluster, "--secret-file", s.SecretFile), "endpoint_refuses")
 	sameSecret.Kill()
-	await(t, beside(sameSecret, "--secret-file", s.SecretFile), "")
+	await(t, beside(sameSecret, "--secret-file", s.SecretFile), "endpoints_silent")
 }
 
 func TestTwoMembersDoNotReachEachOther(t *testing.T) {

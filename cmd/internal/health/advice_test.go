@@ -74,7 +74,7 @@ var situations = [][]situation{
 		{"no longer full", fill(1e9, 1e9, 5e8), []string{adviceDisarm}, []string{adviceCompact, adviceDefrag}},
 		{"fragmented", func(f *facts) { f.state(2).Status.DbSize = 1e9 }, []string{adviceDefrag}, []string{adviceCompact}},
 	}, {
-		{"open", setSecret(nil), []string{adviceOpen, adviceRolling}, nil},
+		{"open", setSecret(nil), []string{adviceOpen, adviceRolling}, []string{adviceStart}},
 		{"own certificates", func(f *facts) {
 			setSecret(nil)(f)
 			f.state(3).CertificateExpiresSeconds = now.AddDate(1, 0, 0).Unix()

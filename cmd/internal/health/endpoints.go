@@ -3,7 +3,6 @@ package health
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/proto/storeerr"
@@ -80,7 +79,8 @@ func (e *splitError) problem() Problem {
 }
 
 // addFailedEndpoints adds a problem for each endpoint that runs, but has given no view while another one has. It returns a
-// continuation of the summary with the endpoints that are merely silent, as that of a retired machine is.
+// continuation of the summary with the endpoints that are merely silent, as that of a retired machine is. Those are a
+// problem only if they are as many as the voters: an erased member that serves alone looks like that.
 func addFailedEndpoints(f *facts, found *findings) string {
 	var silent []string
 	for _, failed := range f.failedEndpoints {
@@ -100,5 +100,13 @@ func addFailedEndpoints(f *facts, found *findings) string {
 	if len(silent) == 0 || isExplained {
 		return ""
 	}
-	return "; no answer from " + few(slices.Compact(silent))
+	noAnswer := "no answer from " + few(silent)
+	if voters := f.members.value.Voters(); len(silent) >= len(voters) {
+		found.add(Problem{
+			Code:    EndpointsSilent,
+			Summary: "The cluster that answers is smaller than its endpoints suggest.",
+			Cause:   "only " + few(labels(voters)) + " can vote, and there is " + noAnswer,
+		})
+	}
+	return "; " + noAnswer
 }

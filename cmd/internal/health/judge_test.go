@@ -106,6 +106,10 @@ var troubles = []struct {
 		f.failedEndpoints = []attempt[memberView]{{factOf(memberView{}, errRejected), &route{endpoint: "n9"}}}
 	}, "n9 refuses"},
 	{CertificateUnusable, func(f *facts) { f.state(2).CertificateError = "no such file" }, "no such file"},
+	{EndpointsSilent, func(f *facts) {
+		f.members.value.Members = f.members.value.Members[:1]
+		f.failedEndpoints = []attempt[memberView]{{factOf(memberView{}, context.DeadlineExceeded), &route{endpoint: "n2"}}}
+	}, "no answer from n2"},
 	{CAExpires, func(f *facts) { f.state(2).CaExpiresSeconds = now.Add(time.Hour).Unix() }, "A CA of n2 expires in 1h"},
 	{MemberStuck, func(f *facts) { f.state(2).Stuck = true }, "# on n2"},
 	{MemberCutOff, func(f *facts) { f.state(2).Status.Leader = 0 }, "# on n2"},

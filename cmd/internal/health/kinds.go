@@ -27,6 +27,7 @@ const (
 
 	MembersDisconnected Code = "members_disconnected"
 	EndpointRefuses     Code = "endpoint_refuses"
+	EndpointsSilent     Code = "endpoints_silent"
 
 	MixedReleases Code = "mixed_releases"
 
@@ -158,6 +159,10 @@ func memberKinds() []Kind {
 		}, {
 			EndpointRefuses, Members, Warning, "One of several endpoints runs, but fails the TLS handshake, refuses the login, or still waits for its cluster.",
 			"Read the log of its machine. If it belongs to another cluster, take it out of the endpoints of all clients.", nil,
+		}, {
+			EndpointsSilent, Members, Warning, "All members answer, but at least as many endpoints as there are voters do not. They may be the real cluster.",
+			"If these machines are retired, take them out of the endpoints. Otherwise the member that answers was erased, restored or forced: " +
+				"keep clients away from it, and see " + rebuildPage + "#the-first-member-has-lost-its-data.", nil,
 		}, {
 			TooFewVoters, Members, Warning, "The cluster has two voters, or fewer than it wants.",
 			"Start another machine with --join, or add a member.", []string{"CoorddVoterNotReplaced"},

@@ -47,10 +47,7 @@ func judgeMembers(f *facts, found *findings) (State, string) {
 		found.add(view.noQuorum(working))
 		summary += ", no quorum"
 	case leader == nil:
-		found.add(Problem{
-			Code: NoLeader, Summary: "The cluster has no leader, so writes wait.", Cause: summary + ", and none of them leads",
-			Commands: []string{view.readLog("each member")},
-		})
+		found.add(view.noLeader(summary))
 		summary += ", no leader"
 	default:
 		summary += fmt.Sprintf(", %s leads, %s may fail", leader.Label(), numberOrNone(view.mayFail()))
@@ -102,10 +99,13 @@ func (v memberView) readLog(machine string) string {
 	return commented("journalctl -n 20 -u "+v.unit(), "on "+machine)
 }
 
-// start returns the command that starts members, unless there are two clusters: one of them is then stopped on purpose. A member
-// is ready only with a quorum, so the command does not wait for that.
+// start returns the command that starts members, if that cannot make a second cluster serve. A silent member may have lost its
+// data, and only --join or the secret show that it would then refuse to serve alone. A member is ready only with a quorum, so the
+// command does not wait for that.
 func (v memberView) start(machines string) []string {
-	if len(safety.SecondClusters(v.ObserveMembersResponse)) > 0 {
+	asked := v.member(v.GetAskedId()).GetState()
+	isGuarded := asked.GetJoins() || (asked.GetSecret() != nil && !asked.GetSecret().GetAllowPlain())
+	if !isGuarded || len(safety.SecondClusters(v.ObserveMembersResponse)) > 0 {
 		return nil
 	}
 	return []string{commented("systemctl start --no-block "+v.unit(), "on "+machines+"; leaves a running member alone")}
@@ -224,7 +224,7 @@ func (v memberView) down(m *coordv1.MemberView, cause string, now time.Time) Pro
 	}
 	p.Commands = append(p.Commands, v.start(name)...)
 	if v.GetPolicy() == nil {
-		p.Remedy += " If its machine is lost, see docs/guides/static-cluster.md."
+		p.Remedy += " If it has lost its data or its machine, do not start it empty: see " + rebuildPage + "."
 	} else {
 		p.Commands = append(p.Commands, commented("coordctl member plan", "if its machine is lost: shows when another gets its vote"))
 	}
@@ -239,6 +239,23 @@ func (v memberView) stranger() (host, refusedBy string) {
 		}
 	}
 	return "", ""
+}
+
+// noLeader returns the problem of a majority in which no member leads. answering says how many voters answer.
+func (v memberView) noLeader(answering string) Problem {
+	p := Problem{
+		Code:     NoLeader,
+		Summary:  "The cluster has no leader, so writes wait.",
+		Cause:    answering + ", and none of them leads",
+		Commands: []string{v.readLog("each member")},
+	}
+	for _, m := range sortedMembers(v) {
+		if leader := v.member(statusOf(m).GetLeader()); leader != nil && !leader.GetAnswered() {
+			p.Summary = v.labelOf(v.GetAskedId()) + " reaches no leader, so writes wait there."
+			p.Cause = m.Label() + " still follows " + leader.Label() + ", which does not answer here"
+		}
+	}
+	return p
 }
 
 func (v memberView) noQuorum(working int) Problem {

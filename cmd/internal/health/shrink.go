@@ -90,6 +90,9 @@ func (v memberView) adviseShrink(p Problem) Problem {
 	if plan.defragment {
 		p.Commands = append(p.Commands, v.defragment(plan.members...))
 	}
+	if silent := v.silent(); len(silent) > 0 {
+		p.Remedy += " Check again after the return of " + few(silent) + ": a file that is still full raises the alarm."
+	}
 	if p.Code == StoreFull {
 		p.Commands = append(p.Commands, commented("coordctl alarm disarm", "lets the cluster accept new data"))
 	}

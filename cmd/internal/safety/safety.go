@@ -52,10 +52,15 @@ func WhyNotRestart(view *coordv1.ObserveMembersResponse, m *coordv1.MemberView, 
 	if why := whyNoReturn(view, m, now); why != "" {
 		return why
 	}
-	if view.WhyNotStop(m.GetId()) != nil {
-		return "the cluster has no healthy quorum without " + m.Label()
+	if view.WhyNotStop(m.GetId()) == nil {
+		return ""
 	}
-	return ""
+	for _, other := range view.Voters() {
+		if fault, _ := view.FaultOf(other); other != m && fault != coordv1.FaultNone {
+			return other.Label() + " is not healthy, so the quorum needs " + m.Label()
+		}
+	}
+	return "the quorum needs " + m.Label()
 }
 
 // whyNoReturn finds the troubles that a member survives only while it keeps its open files and connections.
