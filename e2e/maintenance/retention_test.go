@@ -81,8 +81,8 @@ func TestClusterOfEarlierReleaseGetsNoRetention(t *testing.T) {
 	}
 }
 
-// TestRetentionBesideAReleaseWithoutIt: a member can go back to it. The retention pauses meanwhile, and is still there afterwards.
-func TestRetentionBesideAReleaseWithoutIt(t *testing.T) {
+// TestRetentionBesideAnEarlierRelease: a member can go back to a release without it. The retention pauses meanwhile, and is still there afterwards.
+func TestRetentionBesideAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Size: 3, Join: 3, Plain: true})
 	client, old := harness.NewClient(t, c.Endpoints()...), c.Members[0]
