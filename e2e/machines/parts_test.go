@@ -23,7 +23,7 @@ func TestServiceWithParts(t *testing.T) {
 		"db.service": "[Unit]\nWants=db@main.service claim.service\n" + stateOnly + "ExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n",
 		"db@.service": "[Unit]\nPartOf=db.service\nBefore=db.service\nRequiresMountsFor=/srv/disk/%i\n[Service]\nUser=nobody\nRestart=always\n" +
 			"ExecStart=/bin/sh -c 'trap \"\" TERM; while sleep 0.2; do echo \"$COORDD_SORT_KEY %H\"; done'\n" +
-			"StandardOutput=append:/srv/shared/db\nTimeoutStopSec=2\n",
+			"StandardOutput=append:/srv/shared/db\nTimeoutStopSec=2\nPIDFile=/run/db.pid\n",
 		"srv-disk.mount":             "[Mount]\nWhat=tmpfs\nWhere=/srv/disk\nType=tmpfs\n",
 		"srv-disk.mount.d/part.conf": "[Unit]\nPartOf=db.service\n",
 		"claim.service": "[Unit]\nPartOf=db.service\n" + stateOnly +
@@ -36,10 +36,15 @@ func TestServiceWithParts(t *testing.T) {
 	s.sh(s.a, "systemctl is-active exporter")
 	s.sh(s.b, "systemctl restart db db@other exporter; "+nothingOfDB)
 	s.await(s.b, "systemctl status --full lock-leader@db | grep 'parts: claim.service, db@main.service, exporter.service, srv-disk.mount'")
+	s.sh(s.a, "systemctl stop db@main")
+	s.awaitProblem("service_without_leader", "systemctl start db@main.service")
+	s.sh(s.a, "systemctl start db@main")
+	s.await(s.c, servicesAreOK)
 	s.failStops()
 	s.cutOffWithBusyMount()
 	s.killWithoutBus()
 	s.maskAndBoot()
+	s.rebootLeader()
 	s.checkOneWriter("db")
 	s.reportHazards()
 	s.runHealthyKinds()
@@ -147,6 +152,16 @@ func (s *services) maskAndBoot() {
 	s.await(s.c, servicesAreOK)
 }
 
+// rebootLeader needs the mount to stop before the holder does, against systemd's order. It leaves a as the leader.
+func (s *services) rebootLeader() {
+	s.sh(s.a, useMount)
+	s.reboot(s.a)
+	s.awaitRunning("db", s.b)
+	s.awaitReady("db", s.a)
+	s.sh(s.a, nothingOfDB)
+	s.sh(s.a, "locksmithctl service move db")
+}
+
 func (s *services) reboot(m *machines.Machine) {
 	s.Helper()
 	boots := len(m.Boots())
@@ -156,10 +171,11 @@ func (s *services) reboot(m *machines.Machine) {
 
 func (s *services) reportHazards() {
 	s.b.WriteFile("/etc/systemd/system/metrics.service", "[Unit]\nWants=exporter.service\n"+sleeper)
-	s.sh(s.b, "systemctl daemon-reload; systemctl start metrics")
+	s.sh(s.b, "systemctl daemon-reload; systemctl start metrics; systemctl show --value --property=MainPID metrics >/run/db.pid")
 	s.sh(s.a, "systemd-run --unit=transient --property=PartOf=db.service sleep 1d; mkdir /sys/fs/cgroup/elsewhere; "+
 		"systemctl show --value --property=MainPID exporter >/sys/fs/cgroup/elsewhere/cgroup.procs")
 	s.awaitProblem("service_not_confined", "exporter.service can start on a standby, because another service uses it too")
+	s.awaitProblem("service_not_confined", "the daemon of db@main.service runs outside systemd")
 	s.awaitProblem("service_not_confined", "transient.service can start on a standby")
 	s.awaitProblem("service_not_confined", "the main process of exporter.service has left its cgroup")
 	s.sh(s.b, "systemctl is-active exporter; systemctl cat exporter | grep metrics.service; systemctl disable --now lock-leader@db")

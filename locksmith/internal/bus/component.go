@@ -16,6 +16,7 @@ type Component struct {
 
 	WasActive        bool   // its last start has succeeded
 	ControlPID       uint32 // of ExecStartPre=, ExecStop= and the like
+	PIDFile          string
 	RemainsAfterExit bool
 	// IsStateOnly says that the service is active without a main process, or was so before its stop. Its commands set up
 	// something like a mount or an address, and take it down.
@@ -32,7 +33,7 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 	}
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
-			"ControlPID": &c.ControlPID, "RemainAfterExit": &c.RemainsAfterExit,
+			"ControlPID": &c.ControlPID, "PIDFile": &c.PIDFile, "RemainAfterExit": &c.RemainsAfterExit,
 			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &mainExited,
 		})
 	}

@@ -141,6 +141,18 @@ func (Systemd) StopUnordered(ctx context.Context, unit string) error {
 	return unlessUnloaded(manager.call(ctx, "StopUnit", []any{unit, "ignore-dependencies"}))
 }
 
+// RunningJobs returns the units whose jobs run, and do not wait for other jobs.
+func (Systemd) RunningJobs(ctx context.Context) (units []string, err error) {
+	var jobs []systemd.JobStatus
+	err = manager.call(ctx, "ListJobs", nil, &jobs)
+	for _, job := range jobs {
+		if job.Status == "running" {
+			units = append(units, job.Unit)
+		}
+	}
+	return units, err
+}
+
 // Kill sends SIGKILL to all processes of a unit at once, without a job.
 func (Systemd) Kill(ctx context.Context, unit string) error {
 	return unlessUnloaded(manager.call(ctx, "KillUnit", []any{unit, "all", int32(syscall.SIGKILL)}))

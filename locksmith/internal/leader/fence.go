@@ -6,6 +6,8 @@ import (
 	"os"
 	"strconv"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/bus"
 )
 
 const (
@@ -37,7 +39,7 @@ func (u *Unit) Fence(ctx context.Context) error {
 		}
 		wasUp = wasUp || !s.isDown()
 		if time.Now().After(nextStop) {
-			u.stopUnordered(ctx, s)
+			u.stopUnordered(ctx, s.owned())
 			nextStop = time.Now().Add(stopInterval)
 		}
 		workload, err := u.killWorkload(ctx, s)
@@ -113,10 +115,10 @@ func (u *Unit) killWorkload(ctx context.Context, s *set) (workload []uint32, _ e
 }
 
 // stopUnordered lets the units stop without waiting for any other unit.
-func (u *Unit) stopUnordered(ctx context.Context, s *set) {
+func (u *Unit) stopUnordered(ctx context.Context, units []*bus.Component) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	for _, c := range s.owned() {
+	for _, c := range units {
 		if !c.IsDown() {
 			_ = u.Systemd.StopUnordered(ctx, c.ID) // the caller tries again
 		}

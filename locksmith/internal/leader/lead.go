@@ -120,6 +120,10 @@ func (l *leader) leave(why error, ran time.Duration) {
 
 // stopCleanly returns nil if another machine may start the service.
 func (l *leader) stopCleanly() error {
+	overdue := time.AfterFunc(l.Deadline, func() {
+		l.setFailure(fmt.Sprintf("%s has been stopping for more than %v", l.Unit.Name, l.Deadline))
+	})
+	defer overdue.Stop()
 	if err := l.stop(l.term.alive); err != nil {
 		return err
 	}
@@ -235,7 +239,13 @@ func (l *leader) watch(ctx context.Context) error {
 		if err := m.judge(ctx, s, l.has(succeededFile), time.Now()); err != nil && ctx.Err() == nil {
 			return l.blame(ctx, err)
 		}
-		switch {
+		switch stopped := stoppedVitalPart(s); {
+		case stopped != nil:
+			l.setStatus(standby.Leading, "leading since %s, but %s is stopped", clockTime(l.began), stopped.ID)
+			l.setFailure(fmt.Sprintf("%s is stopped. To start it, run there: systemctl start %[1]s", stopped.ID))
+			if isReported {
+				isReported = l.store.SetRunning(ctx, time.Time{}) != nil
+			}
 		case isReported:
 		case m.isRunning:
 			l.setStatus(standby.Leading, "leading since %s", clockTime(l.began))

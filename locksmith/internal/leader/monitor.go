@@ -108,23 +108,35 @@ func isListening(s *set) bool {
 
 func hasFailed(c *bus.Component) bool { return c.IsDown() && c.Active == "failed" }
 
-// failedVitalPart returns a failed part without which the service does not work, or nil. A part is vital if the service requires
-// it. For a service that only stands for its daemons, so is the last one of them, and the last instance of a template.
+// failedVitalPart returns a failed part without which the service does not work, or nil.
 func failedVitalPart(s *set) *bus.Component {
-	isDaemon := func(c *bus.Component) bool { return isService(c.ID) && !c.OneShot }
 	for _, part := range s.parts {
-		if !hasFailed(part) {
-			continue
-		}
-		template := part.ID[:strings.Index(part.ID, "@")+1] // "" for a unit that is no instance
-		hasPeer := slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
-			return isDaemon(c) && !c.IsDown() && strings.HasPrefix(c.ID, template)
-		})
-		if slices.Contains(part.RequiredBy, s.main.ID) || (s.main.Sub == "exited" && isDaemon(part) && !hasPeer) {
+		if hasFailed(part) && (slices.Contains(part.RequiredBy, s.main.ID) || wasLastDaemon(s, part)) {
 			return part
 		}
 	}
 	return nil
+}
+
+// stoppedVitalPart is failedVitalPart for a part that is only inactive. That is no reason to hand over: an operator may work on
+// it, or run it without systemd. A part that is no instance and has exited by itself may just be done.
+func stoppedVitalPart(s *set) *bus.Component {
+	for _, part := range s.parts {
+		if wasLastDaemon(s, part) && (strings.Contains(part.ID, "@") || part.Signal != 0) {
+			return part
+		}
+	}
+	return nil
+}
+
+// wasLastDaemon reports whether the service only stands for its daemons, of which part is one, and all are down. For an instance,
+// only those of its template count.
+func wasLastDaemon(s *set, part *bus.Component) bool {
+	isDaemon := func(c *bus.Component) bool { return isService(c.ID) && !c.OneShot }
+	template := part.ID[:strings.Index(part.ID, "@")+1] // "" for a unit that is no instance
+	return s.main.Sub == "exited" && isDaemon(part) && !slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
+		return isDaemon(c) && !c.IsDown() && strings.HasPrefix(c.ID, template)
+	})
 }
 
 // runCheck gives a service that has just started until the deadline to pass.

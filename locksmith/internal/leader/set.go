@@ -36,6 +36,14 @@ func (s *set) isBusy() bool {
 	})
 }
 
+// nextToStop returns the units whose stop is queued, and waits for no other unit of the set.
+func (s *set) nextToStop() []*bus.Component {
+	queued := slices.DeleteFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool { return !c.HasJob })
+	return slices.DeleteFunc(slices.Clone(queued), func(c *bus.Component) bool {
+		return slices.ContainsFunc(queued, func(later *bus.Component) bool { return slices.Contains(c.Before, later.ID) })
+	})
+}
+
 func (s *set) partNames() (names []string) {
 	for _, part := range s.parts {
 		names = append(names, part.ID)

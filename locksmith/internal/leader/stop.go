@@ -5,10 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
 )
+
+// deadlockTime is how long only holders must have jobs that run, until a stop counts as waiting for them.
+const deadlockTime = 500 * time.Millisecond
 
 // beginStop takes the permit away, and queues the stop of the set in systemd's order.
 func (u *Unit) beginStop(ctx context.Context) error {
@@ -44,10 +49,20 @@ func (u *Unit) stop(ctx context.Context) error {
 func (u *Unit) stopOnce(ctx context.Context) error {
 	var s *set
 	isQueued := func() bool { return u.beginStop(ctx) == nil }
+	progressed := time.Now()
 	hasSettled := func() bool {
 		var err error
 		s, err = u.readSet(ctx)
-		return err == nil && !s.isBusy() && u.killLeftovers(ctx, s)
+		switch {
+		case err != nil:
+		case !s.isBusy():
+			return u.killLeftovers(ctx, s)
+		case !u.waitsForHolders(ctx):
+			progressed = time.Now()
+		case time.Since(progressed) >= deadlockTime:
+			u.stopUnordered(ctx, s.nextToStop())
+		}
+		return false
 	}
 	if !poll(ctx, isQueued) || !poll(ctx, hasSettled) {
 		return context.Cause(ctx)
@@ -61,6 +76,18 @@ func (u *Unit) stopOnce(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// waitsForHolders reports whether systemd waits for nothing but holders. At a shutdown, it stops mounts and early services only
+// after the holders, which wait for just those stops.
+func (u *Unit) waitsForHolders(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	running, err := u.Systemd.RunningJobs(ctx)
+	return err == nil && len(running) > 0 && !slices.ContainsFunc(running, func(unit string) bool {
+		template, _, _ := strings.Cut(unit, "@")
+		return template != leaderTemplate && template != timerTemplate
+	})
 }
 
 func errNotStopped(c *bus.Component) error {

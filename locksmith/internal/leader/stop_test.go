@@ -121,3 +121,19 @@ func TestExitCodeOfADaemonIsNoFailedStop(t *testing.T) {
 		f.wantLeader(0, all[1])
 	})
 }
+
+func TestServiceIsDownWhileItsStopHangs(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		first := f.candidates(2)[0]
+		first.with(func() { first.stopTime = 3 * time.Minute })
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(first.stop)
+		for _, want := range []bool{false, true} {
+			time.Sleep(first.candidate.Deadline * 2 / 3)
+			if s := f.service(); s.IsDown() != want {
+				f.Errorf("the service is %+v, want down: %t", s, want)
+			}
+		}
+	})
+}

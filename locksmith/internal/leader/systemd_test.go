@@ -245,3 +245,5 @@ func (f *fakeSystemd) StartAt(_ context.Context, _, _ string, at time.Time) erro
 	f.call(func() { f.startsAt = at })
 	return nil
 }
+
+func (f *fakeSystemd) RunningJobs(context.Context) ([]string, error) { return nil, nil }

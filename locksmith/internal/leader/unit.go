@@ -22,6 +22,7 @@ type Systemd interface {
 	Timer(ctx context.Context, name string) (bus.Timer, error)
 	IsEnabled(ctx context.Context, unit string) (bool, error)
 	Processes(ctx context.Context, unit string) ([]bus.Process, error)
+	RunningJobs(context.Context) (units []string, err error)
 	State(context.Context) (string, error)
 	Start(ctx context.Context, unit string) error
 	StartAt(ctx context.Context, name, unit string, at time.Time) error
