@@ -22,8 +22,8 @@ func TestServiceWithParts(t *testing.T) {
 	s.writeUnits(map[string]string{
 		"db.service": "[Unit]\nWants=db@main.service claim.service\n" + stateOnly + "ExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n",
 		"db@.service": "[Unit]\nPartOf=db.service\nBefore=db.service\nRequiresMountsFor=/srv/disk/%i\n[Service]\nUser=nobody\nRestart=always\n" +
-			"ExecStart=/bin/sh -c 'trap \"\" TERM; while sleep 0.2; do echo \"$COORDD_SORT_KEY %H\"; done'\n" +
-			"StandardOutput=append:/srv/shared/db\nTimeoutStopSec=2\nPIDFile=/run/db.pid\n",
+			"ExecStart=/bin/sh -c 'trap \"test -e /run/obey && exit 0\" TERM; while :; do sleep 0.2; echo \"$COORDD_SORT_KEY %H\"; done'\n" +
+			"StandardOutput=append:/srv/shared/db\nStandardError=null\nTimeoutStopSec=2\nPIDFile=/run/db.pid\n",
 		"srv-disk.mount":             "[Mount]\nWhat=tmpfs\nWhere=/srv/disk\nType=tmpfs\n",
 		"srv-disk.mount.d/part.conf": "[Unit]\nPartOf=db.service\n",
 		"claim.service": "[Unit]\nPartOf=db.service\n" + stateOnly +
@@ -36,7 +36,7 @@ func TestServiceWithParts(t *testing.T) {
 	s.sh(s.a, "systemctl is-active exporter")
 	s.sh(s.b, "systemctl restart db db@other exporter; "+nothingOfDB)
 	s.await(s.b, "systemctl status --full lock-leader@db | grep 'parts: claim.service, db@main.service, exporter.service, srv-disk.mount'")
-	s.sh(s.a, "systemctl stop db@main")
+	s.sh(s.a, "touch /run/obey; systemctl stop db@main; rm /run/obey")
 	s.awaitProblem("service_without_leader", "systemctl start db@main.service")
 	s.sh(s.a, "systemctl start db@main")
 	s.await(s.c, servicesAreOK)
@@ -170,12 +170,14 @@ func (s *services) reboot(m *machines.Machine) {
 }
 
 func (s *services) reportHazards() {
+	s.b.WriteFile("/etc/fstab", "tmpfs /srv/disk/main tmpfs noauto\n")
 	s.b.WriteFile("/etc/systemd/system/metrics.service", "[Unit]\nWants=exporter.service\n"+sleeper)
 	s.sh(s.b, "systemctl daemon-reload; systemctl start metrics; systemctl show --value --property=MainPID metrics >/run/db.pid")
 	s.sh(s.a, "systemd-run --unit=transient --property=PartOf=db.service sleep 1d; mkdir /sys/fs/cgroup/elsewhere; "+
 		"systemctl show --value --property=MainPID exporter >/sys/fs/cgroup/elsewhere/cgroup.procs")
 	s.awaitProblem("service_not_confined", "exporter.service can start on a standby, because another service uses it too")
 	s.awaitProblem("service_not_confined", "the daemon of db@main.service runs outside systemd")
+	s.awaitProblem("service_not_confined", "on a standby mounts srv-disk-main.mount")
 	s.awaitProblem("service_not_confined", "transient.service can start on a standby")
 	s.awaitProblem("service_not_confined", "the main process of exporter.service has left its cgroup")
 	s.sh(s.b, "systemctl is-active exporter; systemctl cat exporter | grep metrics.service; systemctl disable --now lock-leader@db")

@@ -12,6 +12,8 @@ type Component struct {
 	DropIns    []string // paths
 	PartOf     []string
 	ConsistsOf []string // the loaded units that are PartOf= this one
+	Wants      []string
+	Requires   []string
 	Before     []string
 
 	WasActive        bool   // its last start has succeeded
@@ -28,7 +30,7 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 	var activated, deactivated, mainExited uint64
 	var lastMainPID uint32
 	values := map[string]any{
-		"DropInPaths": &c.DropIns, "PartOf": &c.PartOf, "ConsistsOf": &c.ConsistsOf,
+		"DropInPaths": &c.DropIns, "PartOf": &c.PartOf, "ConsistsOf": &c.ConsistsOf, "Wants": &c.Wants, "Requires": &c.Requires,
 		"Before": &c.Before, "ActiveEnterTimestampMonotonic": &activated, "ActiveExitTimestampMonotonic": &deactivated,
 	}
 	if strings.HasSuffix(name, ".service") {

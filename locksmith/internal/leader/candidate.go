@@ -36,8 +36,9 @@ type Candidate struct {
 
 	// Run owns these.
 	backOff     time.Duration
-	lastFailure error     // not nil until the back-off for it has passed
-	nextTurn    time.Time // the end of that back-off
+	lastFailure error         // not nil until the back-off for it has passed
+	nextTurn    time.Time     // the end of that back-off
+	crashPeriod time.Duration // if the last turn has ended with a crash loop
 
 	// controlling is held by whoever starts or stops units: the leader for its whole term, and else the surveyor.
 	controlling   sync.Mutex

@@ -71,6 +71,10 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because it has no gate. "+
 			"Put each PartOf= into a drop-in in /etc/systemd/system, reset no conditions, and run 'systemctl daemon-reload'", c.ID))
 	}
+	for _, mount := range u.mountsOnDemand(ctx, s) {
+		hazards = append(hazards, fmt.Sprintf("each start of %s on a standby mounts %s there. "+
+			"Give the mount a drop-in with PartOf=%[1]s or, if all machines may have it, mount it at boot", u.Name, mount))
+	}
 	for _, c := range s.owned() {
 		if pid := u.unmanagedProcess(ctx, c); pid != 0 {
 			hazards = append(hazards, fmt.Sprintf("the daemon of %s runs outside systemd, as process %d. "+
@@ -82,6 +86,23 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 		}
 	}
 	return hazards
+}
+
+// mountsOnDemand returns the mounts that are no parts, and that the set pulls in while a boot does not, as with noauto in fstab.
+func (u *Unit) mountsOnDemand(ctx context.Context, s *set) []string {
+	var needed []string
+	for _, c := range s.owned() {
+		needed = slices.Concat(needed, c.Wants, c.Requires)
+	}
+	slices.Sort(needed)
+	return slices.DeleteFunc(slices.Compact(needed), func(name string) bool {
+		isPart := slices.ContainsFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool { return c.ID == name })
+		if isPart || !strings.HasSuffix(name, ".mount") || name == "-.mount" || name == "tmp.mount" { // systemd adds those two itself
+			return true
+		}
+		mount, err := u.readOf(ctx, name)
+		return err != nil || mount.Load != "loaded" || len(mount.Triggers) > 0 || startsAtBoot(&mount)
+	})
 }
 
 func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {

@@ -217,7 +217,7 @@ func (l *leader) watch(ctx context.Context) error {
 		return failure{fmt.Errorf("start %s: %w", l.Unit.Name, err)}
 	}
 	started := time.Now()
-	m := &monitor{unit: l.Unit.Name, check: l.Check, deadline: l.Deadline, waitsSince: started}
+	m := l.newMonitor()
 	asked := l.term.hold.ReleaseAsked()
 	isReported := false
 	for {
@@ -237,6 +237,9 @@ func (l *leader) watch(ctx context.Context) error {
 		}
 		l.noteParts(s)
 		if err := m.judge(ctx, s, l.has(succeededFile), time.Now()); err != nil && ctx.Err() == nil {
+			if m.crashes >= maxFailures {
+				l.crashPeriod = m.crashPeriod
+			}
 			return l.blame(ctx, err)
 		}
 		switch stopped := stoppedVitalPart(s); {
@@ -255,6 +258,17 @@ func (l *leader) watch(ctx context.Context) error {
 			l.setFailure(fmt.Sprintf("%s has been starting for more than %v", l.Unit.Name, l.Deadline))
 		}
 	}
+}
+
+// newMonitor puts a service on probation after a recent crash loop: it works only once it has outlived its last runs.
+func (l *leader) newMonitor() *monitor {
+	m := &monitor{unit: l.Unit.Name, check: l.Check, deadline: l.Deadline, waitsSince: time.Now()}
+	if l.crashPeriod > 0 && time.Since(l.nextTurn) < healthyTime {
+		m.probation = min(2*l.crashPeriod, stableTime)
+		l.setFailure(l.Unit.Name + " has crashed again and again, and is not stable yet")
+	}
+	l.crashPeriod = 0
+	return m
 }
 
 func (l *leader) noteParts(s *set) {

@@ -32,16 +32,19 @@ func isFailure(err error) bool {
 
 // monitor judges a service that this machine leads. A restart or a reload by others is no failure.
 type monitor struct {
-	unit     string
-	check    []string
-	deadline time.Duration
+	unit      string
+	check     []string
+	deadline  time.Duration
+	probation time.Duration // in addition to settleTime
 
-	invocation   string    // at the last look
-	restarts     uint32    // at the last look
-	crashes      uint32    // restarts after a failure, since the service was last stable
-	waitsSince   time.Time // since when its start may have waited for units outside the set
-	activeSince  time.Time // zero unless it works
-	isRunning    bool      // this invocation has settled, and has passed its check
+	invocation   string // at the last look
+	restarts     uint32 // at the last look
+	crashes      uint32 // restarts after a failure, since the service was last stable
+	crashedAt    time.Time
+	crashPeriod  time.Duration // between the last two crashes
+	waitsSince   time.Time     // since when its start may have waited for units outside the set
+	activeSince  time.Time     // zero unless it works
+	isRunning    bool          // this invocation has settled, and has passed its check
 	nextCheck    time.Time
 	failedChecks int
 }
@@ -65,7 +68,7 @@ func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time
 		return failure{fmt.Errorf("systemd has restarted %s %d times", m.unit, m.crashes)}
 	case now.Sub(m.waitsSince) >= m.deadline:
 		return failure{fmt.Errorf("the start of %s has waited for other units for %v", m.unit, m.deadline)}
-	case !works, now.Sub(m.activeSince) < settleTime, now.Before(m.nextCheck), isPausing && m.isRunning:
+	case !works, now.Sub(m.activeSince) < settleTime+m.probation, now.Before(m.nextCheck), isPausing && m.isRunning:
 		return nil
 	}
 	return m.runCheck(ctx, now)
@@ -87,8 +90,12 @@ func (m *monitor) observe(s *set, works, hasSucceeded bool, now time.Time) {
 	switch {
 	case main.Restarts < m.restarts, hasSucceeded, works && now.Sub(m.activeSince) >= stableTime:
 		m.crashes = 0
-	default:
+	case main.Restarts > m.restarts:
 		m.crashes += main.Restarts - m.restarts
+		if !m.crashedAt.IsZero() {
+			m.crashPeriod = now.Sub(m.crashedAt)
+		}
+		m.crashedAt = now
 	}
 	isChanging := func(c *bus.Component) bool { return c.Active == "activating" || c.Active == "deactivating" }
 	if main.Active != "inactive" || !main.HasJob || slices.ContainsFunc(s.parts, isChanging) { // systemd limits those itself

@@ -101,6 +101,10 @@ func isSocket(name string) bool  { return strings.HasSuffix(name, ".socket") }
 func isService(name string) bool { return strings.HasSuffix(name, ".service") }
 func isTarget(name string) bool  { return strings.HasSuffix(name, ".target") }
 
+func startsAtBoot(c *bus.Component) bool {
+	return slices.ContainsFunc(slices.Concat(c.WantedBy, c.RequiredBy), isTarget)
+}
+
 // start queues the start of the service. It also starts the parts that the gate has skipped at the boot, and those in also.
 func (u *Unit) start(ctx context.Context, also ...string) error {
 	s, err := u.readSet(ctx)
@@ -113,7 +117,7 @@ func (u *Unit) start(ctx context.Context, also ...string) error {
 		wantedBy := slices.Concat(part.WantedBy, part.RequiredBy)
 		switch {
 		case part.Load != "loaded", part.RefusesStart, slices.Contains(wantedBy, u.Name):
-		case !slices.ContainsFunc(wantedBy, isTarget):
+		case !startsAtBoot(part):
 		case slices.Contains(part.Before, u.Name):
 			before = append(before, part.ID)
 		default:

@@ -137,3 +137,26 @@ func TestServiceIsDownWhileItsStopHangs(t *testing.T) {
 		}
 	})
 }
+
+func TestCrashLoopOnAllMachinesIsDown(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(2)
+		const firstRound = 10 // crashes, after which each machine has had its turn
+		for crash := range 3 * firstRound {
+			time.Sleep(5 * time.Second)
+			if s := f.service(); crash > firstRound && !s.IsDown() {
+				f.Fatalf("before crash %d, the service is %+v", crash, s)
+			}
+			for _, h := range all {
+				h.with(func() {
+					h.service.Restarts++
+					h.service.Invocation += "r"
+				})
+			}
+		}
+		time.Sleep(maxBackOff)
+		if s := f.service(); s.IsDown() {
+			f.Errorf("after the repair, the service is %+v", s)
+		}
+	})
+}

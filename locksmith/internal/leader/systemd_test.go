@@ -101,6 +101,7 @@ func (f *fakeSystemd) startService() {
 	token, _ := os.ReadFile(f.unit.path(tokenFile))
 	f.token, f.service.Result, f.service.Signal = string(token), "success", 0
 	f.service.Starts++
+	f.service.Restarts = 0
 	f.service.WasActive = true
 	f.isMounted = true
 	f.service.Invocation += "i"
