@@ -21,8 +21,8 @@ from ._deadlock import enter_async_block
 from ._errors import BusyError, Error
 from ._future import Future, subscribed, time_left
 from ._grant import BaseHold, Grant, format_scheduled
-from ._holds import Blocks, Use
-from ._owner import Caller, Owner, current_caller
+from ._holds import Actor, Blocks, Use, current_actor
+from ._owner import Owner
 from ._pool import Pool
 from ._request import Request
 
@@ -139,7 +139,7 @@ class AsyncBlock(BaseLock):
         self._async_blocks: Blocks[tuple[AsyncHold, _CancelScope]] = Blocks(request.name)
 
     async def __aenter__(self) -> AsyncHold:
-        use = self._holds.begin_use(by_block=True)
+        use = self._holds.begin_use(by_block=True, transferable=False)
         acquisition = self._new_acquisition(self._request)
         enter_async_block(acquisition)
         hold = await self._acquire_async(acquisition, use)
@@ -147,7 +147,7 @@ class AsyncBlock(BaseLock):
         return hold
 
     async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        caller = current_caller()
+        caller = current_actor()
         block = self._async_blocks.leave(caller_has_acquired=bool(self._holds.acquired_by(caller)))
         entered, scope = block or (None, None)
         reason = scope.leave() if scope else None
@@ -201,7 +201,7 @@ class AsyncLock(AsyncBlock):
     @_coroutine_function
     def release(self) -> Coroutine[Any, Any, None]:
         """Release what acquire has returned, like Lock.release."""
-        return self._release(current_caller())
+        return self._release(current_actor())
 
     async def _acquire(self, request: Request, use: Use) -> AsyncHold:
         return await self._acquire_async(self._new_acquisition(request), use)
@@ -212,7 +212,7 @@ class AsyncLock(AsyncBlock):
         except BusyError:
             return None
 
-    async def _release(self, caller: Caller) -> None:
+    async def _release(self, caller: Actor) -> None:
         hold = self._holds.to_release(caller)
         if isinstance(hold, AsyncHold):
             await hold.release()

@@ -19,8 +19,8 @@ from ._deadlock import prevent_deadlock
 from ._errors import BusyError, Error
 from ._future import block_on
 from ._grant import BaseHold, Grant, format_scheduled
-from ._holds import Blocks
-from ._owner import Owner, current_caller
+from ._holds import Blocks, current_actor
+from ._owner import Owner
 from ._request import Request
 
 
@@ -95,7 +95,7 @@ class Lock(AsyncBlock):
         return hold
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        caller = current_caller()
+        caller = current_actor()
         entered = self._blocks.leave(caller_has_acquired=bool(self._holds.acquired_by(caller)))
         hold = self._holds.to_exit(entered, caller)
         if isinstance(hold, Hold):
@@ -115,10 +115,10 @@ class Lock(AsyncBlock):
     def release(self) -> None:
         """Release what acquire has returned, like Hold.release.
 
-        It raises RuntimeError if this object has several holds, or if the caller has asked for a hold itself and the
-        present one belongs to another thread or task.
+        It raises RuntimeError if this object has several holds, or if it is used more than once and another thread,
+        task or job of a thread pool has acquired the hold.
         """
-        hold = self._holds.to_release(current_caller())
+        hold = self._holds.to_release(current_actor())
         if isinstance(hold, Hold):
             hold.release()
         elif hold:

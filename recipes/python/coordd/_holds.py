@@ -7,10 +7,11 @@ holder in. Like Future, these classes rely on atomic operations, because signal 
 from __future__ import annotations
 
 import inspect
+import itertools
+import threading
 from dataclasses import dataclass
-from types import CodeType
+from types import CodeType, FrameType
 from typing import Generic, TypeVar
-from weakref import WeakSet
 
 from ._grant import BaseHold
 from ._owner import Caller, current_caller, stack
@@ -70,12 +71,26 @@ class Blocks(Generic[T]):
         return block.value
 
 
-@dataclass(frozen=True)
+Actor = Caller | FrameType
+
+
+def current_actor() -> Actor:
+    """Return the running task or thread. In a pool, whose jobs share threads, return the job's frame."""
+    caller = current_caller()
+    if isinstance(caller, threading.Thread):
+        for frame in stack(inspect.currentframe()):
+            if frame.f_globals.get("__name__") == "concurrent.futures.thread":
+                return frame
+    return caller
+
+
+@dataclass
 class Use:
     """Who asks for a hold, and how."""
 
-    caller: Caller
+    caller: Actor
     by_block: bool
+    has_nested_use: bool = False
 
 
 class Holds:
@@ -84,25 +99,30 @@ class Holds:
     def __init__(self, request: Request) -> None:
         self._request = request
         self._holders: dict[BaseHold, Use] = {}
-        self._contenders: WeakSet[Caller] = WeakSet()
+        self._uses = itertools.count()
+        self._is_transferable = True
         self._was_acquired = False
 
-    def begin_use(self, *, by_block: bool = False) -> Use:
-        """Note that the caller asks for a hold. From now on it can release only its own, even if it gets none."""
-        caller = current_caller()
-        self._contenders.add(caller)
-        return Use(caller, by_block)
+    def begin_use(self, *, by_block: bool = False, transferable: bool = True) -> Use:
+        """Note that the caller asks for a hold."""
+        if next(self._uses) > 0 or not transferable:
+            self._is_transferable = False
+        use = Use(current_actor(), by_block)
+        for outer in self._holders.copy().values():
+            if outer.by_block and outer.caller is use.caller:
+                outer.has_nested_use = True
+        return use
 
     def add(self, hold: BaseHold, use: Use) -> None:
         self._was_acquired = True
         self._holders[hold] = use
         hold._grant.finished.subscribe(lambda: self._holders.pop(hold, None))
 
-    def acquired_by(self, caller: Caller) -> list[BaseHold]:
+    def acquired_by(self, caller: Actor) -> list[BaseHold]:
         """Return the holds that the caller has got outside of with statements, the latest last."""
         return [hold for hold, use in self._holders.copy().items() if use.caller is caller and not use.by_block]
 
-    def to_exit(self, entered: BaseHold | None, caller: Caller) -> BaseHold | None:
+    def to_exit(self, entered: BaseHold | None, caller: Actor) -> BaseHold | None:
         """Return the hold that the end of a block releases. entered is the hold with which the block began."""
         acquired = self.acquired_by(caller)
         if not entered:
@@ -111,19 +131,21 @@ class Holds:
             return acquired[-1]  # The block has released the lock, and acquired it again.
         return entered
 
-    def to_release(self, caller: Caller) -> BaseHold | None:
+    def to_release(self, caller: Actor) -> BaseHold | None:
         """Return the hold that the caller of release means, or None if all are released. Raise if that is in doubt."""
         name = self._request.name
         if not self._was_acquired:
             raise RuntimeError(f"{name} was not acquired")
-        holders = {hold: use.caller for hold, use in self._holders.copy().items() if not hold._grant.inherited()}
+        holders = {hold: use for hold, use in self._holders.copy().items() if not hold._grant.inherited()}
         if not holders:
             return None
-        candidates = [hold for hold, holder in holders.items() if holder is caller or caller not in self._contenders]
         # An exclusive lock has one real hold. A lost one beside it must not keep the real holder from releasing.
-        exclusive = self._request.excludes(self._request)
-        if len(holders) > 1 and not (exclusive and caller in self._contenders):
+        if len(holders) > 1 and not self._request.excludes(self._request):
             raise RuntimeError(f"{name} has several holds: call release on the hold that acquire has returned")
-        if not candidates:
+        # An object with a single use stands for its hold, and may be handed to another thread or task.
+        own = [hold for hold, use in holders.items() if use.caller is caller or self._is_transferable]
+        if not own:
             raise RuntimeError(f"another thread or task has acquired {name}: only hold.release() releases its hold")
-        return candidates[-1]
+        if holders[own[-1]].has_nested_use:  # The call may be the cleanup of a nested acquire that has failed.
+            raise RuntimeError(f"an enclosing block holds {name}: only its end or hold.release() releases that hold")
+        return own[-1]

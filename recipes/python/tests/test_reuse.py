@@ -84,16 +84,40 @@ class ThreadsTest(unittest.TestCase):
         self.readers.release()
 
     def test_failed_try_does_not_release_the_holder(self) -> None:
-        hold = self.on_other_thread(self.lock.try_acquire)
+        hold = self.on_other_thread(self.lock.acquire)
         self.assertIsNone(self.lock.try_acquire())
         self.assertRaisesRegex(RuntimeError, "another thread", self.lock.release)
-        self.assertTrue(hold and hold.valid)
+        self.assertTrue(hold.valid)
+        hold.release()
+
+    def test_only_the_first_use_can_be_handed_over(self) -> None:
+        first = self.lock.acquire()
         self.on_other_thread(self.lock.release)
+        self.assertFalse(first.valid)
+        with self.lock as second:
+            self.assertRaisesRegex(RuntimeError, "another thread", self.on_other_thread, self.lock.release)
+            self.assertTrue(second.valid)
+
+    def test_job_does_not_release_for_an_earlier_job_of_its_thread(self) -> None:
+        hold = self.on_other_thread(self.lock.acquire)
+        self.assertIsNone(self.on_other_thread(self.lock.try_acquire))
+        self.assertRaisesRegex(RuntimeError, "another thread", self.on_other_thread, self.lock.release)
+        self.assertTrue(hold.valid)
+        hold.release()
+
+    def test_failed_nested_try_does_not_release_the_block(self) -> None:
+        with self.lock as hold:
+            self.assertIsNone(self.lock.try_acquire())
+            self.assertRaisesRegex(RuntimeError, "enclosing block", self.lock.release)
+            self.assertTrue(hold.valid)
 
     def test_former_holder_neither_releases_nor_hinders_its_successors(self) -> None:
+        def take_a_turn() -> None:
+            self.lock.acquire()
+            self.lock.release()
+
         revoke(self.client, self.lock.acquire())
-        self.on_other_thread(self.lock.acquire)
-        self.on_other_thread(self.lock.release)
+        self.on_other_thread(take_a_turn)
         successor = self.on_other_thread(self.lock.acquire)
         self.assertRaises(coordd.LostError, self.lock.release)
         self.assertRaises(RuntimeError, self.lock.release)
@@ -136,8 +160,12 @@ class TasksTest(AsyncTest):
             finally:
                 await asyncio.shield(lock.release())
 
+        async def stranger() -> None:
+            await lock.release()
+
         async with lock:
-            pass
+            with self.assertRaisesRegex(RuntimeError, "another thread or task"):
+                await asyncio.create_task(stranger())
         hold = await asyncio.create_task(lock.acquire())
         with self.assertRaisesRegex(RuntimeError, "another thread or task"):
             await asyncio.create_task(careless())
