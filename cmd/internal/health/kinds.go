@@ -259,7 +259,7 @@ func recipeKinds() []Kind {
 			"Reboot that machine. Or remove what is left there, and then the file that the problem names.", nil,
 		}, {
 			ServiceNotConfined, Services, Warning, "The election cannot keep a part or a process of a service to one machine.",
-			"Change the units on each machine as the cause says, and run systemctl daemon-reload.", nil,
+			"Do on each machine what the cause says. After a change of a unit, run systemctl daemon-reload.", nil,
 		}, {
 			ServicePartFailed, Services, Warning, "A part of a service has failed on the leader, and the service goes on without it.",
 			"Repair the part, and start it. To fail over instead, name the part in Requires= of the service.", nil,

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/line"
@@ -98,7 +99,7 @@ func addServiceReports(s recipes.Service, found *findings) {
 	hosts := map[finding][]string{}
 	for _, c := range s.Candidates {
 		instance := instanceOf(s, c)
-		reported := []finding{{ServiceCleanupFailed, c.Report.FailedCleanup, instance}, {ServiceNotConfined, c.Report.Hazard, instance}}
+		reported := []finding{{ServiceCleanupFailed, c.Report.FailedCleanup, instance}, {ServiceNotConfined, hazardOf(s, c), instance}}
 		if c.IsReady {
 			reported = append(reported, finding{ServicePartFailed, c.Report.FailedParts, instance})
 		}
@@ -126,6 +127,21 @@ func addServiceReports(s recipes.Service, found *findings) {
 		}
 		found.add(p)
 	}
+}
+
+// hazardOf also knows a lock-leader@ of release 5: it campaigns with its unit as the reason, and has no report.
+func hazardOf(s recipes.Service, c recipes.ServiceCandidate) string {
+	places := slices.Clone(s.Waiting)
+	if s.Leader != nil {
+		places = append(places, *s.Leader)
+	}
+	for _, p := range places {
+		if instance, isUnit := strings.CutSuffix(p.Holder.Reason, ".service"); isUnit && p.Lease == c.Lease && c.Report.Unit == "" {
+			return "lock-leader@ still runs an earlier release, which knows neither parts nor failed stops. Upgrade locksmith, " +
+				"and run on the standbys and then on the leader, which hands over: systemctl restart " + input.ShellWord("lock-leader@"+instance)
+		}
+	}
+	return c.Report.Hazard
 }
 
 // instanceOf returns the instance of lock-leader@ on a machine. A candidate of release 5 does not name its unit.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -59,9 +58,11 @@ type Candidate struct {
 // store is the connection of one session.
 type store struct {
 	*recipes.Candidacy
-	client    *clientv3.Client
-	session   *recipes.Session
-	published atomic.Pointer[recipes.ServiceReport] // nil if the report in the store is unknown
+	client  *clientv3.Client
+	session *recipes.Session
+
+	publishing sync.Mutex            // held during a write of the report; guards published
+	published  recipes.ServiceReport // zero if the report in the store is unknown
 }
 
 // Run takes part in the election until ctx ends, through outages. It returns when the unit has no process.
@@ -187,8 +188,7 @@ func (c *Candidate) takeTurn(inSession context.Context, s *store) error {
 		return err
 	}
 	defer c.setTurn(nil)
-	s.published.Store(nil) // an operator may have removed the record since the last turn
-	c.wakeSurveyor()
+	c.republish(ctx, s) // a holder that campaigns without a report counts as one of release 5
 	leadership, err := c.campaign(ctx, s)
 	switch {
 	case err == nil:

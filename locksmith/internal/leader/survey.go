@@ -95,22 +95,33 @@ func (v *surveyor) stopStrays(ctx context.Context, s *set) {
 }
 
 // publish writes the report, unless the store is known to have it. After a failure, the next survey calls it again.
-func (v *surveyor) publish(ctx context.Context) {
-	v.mu.Lock()
-	s := v.store
-	v.mu.Unlock()
+func (c *Candidate) publish(ctx context.Context) {
+	c.mu.Lock()
+	s := c.store
+	c.mu.Unlock()
 	if s == nil {
 		return
 	}
-	report := v.currentReport()
-	if last := s.published.Swap(&report); last != nil && *last == report {
+	s.publishing.Lock()
+	defer s.publishing.Unlock()
+	report := c.currentReport()
+	if report == s.published {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if s.SetReport(ctx, report) != nil {
-		s.published.Store(nil)
+	s.published = recipes.ServiceReport{} // a write that fails may still be applied
+	if s.SetReport(ctx, report) == nil {
+		s.published = report
 	}
+}
+
+// republish writes the report in any case, because an operator may have removed the candidate's record since the last turn.
+func (c *Candidate) republish(ctx context.Context, s *store) {
+	s.publishing.Lock()
+	s.published = recipes.ServiceReport{}
+	s.publishing.Unlock()
+	c.publish(ctx)
 }
 
 func (c *Candidate) currentReport() recipes.ServiceReport {
