@@ -159,6 +159,26 @@ func awaitVoter(t *testing.T, s *Server) {
 	t.Fatal("the new member did not become a voter")
 }
 
+// A record that changes on disk raises the alarm, and also makes the store unreadable at the next start.
+func TestRebuildOfAnUnreadableStoreEndsTheAlarm(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	id := c.servers[2].storage.MemberID
+	c.stop(2)
+	check(t, os.Truncate(c.cfgs[2].layout().Store(), 5000))
+	raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: id}
+	for _, s := range c.servers[:2] { // either may send its store
+		soon(t, "the alarm", func() bool {
+			_, err := s.replica.Node.Propose(t.Context(), raise)
+			return err == nil
+		})
+		check(t, s.replica.Node.AwaitFlush(t.Context()))
+	}
+	check(t, Rebuild(t.Context(), c.cfgs[2], quiet))
+	c.start(t, 2)
+	soon(t, "the end of the alarm", func() bool { return len(c.servers[0].storage.Store.Alarms()) == 0 })
+}
+
 // TestRebuildOfARemovedMember checks that a rebuild does not bring back a member that was removed
 // on purpose.
 func TestRebuildOfARemovedMember(t *testing.T) {

@@ -148,8 +148,19 @@ func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse)
 		return err
 	}
 	r.Logger.Info("installed a snapshot of another member", "index", received.Index, "term", received.Term)
+	return r.noteAlarm()
+}
+
+// noteAlarm makes the next start end this member's alarm CORRUPT. If the old store was unreadable, only the new one shows the alarm.
+func (r *rebuild) noteAlarm() error {
 	if r.report.Diagnosis() != damage.Differs {
-		return nil
+		installed, err := damage.Examine(r.Dir)
+		if err != nil {
+			return fmt.Errorf("coordd: %w", err)
+		}
+		if installed.Diagnosis() != damage.Differs {
+			return nil
+		}
 	}
 	return r.Dir.SaveRebuild(r.FS, &datadir.Rebuild{Lost: r.MemberID, Why: "an alarm CORRUPT stood"})
 }
