@@ -227,6 +227,9 @@ func (s security) collectors() (all []prometheus.Collector) {
 func (s security) reportFiles(state *coordv1.MemberState) {
 	state.CertificateExpiresSeconds = s.earliestSeconds((*tlsconfig.Source).NotAfter)
 	state.CaExpiresSeconds = s.earliestSeconds(func(source *tlsconfig.Source) time.Time { return source.CANotAfter(time.Now()) })
+	if err := s.peer.Untrusted(); err != nil {
+		state.CertificateError = "its own peer port would refuse " + err.Error()
+	}
 	for _, source := range []*tlsconfig.Source{s.client, s.peer} {
 		if source == nil || state.GetSecret().GetError() != "" {
 			continue

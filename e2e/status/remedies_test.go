@@ -136,7 +136,7 @@ func TestOneCAForBothPorts(t *testing.T) {
 	ca := harness.NewCA(t, "ca")
 	own := ca.Issue(t, "own")
 	served := ca.Issue(t, "served")
-	flags := append(ca.ClientFlags(served), ca.PeerFlags(own)...)
+	flags := append(ca.ClientFlags(served), ca.PeerFlags(ca.CA.Issue(t, ca.Dir, "peer", "peer", nil))...)
 	store := harness.StartSpec(t, cluster.Spec{Size: 1, ClientScheme: "https", PeerScheme: "https", Flags: flags})
 	run := func(args ...string) *exec.Cmd {
 		cmd := harness.Command(t, harness.Coordctl, ca.Args(own, append(args, "--endpoints", store.Members[0].ClientURL)...)...)
@@ -167,5 +167,10 @@ func TestOneCAForBothPorts(t *testing.T) {
 	harness.WriteFile(t, served.KeyFile, harness.ReadFile(t, own.KeyFile))
 	await(t, protection, "unprotected certificate_unusable")
 	harness.WriteFile(t, served.KeyFile, key)
+	await(t, protection, "unprotected")
+
+	harness.NewCA(t, "other").CA.Issue(t, ca.Dir, "peer", "peer", nil)
+	awaitAdvice(t, protection, "its own peer port would refuse")
+	ca.CA.Issue(t, ca.Dir, "peer", "peer", nil)
 	await(t, protection, "unprotected")
 }

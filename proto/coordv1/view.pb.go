@@ -595,7 +595,7 @@ type MemberState struct {
 	// history_bytes is Folder.history of all keys. Earlier releases leave it absent.
 	HistoryBytes *int64 `protobuf:"varint,30,opt,name=history_bytes,json=historyBytes,proto3,oneof" json:"history_bytes,omitempty"`
 	// certificate_error says why the member cannot use the present content of its files of certificates, keys, CAs and
-	// revocation lists. It serves with what it has read before, and would not start again.
+	// revocation lists. It keeps serving, but may fail to start again or to make new connections with other members.
 	CertificateError string `protobuf:"bytes,31,opt,name=certificate_error,json=certificateError,proto3" json:"certificate_error,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -98,7 +98,7 @@ var situations = [][]situation{
 	{{"disks full", alarm(pb.AlarmType_NOSPACE, coordv1.DiskAlarmID), nil, []string{adviceDisarm, adviceLimit}}},
 	{{"corrupt", alarm(pb.AlarmType_CORRUPT, 2), []string{adviceRebuild, adviceRestart}, append([]string{adviceRolling}, writes...)}},
 	{{"files gone", func(f *facts) { f.state(1).MissingFiles = []string{"db"} }, []string{"snapshot save"}, slices.Concat(restarts, writes)}},
-	{{"unusable certificate", func(f *facts) { f.state(2).CertificateError = "no such file" }, nil, restarts}},
+	{{"unusable certificate", func(f *facts) { f.state(1).CertificateError = "no such file" }, nil, restarts}},
 	{{"expired CA", func(f *facts) { f.state(1).CaExpiresSeconds = 1 }, []string{"Restart nothing"}, restarts}},
 	{{"two clusters", func(f *facts) { f.state(1).ClaimedBy = []string{"x"} }, nil, slices.Concat(restarts, writes, []string{adviceStart})}},
 	{

@@ -194,8 +194,8 @@ func protectionKinds() []Kind {
 			ClientNamesDiffer, Protection, Warning, "A name in --client-names is in the certificates of only some members.",
 			"Give all members the same --client-names, and restart one after the other.", nil,
 		}, {
-			CertificateUnusable, Protection, Warning, "A member cannot use its file of a certificate, a key, a CA or a revocation list. It serves with the earlier content.",
-			"Correct the file, and do not restart the member before that. It reads the file again by itself.", nil,
+			CertificateUnusable, Protection, Warning, "A member cannot use its file of a certificate, a key, a CA or a revocation list, or does not trust its own new peer certificate.",
+			"Correct the file, and restart no member before that. The member reads the file again by itself.", nil,
 		}, {
 			CertificateExpires, Protection, Warning, "A certificate of a member expires in less than a week, or has expired.",
 			"Replace the file of --cert-file or --peer-cert-file. The member reads it again without a restart.", []string{"CoorddCertificateExpires"},

@@ -150,7 +150,7 @@ func addCertificates(f *facts, found *findings) {
 			found.add(Problem{
 				Code:    CertificateUnusable,
 				Subject: m.Label(),
-				Summary: "Member " + m.Label() + " cannot use its certificate files, so it would not start again.",
+				Summary: "Member " + m.Label() + " cannot use its certificate files, so a restart or a new connection may fail.",
 				Cause:   why,
 			})
 		}

@@ -72,11 +72,12 @@ func whyNoReturn(view *coordv1.ObserveMembersResponse, m *coordv1.MemberView, no
 		return m.Label() + " has lost its data files"
 	case m.GetState().GetSecret().GetError() != "":
 		return m.Label() + " cannot use its secret file"
-	case m.GetState().GetCertificateError() != "":
-		return m.Label() + " cannot use its certificate files"
 	}
 	hasPassed := func(seconds int64) bool { return seconds != 0 && seconds <= now.Unix() }
 	for _, peer := range view.GetMembers() {
+		if peer.GetState().GetCertificateError() != "" {
+			return peer.Label() + " cannot use its certificate files"
+		}
 		if state := peer.GetState(); hasPassed(state.GetCertificateExpiresSeconds()) || hasPassed(state.GetCaExpiresSeconds()) {
 			return "a certificate or a CA of " + peer.Label() + " has expired"
 		}

@@ -51,8 +51,9 @@ type Options struct {
 
 // Source provides TLS configurations from the files. It is safe for concurrent use.
 type Source struct {
-	config  Config
-	options Options
+	config         Config
+	options        Options
+	trustedAtFirst bool // see Untrusted
 
 	mu       sync.Mutex
 	current  *credentials
@@ -73,6 +74,7 @@ func Open(c Config, o Options) (*Source, error) {
 	if err := s.refresh(); err != nil {
 		return nil, err
 	}
+	s.trustedAtFirst = s.current.untrusted == nil
 	return s, nil
 }
 
@@ -168,6 +170,7 @@ type credentials struct {
 	cert, client *tls.Certificate    // nil where there is none
 	cas          *x509.CertPool      // nil: the system's
 	trusted      []*x509.Certificate // the content of cas
+	untrusted    error               // the result of verifyOwn
 	revoked      map[string]bool     // serial numbers
 	secret       *derived            // nil without one
 }
@@ -195,6 +198,7 @@ func (c contents) parse(config *Config) (m *credentials, err error) {
 			return nil, &fs.PathError{Op: "read", Path: name, Err: fmt.Errorf("it is no revocation list: %w", err)}
 		}
 	}
+	m.untrusted = m.verifyOwn(config)
 	return m, nil
 }
 
