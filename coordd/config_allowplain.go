@@ -94,3 +94,15 @@ func (c *Config) admitAllowPlain(data *storage.Storage) error {
 	}
 	return data.Dir.SetNote(data.FS, datadir.MovesToSecret)
 }
+
+// noteMoveBeforeRebuild is admitAllowPlain for data that a rebuild is about to create. Their peer URLs may have https, but only
+// members with the secret can have sent those.
+func (c *Config) noteMoveBeforeRebuild() error {
+	if !c.AllowPlain || c.firstSecret {
+		return nil
+	}
+	if err := disk.OS().MkdirAll(c.layout().Member()); err != nil {
+		return fmt.Errorf("coordd: --data-dir %s: %w", c.dataDir(), err)
+	}
+	return c.layout().SetNote(disk.OS(), datadir.MovesToSecret)
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/secret"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // pairOf returns the settings of a cluster of two members.
@@ -124,4 +125,32 @@ func TestInterruptedSwitchContinues(t *testing.T) {
 
 	check(t, os.Remove(pair[0].layout().Protected(false))) // as after a crash just before the end
 	runPair(t, pair, awaitSwitch)
+}
+
+func TestErasedMemberIsRebuiltDuringTheMove(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := startTrio(t)
+	c.put(t, 0, "kept")
+	file := secretFile(t, secret.New())
+	for i := range c.cfgs {
+		c.stop(i)
+		c.cfgs[i].SecretFile = file
+		c.cfgs[i].AllowPlain = true
+		c.start(t, i)
+		c.awaitReady(t, i)
+	}
+	client := connectTo(t, c.servers[0])
+	for _, m := range c.servers[0].storage.Store.Members() {
+		soon(t, "the switch of "+m.GetName(), func() bool {
+			_, err := client.MemberUpdate(t.Context(), m.GetId(), member.AllWithTLS(m.GetPeerUrls()))
+			return err == nil
+		})
+	}
+	c.stop(1)
+	check(t, os.RemoveAll(c.cfgs[1].DataDir))
+	check(t, Rebuild(t.Context(), c.cfgs[1], quiet))
+	c.start(t, 1)
+	awaitVoter(t, c.servers[1])
+	c.checkHas(t, 1, "kept")
 }

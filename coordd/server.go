@@ -266,5 +266,8 @@ func Rebuild(ctx context.Context, cfg Config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+	if err := cfg.noteMoveBeforeRebuild(); err != nil {
+		return cfg.layout().AdviseAccess(err)
+	}
 	return storage.Rebuild(ctx, cfg.forStorage(security.peer.Dial, log))
 }
