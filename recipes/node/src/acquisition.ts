@@ -54,7 +54,7 @@ export class Acquisition implements Waiter, Holder {
 
   constructor(
     private readonly context: Context,
-    private readonly target: Target,
+    readonly target: Target,
     private readonly waitMs: number,
   ) {
     this.shared = target.kind === "shared_lock";

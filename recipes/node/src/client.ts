@@ -233,6 +233,9 @@ export class Client {
       const cancel = onDeadline(now() + this.#timeoutMs, resolve);
       void Promise.allSettled(this.#active.values()).then(() => resolve(cancel()));
     });
+    for (const { isHolding, target } of this.#active.keys()) {
+      if (isHolding) this.#context.warnings.showHeldAfterClose(target.name);
+    }
     this.#transport.close();
   }
 

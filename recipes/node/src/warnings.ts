@@ -21,6 +21,10 @@ export class Warnings {
     );
   }
 
+  showHeldAfterClose(name: string): void {
+    this.show(`the client is closed, but keeps ${name} until its work ends, it is released, or the process exits`);
+  }
+
   showUnconfirmedRelease(name: string): void {
     const text = `the cluster has not confirmed the release of ${name}: others may have to wait until its lease ends`;
     process.emitWarning(text, "CoorddWarning");

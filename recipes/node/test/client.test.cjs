@@ -66,8 +66,9 @@ test("a hold that nobody releases does not keep the process alive after close", 
       await client.close();
       console.log("closed");
     });`;
-  const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], { timeout: 120_000 });
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, ["-e", program], { timeout: 120_000 });
   assert.equal(stdout, "closed\n");
+  assert.match(stderr, /closed, but keeps a until/);
 });
 
 test("close resolves after the release", async ({ name }) => {
