@@ -50,7 +50,10 @@ func TestKnownCorruptMemberNeedsNoRestore(t *testing.T) {
 
 func TestCorruptMemberWaitsForTheOneThatIsDown(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, 3)
+	file := harness.NewSecretFile(t)
+	store := harness.StartSpec(t, cluster.Spec{Size: 3, Join: 3, SecretFile: file, Flags: []string{smallQuota}})
+	s := siteOf(t, &harness.Protected{Cluster: store, SecretFile: file, Dir: t.TempDir()})
+	s.await("")
 	root := s.with(append(s.AsRoot(), "members")...)
 	corrupt := s.Members[1]
 	s.raiseCorrupt(harness.MemberID(t, s.rootClient(), corrupt))

@@ -24,6 +24,7 @@ const (
 	adviceDisarm  = "alarm disarm"
 	adviceLimit   = "coordctl limit --"
 	adviceSwitch  = "secret switch"
+	adviceRestore = "restore the cluster"
 	adviceRotate  = "move the new line"
 )
 
@@ -53,6 +54,11 @@ func fill(file, inUse, history int64) func(*facts) {
 			s.HistoryBytes = &history
 		})
 	}
+}
+
+func corruptJoiner(f *facts) {
+	alarm(pb.AlarmType_CORRUPT, 2)(f)
+	f.state(2).Joins = true
 }
 
 func setSecret(state *coordv1.SecretState) func(*facts) {
@@ -96,7 +102,11 @@ var situations = [][]situation{
 	}, []string{adviceLimit}, nil}},
 	{{"no room for a copy", func(f *facts) { f.state(2).Disk = &coordv1.DiskState{FreeBytes: 1e6, Low: true} }, nil, []string{adviceDefrag, adviceLimit}}},
 	{{"disks full", alarm(pb.AlarmType_NOSPACE, coordv1.DiskAlarmID), nil, []string{adviceDisarm, adviceLimit}}},
-	{{"corrupt", alarm(pb.AlarmType_CORRUPT, 2), []string{adviceRebuild, adviceRestart}, append([]string{adviceRolling}, writes...)}},
+	{
+		{"corrupt", corruptJoiner, []string{adviceRebuild, adviceRestart}, append([]string{adviceRolling}, writes...)},
+		{"corrupt with etcd's flags", alarm(pb.AlarmType_CORRUPT, 2), nil, slices.Concat(restarts, writes)},
+		{"all differ", alarm(pb.AlarmType_CORRUPT, 0), []string{adviceRestore}, slices.Concat(restarts, writes)},
+	},
 	{{"files gone", func(f *facts) { f.state(1).MissingFiles = []string{"db"} }, []string{"snapshot save"}, slices.Concat(restarts, writes)}},
 	{{"unusable certificate", func(f *facts) { f.state(1).CertificateError = "no such file" }, nil, restarts}},
 	{{"expired CA", func(f *facts) { f.state(1).CaExpiresSeconds = 1 }, []string{"Restart nothing"}, restarts}},
@@ -110,7 +120,7 @@ var situations = [][]situation{
 		}, nil, []string{advicePromote}},
 		{"stuck", func(f *facts) { f.state(3).Stuck = true }, nil, restarts},
 		{"no leader", func(f *facts) { f.each(func(s *coordv1.MemberState) { s.Status.Leader = 0 }) }, nil, slices.Concat(restarts, writes)},
-		{"down", func(f *facts) { f.silence(3) }, []string{adviceStart}, append([]string{adviceRotate, adviceRemove, "--cluster"}, restarts...)},
+		{"down", func(f *facts) { f.silence(3) }, []string{adviceStart}, append([]string{adviceRotate, adviceRemove, adviceRestore, "--cluster"}, restarts...)},
 		{"not started", func(f *facts) {
 			f.silence(3)
 			f.member(3).Name = ""

@@ -82,6 +82,10 @@ func (v memberView) allDiffer(alarmed []uint64) Problem {
 			"stop " + few(wrong) + ", end the alarms, and then rebuild as in " + rebuildPage + ". Otherwise see docs/guides/restore.md."
 		p.Commands = append(p.Commands, commented("coordctl endpoint hashkv --cluster", "shows the hashes"))
 	}
+	if silent := v.silent(); len(silent) > 0 {
+		p.Remedy = "Restore nothing yet. First bring back " + few(silent) + ", whose data can show which member is right, and check again. " +
+			"If you cannot, see " + rebuildPage + "#the-alarm-corrupt."
+	}
 	return p
 }
 
@@ -104,6 +108,10 @@ func (v memberView) oneDiffers(id uint64, now time.Time) Problem {
 		p.Remedy = "Do not rebuild it yet, because " + why + ". See " + rebuildPage + "."
 	case v.isEtcd:
 		p.Remedy = "Replace the member with an empty one, and then end the alarm."
+	case !m.GetState().GetJoins(): // its flags are unknown, and a damaged store may not name the other members
+		p.Remedy = "Check its disk and memory. Make sure that its --initial-cluster names the other members too, " +
+			"and then start it once with --rebuild-from-peers. The others keep the quorum. See " + rebuildPage + "."
+		p.Commands = []string{commented("coordctl member list", "shows the names and peer URLs")}
 	default:
 		p.Commands = []string{
 			commented("echo COORDD_REBUILD_FROM_PEERS=true >> /etc/coordd/coordd.env", "on "+name),
