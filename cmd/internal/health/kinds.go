@@ -161,7 +161,7 @@ func memberKinds() []Kind {
 			"Read the log of its machine. If it belongs to another cluster, take it out of the endpoints of all clients.", nil,
 		}, {
 			EndpointsSilent, Members, Warning, "All members answer, but at least as many endpoints as there are voters do not. They may be the real cluster.",
-			"If these machines are retired, take them out of the endpoints. Otherwise the member that answers was erased, restored or forced: " +
+			"If these machines have left on purpose, add them again or take them out of the endpoints. Otherwise the member that answers may be erased: " +
 				"keep clients away from it, and see " + rebuildPage + "#the-first-member-has-lost-its-data.", nil,
 		}, {
 			TooFewVoters, Members, Warning, "The cluster has two voters, or fewer than it wants.",

@@ -174,7 +174,7 @@ func (v memberView) addFault(found *findings, m *coordv1.MemberView, now time.Ti
 // adviseRestart returns a sentence on the restart of a member. Only the operator can check the condition under which it helps.
 func (v memberView) adviseRestart(m *coordv1.MemberView, condition string, now time.Time) string {
 	if why := safety.WhyNotRestart(v.ObserveMembersResponse, m, now); why != "" {
-		return "A restart is a risk, because " + why + "."
+		return condition + ", a restart is a risk, because " + why + "."
 	}
 	return condition + ", restart it: the others keep the quorum."
 }
@@ -281,14 +281,14 @@ func (v memberView) noQuorum(working int) Problem {
 		return p
 	}
 	asked := v.labelOf(v.GetAskedId())
-	p.Remedy = "This is what " + asked + " sees. If the others have a leader, repair the network of " + asked + ". Otherwise start them. Then nothing is lost."
+	p.Remedy = "This is what " + asked + " sees. If the others have a leader, repair the network of " + asked + ". Otherwise start those that have their data. Then nothing is lost."
 	p.Commands = []string{
 		commented("coordctl status members", "on "+few(silent)+": do they run, and have a leader?"),
 	}
 	p.Commands = append(p.Commands, v.start(few(silent))...)
 	if host, _ := v.stranger(); host != "" {
 		p.Remedy = "This is what " + asked + " sees. It has refused " + host + ", which has another secret. If the others have a leader, " +
-			"copy their secret file to " + asked + ". Otherwise start them. Then nothing is lost."
+			"copy their secret file to " + asked + ". Otherwise start those that have their data. Then nothing is lost."
 	}
 	if !v.isEtcd {
 		p.Commands = append(p.Commands, commented("coordctl member plan", "if they are lost: shows how to recover"))
