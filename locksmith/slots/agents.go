@@ -42,8 +42,8 @@ type Status struct {
 	Unhealthy bool `json:"unhealthy,omitempty"`
 	// KeepsFailing says that the checks of an unhealthy or failed machine have been failing for a while, without a break.
 	KeepsFailing bool `json:"keeps_failing,omitempty"`
-	// Suspect says that those failures do not show a service to be down. The fault may be that of the checks.
-	Suspect bool `json:"suspect,omitempty"`
+	// Severity orders such machines: it is higher if more checks find a service down.
+	Severity int `json:"severity,omitempty"`
 	// Forgotten is set by Report. It says that nobody waits for the machine although it is unhealthy: see [Group.Forget].
 	Forgotten bool `json:"forgotten,omitempty"`
 	// CountsUnhealthy is set by Report. An agent of an earlier release lacks it: that agent does not count unhealthy machines as down.

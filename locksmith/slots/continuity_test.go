@@ -1,15 +1,10 @@
 package slots
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -43,29 +38,13 @@ func TestNoGrantRightAfterAnOutage(t *testing.T) {
 	}
 }
 
-func TestGapsOfTheStore(t *testing.T) {
-	answer := func(cluster uint64, revision int64) *clientv3.TxnResponse {
-		return &clientv3.TxnResponse{Header: &pb.ResponseHeader{ClusterId: cluster, Revision: revision}}
-	}
-	for name, c := range map[string]struct {
-		resp  *clientv3.TxnResponse
-		err   error
-		isGap bool
-	}{
-		"a later revision":    {answer(1, 11), nil, false},
-		"a canceled request":  {nil, context.Canceled, false},
-		"an earlier revision": {answer(1, 9), nil, true},
-		"another cluster":     {answer(2, 11), nil, true},
-		"a full store":        {nil, rpctypes.ErrNoSpace, true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			var seen continuity
-			seen.observe(time.Now(), answer(1, 10), nil)
-			time.Sleep(time.Second)
-			seen.observe(time.Now(), c.resp, c.err)
-			if seen.hasRecentGap() != c.isGap {
-				t.Errorf("%s: a gap: %v", name, !c.isGap)
-			}
-		})
-	}
+func TestNewClientInheritsAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, coordtest.Start(t).NewClient(t).Client, "web")
+		setPolicy(t, g, Policy{CountMissing: true})
+		g.Continuity().Inherit(time.Now().Add(-time.Second))
+		if _, err := g.Acquire(t.Context(), Record{ID: "a"}); !errors.Is(err, ErrRefused) {
+			t.Errorf("Acquire returns %v, want a refusal", err)
+		}
+	})
 }

@@ -31,7 +31,7 @@ func (a *Absence) Record() Record {
 func (s *Snapshot) Absent(group string) []Absence { return s.census().absent(group) }
 
 // Down returns the machines that the limits count: the holders of all groups and, where the policy has CountMissing, the
-// absent and the unhealthy machines. Their phase is [Silent], [Missing], "unhealthy" or "suspect". Silent ones count because
+// absent and the unhealthy machines. Their phase is [Silent], [Missing] or "unhealthy". Silent ones count because
 // a doubt must not allow a reboot.
 func (s *Snapshot) Down() []Record { return s.census().down() }
 

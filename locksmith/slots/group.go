@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/continuity"
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
 )
@@ -24,7 +25,7 @@ type Scope struct {
 	base   string // key prefix of policy and standing
 	dryRun bool   // changes decide, and write nothing
 
-	continuity *continuity // nil unless the scope is a group
+	continuity *continuity.Tracker // nil unless the scope is a group
 }
 
 func (s *Scope) policyKey() string   { return s.base + "policy" }
@@ -191,7 +192,7 @@ func NewGroup(c *clientv3.Client, prefix, name string) (*Group, error) {
 
 func groupOf(c *clientv3.Client, prefix, name string) *Group {
 	base := prefix + termsOfGroups + url.QueryEscape(name) + "/"
-	return &Group{Scope: Scope{client: c, prefix: prefix, group: name, base: base, continuity: &continuity{}}, Fleet: NewFleet(c, prefix)}
+	return &Group{Scope: Scope{client: c, prefix: prefix, group: name, base: base, continuity: &continuity.Tracker{}}, Fleet: NewFleet(c, prefix)}
 }
 
 // DryRun makes all later changes through g and g.Fleet write nothing. They return what they would return, but a new

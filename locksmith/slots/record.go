@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/coordd/coordd/locksmith/internal/health"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -85,6 +86,8 @@ type Record struct {
 	// the position. It is 0 in a record that was not read from the store.
 	Fence    int64 `json:"fence,omitempty"`
 	modified int64 // mod revision of the key
+
+	verdict health.Verdict // of an unhealthy machine in [Snapshot.Down]
 }
 
 // Name returns the host name or, without one, the machine id.

@@ -9,7 +9,8 @@ import (
 
 // CheckLimits returns a [*RefusedError] if the other machines that are down leave no room for the machine of this slot. That can
 // happen after the grant: a machine breaks or gets a slot because it is down, or an operator lowers a limit. The verdict is that on the
-// machine itself. If the machine is down, only holders count. If it is suspect, other suspects do not. CheckLimits writes nothing.
+// machine itself. If the machine is down, only holders count. Unhealthy machines count only with a higher verdict.
+// CheckLimits writes nothing.
 func (s *Slot) CheckLimits(ctx context.Context, verdict health.Verdict) error {
 	t := s.group.begin(ctx, "check the limits for "+s.Record.ID)
 	d := &decision{group: s.group, want: s.Record, isFailing: verdict != health.MayServe}

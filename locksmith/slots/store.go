@@ -170,7 +170,7 @@ func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...
 		return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
 	})
 	if t.continuity != nil {
-		t.continuity.observe(sent, resp, err)
+		t.continuity.Observe(sent, resp, err)
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" { // callers of Txn know their keys better
 		err = withNeededRole(err, t.prefix, ops)

@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,22 +16,18 @@ import (
 // be its repair, and takes nothing more out of service. So a machine whose checks keep failing waits neither for other
 // unhealthy machines, nor for the healthy ones before it in the queue. Those leave room for it, because they count it.
 //
-// A suspect machine may still serve. It passes other suspects, so that one cause on all machines does not block its own repair.
-// But it waits for the other unhealthy machines.
+// But it waits for a machine that is more broken than itself, or whose failures are too young to tell: see [health.Verdict].
 
-// The phases of such machines in [Snapshot.Down]. No stored record has them.
-const (
-	unhealthyPhase Phase = "unhealthy"
-	suspectPhase   Phase = "suspect"
-)
+// unhealthyPhase is the phase of such a machine in [Snapshot.Down]. No stored record has it.
+const unhealthyPhase Phase = "unhealthy"
 
-func (r *Record) isUnhealthy() bool { return r.Phase == unhealthyPhase || r.Phase == suspectPhase }
+func (r *Record) isUnhealthy() bool { return r.Phase == unhealthyPhase }
 
-func (r *Record) isFailing() bool { return r.isUnhealthy() && r.Failed != "" }
+func (r *Record) isFailing() bool { return r.verdict != health.MayServe }
 
 // isPassedBy reports whether a machine with this verdict need not count r as down.
 func (r *Record) isPassedBy(verdict health.Verdict) bool {
-	return (verdict == health.Down && r.isUnhealthy()) || (verdict == health.Suspect && r.Phase == suspectPhase)
+	return r.isUnhealthy() && (verdict == health.Down || (r.isFailing() && r.verdict <= verdict))
 }
 
 func (s *Status) isUnhealthy() bool { return s.Unhealthy || s.State == failedState }
@@ -48,9 +45,7 @@ func (c *census) unhealthy(group string) (found []Record) {
 		r.Phase, r.Reason = unhealthyPhase, "it is not healthy"
 		if a.KeepsFailing {
 			r.Failed = "its health checks keep failing"
-		}
-		if a.Suspect {
-			r.Phase = suspectPhase
+			r.verdict = cmp.Or(health.Verdict(a.Severity), health.Down)
 		}
 		if !slices.ContainsFunc(c.holders, func(h Record) bool { return h.isSameMachine(&r) }) {
 			found = append(found, r)
@@ -62,13 +57,9 @@ func (c *census) unhealthy(group string) (found []Record) {
 // verdictOn returns what the status of the machine of want says, if the machine counts as down because its checks keep failing.
 func (c *downCounts) verdictOn(want *Record) health.Verdict {
 	for _, r := range c.of("").byID[want.ID] {
-		if !r.isFailing() || !r.isSameMachine(want) {
-			continue
+		if r.isFailing() && r.isSameMachine(want) {
+			return r.verdict
 		}
-		if r.Phase == suspectPhase {
-			return health.Suspect
-		}
-		return health.Down
 	}
 	return health.MayServe
 }
@@ -78,8 +69,11 @@ func (c *downCounts) isFailing(want *Record) bool { return c.verdictOn(want) != 
 // addViewsOfFailing sets forFailing.
 func (c *downCounts) addViewsOfFailing(down []Record) {
 	c.forFailing = map[health.Verdict]*downCounts{}
-	for _, verdict := range []health.Verdict{health.Suspect, health.Down} {
-		c.forFailing[verdict] = countDown(slices.DeleteFunc(slices.Clone(down), func(r Record) bool { return r.isPassedBy(verdict) }))
+	for i := range down {
+		verdict := down[i].verdict
+		if down[i].isFailing() && c.forFailing[verdict] == nil {
+			c.forFailing[verdict] = countDown(slices.DeleteFunc(slices.Clone(down), func(r Record) bool { return r.isPassedBy(verdict) }))
+		}
 	}
 }
 
@@ -115,7 +109,7 @@ func (g *Group) findUnhealthy(t *operation, awaited *mvccpb.KeyValue, revision, 
 }
 
 // unhealthyThatMatter is findUnhealthy for a decision. A machine whose own checks keep failing reads only a few of the others:
-// enough for the order in a short queue, and for a suspect in a small group. So a grant costs no more if one cause has broken the
+// enough for the order in a short queue, and for the verdicts of a small group. So a grant costs no more if one cause has broken the
 // whole fleet.
 func (d *decision) unhealthyThatMatter(t *operation, g *Group, awaited *mvccpb.KeyValue, revision int64) (_ []Record, isAll bool, _ error) {
 	if !d.isFailing {

@@ -84,6 +84,7 @@ func copyAgentStatus(ctx context.Context, g *slots.Group, r *slots.Record) error
 // newPipeline returns the pipeline of a request, with the rules that the store has.
 func (m *Machine) newPipeline(way rules.Way, want slots.Record) *pipeline.Pipeline {
 	want.Group = m.Group.Name()
+	m.Group.Continuity().Inherit(m.Agent.GapEnd)
 	return &pipeline.Pipeline{
 		Request:   admission.Request{Record: want, Way: way, Obey: m.Agent.Rules.Obey},
 		Admission: admission.Controller{Group: m.Group, Binding: rollout.NewStore(m.Store, m.Prefix).Binding},

@@ -129,6 +129,9 @@ func (m *simulated) RemovePlaceholder(context.Context) error {
 	return m.logindErr
 }
 func (m *simulated) Health(context.Context) (string, error) {
+	if m.sick == oneOfTwoChecks {
+		return "", health.WithVerdict(errors.New(m.sick), health.Suspect+1)
+	}
 	if m.sick == silentBus {
 		return "", errors.New(m.sick)
 	}

@@ -117,20 +117,31 @@ func TestOneFailedCheckDoesNotLetAMachinePass(t *testing.T) {
 	})
 }
 
-// silentBus is the sickness of a machine whose checks get no answer.
-const silentBus = "the bus does not answer"
+// The sicknesses of a machine that may still serve.
+const (
+	silentBus      = "the bus does not answer"
+	oneOfTwoChecks = "the unit is active, but its port refuses"
+)
 
-func TestMachineWhoseChecksCannotRunMayServe(t *testing.T) {
-	inPair(t, func(one, two *world) {
-		one.becomes("nginx is down")
-		two.becomes(silentBus)
-		two.machine.wanted = []string{"libc"}
-		two.later(time.Minute)
-		two.rebooted(0)
-		two.why("one (unhealthy)")
-		one.becomes("")
-		two.rebooted(1)
-	})
+func TestMachineWaitsForOneThatIsMoreBroken(t *testing.T) {
+	for name, c := range map[string]struct{ own, other string }{
+		"checks that cannot run": {silentBus, "nginx is down"},
+		"a wrong check":          {oneOfTwoChecks, "nginx is down"},
+		"neither is dead":        {silentBus, oneOfTwoChecks},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inPair(t, func(one, two *world) {
+				one.becomes(c.other)
+				two.becomes(c.own)
+				two.machine.wanted = []string{"libc"}
+				two.later(time.Minute)
+				two.rebooted(0)
+				two.why("one (unhealthy)")
+				one.becomes("")
+				two.rebooted(1)
+			})
+		})
+	}
 }
 
 func TestSuspectsDoNotBlockEachOther(t *testing.T) {

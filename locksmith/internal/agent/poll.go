@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/changes"
+	"github.com/coordd/coordd/locksmith/internal/continuity"
 	"github.com/coordd/coordd/locksmith/internal/mirror"
 	"github.com/coordd/coordd/locksmith/internal/setup"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -37,7 +38,8 @@ type subject struct {
 // poller has the state of the polls in one group.
 type poller struct {
 	client            *clientv3.Client
-	schedule          *mirror.Mirror // runs while the schedule of the group keeps the machine waiting
+	continuity        *continuity.Tracker // an idle agent makes few other requests
+	schedule          *mirror.Mirror      // runs while the schedule of the group keeps the machine waiting
 	subjects          []subject
 	ofSlots           int // so many subjects come first, and have only keys below the prefix of the slots
 	polled, polledAll time.Time
@@ -47,7 +49,7 @@ type poller struct {
 func (a *Agent) newPoller() *poller {
 	reads := a.Group.ReadsOf(a.Self.ID, a.Self.Hostname)
 	always, never := func() bool { return true }, func() bool { return false }
-	p := &poller{client: reads.Client, subjects: []subject{
+	p := &poller{client: reads.Client, continuity: a.Group.Continuity(), subjects: []subject{
 		{changes.Track(reads.Slot...), always, a.expireComparison, func(_, until time.Time) { a.sameSlotUntil = until }},
 		{changes.Track(reads.Terms...), always, a.expireTerms, func(_, until time.Time) { a.canary.Confirm(until) }},
 		{changes.Track(reads.Status...), never, a.presence.Expire, func(now, _ time.Time) { a.presence.Confirm(now) }},
@@ -150,7 +152,10 @@ func (a *Agent) stopPolls() {
 }
 
 func (p *poller) read(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	return slots.Txn(ctx, p.client, "poll", nil, reads...)
+	sent := time.Now()
+	resp, err := slots.Txn(ctx, p.client, "poll", nil, reads...)
+	p.continuity.Observe(sent, resp, err)
+	return resp, err
 }
 
 func (p *poller) ask(ctx context.Context, due []subject, now time.Time) error {

@@ -30,10 +30,11 @@ func (a *Agent) status() slots.Status {
 		Rollouts: a.follower.Consent(a.since), Notifies: a.Settings.Notify.IsSet(), OthersReboot: a.OthersReboot,
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
-	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy // earlier releases know only this reason to wait
-	isChecked := a.state.isWithoutSlot() || (a.state == Failed && a.why.Has(reason.Unhealthy))
-	s.KeepsFailing = isChecked && a.canary.Verdict() != health.MayServe
-	s.Suspect = isChecked && a.canary.Verdict() == health.Suspect
+	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy                     // earlier releases know only this reason to wait
+	if a.state.isWithoutSlot() || (a.state == Failed && a.why.Has(reason.Unhealthy)) { // otherwise no checks run
+		s.KeepsFailing = a.canary.Verdict() != health.MayServe
+		s.Severity = int(a.canary.Verdict())
+	}
 	if q.Wanted != "" {
 		s.NextKernel = a.journal.Upgrade.To.Kernel
 	}

@@ -39,7 +39,7 @@ func (w *Watch) SetHealthy() {
 }
 
 // Verdict returns what the checks have shown for health.stable_for.
-func (w *Watch) Verdict() health.Verdict { return w.failures.Verdict(w.Settings.Health.StableFor) }
+func (w *Watch) Verdict() health.Verdict { return w.failures.Verdict() }
 
 // Expire makes the next step read the policy.
 func (w *Watch) Expire() { w.askedAt, w.hasAnswer = time.Time{}, false }
@@ -76,7 +76,7 @@ func (w *Watch) readPolicy(ctx context.Context) error {
 // Run runs the checks now. Their result counts for [Watch.Verdict].
 func (w *Watch) Run(ctx context.Context, now time.Time) (instances string, failed error) {
 	instances, failed = w.CheckHealth(ctx)
-	w.failures.Observe(now, failed, w.Settings.Poll+setup.CheckTimeout)
+	w.failures.Observe(now, failed, w.Settings.Health.StableFor, w.Settings.Poll+setup.CheckTimeout)
 	return instances, failed
 }
 

@@ -25,9 +25,9 @@ type Checks struct{ Input config.Input }
 
 // Health is the answer to POST /health.
 type Health struct {
-	Instances string `json:"instances"`
-	Failed    string `json:"failed,omitempty"`
-	IsOutage  bool   `json:"outage,omitempty"` // see [health.AsOutage]
+	Instances string         `json:"instances"`
+	Failed    string         `json:"failed,omitempty"`
+	Verdict   health.Verdict `json:"verdict,omitempty"`
 }
 
 // Blocks is [host.Host.Blocks].
@@ -55,10 +55,8 @@ func (c Checks) Health(ctx context.Context) (instances string, failed error) {
 		return "", err
 	case here != nil:
 		return here.HealthAfterRestart(ctx)
-	case answer.IsOutage:
-		return answer.Instances, health.AsOutage(errors.New(answer.Failed))
 	case answer.Failed != "":
-		return answer.Instances, errors.New(answer.Failed)
+		return answer.Instances, health.WithVerdict(errors.New(answer.Failed), answer.Verdict)
 	}
 	return answer.Instances, nil
 }

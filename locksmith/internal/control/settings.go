@@ -20,6 +20,9 @@ type Settings struct {
 	Quorum   bool           `json:"quorum"`          // blockers.quorum
 	Rules    *Rules         `json:"rules,omitempty"` // agents of earlier releases send none; Find then reads the files
 
+	// GapEnd is when the agent last found the store away, full or restored. A command is too young to know.
+	GapEnd time.Time `json:"gap_end,omitzero"`
+
 	Source Source `json:"-"`
 }
 

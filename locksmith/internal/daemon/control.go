@@ -35,6 +35,9 @@ func (c *controller) private() http.Handler {
 	mux.Handle("GET /settings", answer(func(context.Context) any {
 		p := c.settings.current.Load()
 		s := control.SettingsOf(p.Settings)
+		if p.Group != nil {
+			s.GapEnd = p.Group.Continuity().GapEnd()
+		}
 		if login := p.store.login.client; login.Password != "" { // root need not send a file that another user names
 			s.Store.Username, s.Password, s.Store.PasswordFile = login.Username, login.Password, ""
 		}
@@ -65,7 +68,7 @@ func (c *controller) private() http.Handler {
 func (c *controller) health(ctx context.Context) control.Health {
 	instances, err := c.settings.current.Load().host.HealthAfterRestart(ctx)
 	if err != nil {
-		return control.Health{Instances: instances, Failed: err.Error(), IsOutage: health.ShowsOutage(err)}
+		return control.Health{Instances: instances, Failed: err.Error(), Verdict: health.VerdictOf(err)}
 	}
 	return control.Health{Instances: instances}
 }

@@ -135,7 +135,7 @@ func (f *Follower) restartConfig(job *restartJob) restart.Config {
 		Wait: rollout.MaxLifetime, StableFor: checks.StableFor, Deadline: cmp.Or(checks.Deadline, rollout.MaxLifetime) + checks.StableFor,
 		Admission: admission.Controller{Candidates: f.Candidates},
 		Health:    f.Machine.Health, Report: func(string) {}, OnWait: job.onWait, Proceed: job.proceed,
-		Rollout: job.task.Rollout.ID, FailingFor: checks.StableFor,
+		Rollout: job.task.Rollout.ID, FailingFor: checks.StableFor, GapEnd: f.Group.Continuity().GapEnd(),
 	}
 }
 

@@ -31,25 +31,29 @@ const (
 // Health runs all checks once. The error lists on one line what has not passed. instances changes
 // when one of the checked units is started again.
 //
-// The error is a [health.AsOutage] if the check of a service has failed. The checks of the boot and of the system are none: a
-// machine serves although logrotate has failed.
+// The error has a [health.Verdict]. The checks of the boot and of the system look at no service: a machine serves although
+// logrotate has failed.
 func (h *Host) Health(ctx context.Context) (instances string, err error) {
 	var failed []string
-	isOutage := false
+	outages := 0
 	for _, p := range h.check(ctx) {
 		instances += strings.Join(p.found, "") + ","
 		if p.err != nil {
 			failed = append(failed, p.name+": "+p.err.Error())
-			isOutage = isOutage || health.ShowsOutage(p.err)
+		}
+		if health.VerdictOf(p.err) == health.Down {
+			outages++
 		}
 	}
-	if len(failed) > 0 {
-		err = errors.New(line.Few(failed, "; ", maxQuoted))
+	if len(failed) == 0 {
+		return instances, nil
 	}
-	if isOutage {
-		err = health.AsOutage(err)
+	c := &h.Settings.Health
+	verdict := health.Suspect + health.Verdict(outages)
+	if outages > 0 && outages >= len(c.Units)+len(c.HTTP)+len(c.TCP)+len(c.Exec) {
+		verdict = health.Down
 	}
-	return instances, err
+	return instances, health.WithVerdict(errors.New(line.Few(failed, "; ", maxQuoted)), verdict)
 }
 
 // HealthAfterRestart is Health without the check that waits for the end of the boot: the restart may be a part of it.
@@ -88,7 +92,7 @@ func (h *Host) check(ctx context.Context) (all probes) {
 	}
 	for _, argv := range c.Exec {
 		add("exec "+argv[0], func(ctx context.Context) error {
-			return checkProgram(ctx, argv, len(c.HTTP)+len(c.TCP)+len(c.Units) == 0)
+			return checkProgram(ctx, argv)
 		})
 	}
 	all.run(ctx, checksAtOnce, c.Timeout)
@@ -114,19 +118,17 @@ const (
 	exitNotFound      = 127
 )
 
-// checkProgram runs a check of the operator's. A program can fail for reasons of its own, such as the agent's sandbox. So it shows
-// an outage only if no other kind of check looks at a service.
-func checkProgram(ctx context.Context, argv []string, isOnlyKind bool) error {
+func checkProgram(ctx context.Context, argv []string) error {
 	result, err := command.Run(ctx, argv, command.Options{})
-	hasRun := errors.Is(err, context.DeadlineExceeded) // it waits for a service that hangs
-	if err == nil {
-		hasRun = result.ExitCode != exitNotExecutable && result.ExitCode != exitNotFound
-		err = result.ExitError()
-	}
-	if hasRun && isOnlyKind {
+	switch {
+	case errors.Is(err, context.DeadlineExceeded): // it waits for a service that hangs
 		return health.AsOutage(err)
+	case err != nil:
+		return err
+	case result.ExitCode == exitNotExecutable, result.ExitCode == exitNotFound:
+		return result.ExitError()
 	}
-	return err
+	return health.AsOutage(result.ExitError())
 }
 
 // requestError marks the error of a request as an outage if the service refuses it, drops it or hangs. Other errors, such as those

@@ -46,12 +46,12 @@ func (p *Pipeline) Regain(ctx context.Context, r slots.Record, now time.Time) er
 	return nil
 }
 
-// ErrServes accompanies a refusal of [Pipeline.CheckRoom] unless the checks keep showing an outage. An agent may then give up the slot
+// ErrServes accompanies a refusal of [Pipeline.CheckRoom] unless the machine is [health.Down]. An agent may then give up the slot
 // that it has kept after a failure, and queue again.
 var ErrServes = errors.New("the machine may be serving")
 
 // CheckRoom returns a [*slots.RefusedError] if the limits do not let the machine go down now, although it has a slot. A drained
-// machine always has room. A machine whose checks keep showing an outage needs it at most from other holders.
+// machine always has room. For a machine whose checks keep failing, see [slots.Slot.CheckLimits].
 func (p *Pipeline) CheckRoom(ctx context.Context) error {
 	if p.Slot() == nil || p.Request.IsDrained {
 		return nil
@@ -70,7 +70,7 @@ func (p *Pipeline) CheckRoom(ctx context.Context) error {
 		verdict = p.Admission.Examine(ctx)
 	}
 	repairsRestart := p.Request.Unit != "" && p.Slot().Record.Phase != slots.Held
-	if verdict == health.Down && (repairsRestart || p.Request.WasDrained) {
+	if (repairsRestart && verdict == health.Down) || (p.Request.WasDrained && verdict > health.Suspect) {
 		return nil
 	}
 	if verdict != health.MayServe {

@@ -104,7 +104,7 @@ func printBroken(w io.Writer, p *plan.Plan) {
 
 func printCountedAsDown(w io.Writer, group string, unhealthy []string) {
 	fmt.Fprintf(w, "\nUnhealthy machines count as down: %s\n", line.Printable(line.Few(unhealthy, ", ", maxNamesInCell)))
-	fmt.Fprintf(w, "To let others go down beside one of them, run: locksmithctl --group '%s' forget HOST\n", line.Printable(group))
+	fmt.Fprintf(w, "Repair them first. To let others go down beside one of them, run: locksmithctl --group '%s' forget HOST\n", line.Printable(group))
 }
 
 // needsReboot is the state of a machine that waits for a rollout.

@@ -71,6 +71,8 @@ type Config struct {
 	Health func(context.Context) (instances string, failed error)
 	// FailingFor is for how long Health must show an outage before the machine counts as out of service.
 	FailingFor time.Duration
+	// GapEnd is when the agent that asks for the restart last found the store away, full or restored.
+	GapEnd time.Time
 	// IsShuttingDown reports whether the machine is known to shut down.
 	IsShuttingDown func(context.Context) bool
 	// Inhibit keeps the machine from shutting down until release is called.
@@ -133,6 +135,7 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 
 // run is Run with the lock of the machine. waiting limits the wait for the slots. After [ErrStandby] they may still be held.
 func (c *Config) run(ctx, waiting context.Context, systemd Systemd) error {
+	c.Group.Continuity().Inherit(c.GapEnd)
 	t, err := c.awaitClearTurn(waiting, systemd)
 	if err != nil {
 		return err

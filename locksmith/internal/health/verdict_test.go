@@ -25,9 +25,9 @@ func TestOutageMustLast(t *testing.T) {
 		now := time.Unix(1, 0)
 		for _, failed := range c.results {
 			now = now.Add(c.interval)
-			failures.Observe(now, failed, time.Minute)
+			failures.Observe(now, failed, 10*time.Second, time.Minute)
 		}
-		if got := failures.Verdict(10 * time.Second); got != c.want {
+		if got := failures.Verdict(); got != c.want {
 			t.Errorf("%s: Verdict returns %v", name, got)
 		}
 	}
