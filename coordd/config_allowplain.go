@@ -19,10 +19,10 @@ import (
 // of its own.
 
 const (
-	certificatesToSecretPage = "docs/guides/tls.md#move-from-certificates-to-a-secret"
+	leaveCertificatesPage = "docs/guides/tls.md#move-from-certificates-to-a-secret"
 	// keepCertificates is the advice for a machine with both a secret and certificates of its own.
 	keepCertificates = "If the cluster runs with certificates, keep their flags, and start without --secret-file and --allow-plain. " +
-		"It cannot move to a secret one machine at a time: see " + certificatesToSecretPage
+		"It cannot move to a secret one machine at a time: see " + leaveCertificatesPage
 )
 
 func hasTLS(url string) bool { return member.WithTLS(url) == url }

@@ -85,7 +85,7 @@ func TestAllowPlainOpensNoClusterWithCertificates(t *testing.T) {
 		if err == nil {
 			s.Stop()
 		}
-		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), certificatesToSecretPage) {
+		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), leaveCertificatesPage) {
 			t.Errorf("%s: %v, want a refusal that names the page", name, err)
 		}
 	}

@@ -57,7 +57,7 @@ func (s *Server) followSwitch(cfg *Config) error {
 	case !cfg.hasSecret() || cfg.protected:
 		return nil
 	case leavesCertificates:
-		s.log.Warn("the members have used certificates of their own, and this machine talks only to those with the secret; see " + certificatesToSecretPage)
+		s.log.Warn("the members have used certificates of their own, and this machine talks only to those with the secret; see " + leaveCertificatesPage)
 	case allUseTLS(members):
 		return s.markProtected(cfg)
 	case cfg.onlySecret() && len(members) > 1: // a sole member, as after a restore, has nobody to call
@@ -70,7 +70,7 @@ func (s *Server) followSwitch(cfg *Config) error {
 // adviseMoveOf says how members without TLS between them get a secret.
 func adviseMoveOf(members []*coordpb.Member) string {
 	if slices.ContainsFunc(members, func(m *coordpb.Member) bool { return slices.ContainsFunc(m.GetClientUrls(), hasTLS) }) {
-		return "see " + certificatesToSecretPage
+		return "see " + leaveCertificatesPage
 	}
 	return "to move a running cluster, give --allow-plain too"
 }
