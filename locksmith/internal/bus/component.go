@@ -18,6 +18,7 @@ type Component struct {
 
 	WasActive        bool   // its last start has succeeded
 	ControlPID       uint32 // of ExecStartPre=, ExecStop= and the like
+	Type             string // simple, forking, …
 	PIDFile          string
 	RemainsAfterExit bool
 	// IsStateOnly says that the service is active without a main process, or was so before its stop. Its commands set up
@@ -35,7 +36,7 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 	}
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
-			"ControlPID": &c.ControlPID, "PIDFile": &c.PIDFile, "RemainAfterExit": &c.RemainsAfterExit,
+			"ControlPID": &c.ControlPID, "PIDFile": &c.PIDFile, "Type": &c.Type, "RemainAfterExit": &c.RemainsAfterExit,
 			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &mainExited,
 		})
 	}

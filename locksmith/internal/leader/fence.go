@@ -37,20 +37,20 @@ func (u *Unit) Fence(ctx context.Context) error {
 		if s, err = u.readSet(ctx); err != nil {
 			return false
 		}
-		wasUp = wasUp || !s.isDown()
+		wasUp = wasUp || !s.hasStopped()
 		if time.Now().After(nextStop) {
 			u.stopUnordered(ctx, s.owned())
 			nextStop = time.Now().Add(stopInterval)
 		}
 		workload, err := u.killWorkload(ctx, s)
-		return err == nil && len(workload) == 0 && (s.isDown() || time.Now().After(deadline))
+		return err == nil && len(workload) == 0 && ((isStopping && s.hasStopped()) || time.Now().After(deadline))
 	})
 	if !isOver {
 		return ctx.Err()
 	}
 	err := u.recordFailedCommands(ctx, s)
 	for _, c := range s.owned() {
-		if !c.IsDown() {
+		if !hasStopped(c) {
 			err = errors.Join(err, u.recordFailedCleanup(errNotStopped(c)))
 		}
 	}

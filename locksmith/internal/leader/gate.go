@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
 )
@@ -76,9 +73,9 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 			"Give the mount a drop-in with PartOf=%[1]s or, if all machines may have it, mount it at boot", u.Name, mount))
 	}
 	for _, c := range s.owned() {
-		if pid := u.unmanagedProcess(ctx, c); pid != 0 {
-			hazards = append(hazards, fmt.Sprintf("the daemon of %s runs outside systemd, as process %d. "+
-				"Stop it, and start it only with systemctl", c.ID, pid))
+		if c.Type == "forking" && c.Sub == "exited" {
+			hazards = append(hazards, fmt.Sprintf("%s is active without a process, so its daemon has ended or has left its cgroup. "+
+				"Use User= or setpriv instead of su or, if it has no daemon, Type=oneshot", c.ID))
 		}
 		if u.hasLeftCgroup(ctx, c) {
 			hazards = append(hazards, fmt.Sprintf("the main process of %s has left its cgroup, so its children would outlive "+
@@ -113,29 +110,4 @@ func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
 	return slices.ContainsFunc(processes, func(p bus.Process) bool {
 		return p.PID == c.MainPID && !strings.HasPrefix(p.Cgroup+"/", c.Cgroup+"/")
 	})
-}
-
-// unmanagedProcess returns the living process in the PID file of a unit that is down, or 0. A file outside /run may be of an
-// earlier boot.
-func (u *Unit) unmanagedProcess(ctx context.Context, c *bus.Component) (pid uint32) {
-	if !c.IsDown() || !strings.HasPrefix(c.PIDFile, "/run/") {
-		return 0
-	}
-	// The file belongs to the daemon's user, who could make it a pipe.
-	file, err := os.OpenFile(c.PIDFile, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return 0
-	}
-	defer file.Close()
-	const maxBytes = 32
-	if _, err := fmt.Fscan(io.NewSectionReader(file, 0, maxBytes), &pid); err != nil {
-		return 0
-	}
-	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); err != nil {
-		return 0
-	}
-	if now, err := u.readOf(ctx, c.ID); err != nil || !now.IsDown() { // systemd has just started it
-		return 0
-	}
-	return pid
 }

@@ -29,6 +29,13 @@ func (s *set) isDown() bool {
 	return !slices.ContainsFunc(s.owned(), func(c *bus.Component) bool { return !c.IsDown() })
 }
 
+// hasStopped is isDown, but ignores jobs that are queued. Without the permit, those start nothing.
+func (s *set) hasStopped() bool {
+	return !slices.ContainsFunc(s.owned(), func(c *bus.Component) bool { return !hasStopped(c) })
+}
+
+func hasStopped(c *bus.Component) bool { return c.Active == "inactive" || c.Active == "failed" }
+
 // isBusy reports whether systemd starts or stops a unit of the set, or is about to.
 func (s *set) isBusy() bool {
 	return slices.ContainsFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool {

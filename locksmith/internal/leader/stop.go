@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/bus"
@@ -67,7 +69,7 @@ func (u *Unit) stopOnce(ctx context.Context) error {
 	if !poll(ctx, isQueued) || !poll(ctx, hasSettled) {
 		return context.Cause(ctx)
 	}
-	if err := u.recordFailedCommands(ctx, s); err != nil {
+	if err := errors.Join(u.recordFailedCommands(ctx, s), u.recordUnmanaged(ctx, s)); err != nil {
 		return err
 	}
 	for _, c := range s.owned() {
@@ -160,4 +162,39 @@ func (u *Unit) checkClean() error {
 		return fmt.Errorf("%s. Remove what it has left on that machine, and then the file %s", failed, u.cleanupRecord())
 	}
 	return nil
+}
+
+// recordUnmanaged records the daemons of the set that somebody has started without systemd. No stop reaches them.
+func (u *Unit) recordUnmanaged(ctx context.Context, s *set) (err error) {
+	for _, c := range s.owned() {
+		if pid := u.unmanagedProcess(ctx, c); pid != 0 {
+			err = errors.Join(err, u.recordFailedCleanup(fmt.Errorf("the daemon of %s runs outside systemd, as process %d", c.ID, pid)))
+		}
+	}
+	return err
+}
+
+// unmanagedProcess returns the living process in the PID file of a unit that is down, or 0. A file outside /run may be of an
+// earlier boot.
+func (u *Unit) unmanagedProcess(ctx context.Context, c *bus.Component) (pid uint32) {
+	if !c.IsDown() || !strings.HasPrefix(c.PIDFile, "/run/") {
+		return 0
+	}
+	// The file belongs to the daemon's user, who could make it a pipe.
+	file, err := os.OpenFile(c.PIDFile, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return 0
+	}
+	defer file.Close()
+	const maxBytes = 32
+	if _, err := fmt.Fscan(io.NewSectionReader(file, 0, maxBytes), &pid); err != nil {
+		return 0
+	}
+	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); err != nil {
+		return 0
+	}
+	if now, err := u.readOf(ctx, c.ID); err != nil || !now.IsDown() { // systemd has just started it
+		return 0
+	}
+	return pid
 }

@@ -48,6 +48,7 @@ func (v *surveyor) survey(ctx context.Context) {
 		return
 	}
 	v.setParts(s.partNames())
+	_ = v.recordUnmanaged(ctx, s) // the next survey tries again
 	var failed []string
 	if isBetweenTerms {
 		v.stopStrays(ctx, s)
