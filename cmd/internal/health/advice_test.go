@@ -200,3 +200,21 @@ func TestMemberThatOthersReachIsLeftAlone(t *testing.T) {
 		t.Errorf("the advice is:\n%s", advice)
 	}
 }
+
+func TestMemberThatAnswersClientsIsNotCalledStopped(t *testing.T) {
+	seenBy := func(asked uint64, silent ...int) attempt[memberView] {
+		f := healthy()
+		f.each(func(s *coordv1.MemberState) { s.Secret = nil })
+		f.members.value.AskedId = asked
+		f.silence(silent...)
+		return attempt[memberView]{fact: f.members}
+	}
+	for name, first := range map[string]attempt[memberView]{"with a quorum": seenBy(1, 3), "without one": seenBy(1, 2, 3)} {
+		advice := checkAdvice(t, situation{name: name, harmful: []string{"restart", "member plan"}, change: func(f *facts) {
+			f.members = factOf(chooseView([]attempt[memberView]{first, seenBy(3, 1, 2)}))
+		}})
+		if !strings.Contains(advice, "n3 runs") || !strings.Contains(advice, "peer certificates") {
+			t.Errorf("%s, the advice is:\n%s", name, advice)
+		}
+	}
+}

@@ -79,7 +79,7 @@ func (v memberView) allDiffer(alarmed []uint64) Problem {
 	if len(wrong) > 0 {
 		p.Cause = "the alarm CORRUPT is active for all members, and a majority has found other data on " + few(wrong)
 		p.Remedy = "Do not restore from " + few(wrong) + ". If the other members are a majority and have equal hashes, you need no restore: " +
-			"stop " + few(wrong) + ", end the alarms, and then rebuild as in " + rebuildPage + ". Otherwise see docs/guides/restore.md."
+			"stop " + few(wrong) + ", run 'coordctl alarm disarm', and then rebuild as in " + rebuildPage + ". Otherwise see docs/guides/restore.md."
 		p.Commands = append(p.Commands, commented("coordctl endpoint hashkv --cluster", "shows the hashes"))
 	}
 	if silent := v.silent(); len(silent) > 0 {

@@ -36,6 +36,20 @@ func (v memberView) addBrokenLinks(found *findings) {
 	}
 }
 
+// isIsolated reports whether a member answers the caller, but not the member that was asked.
+func (v memberView) isIsolated(m *coordv1.MemberView) bool {
+	return !v.isEtcd && !m.GetAnswered() && slices.Contains(v.running, m.GetId())
+}
+
+// adviseIsolated returns the remedy for an isolated member. The fault may be at either end of the connection.
+func (v memberView) adviseIsolated(m *coordv1.MemberView) string {
+	remedy := m.Label() + " runs and answers clients, so only the connections between the members fail. Check the firewall of the peer ports, and "
+	if v.member(v.GetAskedId()).GetState().GetSecret() != nil {
+		return remedy + "compare the secret files."
+	}
+	return remedy + "the peer certificates and CAs at both ends: see docs/guides/tls.md#if-a-connection-fails."
+}
+
 // connectedTo returns the names of the members that have a connection to m.
 func (v memberView) connectedTo(m *coordv1.MemberView) (names []string) {
 	for _, other := range sortedMembers(v) {

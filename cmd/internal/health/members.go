@@ -214,6 +214,9 @@ func (v memberView) down(m *coordv1.MemberView, cause string, now time.Time) Pro
 	case asked.CannotReach(m) && len(connected) > 0:
 		p.Remedy = "It is still connected to " + few(connected) + ". If that lasts, repair the network between it and " + asked.Label() + "."
 		return p
+	case v.isIsolated(m):
+		p.Remedy = v.adviseIsolated(m)
+		return p
 	case slices.ContainsFunc(v.Leader().GetState().GetPlan().GetMembers(), isRebooting):
 		p.Remedy = "Its machine has a reboot slot, so wait until it is back. If the machine runs, start the member."
 		return p
@@ -278,6 +281,11 @@ func (v memberView) noQuorum(working int) Problem {
 	p.Cause = strings.Join(causes, "; ")
 	if len(silent) == 0 {
 		p.Remedy = "Mend the problems of these voters. Then nothing is lost. If you cannot, see docs/guides/lost-quorum.md."
+		return p
+	}
+	if at := slices.IndexFunc(v.Voters(), v.isIsolated); at >= 0 {
+		p.Remedy = v.adviseIsolated(v.Voters()[at]) + " Start the voters that are down and have their data. Do not force a new cluster."
+		p.Commands = []string{v.readLog("each member")}
 		return p
 	}
 	asked := v.labelOf(v.GetAskedId())

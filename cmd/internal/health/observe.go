@@ -24,6 +24,8 @@ type memberView struct {
 	*coordv1.ObserveMembersResponse
 	// isEtcd says that the members were asked from here, and have told only their status and alarms.
 	isEtcd bool
+	// running has the IDs of the machines that have answered the caller at an endpoint, whether or not they answer in this view.
+	running []uint64
 }
 
 // member returns nil if no member has the ID.
@@ -152,6 +154,9 @@ func chooseView(all []attempt[memberView]) (memberView, error) {
 			if more > 0 || (more == 0 && a.err == nil && best.err != nil) {
 				best = a
 			}
+		}
+		for _, a := range views {
+			best.value.running = append(best.value.running, a.value.GetAskedId())
 		}
 		return best.value, nil
 	}
