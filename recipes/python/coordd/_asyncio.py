@@ -147,12 +147,11 @@ class AsyncBlock(BaseLock):
         return hold
 
     async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        caller = current_actor()
-        block = self._async_blocks.leave(caller_has_acquired=bool(self._holds.acquired_by(caller)))
+        block = self._async_blocks.leave(self._holds)
         entered, scope = block or (None, None)
         reason = scope.leave() if scope else None
         cancelled = isinstance(error, asyncio.CancelledError)
-        hold = self._holds.to_exit(entered, caller)
+        hold = self._holds.to_exit(entered, current_actor())
         if isinstance(hold, AsyncHold):
             await hold._release(confirm=error is None, until=now() + CLEANUP_SECONDS if cancelled else math.inf)
         if reason and cancelled:

@@ -95,9 +95,8 @@ class Lock(AsyncBlock):
         return hold
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        caller = current_actor()
-        entered = self._blocks.leave(caller_has_acquired=bool(self._holds.acquired_by(caller)))
-        hold = self._holds.to_exit(entered, caller)
+        entered = self._blocks.leave(self._holds)
+        hold = self._holds.to_exit(entered, current_actor())
         if isinstance(hold, Hold):
             hold._release(confirm=error_type is None)
 

@@ -54,7 +54,7 @@ class Blocks(Generic[T]):
     def enter(self, value: T) -> None:
         self._open[_Block(_statement_frame(), current_caller(), value)] = None
 
-    def leave(self, *, caller_has_acquired: bool) -> T | None:
+    def leave(self, holds: Holds) -> T | None:
         """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
         blocks = list(self._open.copy())
         frame = _statement_frame()
@@ -62,9 +62,9 @@ class Blocks(Generic[T]):
         own = [block for block in blocks if block.frame == frame]
         if not own:
             own = [block for block in blocks if block.caller is caller]
-        if not own and (caller_has_acquired or not blocks):
+        if not own and (holds.acquired_by(current_actor()) or not blocks):
             return None
-        if not own and len(blocks) > 1:
+        if not own and holds.is_reused:  # The caller may have failed to enter.
             raise RuntimeError(f"other threads or tasks have entered the blocks of {self._name}: use hold.release()")
         block = (own or blocks)[-1]
         del self._open[block]
@@ -100,12 +100,15 @@ class Holds:
         self._request = request
         self._holders: dict[BaseHold, Use] = {}
         self._uses = itertools.count()
+        self.is_reused = False
         self._is_transferable = True
         self._was_acquired = False
 
     def begin_use(self, *, by_block: bool = False, transferable: bool = True) -> Use:
         """Note that the caller asks for a hold."""
-        if next(self._uses) > 0 or not transferable:
+        if next(self._uses) > 0:
+            self.is_reused = True
+        if self.is_reused or not transferable:
             self._is_transferable = False
         use = Use(current_actor(), by_block)
         for outer in self._holders.copy().values():

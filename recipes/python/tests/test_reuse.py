@@ -70,7 +70,9 @@ class ThreadsTest(unittest.TestCase):
             self.assertRaises(RuntimeError, third.submit(self.readers.__exit__, None).result)
         self.readers.__exit__(None)
         self.assertEqual([hold.valid for hold in holds], [False, True])
-        self.readers.__exit__(None)
+        self.assertRaises(RuntimeError, self.readers.__exit__, None)
+        self.assertTrue(holds[1].valid)
+        self.other.submit(self.readers.__exit__, None).result()
         self.assertFalse(holds[1].valid)
 
     def test_release_refuses_several_holds(self) -> None:
