@@ -173,7 +173,8 @@ func (s *services) reboot(m *machines.Machine) {
 }
 
 func (s *services) reportHazards() {
-	s.b.WriteFile("/etc/fstab", "tmpfs /srv/disk/main tmpfs noauto\n")
+	s.b.WriteFile("/etc/fstab", "tmpfs /srv/disk/main tmpfs noauto,x-systemd.automount\n")
+	s.b.WriteFile("/etc/systemd/system/srv-disk.mount.d/check.conf", "[Unit]\nWants=systemd-fsck@dev-vdb.service\n")
 	s.b.WriteFile("/etc/systemd/system/metrics.service", "[Unit]\nWants=exporter.service\n"+sleeper)
 	s.sh(s.b, "systemctl daemon-reload; systemctl start metrics")
 	s.sh(s.a, "systemd-run --unit=script --property=PartOf=db.service --service-type=forking --remain-after-exit true")
@@ -182,7 +183,8 @@ func (s *services) reportHazards() {
 	s.sh(s.a, "systemd-run --unit=transient --property=PartOf=db.service sleep 1d; mkdir /sys/fs/cgroup/elsewhere; "+
 		"systemctl show --value --property=MainPID exporter >/sys/fs/cgroup/elsewhere/cgroup.procs")
 	s.awaitProblem("service_not_confined", "exporter.service can start on a standby, because another service uses it too")
-	s.awaitProblem("service_not_confined", "on a standby mounts srv-disk-main.mount")
+	s.awaitProblem("service_not_confined", "on a standby starts srv-disk-main.mount")
+	s.awaitProblem("service_not_confined", "on a standby starts systemd-fsck@dev-vdb.service")
 	s.awaitProblem("service_not_confined", "transient.service can start on a standby")
 	s.awaitProblem("service_not_confined", "the main process of exporter.service has left its cgroup")
 	s.sh(s.b, "systemctl is-active exporter; systemctl cat exporter | grep metrics.service; systemctl disable --now lock-leader@db")

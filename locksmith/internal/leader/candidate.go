@@ -60,6 +60,8 @@ type store struct {
 	*recipes.Candidacy
 	client  *clientv3.Client
 	session *recipes.Session
+	// isAbandoned lets the lease run out, so that a shutdown has time to remove what the stop has left. Run owns it.
+	isAbandoned bool
 
 	publishing sync.Mutex            // held during a write of the report; guards published
 	published  recipes.ServiceReport // zero if the report in the store is unknown
@@ -130,7 +132,13 @@ func (c *Candidate) takePart(ctx context.Context) error {
 
 func (c *Candidate) withStore(ctx context.Context, f func(*store) error) error {
 	return c.inSession(ctx, func(client *clientv3.Client, session *recipes.Session) error {
-		return f(&store{Candidacy: recipes.NewCandidacy(session, c.Name, c.MachineID), client: client, session: session})
+		s := &store{Candidacy: recipes.NewCandidacy(session, c.Name, c.MachineID), client: client, session: session}
+		err := f(s)
+		if s.isAbandoned {
+			session.Detach()
+			return errors.Join(err, c.remove(leaseFile))
+		}
+		return err
 	})
 }
 

@@ -68,9 +68,12 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because it has no gate. "+
 			"Put each PartOf= into a drop-in in /etc/systemd/system, reset no conditions, and run 'systemctl daemon-reload'", c.ID))
 	}
-	for _, mount := range u.mountsOnDemand(ctx, s) {
-		hazards = append(hazards, fmt.Sprintf("each start of %s on a standby mounts %s there. "+
-			"Give the mount a drop-in with PartOf=%[1]s or, if all machines may have it, mount it at boot", u.Name, mount))
+	for _, name := range u.diskUnitsOnDemand(ctx, s) {
+		remedy := fmt.Sprintf("Give it a drop-in with PartOf=%s or, if all machines may have it, start it at boot", u.Name)
+		if strings.HasPrefix(name, "systemd-fsck@") {
+			remedy = "That can damage a disk that the leader has mounted. Set the last field in /etc/fstab to 0"
+		}
+		hazards = append(hazards, fmt.Sprintf("each start of %s on a standby starts %s there. %s", u.Name, name, remedy))
 	}
 	for _, c := range s.owned() {
 		if c.Type == "forking" && c.Sub == "exited" {
@@ -85,20 +88,25 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 	return hazards
 }
 
-// mountsOnDemand returns the mounts that are no parts, and that the set pulls in while a boot does not, as with noauto in fstab.
-func (u *Unit) mountsOnDemand(ctx context.Context, s *set) []string {
+// diskUnitsOnDemand returns the units that touch a disk, are no parts, and that the set pulls in while a boot does not. These are
+// mounts, as with noauto in fstab, and the services that a mount needs, such as its fsck.
+func (u *Unit) diskUnitsOnDemand(ctx context.Context, s *set) []string {
 	var needed []string
 	for _, c := range s.owned() {
-		needed = slices.Concat(needed, c.Wants, c.Requires)
+		for _, name := range slices.Concat(c.Wants, c.Requires) {
+			if isMount(name) || (isMount(c.ID) && isService(name)) {
+				needed = append(needed, name)
+			}
+		}
 	}
 	slices.Sort(needed)
 	return slices.DeleteFunc(slices.Compact(needed), func(name string) bool {
 		isPart := slices.ContainsFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool { return c.ID == name })
-		if isPart || !strings.HasSuffix(name, ".mount") || name == "-.mount" || name == "tmp.mount" { // systemd adds those two itself
+		if isPart || name == "-.mount" || name == "tmp.mount" { // systemd adds those two itself
 			return true
 		}
-		mount, err := u.readOf(ctx, name)
-		return err != nil || mount.Load != "loaded" || len(mount.Triggers) > 0 || startsAtBoot(&mount)
+		c, err := u.readOf(ctx, name)
+		return err != nil || c.Load != "loaded" || startsAtBoot(&c)
 	})
 }
 

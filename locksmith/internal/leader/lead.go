@@ -42,7 +42,7 @@ type leader struct {
 	leaving  sync.WaitGroup // for the write that makes the machine not ready
 }
 
-// lead runs the service until turn ends or the machine must hand over, and then resigns. Its only error is [ErrUnfit].
+// lead runs the service until turn ends or the machine must hand over, and then resigns. An error ends the session.
 func (c *Candidate) lead(inSession, turn context.Context, s *store, leadership *recipes.Leadership) error {
 	c.controlling.Lock()
 	defer c.controlling.Unlock()
@@ -55,6 +55,10 @@ func (c *Candidate) lead(inSession, turn context.Context, s *store, leadership *
 	} else {
 		defer l.term.dismissGuard()
 		l.run(inSession, turn)
+	}
+	if c.checkClean() != nil && c.isShuttingDown(context.Background()) {
+		s.isAbandoned = true
+		return errShutdown
 	}
 	resigning, cancel := context.WithTimeout(context.Background(), storeTimeout)
 	defer cancel()
@@ -161,7 +165,7 @@ func (l *leader) keepsLeading(safe context.Context, why, failed error) bool {
 	for retry.Sleep(l.term.safe, stopRetryPause) && l.stopCleanly() != nil {
 		switch {
 		case l.isShuttingDown(l.term.safe): // which ends the processes that keep a mount busy
-			if time.Since(since) >= l.TTL {
+			if time.Since(since) >= l.TTL && l.waitsForHolders(l.term.safe) {
 				return false
 			}
 		case safe.Err() != nil:

@@ -106,6 +106,7 @@ func (u *Unit) isShared(part *bus.Component, siblings []string) bool {
 
 func isSocket(name string) bool  { return strings.HasSuffix(name, ".socket") }
 func isService(name string) bool { return strings.HasSuffix(name, ".service") }
+func isMount(name string) bool   { return strings.HasSuffix(name, ".mount") }
 func isTarget(name string) bool  { return strings.HasSuffix(name, ".target") }
 
 func startsAtBoot(c *bus.Component) bool {

@@ -61,6 +61,9 @@ func (u *Unit) stopOnce(ctx context.Context) error {
 			return u.killLeftovers(ctx, s)
 		case !u.waitsForHolders(ctx):
 			progressed = time.Now()
+			if u.isShuttingDown(ctx) { // a mount would wait for all services, although umount itself refuses while one uses it
+				u.stopUnordered(ctx, slices.DeleteFunc(s.nextToStop(), func(c *bus.Component) bool { return !isMount(c.ID) || !u.isGated(c) }))
+			}
 		case time.Since(progressed) >= deadlockTime:
 			u.stopUnordered(ctx, s.nextToStop())
 		}

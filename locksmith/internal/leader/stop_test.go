@@ -83,7 +83,11 @@ func TestStoppedHolderWaitsForItsMountUntilAShutdown(t *testing.T) {
 		}
 		first.with(func() { first.state = "stopping" })
 		stopping.Wait()
-		f.wantLeader(time.Second, second)
+		time.Sleep(ttl / 2)
+		if second.starts() != 0 {
+			f.Error("the standby has not left the shutdown time to end")
+		}
+		f.wantLeader(ttl, second)
 		if report := f.service().Candidates[0].Report; !strings.Contains(report.FailedCleanup, mountUnit) {
 			f.Errorf("the report is %+v", report)
 		}

@@ -247,4 +247,11 @@ func (f *fakeSystemd) StartAt(_ context.Context, _, _ string, at time.Time) erro
 	return nil
 }
 
-func (f *fakeSystemd) RunningJobs(context.Context) ([]string, error) { return nil, nil }
+func (f *fakeSystemd) RunningJobs(context.Context) (units []string, _ error) {
+	f.call(func() {
+		if f.state == "stopping" {
+			units = []string{"lock-leader@app.service"}
+		}
+	})
+	return units, nil
+}
