@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,6 +52,7 @@ var shellFiles = map[string]string{
 // userShell is an interactive bash on a pseudo-terminal, with a store of its own. $LOCKED is the wrapper.
 type userShell struct {
 	*testing.T
+	pid      int
 	client   *clientv3.Client
 	keyboard *os.File
 	screen   *bufio.Reader
@@ -83,23 +85,50 @@ func startUserShell(t *testing.T, wrapper string) *userShell {
 		killSession(c.Process.Pid)
 		_ = c.Wait() // it was killed
 	})
-	s := &userShell{T: t, client: client, keyboard: keyboard, screen: bufio.NewReader(keyboard)}
+	s := &userShell{T: t, pid: c.Process.Pid, client: client, keyboard: keyboard, screen: bufio.NewReader(keyboard)}
 	s.expect("[0] ")
 	return s
 }
 
-// killSession kills the processes in the session of a shell that the test has started.
-func killSession(leader int) {
+// sessionMembers lists the processes in the session of a shell that the test has started.
+func sessionMembers(leader int) (pids []int) {
 	entries, _ := os.ReadDir("/proc")
 	for _, entry := range entries {
 		pid, _ := strconv.Atoi(entry.Name())
 		if session, err := unix.Getsid(pid); pid > 0 && err == nil && session == leader {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			pids = append(pids, pid)
 		}
+	}
+	return pids
+}
+
+func killSession(leader int) {
+	for _, pid := range sessionMembers(leader) {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
 	}
 }
 
+// pendingSignals finds the pending signals in the status of a process that is neither stopped nor dead.
+var pendingSignals = regexp.MustCompile(`(?s)State:\s[RSD].*ShdPnd:\s(\w+)`)
+
+// hasPendingKey reports whether a process has yet to act on the signal of a key.
+func hasPendingKey(pid int) bool {
+	const keySignals = 1<<(syscall.SIGINT-1) | 1<<(syscall.SIGQUIT-1) | 1<<(syscall.SIGTSTP-1)
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // it may have ended
+	found := pendingSignals.FindSubmatch(status)
+	if found == nil {
+		return false
+	}
+	pending, err := strconv.ParseUint(string(found[1]), 16, 64)
+	return err == nil && pending&keySignals != 0
+}
+
+// press types keys once the earlier ones have taken effect. The shell prompts as soon as its own child has stopped or
+// ended, while a descendant may still be in a read that would take the new keys.
 func (s *userShell) press(keys string) {
+	for slices.ContainsFunc(sessionMembers(s.pid), hasPendingKey) {
+		time.Sleep(10 * time.Millisecond)
+	}
 	_, err := s.keyboard.WriteString(keys)
 	testenv.Must(s, err)
 }
@@ -138,6 +167,9 @@ func (s *userShell) startJob(line string) int {
 	return pid
 }
 
+// untilStopped ends a command line. It waits until the shell knows that its job has stopped, however early that happens.
+const untilStopped = "until jobs -s >stopped; test -s stopped; do sleep 0.05; done; cat stopped\n"
+
 // situations must look the same under all wrappers.
 var situations = map[string]dialog{
 	"all streams are the terminal": {"$LOCKED sh -c 'test -t 0 && test -t 1 && test -t 2 && exit 7'\n", "[7]"},
@@ -169,8 +201,8 @@ var situations = map[string]dialog{
 	},
 	"Ctrl-Z without a shell":       {"exec $LOCKED ./ask\n", "ready", suspKey + "yes\n", "got:yes"},
 	"the command suspends its job": {"$LOCKED sh -c 'kill -TSTP 0; exit 7'\n", "[148]", "fg\n", "[7]"},
-	"a question in the background": {"$LOCKED ./ask & wait $!\n", "[149]", "fg\nyes\n", "got:yes", "", "[0]"},
-	"a password in the background": {"$LOCKED ./password & wait $!\n", "[150]", "fg\n", "Password:", "yes\n", "got:yes"},
+	"a question in the background": {"$LOCKED ./ask & " + untilStopped, "Stopped", "fg\nyes\n", "got:yes", "", "[0]"},
+	"a password in the background": {"$LOCKED ./password & " + untilStopped, "Stopped", "fg\n", "Password:", "yes\n", "got:yes"},
 
 	"Ctrl-C":                  {"$LOCKED ./ask\n", "ready", intrKey, "[130]"},
 	"Ctrl-C ends a loop":      {"for i in 1 2; do $LOCKED ./ask; done\n", "ready", intrKey, "[130]"},
