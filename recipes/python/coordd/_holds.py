@@ -21,7 +21,11 @@ T = TypeVar("T")
 
 _CONTEXT_METHODS = ("__enter__", "__exit__", "__aenter__", "__aexit__")
 
-_FrameID = tuple[int, CodeType]  # The frame itself would keep its variables alive.
+_SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+
+# A function's frame is kept, so that no later call gets its address. A generator's frame is not: its variables could
+# keep an abandoned generator alive, and with it the hold.
+_FrameID = FrameType | tuple[int, CodeType]
 
 
 def _statement_frame() -> _FrameID | None:
@@ -29,14 +33,14 @@ def _statement_frame() -> _FrameID | None:
     for frame in stack(inspect.currentframe()):
         module = frame.f_globals.get("__name__")
         if module not in (__name__, "contextlib") and frame.f_code.co_name not in _CONTEXT_METHODS:
-            return id(frame), frame.f_code
+            return (id(frame), frame.f_code) if frame.f_code.co_flags & _SUSPENDS else frame
     return None
 
 
 @dataclass(frozen=True, eq=False)
 class _Block(Generic[T]):
     frame: _FrameID | None
-    caller: Caller
+    caller: Actor
     value: T
 
 
@@ -52,17 +56,17 @@ class Blocks(Generic[T]):
         self._open: dict[_Block[T], None] = {}  # The innermost block of a frame comes last.
 
     def enter(self, value: T) -> None:
-        self._open[_Block(_statement_frame(), current_caller(), value)] = None
+        self._open[_Block(_statement_frame(), current_actor(), value)] = None
 
     def leave(self, holds: Holds) -> T | None:
         """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
         blocks = list(self._open.copy())
         frame = _statement_frame()
-        caller = current_caller()
+        caller = current_actor()
         own = [block for block in blocks if block.frame == frame]
         if not own:
             own = [block for block in blocks if block.caller is caller]
-        if not own and (holds.acquired_by(current_actor()) or not blocks):
+        if not own and (holds.acquired_by(caller) or not blocks):
             return None
         if not own and holds.is_reused:  # The caller may have failed to enter.
             raise RuntimeError(f"other threads or tasks have entered the blocks of {self._name}: use hold.release()")

@@ -71,9 +71,9 @@ class ThreadsTest(unittest.TestCase):
         self.readers.__exit__(None)
         self.assertEqual([hold.valid for hold in holds], [False, True])
         self.assertRaises(RuntimeError, self.readers.__exit__, None)
+        self.assertRaises(RuntimeError, self.other.submit(self.readers.__exit__, None).result)  # It is another job.
         self.assertTrue(holds[1].valid)
-        self.other.submit(self.readers.__exit__, None).result()
-        self.assertFalse(holds[1].valid)
+        holds[1].release()
 
     def test_release_refuses_several_holds(self) -> None:
         first = self.readers.acquire()
