@@ -41,6 +41,8 @@ func TestServiceWithParts(t *testing.T) {
 	s.sh(s.a, "systemd-run --unit=by-hand sleep 1d; systemctl show --value --property=MainPID by-hand >/run/db.pid")
 	s.awaitProblem("service_cleanup_failed", "the daemon of db@main.service runs outside systemd")
 	s.expect(s.sh(s.c, "! locksmithctl service move db"), "runs outside systemd")
+	s.sh(s.a, "rm /run/db.pid /run/lock-leader/db.cleanup-failed")
+	s.await(s.a, "test -e /run/lock-leader/db.cleanup-failed")
 	s.sh(s.a, "systemctl stop by-hand; systemctl start db@main")
 	s.clearCleanup(s.a)
 	s.failStops()

@@ -38,11 +38,21 @@ func (m *Move) Target(s *recipes.Service) (int, error) {
 	at := slices.IndexFunc(s.Waiting, func(p recipes.Place) bool { return m.To == "" || machine.SameHost(p.Holder.Host, m.To) })
 	switch {
 	case at >= 0:
-		return at, nil
+		return at, checkSuccessor(s, s.Waiting[at])
 	case m.To != "":
 		return 0, fmt.Errorf("%s is no ready standby", line.Printable(m.To))
 	}
 	return 0, errNoStandby
+}
+
+// checkSuccessor refuses a standby with a failed cleanup, which could not hand the service back.
+func checkSuccessor(s *recipes.Service, standby recipes.Place) error {
+	for _, c := range s.Candidates {
+		if c.Lease == standby.Lease && c.Report.FailedCleanup != "" {
+			return fmt.Errorf("%s needs a cleanup first: %s", line.Printable(c.Host), line.Printable(c.Report.FailedCleanup))
+		}
+	}
+	return nil
 }
 
 // Run asks the leader of s to hand over, and returns the service when it runs on the standby at an index of s.Waiting.

@@ -171,20 +171,38 @@ func (u *Unit) checkClean() error {
 func (u *Unit) recordUnmanaged(ctx context.Context, s *set) (err error) {
 	for _, c := range s.owned() {
 		if pid := u.unmanagedProcess(ctx, c); pid != 0 {
-			err = errors.Join(err, u.recordFailedCleanup(fmt.Errorf("the daemon of %s runs outside systemd, as process %d", c.ID, pid)))
+			found := fmt.Errorf("the daemon of %s runs outside systemd, as process %d, so systemctl cannot stop it", c.ID, pid)
+			err = errors.Join(err, u.recordFailedCleanup(found))
 		}
 	}
 	return err
 }
 
-// unmanagedProcess returns the living process in the PID file of a unit that is down, or 0. A file outside /run may be of an
-// earlier boot.
-func (u *Unit) unmanagedProcess(ctx context.Context, c *bus.Component) (pid uint32) {
-	if !c.IsDown() || !strings.HasPrefix(c.PIDFile, "/run/") {
+// unmanagedProcess returns the living process in the PID file of a unit that is down, or 0. It keeps a copy of that file, which
+// systemd removes after the next start that fails.
+func (u *Unit) unmanagedProcess(ctx context.Context, c *bus.Component) uint32 {
+	if !strings.HasPrefix(c.PIDFile, "/run/") { // another file may be of an earlier boot
 		return 0
 	}
-	// The file belongs to the daemon's user, who could make it a pipe.
-	file, err := os.OpenFile(c.PIDFile, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	copied := c.ID + ".pid"
+	if pid := livingProcess(u.path(copied)); pid != 0 {
+		return pid
+	}
+	_ = u.remove(copied) // the next call tries again
+	pid := livingProcess(c.PIDFile)
+	if pid == 0 || !c.IsDown() {
+		return 0
+	}
+	if now, err := u.readOf(ctx, c.ID); err != nil || !now.IsDown() { // systemd has just started it
+		return 0
+	}
+	_ = os.WriteFile(u.path(copied), fmt.Appendln(nil, pid), 0o600) // the next call tries again
+	return pid
+}
+
+// livingProcess returns the process that a PID file names, or 0 if there is none.
+func livingProcess(path string) (pid uint32) {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the daemon's user could make it a pipe
 	if err != nil {
 		return 0
 	}
@@ -194,9 +212,6 @@ func (u *Unit) unmanagedProcess(ctx context.Context, c *bus.Component) (pid uint
 		return 0
 	}
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); err != nil {
-		return 0
-	}
-	if now, err := u.readOf(ctx, c.ID); err != nil || !now.IsDown() { // systemd has just started it
 		return 0
 	}
 	return pid

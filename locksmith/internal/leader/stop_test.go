@@ -164,3 +164,18 @@ func TestCrashLoopOnAllMachinesIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestStandbyWithAFailedCleanupGetsNoPlannedHandover(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(2)
+		must.Succeed(os.WriteFile(all[1].unit.cleanupRecord(), []byte("a leftover"), 0o600))
+		time.Sleep(2 * surveyInterval)
+		s := f.service()
+		if _, err := new(Move).Target(&s); err == nil || !strings.Contains(err.Error(), "a leftover") {
+			f.Errorf("the move gets %v", err)
+		}
+		if status, end, _ := all[0].candidate.Withdraw(f.Context()); end != nil || !strings.Contains(status.Needed, "a leftover") {
+			f.Errorf("the drain gets %+v", status)
+		}
+	})
+}

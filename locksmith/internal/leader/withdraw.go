@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,12 +110,13 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 	return status, &service
 }
 
-func isReady(c recipes.ServiceCandidate) bool { return c.IsReady }
+// isReady reports whether a drain may count on a candidate.
+func isReady(c recipes.ServiceCandidate) bool { return c.IsReady && c.Report.FailedCleanup == "" }
 
 func describeAbsent(all []recipes.ServiceCandidate) string {
 	var absent []string
 	for _, c := range all {
-		absent = append(absent, line.Of(c.Host+" ("+WhyNotReady(c)+")", maxStatusBytes/maxNamed))
+		absent = append(absent, line.Of(c.Host+" ("+cmp.Or(c.Report.FailedCleanup, c.WhyNotReady())+")", maxStatusBytes/maxNamed))
 	}
 	return line.Few(absent, ", ", maxNamed)
 }
