@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -63,9 +62,6 @@ func (w *Waiter) Detach() {
 // Report is [Group.Report].
 func (w *Waiter) Report(ctx context.Context, s Status) error {
 	w.running = s.Kernel
-	if s.Unhealthy && w.reported != nil && !w.reported.Unhealthy { // it stops others, so a full store must take it
-		ctx = coordv1.WithReserve(ctx)
-	}
 	err := w.withLease(ctx, func(lease clientv3.LeaseID) error { return w.Group.Report(ctx, lease, s) })
 	if err != nil {
 		return err

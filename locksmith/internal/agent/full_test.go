@@ -74,3 +74,48 @@ func TestFullStoreAfterTheReboot(t *testing.T) {
 		})
 	}
 }
+
+// reconnects restarts the agent with a group that has seen nothing of the store.
+func (w *world) reconnects() {
+	w.Helper()
+	group, err := slots.NewGroup(w.client, "test/"+w.Name(), w.group.Name())
+	if err != nil {
+		w.Fatal(err)
+	}
+	w.group = group
+	w.restart()
+}
+
+// breaksInAFullStore returns when the store has space again, and the agent has yet to report.
+func (w *world) breaksInAFullStore() {
+	w.Helper()
+	free := w.fill()
+	defer free()
+	w.machine.sick = "nginx is down"
+	w.now = w.now.Add(time.Minute)
+	w.steps(Idle)
+	if err := w.agent.report(w.Context(), w.now); err == nil {
+		w.Fatal("the full store has taken the report")
+	}
+}
+
+func TestMachineThatBreaksInAFullStoreIsDown(t *testing.T) {
+	inPair(t, func(one, two *world) {
+		one.breaksInAFullStore()
+		two.reconnects()
+		two.machine.wanted = []string{"libc"}
+		two.rebooted(0)
+		two.why("one (silent)")
+	})
+}
+
+func TestNextAgentKnowsThatTheStoreWasFull(t *testing.T) {
+	inPair(t, func(one, _ *world) {
+		one.breaksInAFullStore()
+		one.reconnects()
+		one.settle()
+		if one.group.Continuity().GapEnd().IsZero() {
+			one.Error("the gap has ended with the agent")
+		}
+	})
+}

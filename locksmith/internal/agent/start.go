@@ -19,6 +19,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	}
 	a.Running = a.Machine.Running(checkCtx)
 	a.journal.Load()
+	a.journal.SyncGap()
 	a.requests.Load()
 	a.follower.Load()
 	a.compared = now

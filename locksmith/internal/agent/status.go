@@ -104,6 +104,9 @@ func (a *Agent) announceWish(ctx context.Context, now time.Time) {
 
 // report writes the progress of rollouts and the status to the store.
 func (a *Agent) report(ctx context.Context, now time.Time) error {
+	if a.state != Starting { // the journal is loaded
+		defer a.journal.SyncGap()
+	}
 	a.BeginReport()
 	if err := a.presence.CheckGroupName(ctx); err != nil {
 		return err
@@ -111,5 +114,9 @@ func (a *Agent) report(ctx context.Context, now time.Time) error {
 	if a.slot() != nil { // a holder without a status counts as absent, and may lose its slot
 		ctx = coordv1.WithReserve(ctx)
 	}
-	return errors.Join(a.follower.Report(ctx), a.presence.Report(ctx, a.status(), now))
+	reportStatus := a.presence.Report
+	if a.state.isWithoutSlot() && a.journal.IsUnhealthy() {
+		reportStatus = a.presence.ReportUnhealthy
+	}
+	return errors.Join(a.follower.Report(ctx), reportStatus(ctx, a.status(), now))
 }

@@ -44,6 +44,7 @@ type State struct {
 	Failed      string        `json:"failed,omitempty"`      // the last boot whose return has failed
 	Upgrade     Upgrade       `json:"upgrade,omitzero"`      // from the request for a reboot until the machine is back and healthy
 	Unhealthy   reason.Reason `json:"unhealthy,omitzero"`    // why a canary holds back later stages
+	GapEnd      time.Time     `json:"gap_end,omitzero"`      // when the store was last away, full or restored
 
 	Need    Need      `json:"need,omitzero"`
 	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks
@@ -101,6 +102,25 @@ func (j *Journal) Load() {
 	if !slices.Contains(j.Boots, j.BootID) {
 		j.IsFirst = true
 		j.Boots = append(j.Boots, j.BootID)
+		j.Save()
+	}
+}
+
+// gapPrecision limits how often a gap that lasts is saved.
+const gapPrecision = 10 * time.Second
+
+// SyncGap carries the last gap of the store from one agent, or one connection, to the next.
+func (j *Journal) SyncGap() {
+	if j.Group == nil {
+		return
+	}
+	tracker := j.Group.Continuity()
+	if j.GapEnd.After(time.Now()) { // the clock was set back
+		j.GapEnd = time.Time{}
+	}
+	tracker.Inherit(j.GapEnd)
+	if end := tracker.GapEnd(); end.Sub(j.GapEnd) > gapPrecision {
+		j.GapEnd = end
 		j.Save()
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/setup"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -27,6 +28,8 @@ type Presence struct {
 	reportedAt time.Time // when the store last confirmed the status
 	isCompared bool      // the last report has only compared
 	memberAt   time.Time // when the store last confirmed Member
+
+	looksHealthy bool // by the status that the store has
 }
 
 // Join prepares a session in the current group. foreign is [slots.Waiter.Foreign].
@@ -100,7 +103,22 @@ func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (e
 	reportErr := p.InStore(ctx, func(ctx context.Context) error { return p.Waiter.Report(ctx, s) })
 	p.isCompared = isSame && reportErr == nil
 	if reportErr == nil {
+		p.looksHealthy = !s.Unhealthy
 		p.reportedAt = now
 	}
 	return errors.Join(err, reportErr)
+}
+
+// ReportUnhealthy is Report for an unhealthy machine without a slot. That machine must not look healthy, even in a full store. If
+// the store has no reserve for the status, the machine gives up its old status, and then counts as silent.
+func (p *Presence) ReportUnhealthy(ctx context.Context, s slots.Status, now time.Time) error {
+	if !p.looksHealthy {
+		return p.Report(ctx, s, now)
+	}
+	err := p.Report(coordv1.WithReserve(ctx), s, now)
+	if coordv1.LacksSpace(err) {
+		p.Close()
+		p.looksHealthy = false
+	}
+	return err
 }
