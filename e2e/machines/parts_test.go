@@ -188,7 +188,10 @@ func (s *services) reportHazards() {
 	s.awaitProblem("service_not_confined", "on a standby starts srv-disk-main.mount")
 	s.awaitProblem("service_not_confined", "on a standby starts systemd-fsck@dev-vdb.service")
 	s.awaitProblem("service_not_confined", "transient.service can start on a standby")
-	s.awaitProblem("service_not_confined", "the main process of exporter.service has left its cgroup")
+	s.awaitProblem("service_not_confined", "a process of exporter.service has left its cgroup")
+	s.sh(s.a, "systemctl stop transient; systemd-run --unit=wrapper --property=PartOf=db.service "+
+		"sh -c '(echo 0 >/sys/fs/cgroup/elsewhere/cgroup.procs; exec sleep 1d) & wait'")
+	s.awaitProblem("service_not_confined", "a process of wrapper.service has left its cgroup")
 	s.sh(s.b, "systemctl is-active exporter; systemctl cat exporter | grep metrics.service; systemctl disable --now lock-leader@db")
 	s.sh(s.a, "systemctl disable --now lock-leader@db")
 }

@@ -81,7 +81,7 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 				"Use User= or setpriv instead of su or, if it has no daemon, Type=oneshot", c.ID))
 		}
 		if u.hasLeftCgroup(ctx, c) {
-			hazards = append(hazards, fmt.Sprintf("the main process of %s has left its cgroup, so its children would outlive "+
+			hazards = append(hazards, fmt.Sprintf("a process of %s has left its cgroup, so it or its children would outlive "+
 				"the lease. Use User= or setpriv instead of su", c.ID))
 		}
 	}
@@ -110,12 +110,14 @@ func (u *Unit) diskUnitsOnDemand(ctx context.Context, s *set) []string {
 	})
 }
 
+// hasLeftCgroup reports whether the main process of a unit, or a child of one of its processes, is in another cgroup.
 func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
-	if c.MainPID == 0 || !c.IsActive() {
+	if !c.IsActive() {
 		return false
 	}
+	isOutside := func(cgroup string) bool { return !strings.HasPrefix(cgroup+"/", c.Cgroup+"/") }
 	processes, _ := u.processesOf(ctx, c.ID) // the next survey asks again
 	return slices.ContainsFunc(processes, func(p bus.Process) bool {
-		return p.PID == c.MainPID && !strings.HasPrefix(p.Cgroup+"/", c.Cgroup+"/")
+		return (p.PID == c.MainPID && isOutside(p.Cgroup)) || slices.ContainsFunc(u.Systemd.CgroupsOfChildren(p.PID), isOutside)
 	})
 }

@@ -69,3 +69,17 @@ func (Manager) IsDescendant(pid, ancestor uint32) bool {
 	}
 	return false
 }
+
+// CgroupsOfChildren sees the children of the main thread, in the unified hierarchy.
+func (Manager) CgroupsOfChildren(pid uint32) (cgroups []string) {
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid)) // empty if the process has ended
+	for child := range strings.FieldsSeq(string(children)) {
+		hierarchies, _ := os.ReadFile("/proc/" + child + "/cgroup") // empty if the child has ended
+		for hierarchy := range strings.Lines(string(hierarchies)) {
+			if path, isUnified := strings.CutPrefix(hierarchy, "0::"); isUnified {
+				cgroups = append(cgroups, strings.TrimSpace(path))
+			}
+		}
+	}
+	return cgroups
+}

@@ -21,3 +21,6 @@ func (Manager) KillProcess(uint32) error { return errors.ErrUnsupported }
 
 // IsDescendant works only on Linux.
 func (Manager) IsDescendant(uint32, uint32) bool { return false }
+
+// CgroupsOfChildren works only on Linux.
+func (Manager) CgroupsOfChildren(uint32) []string { return nil }

@@ -255,3 +255,5 @@ func (f *fakeSystemd) RunningJobs(context.Context) (units []string, _ error) {
 	})
 	return units, nil
 }
+
+func (f *fakeSystemd) CgroupsOfChildren(uint32) []string { return nil }

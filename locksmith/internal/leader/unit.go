@@ -41,6 +41,8 @@ type Systemd interface {
 	KillProcess(pid uint32) error
 	// IsDescendant reports whether a process is another one, or descends from it.
 	IsDescendant(pid, ancestor uint32) bool
+	// CgroupsOfChildren returns the cgroups of the children of a process, as far as the kernel tells.
+	CgroupsOfChildren(pid uint32) []string
 }
 
 // Manager is the real service manager.
