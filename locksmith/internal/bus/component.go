@@ -16,14 +16,26 @@ type Component struct {
 	Requires   []string
 	Before     []string
 
-	WasActive        bool   // its last start has succeeded
-	ControlPID       uint32 // of ExecStartPre=, ExecStop= and the like
-	Type             string // simple, forking, …
-	PIDFile          string
-	RemainsAfterExit bool
+	WasActive                         bool   // its last start has succeeded
+	ControlPID                        uint32 // of ExecStartPre=, ExecStop= and the like
+	Type                              string // simple, forking, …
+	PIDFile                           string
+	RemainsAfterExit                  bool
+	ExecStart, ExecStop, ExecStopPost []Command
 	// IsStateOnly says that the service is active without a main process, or was so before its stop. Its commands set up
 	// something like a mount or an address, and take it down.
 	IsStateOnly bool
+}
+
+// Command is a line such as ExecStart=, and its last run. The fields are in the order of D-Bus.
+type Command struct {
+	Path                      string
+	Argv                      []string
+	MayFail                   bool
+	Started, StartedMonotonic uint64
+	Exited, ExitedMonotonic   uint64
+	PID                       uint32
+	Code, Status              int32
 }
 
 // Component reads the state of a unit.
@@ -37,6 +49,7 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
 			"ControlPID": &c.ControlPID, "PIDFile": &c.PIDFile, "Type": &c.Type, "RemainAfterExit": &c.RemainsAfterExit,
+			"ExecStart": &c.ExecStart, "ExecStop": &c.ExecStop, "ExecStopPost": &c.ExecStopPost,
 			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &mainExited,
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -80,6 +81,10 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 			hazards = append(hazards, fmt.Sprintf("%s is active without a process, so its daemon has ended or has left its cgroup. "+
 				"Use User= or setpriv instead of su or, if it has no daemon, Type=oneshot", c.ID))
 		}
+		if u.isUnstoppable(ctx, s, c) {
+			hazards = append(hazards, fmt.Sprintf("nothing stops what %s has started: it has no process and no stop command. "+
+				"Give it an ExecStop=, or start its daemon with User= instead of su", c.ID))
+		}
 		if u.hasLeftCgroup(ctx, c) {
 			hazards = append(hazards, fmt.Sprintf("a process of %s has left its cgroup, so it or its children would outlive "+
 				"the lease. Use User= or setpriv instead of su", c.ID))
@@ -120,4 +125,23 @@ func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
 	return slices.ContainsFunc(processes, func(p bus.Process) bool {
 		return (p.PID == c.MainPID && isOutside(p.Cgroup)) || slices.ContainsFunc(u.Systemd.CgroupsOfChildren(p.PID), isOutside)
 	})
+}
+
+// isUnstoppable reports whether an active oneshot may have started something that neither a stop nor a kill reaches. A service
+// that only stands for its parts has not. Nor has a part that only prepares something, unless it opens a session.
+func (u *Unit) isUnstoppable(ctx context.Context, s *set, c *bus.Component) bool {
+	isNotOfGate := func(command bus.Command) bool { return !slices.Contains(command.Argv, u.path(succeededFile)) }
+	if !c.OneShot || c.Sub != "exited" || len(c.ExecStop) > 0 || slices.ContainsFunc(c.ExecStopPost, isNotOfGate) {
+		return false
+	}
+	if processes, err := u.processesOf(ctx, c.ID); err != nil || len(processes) > 0 {
+		return false
+	}
+	if c != s.main {
+		return slices.ContainsFunc(c.ExecStart, func(command bus.Command) bool {
+			return slices.Contains([]string{"su", "runuser", "sudo"}, filepath.Base(command.Path))
+		})
+	}
+	doesSomething := func(command bus.Command) bool { return filepath.Base(command.Path) != "true" }
+	return len(s.parts) == 0 || slices.ContainsFunc(c.ExecStart, doesSomething)
 }
