@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -57,6 +58,8 @@ type entry struct {
 	removing      atomic.Bool                       // whether an earlier removal may have been applied
 	noTombstone   atomic.Bool                       // whether it was removed without its tombstone
 	asker         atomic.Pointer[Holder]            // who asks for the release
+	asking        sync.Mutex                        // guards askedAt, and the writes of asker
+	askedAt       int64                             // revision of that request
 	asked         chan struct{}                     // closed once asker is set
 }
 

@@ -156,7 +156,14 @@ func (e *entry) findBreaker(ctx context.Context, tombstone *mvccpb.KeyValue) {
 	}
 }
 
+// ask notes a request for the release, unless a later one is known: the watch can overtake a read.
 func (e *entry) ask(kv *mvccpb.KeyValue) {
+	e.asking.Lock()
+	defer e.asking.Unlock()
+	if kv.ModRevision < e.askedAt {
+		return
+	}
+	e.askedAt = kv.ModRevision
 	if e.asker.Swap(askerOf(kv)) == nil {
 		close(e.asked)
 	}
