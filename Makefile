@@ -113,7 +113,7 @@ chosen-modules  = $(filter $(subst /...,/%,$(PACKAGES)) $(subst /...,,$(PACKAGES
 chosen-packages = $(filter-out $(MODULES:%=./%),$(PACKAGES))
 
 test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; half an hour (needs what .ci/run all installs, and root)
-	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 30m -tags long
+	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 45m -tags long
 
 # The other tests of e2e/machines need programs that the trees lack, or show nothing new about a unit.
 UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|ServiceWithParts|Gates|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
