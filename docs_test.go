@@ -33,7 +33,7 @@ func TestLinksAreChecked(t *testing.T) {
 		"docs/README.md": page("- [B](guides/b.md)\n- [C](contributing/c.md): why\n\nSee also [B](reference/b.md).\n"),
 		"docs/guides/b.md": page("# B\n## The `--flag` flag\n## Twice\n## Twice\n" +
 			"[two](#twice-1) [three](#twice-2) [up](../../README.md#code) [beside](../../e2e/T.md) `go doc ./recipes`\n"),
-		"docs/reference/b.md":    page("`go doc -all ./locksmith/internal/webapi`\n"),
+		"docs/reference/b.md":    page("`go doc -all ./locksmith/internal/operator/webapi`\n"),
 		"docs/contributing/c.md": page("`go doc ./coordd/internal/sim`\n"),
 		"e2e/T.md":               page("[gone](test.go)\n"),
 		"kvcore/code.go":         page("// See docs/guides/b.md#twice and docs/GONE.md, or https://example.com/docs/theirs.md.\n"),
@@ -49,7 +49,7 @@ func TestLinksAreChecked(t *testing.T) {
 		"docs/guides/b.md: docs/guides/b.md has no heading #twice-2",
 		"docs/reference/b.md: docs/README.md does not list it",
 		"docs/reference/b.md: docs/guides/b.md has the same name",
-		"docs/reference/b.md: sends users to an internal package: go doc -all ./locksmith/internal/webapi",
+		"docs/reference/b.md: sends users to an internal package: go doc -all ./locksmith/internal/operator/webapi",
 		"e2e/T.md: e2e/test.go does not exist",
 		"kvcore/code.go: docs/GONE.md does not exist",
 		"recipes/python/a.py: docs/rules.yaml does not exist",

@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/plan"
-	"github.com/coordd/coordd/locksmith/internal/render"
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/operator/render"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/coordd/coordd/locksmith/internal/quorum"
-	"github.com/coordd/coordd/locksmith/internal/render"
+	"github.com/coordd/coordd/locksmith/internal/operator/render"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 )
 
 // Members lists the members of the store, and the machines that claim to run them.

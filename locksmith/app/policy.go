@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/plan"
-	"github.com/coordd/coordd/locksmith/internal/render"
-	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/operator/render"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/action"
-	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/restart"
-	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 )
 
 // ErrNoSlot says that a restart got no slot in time. Nothing was restarted.

@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/render"
-	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/operator/render"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/coordd/coordd/locksmith/internal/unitname"
-	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
 )
 
 // RunUpdate starts a oneshot service of this machine, blocks shutdowns until it has ended, and leaves the result for the agent.

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
-	"github.com/coordd/coordd/locksmith/internal/quorum"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"

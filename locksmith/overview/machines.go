@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/plan"
-	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )

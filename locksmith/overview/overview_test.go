@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/plan"
-	"github.com/coordd/coordd/locksmith/internal/report"
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"

@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/changes"
 	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/store/changes"
 )
 
 const (

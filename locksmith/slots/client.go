@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/secret"
-	"github.com/coordd/coordd/locksmith/internal/pacing"
+	"github.com/coordd/coordd/locksmith/internal/store/pacing"
 	"github.com/coordd/coordd/recipes/connection"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/continuity"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 )
 
 // afterGap is the time within which each agent reports again, or loses its status.

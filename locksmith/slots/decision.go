@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 )
 
 // decision finds out whether one machine gets a slot. Thousands may ask after each release, so it reads only as much as it

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
 // Absence is a listed machine whose agent has no status, and that has neither a slot nor a place in the queue.

@@ -11,7 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/continuity"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
 )

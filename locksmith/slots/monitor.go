@@ -7,8 +7,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/election"
-	"github.com/coordd/coordd/locksmith/internal/mirror"
+	"github.com/coordd/coordd/locksmith/internal/store/election"
+	"github.com/coordd/coordd/locksmith/internal/store/mirror"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
 )

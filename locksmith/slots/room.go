@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
 // CheckLimits returns a [*RefusedError] if the other machines that are down leave no room for the machine of this slot. That can

@@ -6,7 +6,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 )
 
 // timing is [Rules] at one moment. It adds the schedules: that of the group and, for a restart, that of its machine's group.

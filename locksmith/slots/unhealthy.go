@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
 // With Policy.CountMissing, a machine without a slot counts as down while it is not healthy. A reboot, an update or a restart may

@@ -7,18 +7,18 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/admission"
-	"github.com/coordd/coordd/locksmith/internal/canary"
-	"github.com/coordd/coordd/locksmith/internal/follower"
-	"github.com/coordd/coordd/locksmith/internal/handover"
-	"github.com/coordd/coordd/locksmith/internal/health"
-	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/canary"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/participant"
+	"github.com/coordd/coordd/locksmith/internal/agent/presence"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/shutdown"
+	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
-	"github.com/coordd/coordd/locksmith/internal/presence"
-	"github.com/coordd/coordd/locksmith/internal/rules"
-	"github.com/coordd/coordd/locksmith/internal/setup"
-	"github.com/coordd/coordd/locksmith/internal/shutdown"
-	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -26,7 +26,7 @@ import (
 // Config describes an agent and its machine.
 type Config struct {
 	setup.Setup
-	Units   follower.Units // for rollouts
+	Units   participant.Units // for rollouts
 	Metrics *Metrics
 
 	Notes   []string // for operators, in every status
@@ -53,15 +53,15 @@ type Config struct {
 type Agent struct {
 	Config
 
-	journal  journal.Journal
-	requests trigger.Requests
-	follower follower.Follower
-	terms    admission.Cache
-	pipeline pipeline.Pipeline
-	notice   shutdown.Notice
-	canary   canary.Watch
-	presence presence.Presence
-	poller   *poller // nil: the agent has not polled in this group
+	journal     journal.Journal
+	requests    trigger.Requests
+	participant participant.Participant
+	terms       admission.Cache
+	pipeline    pipeline.Pipeline
+	notice      shutdown.Notice
+	canary      canary.Watch
+	presence    presence.Presence
+	poller      *poller // nil: the agent has not polled in this group
 
 	state     State
 	since     time.Time   // when the state was entered
@@ -108,7 +108,7 @@ func New(c Config) *Agent {
 	a.requests = trigger.Requests{Setup: s, Journal: j}
 	a.notice = shutdown.Notice{Setup: s, Journal: j}
 	a.canary = canary.Watch{Setup: s, Journal: j}
-	a.follower = follower.Follower{
+	a.participant = participant.Participant{
 		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
 		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
 	}
@@ -135,12 +135,12 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		a.poll(ctx, now)
 	}
 	if a.state != Starting && a.state != Asked && a.state != Gone {
-		a.follower.Step(ctx, a.progress(), now)
+		a.participant.Step(ctx, a.progress(), now)
 	}
 	clock := setup.ClockFrom(now)
 	defer func() {
 		if a.state != Starting {
-			a.follower.Track(ctx, a.progress(), clock())
+			a.participant.Track(ctx, a.progress(), clock())
 		}
 	}()
 	switch {
@@ -153,7 +153,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		if moved, err := a.reconcile(ctx, now); moved || err != nil {
 			return 0, err
 		}
-		a.follower.Recheck(ctx, now)
+		a.participant.Recheck(ctx, now)
 		a.canary.Step(ctx, now)
 		if a.journal.Update.IsSet() {
 			return 0, a.verifyUnlockedUpdate(ctx, now)
@@ -188,7 +188,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 func (a *Agent) stepTimeout() time.Duration {
 	const checks, exchanges = 4, 30 // per step, at most: see reconcile and wait
 	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
-	if a.follower.Follows() { // the same again: see [follower.Follower.Step]
+	if a.participant.Follows() { // the same again: see [participant.Participant.Step]
 		d *= 2
 	}
 	switch a.state {
@@ -240,10 +240,10 @@ func (a *Agent) current() *pipeline.Pipeline {
 	if a.requests.IsForRollout {
 		r.Way = rules.RolloutReboot
 	}
-	if a.follower.RequestsUpdate() {
+	if a.participant.RequestsUpdate() {
 		r.Way = rules.RolloutUpdate
 	}
-	repairsRelapse := r.Way == rules.RolloutUpdate && a.follower.HasRelapsed() && a.canary.Verdict() != health.MayServe
+	repairsRelapse := r.Way == rules.RolloutUpdate && a.participant.HasRelapsed() && a.canary.Verdict() != health.MayServe
 	r.IsRepair = a.journal.Update.NeedsRepair || repairsRelapse
 	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
 	// If the hooks have only stopped a service, a package may have started it again.

@@ -28,7 +28,7 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 		return &stop{BackingOff, reason.List{reason.Of(storeErr, reason.SlotLost)}}, nil
 	}
 	if storeErr == nil && len(why) == 0 {
-		why, storeErr = a.follower.Brake(ctx, clock)
+		why, storeErr = a.participant.Brake(ctx, clock)
 	}
 	if len(why) > 0 {
 		return &stop{Idle, why}, nil

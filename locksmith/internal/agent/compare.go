@@ -96,7 +96,7 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why strin
 		return nil, noAction, "", err
 	}
 	a.foreign, a.hasNoSlot = "", len(found) == 0
-	a.follower.FindFailedRestarts(found)
+	a.participant.FindFailedRestarts(found)
 	do, why = a.compare(nil)
 	for _, slot := range found {
 		r := &slot.Record

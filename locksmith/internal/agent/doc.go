@@ -40,7 +40,7 @@
 //     see [pipeline.Pipeline.CheckRoom].
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
 //   - It never reboots as a candidate of a service that another machine could run: see handOver.
-//   - It asks logind or systemd at most once for each attempt of a rollout: see [follower.Follower.Commit].
+//   - It asks logind or systemd at most once for each attempt of a rollout: see [participant.Participant.Commit].
 //   - Nothing ends the state Updating while the unit of the update runs: see awaitUpdate.
 //   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
 //   - The agent releases a slot only if the drain has not begun, or if the machine has passed its

@@ -15,14 +15,14 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/fleetlock"
-	commands "github.com/coordd/coordd/locksmith/internal/action"
-	"github.com/coordd/coordd/locksmith/internal/admission"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/daemon/control"
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/restart"
+	commands "github.com/coordd/coordd/locksmith/internal/pipeline/action"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -165,7 +165,7 @@ func (f *fleet) killAgent(n *node) bool {
 	if !n.runsAgent() {
 		return false
 	}
-	n.agent.follower.End(shutdownTimeout)
+	n.agent.participant.End(shutdownTimeout)
 	if session := n.agent.presence.Waiter.Session; session != nil {
 		_, err := f.client.Revoke(f.Context(), session.Lease())
 		f.check(err)
@@ -178,7 +178,7 @@ func (f *fleet) restartAgent(n *node) bool { return f.killAgent(n) && f.startAge
 
 func (f *fleet) startAgent(n *node, start func()) bool {
 	start()
-	n.agent.Machine, n.agent.follower.Units = n.host(""), n.host(rules.RolloutRestart)
+	n.agent.Machine, n.agent.participant.Units = n.host(""), n.host(rules.RolloutRestart)
 	n.agent.Settings.Reboot.BackOff = fleetSoak
 	n.agent.Settings.Hooks.Before = [][]string{{"drain"}}
 	return f.step(n)
@@ -294,13 +294,13 @@ func (f *fleet) decide(change func(context.Context, string, rollout.Decision) (*
 func (f *fleet) notifyFollowers() {
 	for _, n := range f.nodes {
 		if n.runsAgent() {
-			n.agent.follower.Expire()
+			n.agent.participant.Expire()
 		}
 	}
 }
 
 func (n *node) runsCommand() bool  { return n.command != nil && n.command.Err() == nil }
-func (n *node) isRestarting() bool { return n.runsCommand() || n.agent.follower.IsRestarting() }
+func (n *node) isRestarting() bool { return n.runsCommand() || n.agent.participant.IsRestarting() }
 
 // restartCommand leaves the command running beside later events.
 func (f *fleet) restartCommand(n *node) bool {

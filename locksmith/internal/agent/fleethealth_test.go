@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 )
 
 // Faults that locksmith has not caused. The default seeds must come to each.

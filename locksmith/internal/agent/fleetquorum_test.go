@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/coordd/coordd/locksmith/internal/quorum"
-	"github.com/coordd/coordd/locksmith/internal/quorum/quorumtest"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum/quorumtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
-	"github.com/coordd/coordd/locksmith/internal/health"
-	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
-	"github.com/coordd/coordd/locksmith/internal/setup"
-	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -51,7 +51,7 @@ func (a *Agent) abortBlocked(now time.Time, why reason.List) {
 			a.Metrics.reboots.WithLabelValues("failed").Inc()
 			text := fmt.Sprintf("%d drains were undone because a blocker objected after each: %s; let the blocker accept a drained machine",
 				trigger.MaxUndoneDrains, why)
-			a.follower.Fail(reason.New(reason.DrainLoop, text), now)
+			a.participant.Fail(reason.New(reason.DrainLoop, text), now)
 			a.abort(now, Idle, last)
 			return
 		}

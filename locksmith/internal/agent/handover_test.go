@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/handover"
-	"github.com/coordd/coordd/locksmith/internal/standby"
-	"github.com/coordd/coordd/locksmith/internal/standby/standbytest"
-	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
 	"github.com/coordd/coordd/locksmith/reason"
 )
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
-	"github.com/coordd/coordd/locksmith/internal/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/bus"
-	"github.com/coordd/coordd/locksmith/internal/plan"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/locksmith/slots"

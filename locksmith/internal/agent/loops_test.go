@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/journal"
-	"github.com/coordd/coordd/locksmith/internal/trigger"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )

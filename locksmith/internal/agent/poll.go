@@ -9,10 +9,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/changes"
-	"github.com/coordd/coordd/locksmith/internal/continuity"
-	"github.com/coordd/coordd/locksmith/internal/mirror"
-	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/store/changes"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
+	"github.com/coordd/coordd/locksmith/internal/store/mirror"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
@@ -58,8 +58,8 @@ func (a *Agent) newPoller() *poller {
 	p.ofSlots = len(p.subjects)
 	if a.Rollouts != nil {
 		records := changes.Track(a.Rollouts.Records(a.Group.Name()))
-		unlessDeferred := func() bool { return !a.follower.HasDeferred() }
-		p.subjects = append(p.subjects, subject{records, unlessDeferred, a.expireRollouts, func(now, _ time.Time) { a.follower.Confirm(now) }})
+		unlessDeferred := func() bool { return !a.participant.HasDeferred() }
+		p.subjects = append(p.subjects, subject{records, unlessDeferred, a.expireRollouts, func(now, _ time.Time) { a.participant.Confirm(now) }})
 	}
 	others := p.subjects
 	expireAll := func() { // the store was restored
@@ -74,18 +74,18 @@ func (a *Agent) newPoller() *poller {
 func (a *Agent) expireTerms() {
 	a.terms.Expire()
 	a.canary.Expire()
-	a.follower.ExpireTerms()
+	a.participant.ExpireTerms()
 }
 
 func (a *Agent) expireRollouts() {
 	a.terms.Expire()
-	a.follower.Expire()
+	a.participant.Expire()
 }
 
 // pollInterval returns the time until the next poll. A machine that is far from its turn loses nothing by late news.
 func (a *Agent) pollInterval() time.Duration {
 	const stepsPerPoll = 4
-	if a.isOnCall() || a.follower.IsFarFromTurn() {
+	if a.isOnCall() || a.participant.IsFarFromTurn() {
 		return fullPoll
 	}
 	return min(quickPoll, stepsPerPoll*a.Settings.Poll)

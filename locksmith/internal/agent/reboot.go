@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
-	"github.com/coordd/coordd/locksmith/internal/journal"
-	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -109,7 +109,7 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 		}
 		a.drained = true
 	}
-	if a.follower.RequestsUpdate() {
+	if a.participant.RequestsUpdate() {
 		a.transition(Updating, now)
 		return nil
 	}
@@ -156,7 +156,7 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 	})
 	if s == nil && err != nil && ctx.Err() == nil {
 		why := reason.Of(err, reason.DrainFailed)
-		a.follower.Fail(why, clock())
+		a.participant.Fail(why, clock())
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
 		return &stop{BackingOff, reason.List{why}}
 	}
@@ -190,7 +190,7 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	now = clock()
 	a.notice.RemovePlaceholder(ctx)
-	if err := a.follower.Commit(now); err != nil {
+	if err := a.participant.Commit(now); err != nil {
 		a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
 		return 0, nil
 	}

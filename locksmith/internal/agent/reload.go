@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/admission"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -27,7 +27,7 @@ func (a *Agent) refresh() *Config {
 	}
 	next := a.Latest(a.Group)
 	if next.Settings != a.Settings { // they may allow other rollouts
-		a.follower.Expire()
+		a.participant.Expire()
 	}
 	if next.Settings.Machine.StoreMember != a.Settings.Machine.StoreMember { // operators' locks take the member from the status
 		a.presence.DoubtMember()
@@ -35,7 +35,7 @@ func (a *Agent) refresh() *Config {
 	a.checked = a.checked && next.Machine == a.Machine // it may have other blockers
 	a.Settings, a.Machine, a.Schedule, a.Notes, a.OthersReboot = next.Settings, next.Machine, next.Schedule, next.Notes, next.OthersReboot
 	if next.Group == a.Group { // otherwise they use another client
-		a.follower.Units = next.Units
+		a.participant.Units = next.Units
 	}
 	a.Metrics.schedule.Store(next.Schedule)
 	return next
@@ -50,10 +50,10 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 	isOff := next.Settings.Strategy == config.StrategyOff
 	isElsewhere := isOff || next.Group != a.Group || next.Self.ID != a.Self.ID
 	if !isElsewhere && reflect.DeepEqual(next.Self, a.Self) {
-		a.follower.AllowRestarts()
+		a.participant.AllowRestarts()
 		return false
 	}
-	if !a.follower.StopRestart() { // it has its own slot
+	if !a.participant.StopRestart() { // it has its own slot
 		return false
 	}
 	switch a.state {
@@ -117,8 +117,8 @@ func (a *Agent) moveTo(next *Config) {
 }
 
 func (a *Agent) useStoreOf(next *Config) {
-	a.Group, a.Rollouts, a.follower.Units = next.Group, next.Rollouts, next.Units
+	a.Group, a.Rollouts, a.participant.Units = next.Group, next.Rollouts, next.Units
 	a.presence.Join(a.foreignInQueue)
-	a.follower.Leave()
+	a.participant.Leave()
 	a.stopPolls()
 }

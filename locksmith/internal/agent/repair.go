@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
@@ -16,7 +16,7 @@ import (
 // failUpdate saves an update with its failure.
 func (a *Agent) failUpdate(u journal.Update, failure string, now time.Time) {
 	u.Failure, u.NeedsRepair = failure, true
-	a.follower.FailUpdate(a.whyUpdateFailed(&u), now)
+	a.participant.FailUpdate(a.whyUpdateFailed(&u), now)
 	a.journal.SetUpdate(u)
 	a.journal.SetPackages(journal.ByUpdate, nil)
 }
@@ -59,22 +59,22 @@ const rollbackPoll = 15 * time.Second
 
 // reviewSoak tells the rollout of the last update when the machine relapses, and when it recovers.
 func (a *Agent) reviewSoak(ctx context.Context, now time.Time) error {
-	done, isUnhealthy := a.follower.SoakingSince(), a.journal.IsUnhealthy()
+	done, isUnhealthy := a.participant.SoakingSince(), a.journal.IsUnhealthy()
 	switch {
-	case a.follower.MayRecover() && !isUnhealthy:
+	case a.participant.MayRecover() && !isUnhealthy:
 		if rollback := a.rolledBack(ctx); rollback != "" {
-			return a.follower.Relapse(ctx, rollback, now)
+			return a.participant.Relapse(ctx, rollback, now)
 		}
 		if ctx.Err() == nil { // otherwise the packages were not listed
-			a.follower.Recover(now)
+			a.participant.Recover(now)
 		}
 	case done.IsZero() || !a.journal.LastUpdate.IsSet():
 	case isUnhealthy:
-		return a.follower.Relapse(ctx, "", now)
+		return a.participant.Relapse(ctx, "", now)
 	case now.Sub(done) < a.canary.Soak && now.Sub(a.packagesListed).Abs() >= rollbackPoll:
 		a.packagesListed = now
 		if rollback := a.rolledBack(ctx); rollback != "" {
-			return a.follower.Relapse(ctx, rollback, now)
+			return a.participant.Relapse(ctx, rollback, now)
 		}
 	}
 	return nil
@@ -90,7 +90,7 @@ func (a *Agent) verifyUnlockedUpdate(ctx context.Context, now time.Time) error {
 
 // repair begins an update that is due on a machine that has failed after the last one, or returns why it waits.
 func (a *Agent) repair(ctx context.Context, now time.Time) (reason.List, error) {
-	if a.state != Failed || !a.journal.Update.IsSet() || !a.follower.IsUpdateDue(now) {
+	if a.state != Failed || !a.journal.Update.IsSet() || !a.participant.IsUpdateDue(now) {
 		return nil, nil
 	}
 	return a.tryAgain(ctx, now)
@@ -106,7 +106,7 @@ func (a *Agent) queueAgain(now time.Time) reason.List {
 	if a.journal.IsDrained() && len(a.Settings.HooksOf("before")) > 0 {
 		return reason.List{note("its checks show no lasting outage, so it may be serving; repair the other machine, or unlock this one to undrain it")}
 	}
-	a.follower.HoldBack(now)
+	a.participant.HoldBack(now)
 	u.Failure = ""
 	a.journal.SetUpdate(u)
 	return nil

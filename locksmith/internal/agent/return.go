@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/health"
-	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -230,7 +230,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	a.journal.SetOutage(journal.Outage{})
 	a.journal.FinishUpdate()
 	a.unsilence(ctx, true)
-	a.follower.SetVerified()
+	a.participant.SetVerified()
 	a.canary.SetHealthy()
 	a.transition(Idle, now, note(why))
 	return nil

@@ -12,11 +12,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/agent/participant"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/follower"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/setup"
-	"github.com/coordd/coordd/locksmith/internal/trigger"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
@@ -36,7 +36,7 @@ func (w *world) follows() {
 	w.rollouts, w.units = rollout.NewStore(w.client, "test/"+w.Name()), &simulatedUnits{w: w, lockDir: w.TempDir()}
 	w.allowed = config.Rollouts{Reboot: true, Restart: []string{web}, WithoutUsers: true}
 	w.state, w.machine.wanted, w.machine.member, w.machine.running = w.TempDir(), nil, "", oldRelease
-	w.Cleanup(func() { w.agent.follower.End(shutdownTimeout) })
+	w.Cleanup(func() { w.agent.participant.End(shutdownTimeout) })
 	w.restart()
 	w.settle()
 }
@@ -60,7 +60,7 @@ func (w *world) step() (idle time.Duration) {
 // settle steps as after a change of the rollouts, until the agent waits or the machine goes down.
 func (w *world) settle() {
 	w.Helper()
-	w.agent.follower.Expire()
+	w.agent.participant.Expire()
 	for w.step() == 0 && w.agent.State() != Gone {
 	}
 }
@@ -68,7 +68,7 @@ func (w *world) settle() {
 // stepUntil is settle up to a state.
 func (w *world) stepUntil(want State) {
 	w.Helper()
-	w.agent.follower.Expire()
+	w.agent.participant.Expire()
 	for w.agent.State() != want {
 		if w.step() > 0 {
 			w.Fatalf("the agent waits in state %s, want %s: %v", w.agent.State(), want, w.agent.why)
@@ -147,7 +147,7 @@ func TestRolloutReboots(t *testing.T) {
 		w.stepUntil(Draining)
 		w.reported(r, rollout.Draining, "")
 		w.machine.did = func(call string) {
-			next := follower.Follower{Setup: &w.agent.Setup}
+			next := participant.Participant{Setup: &w.agent.Setup}
 			if next.Load(); call == "reboot" && !next.Tasks[0].Acted {
 				t.Error("the agent asks logind before the rollout is on its disk")
 			}
@@ -264,7 +264,7 @@ func TestEndedRolloutTakesNoSlot(t *testing.T) {
 		w.settle()
 		w.cancel(r)
 		w.release(other)
-		w.now = w.now.Add(follower.InboxPoll / 2)
+		w.now = w.now.Add(participant.InboxPoll / 2)
 		w.steps(Idle)
 		w.phases()
 	})
@@ -459,7 +459,7 @@ func (w *world) backUp() (restore func()) {
 func TestRestoreRevivesNoRollout(t *testing.T) {
 	for why, end := range map[string]func(w *world, r *rollout.Rollout){
 		"it was canceled":        func(w *world, r *rollout.Rollout) { defer w.backUp()(); w.cancel(r); w.settle(); w.restart() },
-		"the store was restored": func(w *world, _ *rollout.Rollout) { w.agent.follower.Revision += 1 << 40 },
+		"the store was restored": func(w *world, _ *rollout.Rollout) { w.agent.participant.Revision += 1 << 40 },
 	} {
 		t.Run(why, func(t *testing.T) {
 			inRollouts(t, func(w *world) {
@@ -492,7 +492,7 @@ func TestRolloutNeedsTheStoreAtTheLastMoment(t *testing.T) {
 		w.stepUntil(Rebooting)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		if s, err := w.agent.follower.Brake(ended, setup.ClockFrom(w.now)); err == nil {
+		if s, err := w.agent.participant.Brake(ended, setup.ClockFrom(w.now)); err == nil {
 			t.Errorf("without an answer the brake returns %v and no error", s)
 		}
 	})

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/admission"
-	"github.com/coordd/coordd/locksmith/internal/bus"
-	"github.com/coordd/coordd/locksmith/internal/follower"
+	"github.com/coordd/coordd/locksmith/internal/agent/participant"
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/restart"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/unitname"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -70,7 +70,7 @@ func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
 func (w *world) awaitJob() {
 	w.Helper()
 	select {
-	case <-w.agent.follower.Wake:
+	case <-w.agent.participant.Wake:
 	case <-time.After(time.Minute):
 		w.Fatal("the restart does not go on")
 	}
@@ -79,7 +79,7 @@ func (w *world) awaitJob() {
 // restarted steps until the agent has no job, and checks how often it has asked systemd.
 func (w *world) restarted(times int32) {
 	w.Helper()
-	for w.settle(); w.agent.follower.IsRestarting(); w.step() {
+	for w.settle(); w.agent.participant.IsRestarting(); w.step() {
 		w.awaitJob()
 	}
 	if got := w.units.restarts.Load(); got != times {
@@ -204,7 +204,7 @@ func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
 		late.restarted(0)
 		late.reported(r, rollout.Waiting, "stage 0 comes first")
 		w.restarted(1)
-		for late.settle(); late.agent.follower.Tasks[0].Progress.Why == ""; late.step() {
+		for late.settle(); late.agent.participant.Tasks[0].Progress.Why == ""; late.step() {
 			late.awaitJob()
 		}
 		late.reported(r, rollout.Waiting, "stage 1 waits 1h0m0s")
@@ -226,7 +226,7 @@ func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
 				r := w.startRollout(rollout.Request{Unit: web})
 				block(w)
 				for range 3 {
-					for w.settle(); w.agent.follower.IsRestarting() && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
+					for w.settle(); w.agent.participant.IsRestarting() && w.agent.participant.Tasks[0].Progress.Why == ""; w.step() {
 						w.awaitJob()
 					}
 					if p := w.reported(r, rollout.Waiting, why); !p.Blocked.Equal(noon) {
@@ -241,7 +241,7 @@ func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
 
 // fragileQuorum is units whose store can lose its quorum while a job runs.
 type fragileQuorum struct {
-	follower.Units
+	participant.Units
 	checks atomic.Int32
 	isLost atomic.Bool
 }
@@ -262,11 +262,11 @@ func (f *fragileQuorum) Prepare(ctx context.Context, c *restart.Config) error {
 func TestQuorumIsCheckedAfterTheBlockersOfARestart(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		const checksOfTheJob = 2 // before it takes the slot, and with it
-		units := &fragileQuorum{Units: w.agent.follower.Units}
-		w.agent.follower.Units = units
+		units := &fragileQuorum{Units: w.agent.participant.Units}
+		w.agent.participant.Units = units
 		w.machine.onBlocks = func() { units.isLost.Store(units.checks.Load() >= checksOfTheJob) }
 		r := w.startRollout(rollout.Request{Unit: web})
-		for w.settle(); w.agent.follower.IsRestarting() && w.agent.follower.Tasks[0].Progress.Why == ""; w.step() {
+		for w.settle(); w.agent.participant.IsRestarting() && w.agent.participant.Tasks[0].Progress.Why == ""; w.step() {
 			w.awaitJob()
 		}
 		if got := w.units.restarts.Load(); got != 0 {

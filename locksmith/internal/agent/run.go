@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 )
 
 const (
@@ -27,7 +27,7 @@ func (a *Agent) Run(ctx context.Context) {
 		if a.reload(ctx, time.Now()) {
 			continue
 		}
-		a.follower.Watch(ctx, a.mayDeferNews())
+		a.participant.Watch(ctx, a.mayDeferNews())
 		was, lastError := a.state, a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {
@@ -73,7 +73,7 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 		return
 	}
 	d = min(d, max(a.Settings.Poll, setup.MaxBackoff)) // look at the machine also during a wait of hours
-	if a.follower.HasOpenTasks() || a.isOnCall() {
+	if a.participant.HasOpenTasks() || a.isOnCall() {
 		d = min(d, setup.MaxBackoff)
 	}
 	a.notifyStatus(d)
@@ -87,7 +87,7 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 		case err := <-group:
 			a.Warn("cannot watch the group", err)
 		case <-a.Changed:
-		case <-a.follower.Wake:
+		case <-a.participant.Wake:
 		}
 		return
 	}
@@ -101,7 +101,7 @@ const shutdownTimeout = 3 * time.Second
 func (a *Agent) end() {
 	a.stopPolls()
 	a.pipeline.Close()
-	a.follower.End(shutdownTimeout)
+	a.participant.End(shutdownTimeout)
 	if a.presence.Waiter.Session == nil || a.state == Gone || a.slot() != nil {
 		a.presence.Waiter.Detach()
 		return

@@ -35,7 +35,7 @@ func (w *world) startLarge(q rollout.Request, isAfterCanary bool) *rollout.Rollo
 // acted settles, and checks how many reboots, updates and restarts the agent has begun.
 func (w *world) acted(want int) {
 	w.Helper()
-	for w.settle(); w.agent.follower.IsRestarting(); w.step() {
+	for w.settle(); w.agent.participant.IsRestarting(); w.step() {
 		w.awaitJob()
 	}
 	if got := w.machine.reboots + w.machine.update.starts + int(w.units.restarts.Load()); got != want {

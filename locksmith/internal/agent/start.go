@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/journal"
-	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -21,7 +21,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	a.journal.Load()
 	a.journal.SyncGap()
 	a.requests.Load()
-	a.follower.Load()
+	a.participant.Load()
 	a.compared = now
 	a.notice.CheckScheduledShutdown(checkCtx)
 	if err := a.reviewUpdate(checkCtx, now); err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/coordd/coordd/locksmith/internal/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 )
 
 // TestDocsHaveTheTable compares the table of states in docs/reference/agent.md with the one in the code.

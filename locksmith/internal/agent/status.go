@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/admission"
-	"github.com/coordd/coordd/locksmith/internal/follower"
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/agent/participant"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/setup"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -19,7 +19,7 @@ import (
 func (a *Agent) status() slots.Status {
 	q, why := &a.requests, a.reasons()
 	notes := append(slices.Clone(a.Notes), a.foreign, a.notice.Scheduled, a.fellBack, a.presence.GroupNote())
-	notes = append(notes, a.follower.RecheckNotes()...)
+	notes = append(notes, a.participant.RecheckNotes()...)
 	s := slots.Status{
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.presence.Member, BootID: a.BootID, PreviousBoot: a.journal.BootBefore(a.BootID),
@@ -27,7 +27,7 @@ func (a *Agent) status() slots.Status {
 		State: a.state.String(), Since: a.since.UTC(), Reasons: why, Blocked: why.Sentences(),
 		Wanted: q.Wanted, Spent: q.Wanted != "" && q.IsSpent(), Unhealthy: a.journal.IsUnhealthy(),
 		OnlyRollouts: q.IsForRollout && !q.IsOwn, Updated: a.journal.Updated,
-		Rollouts: a.follower.Consent(a.since), Notifies: a.Settings.Notify.IsSet(), OthersReboot: a.OthersReboot,
+		Rollouts: a.participant.Consent(a.since), Notifies: a.Settings.Notify.IsSet(), OthersReboot: a.OthersReboot,
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy                     // earlier releases know only this reason to wait
@@ -65,8 +65,8 @@ func (a *Agent) reasons() (why reason.List) {
 }
 
 // progress returns the state as rollouts see it.
-func (a *Agent) progress() follower.Reboot {
-	r := follower.Reboot{State: rollout.Waiting, Why: a.why, HasJoined: a.state == Queued || !a.state.isWithoutSlot()}
+func (a *Agent) progress() participant.Reboot {
+	r := participant.Reboot{State: rollout.Waiting, Why: a.why, HasJoined: a.state == Queued || !a.state.isWithoutSlot()}
 	switch a.state {
 	case Draining:
 		r.State = rollout.Draining
@@ -118,5 +118,5 @@ func (a *Agent) report(ctx context.Context, now time.Time) error {
 	if a.state.isWithoutSlot() && a.journal.IsUnhealthy() {
 		reportStatus = a.presence.ReportUnhealthy
 	}
-	return errors.Join(a.follower.Report(ctx), reportStatus(ctx, a.status(), now))
+	return errors.Join(a.participant.Report(ctx), reportStatus(ctx, a.status(), now))
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/setup"
-	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -20,7 +20,7 @@ func (a *Agent) mayUpdate() bool {
 
 // prepareUpdate returns why a requested update could not start. Then the machine is not drained for it.
 func (a *Agent) prepareUpdate(ctx context.Context) reason.List {
-	if !a.follower.RequestsUpdate() {
+	if !a.participant.RequestsUpdate() {
 		return nil
 	}
 	unit := a.Settings.Rollouts.Update
@@ -32,7 +32,7 @@ func (a *Agent) prepareUpdate(ctx context.Context) reason.List {
 
 // noteHealthBeforeDrain lets survey tell what the drain has broken from what was broken before.
 func (a *Agent) noteHealthBeforeDrain(ctx context.Context) {
-	if a.follower.RequestsUpdate() && (!a.journal.IsDrained() || a.journal.Update.IsSet()) {
+	if a.participant.RequestsUpdate() && (!a.journal.IsDrained() || a.journal.Update.IsSet()) {
 		_, err := a.CheckHealth(ctx)
 		a.wasSick = err != nil
 	}
@@ -50,7 +50,7 @@ func (a *Agent) update(ctx context.Context, now time.Time) (time.Duration, error
 	if may, idle, err := a.mayAct(ctx, clock, func() { a.survey(ctx) }); !may {
 		return idle, err
 	}
-	if !a.follower.RequestsUpdate() { // its rollout has ended, and another request remains
+	if !a.participant.RequestsUpdate() { // its rollout has ended, and another request remains
 		return 0, a.beginRebooting(ctx, clock)
 	}
 	return 0, a.startUpdate(ctx, unit, clock())
@@ -65,7 +65,7 @@ func (a *Agent) survey(ctx context.Context) {
 		return
 	}
 	a.breaksChecks = failed != nil && (!a.wasSick || a.journal.LastUpdate.UndrainsFirst)
-	if a.follower.HasRelapsed() {
+	if a.participant.HasRelapsed() {
 		return
 	}
 	before, err := a.Machine.Packages(ctx)
@@ -83,12 +83,12 @@ func (a *Agent) startUpdate(ctx context.Context, unit string, now time.Time) err
 	u := journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true, UndrainsFirst: a.breaksChecks, NeedsRepair: a.journal.Update.NeedsRepair}
 	if err := a.journal.BeginUpdate(u); err != nil {
 		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
-		a.follower.Fail(why, now)
+		a.participant.Fail(why, now)
 		a.abort(now, BackingOff, why)
 		return nil
 	}
 	a.updated = true
-	if a.startErr = a.follower.BeginUpdate(unit, now); a.startErr == nil {
+	if a.startErr = a.participant.BeginUpdate(unit, now); a.startErr == nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setup.StoreTimeout) // the next agent would find no result
 		defer cancel()
 		a.startErr = a.Machine.StartUpdate(ctx, unit)
@@ -135,7 +135,7 @@ func (a *Agent) endUpdate(ctx context.Context, failure string, now time.Time) er
 	u := a.journal.Update
 	u.IsRunning, u.Installed = false, rollout.PackagesOf(installed).String()
 	a.Log.Info("the update has ended", "unit", u.Unit, "failure", failure, "installed", installed)
-	a.follower.EndUpdate(installed, isKnown, now)
+	a.participant.EndUpdate(installed, isKnown, now)
 	a.journal.Updated = now.UTC()
 	if failure != "" {
 		a.failUpdate(u, failure, now)
@@ -161,7 +161,7 @@ func (a *Agent) afterUpdate(ctx context.Context, now time.Time) error {
 	case err != nil:
 		a.failUpdate(a.journal.Update, "cannot find out whether it needs a reboot: "+err.Error(), now)
 		return nil
-	case a.requests.IsOwn && a.follower.NeedReboot(): // the next step has the rollout among the requests
+	case a.requests.IsOwn && a.participant.NeedReboot(): // the next step has the rollout among the requests
 		return nil
 	case a.requests.Wanted == "", a.requests.IsSpent(), a.slot() == nil:
 		return a.verifyUpdate(ctx, clock())
@@ -196,7 +196,7 @@ func (a *Agent) verifyUpdate(ctx context.Context, now time.Time) error {
 
 // reviewUpdate is the part of start for an update that the last agent has not seen end.
 func (a *Agent) reviewUpdate(ctx context.Context, now time.Time) error {
-	if unit := a.follower.RunningUpdate(); unit != "" && !a.journal.Update.IsSet() { // the journal was damaged
+	if unit := a.participant.RunningUpdate(); unit != "" && !a.journal.Update.IsSet() { // the journal was damaged
 		a.journal.SetUpdate(journal.Update{Unit: unit, BootID: a.BootID, IsRunning: true})
 	}
 	u := &a.journal.Update

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/setup"
-	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -562,7 +562,7 @@ func TestAgentRestartsAtEachStepOfAnUpdate(t *testing.T) {
 			inUpdates(t, func(w *world) {
 				for round := range 16 {
 					r := w.startRollout(rollout.Request{Update: true})
-					w.agent.follower.Expire()
+					w.agent.participant.Expire()
 					for i := range 40 {
 						if i == round {
 							w.restart()

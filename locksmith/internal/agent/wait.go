@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/admission"
-	"github.com/coordd/coordd/locksmith/internal/journal"
-	"github.com/coordd/coordd/locksmith/internal/setup"
-	"github.com/coordd/coordd/locksmith/internal/trigger"
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -105,7 +105,7 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 		a.announceWish(ctx, now)
 	}
 	p := a.current()
-	a.follower.Stagger(&p.Admission, now)
+	a.participant.Stagger(&p.Admission, now)
 	if a.state == Queued && a.isAsleep { // it asks when it wakes, before it takes a slot
 		p.Admission.Quorum = nil
 	}
@@ -116,13 +116,13 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 
 // askTriggers is [trigger.Requests.Ask] with the requests of rollouts.
 func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
-	if err := a.requests.Ask(ctx, a.follower.Requests(a.mayUpdate(), now), now); err != nil {
+	if err := a.requests.Ask(ctx, a.participant.Requests(a.mayUpdate(), now), now); err != nil {
 		if a.requests.Wanted == "" {
 			a.Metrics.wanted.Reset()
 		}
 		return err
 	}
-	a.requests.Since = a.follower.Backdate(a.requests.Since)
+	a.requests.Since = a.participant.Backdate(a.requests.Since)
 	if a.requests.Wanted == "" && a.state == Idle && now.Sub(a.since) >= trigger.QuietPeriod {
 		a.journal.EndRow()
 	}
@@ -132,7 +132,7 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 
 // acquire takes a slot if it is the machine's turn.
 func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
-	if isDue, err := a.follower.StillRequests(ctx, now); !isDue {
+	if isDue, err := a.participant.StillRequests(ctx, now); !isDue {
 		return 0, err
 	}
 	if err := a.presence.CheckGroupName(ctx); err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/command"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 )
 
 // ParseCommand reads a command from the command line: words separated by spaces, or a YAML list such as

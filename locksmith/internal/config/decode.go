@@ -18,7 +18,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes/input"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes/input"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"

@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/command"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/window"
 )

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"github.com/coordd/coordd/locksmith/internal/control"
-	"github.com/coordd/coordd/locksmith/internal/health"
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/daemon/control"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 )
 
 // maxControlClients limits the connections of each socket. Further clients wait.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/control"
-	"github.com/coordd/coordd/locksmith/internal/notify"
+	"github.com/coordd/coordd/locksmith/internal/daemon/control"
+	"github.com/coordd/coordd/locksmith/internal/operator/notify"
 )
 
 // TestNotification has the running agent, or else this process, send a message to the webhook.

@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/control"
-	"github.com/coordd/coordd/locksmith/internal/notify"
+	"github.com/coordd/coordd/locksmith/internal/daemon/control"
+	"github.com/coordd/coordd/locksmith/internal/operator/notify"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

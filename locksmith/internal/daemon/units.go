@@ -7,15 +7,15 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/control"
-	"github.com/coordd/coordd/locksmith/internal/restart"
-	"github.com/coordd/coordd/locksmith/internal/unitname"
+	"github.com/coordd/coordd/locksmith/internal/daemon/control"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// units is [follower.Units] for this machine. Its restarts take turns with those of locksmithctl restart.
+// units is [participant.Units] for this machine. Its restarts take turns with those of locksmithctl restart.
 type units struct {
 	bus.Systemd
 	site restart.Site

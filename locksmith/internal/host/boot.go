@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
 )
 
 // A soft reboot keeps the kernel, and with it the boot id. systemd counts soft reboots since

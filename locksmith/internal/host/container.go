@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
 )
 
 // Most containers show the boot id of their host, which their own reboot does not change. But it starts

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/command"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 )
 
 const maxVariable = 1 << 10 // bytes

@@ -10,10 +10,10 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/coordd/coordd/locksmith/internal/bus"
-	"github.com/coordd/coordd/locksmith/internal/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 )
 
 func TestBootIDFile(t *testing.T) {

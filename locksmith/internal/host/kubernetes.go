@@ -8,9 +8,9 @@ import (
 	"os"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/command"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/quorum"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )

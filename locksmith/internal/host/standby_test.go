@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/handover"
-	"github.com/coordd/coordd/locksmith/internal/standby"
-	"github.com/coordd/coordd/locksmith/internal/standby/standbytest"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
 )
 
 func TestStandbyPassesTheChecksOfItsService(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/coordd/coordd/locksmith/internal/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
 )
 
 const systemdPath = "/org/freedesktop/systemd1"

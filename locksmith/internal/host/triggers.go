@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/locksmith/internal/command"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
 )
 
 // PrepareUpdate is [update.Unit.Prepare].

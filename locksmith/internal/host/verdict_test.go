@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
 func TestVerdictOfChecks(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/health"
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

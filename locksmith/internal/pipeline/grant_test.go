@@ -15,7 +15,7 @@ import (
 func TestOnlyPipelineGrants(t *testing.T) {
 	grant := regexp.MustCompile(`\.(Acquire\(\w+, [^\d]|(AcquireAs|AcquireInTurn|FailWithoutSlot|VerifyWithoutSlot|Redo)\()|[sS]lot(\(\))?\.Regain\(`)
 	var callers []string
-	for _, pattern := range []string{"../*/*.go", "../../app/*.go", "../../fleetlock/*.go", "../../../cmd/locksmith*/*.go"} {
+	for _, pattern := range []string{"../*/*.go", "../*/*/*.go", "../../app/*.go", "../../fleetlock/*.go", "../../../cmd/locksmith*/*.go"} {
 		files, err := filepath.Glob(pattern)
 		testenv.Must(t, err)
 		for _, file := range files {

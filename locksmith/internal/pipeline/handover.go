@@ -3,8 +3,8 @@ package pipeline
 import (
 	"context"
 
-	"github.com/coordd/coordd/locksmith/internal/handover"
-	"github.com/coordd/coordd/locksmith/internal/rules"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 )
 
 // HandOver moves the services under lock-leader@ to other machines, and keeps them there. It is the first step of a drain, and

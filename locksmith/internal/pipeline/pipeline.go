@@ -17,9 +17,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/admission"
-	"github.com/coordd/coordd/locksmith/internal/handover"
-	"github.com/coordd/coordd/locksmith/internal/health"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/machine"
-	"github.com/coordd/coordd/locksmith/internal/unitname"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"

@@ -1,0 +1,189 @@
+package participant
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+func (p *Participant) openInbox() *rollout.Inbox {
+	if p.inbox == nil {
+		p.inbox = p.Rollouts.Inbox(p.Group.Name())
+	}
+	return p.inbox
+}
+
+// Leave forgets what was read from a store or a group that the agent leaves.
+func (p *Participant) Leave() {
+	p.unwatch()
+	p.usersAt = time.Time{}
+	p.inbox, p.nextRead, p.hasRead, p.denied, p.terms = nil, time.Time{}, false, "", admission.Cache{}
+	for _, t := range p.Tasks {
+		t.isCurrent = false
+	}
+}
+
+// Expire makes the next step read the rollouts.
+func (p *Participant) Expire() { p.isStale.Store(true) }
+
+// ExpireTerms makes the next check of a restart read the terms of the group.
+func (p *Participant) ExpireTerms() { p.terms.Expire() }
+
+// Confirm says that no rollout has changed. That replaces a read, unless a task needs one for another reason.
+func (p *Participant) Confirm(now time.Time) {
+	needsRead := func(t *task) bool {
+		onlyWaits := t.Progress.State == rollout.Waiting && t.Rollout.Ended(now) == ""
+		return t.isCurrent && !t.isOver() && !onlyWaits
+	}
+	if p.hasRead && p.damage == nil && !slices.ContainsFunc(p.Tasks, needsRead) {
+		p.nextRead = now.Add(InboxPoll)
+		p.prune(now)
+	}
+}
+
+// Read brings the tasks up to date with the store, linearizably.
+func (p *Participant) Read(ctx context.Context, now time.Time) error {
+	p.isStale.Store(false)
+	p.deferral.hasNews.Store(false)
+	p.nextRead, p.hasRead = now.Add(setup.MaxBackoff), false
+	if p.damage != nil {
+		p.load(p.StateDir)
+	}
+	if err := p.inInbox(ctx, func(ctx context.Context) error { return p.readAssignments(ctx, now) }); err != nil {
+		return err
+	}
+	p.denied, p.hasRead, p.nextRead = "", true, now.Add(InboxPoll)
+	p.prune(now)
+	return nil
+}
+
+func (p *Participant) readAssignments(ctx context.Context, now time.Time) error {
+	current := map[string]bool{}
+	assignments, revision, err := p.openInbox().Read(ctx, func(id string) *rollout.Target {
+		switch t := p.find(id); {
+		case t == nil:
+			return &rollout.Target{ID: p.Self.ID, Hostname: p.Self.Hostname}
+		case t.isCurrent && t.isOver() && t.isReported():
+			current[id] = true
+			return nil
+		default: // the reboot may have changed the host name
+			return &t.Target
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return p.takeOver(ctx, assignments, revision, func(t *task) bool { return current[t.Rollout.ID] }, now)
+}
+
+// reread is Read for some tasks. It needs only one request.
+func (p *Participant) reread(ctx context.Context, tasks []*task, now time.Time) error {
+	var known []rollout.Assignment
+	for _, t := range tasks {
+		known = append(known, t.Assignment)
+	}
+	return p.inInbox(ctx, func(ctx context.Context) error {
+		assignments, revision, err := p.openInbox().Reread(ctx, known)
+		if err != nil {
+			return err
+		}
+		return p.takeOver(ctx, assignments, revision, func(t *task) bool { return t.isCurrent && !slices.Contains(tasks, t) }, now)
+	})
+}
+
+// inInbox runs a read of the inbox, and notes if the store denies it.
+func (p *Participant) inInbox(ctx context.Context, read func(context.Context) error) error {
+	err := p.InStore(ctx, read)
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		p.denied, p.hasRead = "its agent cannot follow: "+err.Error(), false
+	}
+	return err
+}
+
+// takeOver updates the tasks after a read. staysCurrent is true for those that the read has passed over.
+func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assignment, revision int64, staysCurrent func(*task) bool, now time.Time) error {
+	if err := p.readUsers(ctx, assignments, now); err != nil {
+		return err
+	}
+	for _, t := range p.Tasks {
+		t.isCurrent = staysCurrent(t)
+	}
+	if revision < p.Revision { // the watch waits for a revision that is far off
+		p.unwatch()
+	}
+	p.observe(revision)
+	for i := range assignments {
+		t := p.find(assignments[i].Rollout.ID)
+		if t == nil {
+			t = &task{}
+			p.Tasks = append(p.Tasks, t)
+		}
+		if assignments[i].Rollout.Unit == "" && t.Progress.Attempt < assignments[i].Target.Attempt {
+			p.OnRetry(now)
+		}
+		t.update(&assignments[i], p.BootID, now)
+		t.Ended = cmp.Or(t.Ended, t.Rollout.Ended(now))
+	}
+	return nil
+}
+
+// readUsers finds out whether the store has users, if the assignments depend on that.
+func (p *Participant) readUsers(ctx context.Context, assignments []rollout.Assignment, now time.Time) error {
+	hasJustAsked := p.hasUsers && now.Sub(p.usersAt).Abs() < time.Second // the brakes come in a row
+	if len(assignments) == 0 || p.Settings.Rollouts.WithoutUsers || hasJustAsked {
+		return nil
+	}
+	hasUsers, err := p.Rollouts.HasUsers(ctx)
+	if err == nil {
+		p.hasUsers, p.usersAt = hasUsers, now
+	}
+	return err
+}
+
+// checkStages finds out whether an earlier stage is done. No watch reports that: each machine of it would wake all others.
+func (p *Participant) checkStages(ctx context.Context, now time.Time) {
+	for _, t := range p.Tasks {
+		if !p.hasRead || !t.awaitsStage() || now.Sub(t.stageAt).Abs() < p.stageInterval(t) {
+			continue
+		}
+		t.stageAt = now
+		var stage int
+		err := p.InStore(ctx, func(ctx context.Context) (err error) {
+			stage, err = p.openInbox().Stage(ctx, t.Rollout.ID)
+			return err
+		})
+		if err != nil || stage != t.Stage { // the read reports the error
+			p.nextRead = now
+			return
+		}
+	}
+}
+
+// stageInterval grows with the rollout, so that about stageChecksPerPoll of its machines ask in each poll. At the front,
+// a machine with a priority asks in each: otherwise the others would pass it.
+func (p *Participant) stageInterval(t *task) time.Duration {
+	const stageChecksPerPoll = 10
+	interval := min(InboxPoll, time.Duration(t.Rollout.Machines)*p.Settings.Poll/stageChecksPerPoll)
+	if p.Self.Priority > 0 && t.release.delay == 0 {
+		return min(p.Settings.Poll, interval)
+	}
+	return interval
+}
+
+// IsFarFromTurn reports whether the machine waits in a large rollout for an earlier stage or its time to join, or with
+// a restart in a long queue.
+func (p *Participant) IsFarFromTurn() bool {
+	isFar := func(t *task) bool {
+		return t.awaitsStage() && p.stageInterval(t) >= InboxPoll/3 || t.Progress.Reason.Code == reason.RolloutStaggered
+	}
+	return p.job != nil && p.job.isOnCall() || slices.ContainsFunc(p.Tasks, isFar)
+}

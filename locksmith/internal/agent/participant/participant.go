@@ -1,0 +1,242 @@
+// Package participant turns the rollouts of a machine into requests, and reports the machine's progress.
+package participant
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Participant is what an agent knows about rollouts. What it does for them is in reboot.go, update.go and restart.go.
+type Participant struct {
+	*setup.Setup
+	Journal *journal.Journal
+	Units   Units
+
+	OnChange func()              // a rollout of the group has changed
+	OnRetry  func(now time.Time) // an operator has retried the machine's reboot
+	Wake     chan struct{}       // gets a value when the next step has something to do; its capacity is 1
+
+	taskList
+	inbox    *rollout.Inbox // nil: the agent has not followed in this group
+	nextRead time.Time
+	hasRead  bool      // the last read has succeeded
+	hasUsers bool      // the store, at the last read that needed it
+	usersAt  time.Time // of that read
+	denied   string    // why the store does not let the agent read its inbox; "": it does
+
+	reboot     Reboot  // at the last step
+	isVerified bool    // the health checks have passed in this boot
+	requested  []*task // whose reboot was among the last requests
+
+	job       *restartJob     // nil: no restart runs or waits for its slot
+	terms     admission.Cache // for restarts
+	isLeaving bool            // no restart begins: the agent waits for the end of one to leave its group
+	nextJob   time.Time       // no restart begins earlier
+	rechecks  rechecks
+
+	isStale   atomic.Bool // a rollout has changed since the last read
+	deferral  deferral
+	stopWatch func() // nil: there is no watch
+	running   sync.WaitGroup
+}
+
+// Load reads the tasks of earlier agents.
+func (p *Participant) Load() { p.load(p.StateDir) }
+
+// Intervals and limits.
+const (
+	InboxPoll = rollout.NoticeTime // between two reads, unless a rollout changes or [Participant.Confirm] saves one
+	maxWhy    = 1000               // bytes
+)
+
+func (p *Participant) wakeUp() {
+	select {
+	case p.Wake <- struct{}{}:
+	default:
+	}
+}
+
+// Consent returns what rollouts may ask of the machine.
+func (p *Participant) Consent(now time.Time) *slots.Consent {
+	allowed := &p.Settings.Rollouts
+	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, Update: allowed.Update, WithoutUsers: allowed.WithoutUsers, KnowsUpdates: true}
+	if allowed.Any() {
+		c.Schedule = new(p.Settings.Window)
+		_, c.UTCOffsetSeconds = now.Local().Zone()
+	}
+	switch {
+	case !allowed.Any():
+	case !p.StateDir.IsDurable():
+		c.Obstacle = "its agent could act twice: give it a STATE_DIRECTORY that survives a reboot"
+	case p.damage != nil:
+		c.Obstacle = fmt.Sprintf("its agent cannot tell what it has done (%v): delete %s", p.damage, p.StateDir.Path(tasksFile))
+	default:
+		c.Obstacle = p.denied
+	}
+	return c
+}
+
+// HasOpenTasks reports whether a rollout still expects something of the machine.
+func (p *Participant) HasOpenTasks() bool {
+	return slices.ContainsFunc(p.Tasks, func(t *task) bool { return !t.isOver() })
+}
+
+// Follows reports whether the agent reads its inbox. If its settings allow no rollouts, it needs no permission for that.
+func (p *Participant) Follows() bool {
+	return p.Rollouts != nil && p.Group != nil && p.BootID != "" && (p.Settings.Rollouts.Any() || p.HasOpenTasks())
+}
+
+// Step precedes each step of the agent. Without an answer of the store, the agent goes on with what it knows: it
+// reads again before it acts.
+func (p *Participant) Step(ctx context.Context, r Reboot, now time.Time) {
+	if !p.Follows() {
+		return
+	}
+	p.checkStages(ctx, now)
+	if p.isStale.Load() {
+		p.OnChange()
+	}
+	if wait := p.nextRead.Sub(now); p.isStale.Load() || wait <= 0 || wait > InboxPoll { // the clock may have been ahead
+		if err := p.Read(ctx, now); ctx.Err() == nil {
+			p.Warn("cannot read the rollouts", err)
+		}
+	}
+	p.Track(ctx, r, now)
+	p.stepRestart(ctx, now)
+}
+
+// whyNot returns the state in which a task waits and why, or no reason if its rollout lets the machine act.
+func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List) {
+	r := &t.Rollout
+	because := func(code reason.Code, detail string) reason.List {
+		return reason.List{{Code: code, Subject: r.ID, Detail: detail}}
+	}
+	if ended := cmp.Or(t.Ended, r.Ended(now)); ended != "" {
+		if r.Ended(now) == "" { // operators must learn what the store has lost
+			return rollout.Failed, because(reason.RolloutEnded, "its agent has seen the rollout end, so start a new one: "+ended)
+		}
+		return rollout.Waiting, because(reason.RolloutEnded, "the rollout is over: "+ended)
+	}
+	if why := r.Refusal(p.Consent(now), p.hasUsers); why != "" && t.isCurrent {
+		return rollout.Refused, because(reason.RolloutRefused, why)
+	}
+	switch staggered := p.whyStaggered(t, now); {
+	case !t.isCurrent:
+		return rollout.Waiting, because(reason.RolloutEnded, "the store does not have the rollout")
+	case t.Target.Skipped != nil:
+		return rollout.Waiting, because(reason.RolloutEnded, "the machine was skipped")
+	case r.Paused != nil:
+		return rollout.Waiting, because(reason.RolloutPaused, "")
+	case len(staggered) > 0 && !t.awaitsStage():
+		return rollout.Waiting, staggered
+	case now.Before(r.NotBefore):
+		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
+	case t.turnSince.IsZero() && !(r.Update && p.Journal.Update.NeedsRepair): // the canaries may need the slot that it keeps
+		return rollout.Waiting, because(reason.Canary, whyStageWaits(t))
+	}
+	return rollout.Waiting, nil
+}
+
+// isDue reports whether the machine may act for a task, and has not done so.
+func (p *Participant) isDue(t *task, now time.Time) bool {
+	if t.Acted || t.needsNoStep() || t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed {
+		return false
+	}
+	_, why := p.whyNot(t, now)
+	return len(why) == 0
+}
+
+// progress records how far the machine is in a task.
+func (p *Participant) progress(t *task, state rollout.State, now time.Time, why ...reason.Reason) {
+	text := line.Of(reason.List(why).String(), maxWhy)
+	if state != t.Progress.State {
+		p.Log.Info("rollout "+string(state), "rollout", t.Rollout.ID, "action", t.Rollout.Action(), "why", text)
+	}
+	t.Progress.Enter(state, text, now)
+	t.Progress.BootID, t.Progress.Kernel, t.Progress.Reason = p.BootID, p.Running.Kernel, reason.Reason{}
+	if len(why) > 0 {
+		t.Progress.Reason = why[0]
+		t.Progress.Reason.Detail = line.Of(why[0].Detail, maxWhy)
+	}
+}
+
+// fail ends the attempt of a task whose reboot or restart has not worked.
+func (p *Participant) fail(t *task, why string, now time.Time) {
+	p.progress(t, rollout.Failed, now, reason.New(reason.ActionFailed, why))
+}
+
+// commitTo makes it durable that the machine acts for tasks. After an error it must not act.
+func (p *Participant) commitTo(tasks []*task, now time.Time) error {
+	for _, t := range tasks {
+		t.Acted = true
+		p.progress(t, rollout.Down, now)
+	}
+	return p.saveOrFail(tasks, now)
+}
+
+// saveOrFail saves the tasks. If it cannot, those that were about to act have failed.
+func (p *Participant) saveOrFail(tasks []*task, now time.Time) error {
+	err := p.save(p.StateDir)
+	if err == nil || len(tasks) == 0 {
+		return nil
+	}
+	err = fmt.Errorf("cannot record the rollout on the disk: %w", err)
+	for _, t := range tasks {
+		p.fail(t, err.Error(), now)
+	}
+	return err
+}
+
+func (p *Participant) saveTasks() { p.Warn("cannot save the rollouts", p.save(p.StateDir)) }
+
+// Report writes the progress that the store lacks.
+func (p *Participant) Report(ctx context.Context) error {
+	for _, t := range p.Tasks {
+		if !t.isCurrent || t.isReported() {
+			continue
+		}
+		if err := p.sharePackages(ctx, t); err != nil {
+			return err
+		}
+		err := p.InStore(ctx, func(ctx context.Context) error {
+			ok, err := p.openInbox().Report(ctx, &t.Assignment, t.Progress)
+			if !ok {
+				p.isStale.Store(true)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// End ends the watch, and a restart: the machine keeps its slot if that has begun.
+func (p *Participant) End(timeout time.Duration) {
+	p.unwatch()
+	if p.job != nil {
+		p.job.cancel()
+	}
+	p.running.Wait()
+	if p.job != nil {
+		p.endRestart(<-p.job.done, time.Now())
+		p.saveTasks()
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		p.Warn("cannot report the progress of a rollout", p.Report(ctx))
+	}
+}

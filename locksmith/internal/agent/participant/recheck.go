@@ -1,0 +1,100 @@
+package participant
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// rechecks has one entry for each slot that a failed restart keeps on this machine, with or without a rollout.
+type rechecks []*restart.Recheck
+
+// FindFailedRestarts takes all slots with the machine's id, and picks those that [Participant.Recheck] looks after.
+func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
+	var found rechecks
+	for _, slot := range held {
+		if p.Units == nil || !p.isOwnFailedRestart(&slot.Record) {
+			continue
+		}
+		r := &restart.Recheck{}
+		for _, known := range p.rechecks {
+			if known.Slot.Fence() == slot.Fence() {
+				r = known
+			}
+		}
+		r.Slot = slot
+		found = append(found, r)
+	}
+	p.rechecks = found
+}
+
+// isOwnFailedRestart keeps the agent from commenting on a clone's slot. A release needs more: see [restart.Recheck].
+func (p *Participant) isOwnFailedRestart(r *slots.Record) bool {
+	if r.TakenBy != slots.TakenByRestart || r.Failed == "" || r.BootID == "" {
+		return false
+	}
+	isItsBoot := func(id string) bool { return strings.HasPrefix(id, r.BootID) } // agents append their soft reboots
+	if isItsBoot(p.BootID) {
+		return true
+	}
+	return slots.SameHost(r.Hostname, p.Self.Hostname) && slices.ContainsFunc(p.Journal.Boots, isItsBoot)
+}
+
+// Recheck checks the units of failed restarts once, and releases the slots of those that are healthy again.
+func (p *Participant) Recheck(ctx context.Context, now time.Time) {
+	if p.Group == nil {
+		p.rechecks = nil
+	}
+	if len(p.rechecks) == 0 || (p.job != nil && p.job.isAllowed) { // the job's result would overwrite the task's
+		return
+	}
+	agent := restart.Agent{
+		Host: p.Units, Candidates: p.Candidates, StableFor: p.Settings.Health.StableFor,
+		Health: p.Machine.Health, InStore: p.InStore,
+		OnHealthy: func(id string) { p.finishRepaired(id, now) },
+	}
+	var failed error
+	for _, r := range p.rechecks {
+		unit := r.Slot.Record.RestartedUnit()
+		failed = errors.Join(failed, r.Step(ctx, agent, now))
+		if r.Slot == nil {
+			p.Log.Info("the unit is healthy after its failed restart; the slot is released", "unit", unit)
+		}
+	}
+	p.Warn("cannot recheck a failed restart", failed)
+	p.rechecks = p.rechecks.remaining()
+}
+
+// remaining returns the entries that have a slot of their own to release.
+func (all rechecks) remaining() (left rechecks) {
+	for _, r := range all {
+		covers := func(other *restart.Recheck) bool { return other.Covers(r.Slot) }
+		if r.Slot != nil && !slices.ContainsFunc(all, covers) {
+			left = append(left, r)
+		}
+	}
+	return left
+}
+
+// finishRepaired completes the task of a rollout whose restart had failed, unless an operator has retried it since.
+func (p *Participant) finishRepaired(rolloutID string, now time.Time) {
+	if t := p.find(rolloutID); t != nil && t.Acted && !t.isOver() {
+		p.progress(t, rollout.Done, now)
+		p.saveTasks()
+	}
+}
+
+// RecheckNotes tells operators why failed restarts still have their slots.
+func (p *Participant) RecheckNotes() (notes []string) {
+	for _, r := range p.rechecks.remaining() {
+		notes = append(notes, line.Of(r.Note, maxWhy))
+	}
+	return notes
+}

@@ -1,0 +1,131 @@
+package participant
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// A machine relapses if it becomes unhealthy, or somebody rolls its packages back, after its update was done and before its
+// rollout is over. One cause can do that to all updated machines while they still serve, so a relapse takes no slot. It holds
+// the rollout back instead: see [rollout.Progress.HoldsBack].
+//
+//	done ──► checking ──► failed ──► (retry) waiting ──► updating: the relapse is over
+//	  ▲         │           │
+//	  └─────────┴───────────┘ the checks pass, and nothing was rolled back
+
+// relapse is the zero value for a task that has none.
+type relapse struct {
+	Since    time.Time `json:"since"`
+	Rollback string    `json:"rollback,omitempty"` // names the replaced packages; no health check ends that
+}
+
+func (t *task) hasRelapsed() bool { return !t.Relapse.Since.IsZero() }
+
+func (t *task) setRelapse(r relapse) {
+	t.Relapse = r
+	t.Progress.HoldsBack = t.hasRelapsed() && t.Target.Skipped == nil
+}
+
+// lastUpdate returns the task of the last update that has begun, or an empty one.
+func (p *Participant) lastUpdate() *task {
+	for _, t := range slices.Backward(p.Tasks) {
+		if t.result() != "" || t.hasRelapsed() {
+			return t
+		}
+	}
+	return &task{}
+}
+
+// SoakingSince returns when the last update was done, if other machines may have yet to follow it, and otherwise zero.
+func (p *Participant) SoakingSince() time.Time {
+	if t := p.lastUpdate(); t.Progress.State == rollout.Done && t.isCurrent && !t.hasSoaked {
+		return t.Progress.Ended
+	}
+	return time.Time{}
+}
+
+// HasRelapsed reports whether the last update has relapsed, and the machine has neither recovered nor begun another one.
+func (p *Participant) HasRelapsed() bool { return p.lastUpdate().hasRelapsed() }
+
+// MayRecover reports whether there is a relapse that passing checks would end.
+func (p *Participant) MayRecover() bool {
+	t := p.lastUpdate()
+	return t.hasRelapsed() && t.Relapse.Rollback == "" && !t.awaitsUpdate()
+}
+
+// Relapse begins a relapse of the last update, unless its rollout is over. rollback may be "". It also adds a rollback to a
+// relapse that has begun.
+func (p *Participant) Relapse(ctx context.Context, rollback string, now time.Time) error {
+	t := p.lastUpdate()
+	if t.hasRelapsed() {
+		t.Relapse.Rollback = rollback
+		return nil
+	}
+	return p.InStore(ctx, func(ctx context.Context) error {
+		r, err := p.Rollouts.Find(ctx, t.Rollout.ID)
+		if err != nil {
+			return err
+		}
+		t.hasSoaked = !r.IsActive(now)
+		if !t.hasSoaked {
+			t.setRelapse(relapse{Since: now.UTC(), Rollback: rollback})
+			p.trackRelapse(t, now)
+		}
+		return nil
+	})
+}
+
+// HoldBack is for a machine that gives up the slot of its failed update, to queue for the next one. Until that begins,
+// it holds its rollout back like a machine that has relapsed.
+func (p *Participant) HoldBack(now time.Time) {
+	for _, t := range p.requested {
+		if t.awaitsUpdate() {
+			t.setRelapse(relapse{Since: now.UTC()})
+		}
+	}
+	p.saveTasks()
+	p.Expire()
+}
+
+// Recover ends the relapse of a machine that is healthy with the packages of its update.
+func (p *Participant) Recover(now time.Time) {
+	t := p.lastUpdate()
+	t.setRelapse(relapse{})
+	t.Progress.Update.Result = rollout.UpdateSucceeded
+	p.progress(t, rollout.Done, now)
+}
+
+// trackRelapse reports a relapse, and from health.deadline on a failure.
+func (p *Participant) trackRelapse(t *task, now time.Time) {
+	update, unhealthy, deadline := p.Journal.LastUpdate, p.Journal.Unhealthy, p.Settings.Health.Deadline
+	switch {
+	case t.Relapse.Rollback != "":
+		update.Failure = t.Relapse.Rollback
+	case t.Progress.State == rollout.Failed:
+		return
+	case t != p.lastUpdate():
+		update.Failure = "it was not healthy in its soak, and another update has followed"
+	case !p.Journal.IsUnhealthy():
+		return
+	case unhealthy.Code == reason.Unhealthy && deadline > 0 && now.Sub(t.Relapse.Since) >= deadline:
+		update.Failure = fmt.Sprintf("not healthy for %v in its soak, so the rollout goes on only when its checks pass: %s", deadline, unhealthy)
+	default:
+		p.progress(t, rollout.Checking, now, unhealthy)
+		return
+	}
+	t.Progress.Update.Result = rollout.UpdateFailed
+	p.progress(t, rollout.Failed, now, update.WhyFailed()...)
+}
+
+// whyStageWaits returns why a task waits for other machines of its rollout.
+func whyStageWaits(t *task) string {
+	if t.Stage < 0 {
+		return "another machine has relapsed after its update"
+	}
+	return fmt.Sprintf("stage %d comes first", t.Stage)
+}

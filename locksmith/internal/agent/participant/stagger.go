@@ -1,0 +1,80 @@
+package participant
+
+import (
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// The machines of a large rollout join the queue one after another: see [rollout.Assignment.JoinDelay].
+
+// release is news that lets many machines go: the start of a rollout, of their stage, or the end of a pause.
+type release struct {
+	seen  time.Time
+	delay time.Duration // until this machine joins the queue
+}
+
+// releasedAt returns when the machine would have joined the queue without a delay.
+func (t *task) releasedAt() time.Time {
+	if t.Rollout.NotBefore.After(t.release.seen) {
+		return t.Rollout.NotBefore
+	}
+	return t.release.seen
+}
+
+// isAtBack reports whether the machine waits in a large rollout, and was not among the first at the last release.
+func (t *task) isAtBack() bool {
+	return t.release.delay > 0 && t.isCurrent && t.Ended == "" && t.Target.Skipped == nil && t.Progress.State == rollout.Waiting
+}
+
+// isStaggered reports whether the delay applies. A machine that is in the queue already, or has a slot, goes on.
+func (p *Participant) isStaggered(t *task) bool {
+	hasJoined := t.isReboot() && p.reboot.HasJoined
+	return t.isAtBack() && !hasJoined && t.Rollout.Paused == nil
+}
+
+// whyStaggered returns a reason until the machine's time has come.
+func (p *Participant) whyStaggered(t *task, now time.Time) reason.List {
+	joinAt := t.releasedAt().Add(t.release.delay)
+	if !p.isStaggered(t) || !now.Before(joinAt) {
+		return nil
+	}
+	return reason.List{{Code: reason.RolloutStaggered, Subject: t.Rollout.ID, Until: joinAt.UTC()}}
+}
+
+// Stagger adds the delays of rollouts to the rules for a reboot. They also apply to the machine's own triggers, which a scheduled
+// or paused rollout has held back on all its machines.
+func (p *Participant) Stagger(c *admission.Controller, now time.Time) {
+	for _, t := range p.Tasks {
+		if t.isReboot() {
+			p.stagger(c, t, now)
+		}
+	}
+}
+
+func (p *Participant) stagger(c *admission.Controller, t *task, now time.Time) {
+	c.Staggered = append(c.Staggered, p.whyStaggered(t, now)...)
+	if p.isStaggered(t) && c.Schedule != nil { // a window opens for all machines at once too
+		c.Schedule = c.Schedule.SpreadOver(t.Rollout.JoinTime())
+	}
+}
+
+// Backdate returns since when the last requests would have been made without their delay, if that is before since. A canary
+// that has died in its soak stops only the machines that asked before the soak's end.
+func (p *Participant) Backdate(since time.Time) time.Time {
+	for _, t := range p.requested {
+		if t.release.delay > 0 && t.releasedAt().Before(since) {
+			since = t.releasedAt()
+		}
+	}
+	return since
+}
+
+// isAtBack reports whether the machine only waits at the back of large rollouts.
+func (p *Participant) isAtBack() bool {
+	isAtFront := func(t *task) bool { return t.isCurrent && !t.isOver() && !t.isAtBack() }
+	return slices.ContainsFunc(p.Tasks, (*task).isAtBack) && !slices.ContainsFunc(p.Tasks, isAtFront)
+}

@@ -1,0 +1,152 @@
+package participant
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// The result of its update says how far a task is. With UpdateNeedsReboot, it goes on like the task of a reboot.
+//
+//	none ──► UpdateRuns ──► UpdateSucceeded ◄──► UpdateNeedsReboot
+//	             └──────────────┴───► UpdateFailed ◄────┘
+
+func (t *task) result() rollout.UpdateResult { return t.Progress.Update.Result }
+
+func (t *task) awaitsUpdate() bool { return t.Rollout.Update && t.result() == "" }
+
+// needsNoStep reports whether the update of a task has begun, and asks for no reboot.
+func (t *task) needsNoStep() bool { return t.result() != "" && t.result() != rollout.UpdateNeedsReboot }
+
+// updates returns the tasks that have one of these results, and have neither ended nor relapsed.
+func (p *Participant) updates(results ...rollout.UpdateResult) (found []*task) {
+	for _, t := range p.Tasks {
+		hasEnded := t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed
+		if slices.Contains(results, t.result()) && !hasEnded && !t.hasRelapsed() {
+			found = append(found, t)
+		}
+	}
+	return found
+}
+
+// RequestsUpdate reports whether an update was among the last requests.
+func (p *Participant) RequestsUpdate() bool {
+	return slices.ContainsFunc(p.requested, (*task).awaitsUpdate)
+}
+
+// IsUpdateDue reports whether an update would be among the requests now.
+func (p *Participant) IsUpdateDue(now time.Time) bool {
+	return slices.ContainsFunc(p.Tasks, func(t *task) bool { return t.awaitsUpdate() && p.isDue(t, now) })
+}
+
+// RunningUpdate returns the unit of an update that has begun and not ended, or "".
+func (p *Participant) RunningUpdate() string {
+	if running := p.updates(rollout.UpdateRuns); len(running) > 0 {
+		return running[0].Progress.Update.Unit
+	}
+	return ""
+}
+
+// BeginUpdate makes it durable that a unit runs for the requested updates. After an error it must not.
+func (p *Participant) BeginUpdate(unit string, now time.Time) error {
+	tasks := slices.DeleteFunc(slices.Clone(p.requested), func(t *task) bool { return !t.awaitsUpdate() })
+	for _, t := range tasks {
+		t.setRelapse(relapse{}) // from here on, the slot holds the others back
+		t.Progress.Update = rollout.Update{Unit: unit, Result: rollout.UpdateRuns}
+		p.progress(t, rollout.Updating, now, reason.Reason{Code: reason.Updating, Subject: unit})
+	}
+	p.isVerified = false
+	return p.saveOrFail(tasks, now)
+}
+
+// EndUpdate notes that the unit has ended, and which versions it has installed, if isKnown. It has succeeded unless FailUpdate follows.
+func (p *Participant) EndUpdate(installed []string, isKnown bool, now time.Time) {
+	for _, t := range p.updates(rollout.UpdateRuns) {
+		t.Progress.Update.Result = rollout.UpdateSucceeded
+		p.progress(t, rollout.Updating, now)
+		if isKnown {
+			t.Progress.Update.Packages = new(rollout.PackagesOf(installed))
+		}
+		if t.Target.Stage > t.Rollout.FirstStage {
+			t.NewPackages = installed
+		}
+	}
+	p.saveTasks()
+}
+
+// FailUpdate ends the attempts whose update has begun. Only an operator begins another.
+func (p *Participant) FailUpdate(why reason.List, now time.Time) {
+	for _, t := range p.updates(rollout.UpdateRuns, rollout.UpdateSucceeded, rollout.UpdateNeedsReboot) {
+		t.Progress.Update.Result = rollout.UpdateFailed
+		p.progress(t, rollout.Failed, now, why...)
+	}
+	p.saveTasks()
+}
+
+// NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.
+func (p *Participant) NeedReboot() bool {
+	succeeded := p.updates(rollout.UpdateSucceeded)
+	for _, t := range succeeded {
+		t.Progress.Update.Result = rollout.UpdateNeedsReboot
+	}
+	p.saveTasks()
+	return len(succeeded) > 0
+}
+
+// trackUpdate is trackReboot for an update. No boot replaces that.
+func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
+	if t.hasRelapsed() && !t.awaitsUpdate() {
+		p.trackRelapse(t, now)
+		return
+	}
+	u := &t.Progress.Update
+	if t.awaitsUpdate() {
+		t.BootID = p.BootID
+	}
+	if u.Rebooted = t.BootID != p.BootID; u.Rebooted && u.Result == rollout.UpdateNeedsReboot {
+		u.Result = rollout.UpdateSucceeded
+	}
+	switch u.Result {
+	case rollout.UpdateRuns, rollout.UpdateFailed:
+	case rollout.UpdateSucceeded:
+		if p.reboot.State != rollout.Updating {
+			p.trackReturn(ctx, t, now)
+		}
+	default:
+		if t.isCurrent || t.Acted {
+			p.trackReboot(ctx, t, now)
+		}
+	}
+}
+
+// sharePackages precedes the report of an update. It finds the new versions that no earlier stage has run. A machine that is done
+// tells later stages what it runs. If it cannot, they only report too many versions as untried.
+func (p *Participant) sharePackages(ctx context.Context, t *task) error {
+	if len(t.NewPackages) > 0 {
+		err := p.InStore(ctx, func(ctx context.Context) error {
+			untried, err := p.openInbox().Untried(ctx, &t.Assignment, t.NewPackages)
+			t.Progress.Update.Untried = rollout.PackagesOf(untried)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		t.NewPackages = nil
+	}
+	if !t.Rollout.Update || t.Progress.State != rollout.Done || t.Target.Stage >= t.Rollout.LastStage {
+		return nil
+	}
+	installed, err := p.Machine.Packages(ctx)
+	if err == nil {
+		err = p.InStore(ctx, func(ctx context.Context) error { return p.openInbox().AddTried(ctx, &t.Assignment, installed) })
+		if err != nil && !coordv1.LacksSpace(err) {
+			return err
+		}
+	}
+	p.Warn("cannot tell later stages which packages the machine runs", err)
+	return nil
+}

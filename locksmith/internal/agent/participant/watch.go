@@ -1,0 +1,70 @@
+package participant
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+)
+
+// A change of a rollout reaches all machines of the group in the same moment. Thousands must not all read it then. So a machine
+// that loses nothing by late news leaves the read to its agent's next full poll. In any case it reads the store before it acts.
+
+// deferral says which changes wait for that poll. The agent's goroutine shares it with that of the watch.
+type deferral struct {
+	sortKey      atomic.Pointer[string] // the start of a rollout whose front ends before this key; nil: no start
+	otherChanges atomic.Bool
+	hasNews      atomic.Bool // a change has been deferred since the last read
+}
+
+// applies reports whether a change can wait. For front, see [rollout.Inbox.Watch].
+func (d *deferral) applies(front string) bool {
+	if front == "" {
+		return d.otherChanges.Load()
+	}
+	own := d.sortKey.Load()
+	return own != nil && *own > front
+}
+
+// Watch starts or stops the watch of the inbox. After an outage, the machine's report comes first. Call it before each step.
+// mayDefer says that the machine only waits, and that its agent's polls find each change within a minute.
+func (p *Participant) Watch(ctx context.Context, mayDefer bool) {
+	if !p.Follows() || p.Group.IsCutOff() {
+		p.unwatch()
+		return
+	}
+	var sortKey *string
+	if mayDefer {
+		sortKey = new(rollout.SortKey(p.Self.ID, p.Self.Stage, p.Self.Priority))
+	}
+	p.deferral.sortKey.Store(sortKey)
+	p.deferral.otherChanges.Store(mayDefer && p.isAtBack())
+	if !mayDefer && p.deferral.hasNews.Load() {
+		p.Expire()
+	}
+	if p.stopWatch != nil {
+		return
+	}
+	ctx, p.stopWatch = context.WithCancel(ctx)
+	inbox := p.openInbox()
+	p.running.Go(func() { inbox.Watch(ctx, p.onChange) })
+}
+
+// HasDeferred reports whether a change waits for the next full poll. The quicker polls must pass over it.
+func (p *Participant) HasDeferred() bool { return p.deferral.hasNews.Load() }
+
+func (p *Participant) onChange(front string) {
+	if p.deferral.applies(front) {
+		p.deferral.hasNews.Store(true)
+		return
+	}
+	p.Expire()
+	p.wakeUp()
+}
+
+func (p *Participant) unwatch() {
+	if p.stopWatch != nil {
+		p.stopWatch()
+	}
+	p.stopWatch = nil
+}

@@ -1,0 +1,124 @@
+// Package presence keeps a machine's status and its position in the queue in the store.
+package presence
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+)
+
+// SessionTTLSeconds is how long after the last contact with the store an agent counts as alive
+// and keeps its position in the queue.
+const SessionTTLSeconds = 60
+
+// Presence is the session of one agent in its group.
+type Presence struct {
+	*setup.Setup
+	Waiter slots.Waiter
+	Member string // name of the store's member on this machine, "" if there is none
+
+	ChecksGroupName bool // see [slots.Group.CheckName]
+
+	groupName  groupName
+	reportedAt time.Time // when the store last confirmed the status
+	isCompared bool      // the last report has only compared
+	memberAt   time.Time // when the store last confirmed Member
+
+	looksHealthy bool // by the status that the store has
+}
+
+// Join prepares a session in the current group. foreign is [slots.Waiter.Foreign].
+func (p *Presence) Join(foreign func(slots.Record) string) {
+	p.Waiter.Unwatch()
+	options := &recipes.SessionOptions{TTLSeconds: SessionTTLSeconds, Identity: p.Self.ID}
+	p.Waiter = slots.Waiter{Group: p.Group, Foreign: foreign, Options: options}
+}
+
+// LeaveQueue removes the machine from the queue.
+func (p *Presence) LeaveQueue(ctx context.Context) error {
+	return p.InStore(ctx, func(ctx context.Context) error { return p.Waiter.Leave(ctx, p.Self) })
+}
+
+// Close ends the session, and with it the status.
+func (p *Presence) Close() {
+	if p.Waiter.Session != nil {
+		p.Warn("cannot revoke the lease; it will expire", p.Waiter.Session.Close())
+	}
+}
+
+// MemberPoll is how often the agent asks the store which member runs here. Operators who
+// take a slot for this machine rely on the member in its status, and members come and go.
+const MemberPoll = time.Minute
+
+// FindMember updates Member before the machine takes a slot. It may take as long as the blocker quorum, which makes the same
+// requests and resolves the same names.
+func (p *Presence) FindMember(ctx context.Context, now time.Time) error {
+	return p.findMember(ctx, now, max(setup.StoreTimeout, p.Settings.Blockers.Timeout))
+}
+
+// findMember does not use InStore: with machine.store_member it may ask nobody.
+func (p *Presence) findMember(ctx context.Context, now time.Time, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	member, err := p.Machine.Member(ctx)
+	if err == nil {
+		p.Member, p.memberAt = member, now
+	}
+	return err
+}
+
+// DoubtMember makes the next report find the member again.
+func (p *Presence) DoubtMember() { p.memberAt = time.Time{} }
+
+// ReportPoll is how often the agent compares a status that has not changed with the store, which may have been restored.
+const ReportPoll = time.Minute
+
+// Expire makes the next report compare the status with the store.
+func (p *Presence) Expire() { p.reportedAt, p.isCompared = time.Time{}, false }
+
+// Confirm says that the machine's keys have not changed. That replaces a comparison, if there has been one since the last write.
+func (p *Presence) Confirm(now time.Time) {
+	if p.isCompared {
+		p.reportedAt = now
+	}
+}
+
+// Report writes the status to the store, and with it the machine's entry in the list of its group. If the store cannot tell which
+// member runs here, Report writes everything else and returns the error.
+func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (err error) {
+	isUrgent := !p.memberAt.IsZero() && p.Group != nil && p.Group.IsCutOff() // the next report finds the member
+	if now.Sub(p.memberAt) >= MemberPoll && !isUrgent {
+		err = p.findMember(ctx, now, setup.StoreTimeout)
+	}
+	s.Member = p.Member
+	isSame := p.Waiter.HasReported(s)
+	if isSame && !s.Unhealthy && now.Sub(p.reportedAt).Abs() < ReportPoll { // a restore must not make a broken machine look healthy
+		return err
+	}
+	reportErr := p.InStore(ctx, func(ctx context.Context) error { return p.Waiter.Report(ctx, s) })
+	p.isCompared = isSame && reportErr == nil
+	if reportErr == nil {
+		p.looksHealthy = !s.Unhealthy
+		p.reportedAt = now
+	}
+	return errors.Join(err, reportErr)
+}
+
+// ReportUnhealthy is Report for an unhealthy machine without a slot. That machine must not look healthy, even in a full store. If
+// the store has no reserve for the status, the machine gives up its old status, and then counts as silent.
+func (p *Presence) ReportUnhealthy(ctx context.Context, s slots.Status, now time.Time) error {
+	if !p.looksHealthy {
+		return p.Report(ctx, s, now)
+	}
+	err := p.Report(coordv1.WithReserve(ctx), s, now)
+	if coordv1.LacksSpace(err) {
+		p.Close()
+		p.looksHealthy = false
+	}
+	return err
+}

@@ -1,0 +1,55 @@
+package setup
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Machine is what an agent needs from its machine: a [host.Host] or a simulation. All calls
+// end soon after ctx does.
+type Machine interface {
+	BootID(ctx context.Context) (string, error)        // differs after every boot and every soft reboot
+	Uptime(ctx context.Context) (time.Duration, error) // since the current boot began
+	Member(ctx context.Context) (string, error)        // name in the store's cluster, "" if the machine is not a member
+	Running(ctx context.Context) host.Release          // kernel and operating system
+
+	Wanted(ctx context.Context) (requests []host.Request, err error) // for a reboot; they are valid even with an error
+	Blocks(ctx context.Context, asked []rules.Rule) reason.List      // what the blockers of these rules forbid now
+	Quorum(ctx context.Context) reason.List                          // why the store cannot spare the machine now
+
+	Sessions(ctx context.Context) ([]bus.Session, error)      // of logged-in users
+	Warn(ctx context.Context, why string, at time.Time) error // tells logged-in users when the machine reboots
+	Unwarn(ctx context.Context, at time.Time) error           // cancels the warning of a reboot at that time
+
+	// The placeholder is a scheduled shutdown that never happens. shutdown -c removes it.
+	SetPlaceholder(ctx context.Context) error
+	HasPlaceholder(ctx context.Context) (bool, error)
+	RemovePlaceholder(ctx context.Context) error
+
+	// Hooks runs the programs before or after a reboot, each only if proceed is nil or returns nil.
+	Hooks(ctx context.Context, side string, variables map[string]string, proceed func() error) error
+	Health(ctx context.Context) (instances string, failed error) // runs the checks once
+
+	// These run the unit that updates the machine: see package update.
+	PrepareUpdate(ctx context.Context, unit string) error
+	StartUpdate(ctx context.Context, unit string) error
+	UpdateResult(ctx context.Context, unit string) (update.Result, error)
+	Packages(ctx context.Context) ([]string, error)
+
+	// Silence silences the machine's alerts, or extends that. Unsilence ends it. Without the setting, both do nothing.
+	Silence(ctx context.Context, self slots.Record, why string) error
+	Unsilence(ctx context.Context, self slots.Record, isHealthy bool) error
+
+	// Reboot requests the reboot. nil means that the machine goes down,
+	// [bus.ErrUncertain] that it may, and any other error that it does not.
+	Reboot(ctx context.Context) error
+	GoingDown(ctx context.Context) (bool, error)                // whether a shutdown is in progress
+	OtherShutdown(ctx context.Context) (note string, err error) // that another program has scheduled
+}

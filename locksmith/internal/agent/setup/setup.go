@@ -1,0 +1,121 @@
+// Package setup has what all parts of an agent share: the settings, the machine and the store. A reload replaces them in
+// place, so the parts keep no copies.
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/proto/storeerr"
+)
+
+// Limits of the agent's steps.
+const (
+	StoreTimeout = 10 * time.Second // of one exchange with the store; then the agent retries the step
+	CheckTimeout = 5 * time.Minute  // of one check of the machine: all triggers in sequence, or blockers, sessions or health checks
+	MaxBackoff   = 10 * time.Second // between two attempts of a step
+)
+
+// Setup is the surroundings of one agent. Only the agent's goroutine may use it.
+type Setup struct {
+	Settings *config.Config
+	Group    *slots.Group   // nil: the machine reboots without a slot
+	Rollouts *rollout.Store // of the group's store; nil: the agent knows of none
+	Machine  Machine
+	Schedule *window.Schedule
+	StateDir host.StateDir
+	Log      *slog.Logger
+	Self     slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
+
+	Candidates handover.Candidates // of the services under lock-leader@
+
+	// The agent sets the following when it starts.
+
+	BootID   string
+	Running  host.Release
+	OnAnswer func() // of the store
+	// MustReport, if not nil, reports whether the machine's status has ended, and nothing is more urgent than a new one.
+	MustReport func() bool
+
+	unanswered error             // of the last exchange, if the store was away or busy
+	warned     map[string]string // the last error by the message of its warning
+}
+
+// Warn logs an error after which the agent continues. It logs a lasting one only once; nil ends it.
+func (s *Setup) Warn(message string, err error) {
+	if err != nil && err.Error() != s.warned[message] {
+		s.Log.Warn(message, "error", err)
+	}
+	if s.warned == nil {
+		s.warned = map[string]string{}
+	}
+	s.warned[message] = fmt.Sprint(err)
+}
+
+// Postponed returns why exchanges with the store wait for the next report, or nil. After an outage, thousands of machines
+// come back at once. Each must report before it counts as missing, and the rest of what it has to read takes ten times as long.
+func (s *Setup) Postponed() error {
+	if s.MustReport == nil || !s.MustReport() {
+		return nil
+	}
+	return s.unanswered
+}
+
+// BeginReport lets the next exchange ask the store in any case.
+func (s *Setup) BeginReport() { s.unanswered = nil }
+
+// InStore runs one exchange with the store, unless that is postponed. Without a group it does nothing.
+func (s *Setup) InStore(ctx context.Context, exchange func(ctx context.Context) error) error {
+	if s.Group == nil {
+		return nil
+	}
+	if err := s.Postponed(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
+	defer cancel()
+	err := exchange(ctx)
+	s.unanswered = nil
+	if storeerr.IsTransient(err) {
+		s.unanswered = err
+	}
+	if err == nil || errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued) {
+		s.OnAnswer()
+	}
+	return err
+}
+
+// CheckHealth runs the health checks once.
+func (s *Setup) CheckHealth(ctx context.Context) (instances string, failed error) {
+	ctx, cancel := context.WithTimeout(ctx, CheckTimeout)
+	defer cancel()
+	return s.Machine.Health(ctx)
+}
+
+// Admission returns what the rules need to know about the machine.
+func (s *Setup) Admission(cache *admission.Cache) admission.Controller {
+	c := admission.Controller{
+		Group: s.Group, Home: s.Group, Schedule: s.Schedule, Blocks: s.Machine.Blocks, Quorum: s.Machine.Quorum, Cache: cache,
+		Candidates: s.Candidates,
+	}
+	if s.Rollouts != nil {
+		c.Binding = s.Rollouts.Binding
+	}
+	return c
+}
+
+// ClockFrom returns the time during a step that began at now, in whole seconds.
+func ClockFrom(now time.Time) func() time.Time {
+	began := time.Now()
+	return func() time.Time { return now.Add(time.Since(began).Truncate(time.Second)) }
+}

@@ -1,0 +1,117 @@
+package shutdown
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// gracePeriod is the time that logged-in users have between a warning and the reboot:
+//
+//	nobody ──► somebody: warn, wait ──► the time is over: reboot
+//	  ▲            │    ▲    │
+//	  └── all left ┘    └────┘ somebody came, or the time is nearly over: warn again, for the same time
+//
+// The time counts from the first warning. Users who log in later do not extend it.
+type gracePeriod struct {
+	until  time.Time     // when the machine may reboot; zero: nobody was warned
+	remind time.Time     // when the next warning is due
+	warned []bus.Session // that existed at a warning
+}
+
+// Limits of the text that says who is logged in.
+const (
+	maxUsersShown = 10
+	maxUsersBytes = 500
+)
+
+// observe evaluates who is logged in now. why says who delays the reboot, "" if nobody does. warn is
+// true if all must be told now. With a period of 0, they delay it until they log out.
+func (g *gracePeriod) observe(now time.Time, period time.Duration, sessions []bus.Session) (why string, warn bool) {
+	var who []string
+	for _, s := range sessions {
+		who = append(who, s.String())
+		warn = warn || !slices.ContainsFunc(g.warned, func(w bus.Session) bool { return w.ID == s.ID })
+	}
+	why = "logged in: " + line.Of(line.Few(who, ", ", maxUsersShown), maxUsersBytes)
+	switch {
+	case len(sessions) == 0:
+		*g = gracePeriod{}
+		return "", false
+	case period == 0:
+		return why, false
+	case g.until.IsZero():
+		g.until = now.Add(period)
+	case !now.Before(g.until):
+		return "", false
+	}
+	g.warned = sessions
+	warn = warn || !now.Before(g.remind)
+	if warn {
+		g.remind = g.nextReminder(now)
+	}
+	return why + "; the reboot waits until " + g.until.Format(time.RFC3339), warn
+}
+
+// nextReminder returns the next of the times at which 14, 10, 5, 2 or 1 minutes are left.
+// logind broadcasts no warning earlier than 15 minutes before the reboot.
+func (g *gracePeriod) nextReminder(now time.Time) time.Time {
+	for _, minutes := range []time.Duration{14, 10, 5, 2, 1} {
+		if t := g.until.Add(-minutes * time.Minute); t.After(now) {
+			return t
+		}
+	}
+	return g.until
+}
+
+// WarnUsers tells logged-in users why the machine reboots, and returns who delays that. If left is above 0, ask again after it.
+// Otherwise the reasons block the reboot.
+func (n *Notice) WarnUsers(ctx context.Context, wanted string, now time.Time) (why reason.List, left time.Duration) {
+	users := &n.Settings.Blockers.Users
+	if !users.Block {
+		return nil, 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	sessions, err := n.Machine.Sessions(ctx)
+	if err != nil {
+		return reason.List{reason.New(reason.LoggedIn, "cannot find out who is logged in: "+err.Error())}, 0
+	}
+	who, warn := n.grace.observe(now, users.Grace, sessions)
+	switch {
+	case who == "":
+		return nil, 0
+	case users.Grace == 0:
+		return reason.List{reason.New(reason.LoggedIn, who)}, 0
+	case warn:
+		if err := n.Machine.Warn(ctx, cmp.Or(users.Message, "This machine reboots: "+wanted), n.grace.until); err != nil {
+			return reason.List{reason.New(reason.LoggedIn, "cannot warn logged-in users: "+err.Error())}, 0
+		}
+	}
+	return reason.List{{Code: reason.LoggedIn, Detail: who, Until: n.grace.until.UTC()}}, n.grace.until.Sub(now)
+}
+
+// Unwarn tells users who were warned that the reboot is cancelled.
+func (n *Notice) Unwarn(ctx context.Context) error {
+	if n.grace.until.IsZero() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	err := n.Machine.Unwarn(ctx, n.grace.until)
+	if _, refused := errors.AsType[dbus.Error](err); err != nil && !refused {
+		return err // the warning may have left a scheduled shutdown that logind would execute
+	}
+	n.Warn("cannot cancel the reboot warning", err)
+	n.grace = gracePeriod{}
+	return nil
+}

@@ -1,0 +1,70 @@
+package trigger
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// MaxUndoneDrains is how often the agent drains a machine whose blockers object only after the drain. The cause
+// may be the drain itself, such as an alert about the stopped service. Then no attempt can succeed.
+const MaxUndoneDrains = 3
+
+// undoneDrains are the drains for the current request that a blocker has undone.
+type undoneDrains struct {
+	count    int
+	last     time.Time
+	why      string         // what blocked the last time
+	settings *config.Config // at that time
+}
+
+// review forgets the drains if the request has ended or was made again, or if the settings have changed.
+func (u *undoneDrains) review(requests []host.Request, now time.Time, settings *config.Config) {
+	isNew := func(r host.Request) bool { return r.Made.After(u.last) && !r.Made.After(now) }
+	if len(requests) == 0 || slices.ContainsFunc(requests, isNew) || settings != u.settings {
+		*u = undoneDrains{}
+	}
+}
+
+// refuses returns why the agent does not drain the machine again, or "".
+func (u *undoneDrains) refuses() string {
+	if u.count < MaxUndoneDrains {
+		return ""
+	}
+	return fmt.Sprintf("failed: %d drains were undone because a blocker objected after each (%s); "+
+		"let the blocker accept a drained machine, then touch the sentinel file or restart locksmithd", u.count, u.why)
+}
+
+// A request can outwit handledRequests: a program makes it again at each boot, or its text changes, or the agent
+// cannot see that the machine has booted. So the agent counts its reboots in a file, which a restart does not reset.
+const (
+	MaxRebootsInARow = 5
+	QuietPeriod      = 15 * time.Minute // without a request; it ends a row
+)
+
+// Refusal returns why the agent does not try again for the current requests, or nothing.
+func (q *Requests) Refusal() reason.List {
+	if q.IsSpent() {
+		return reason.List{reason.New(reason.Spent, q.reasons)}
+	}
+	if why := q.undone.refuses(); why != "" {
+		return reason.List{reason.New(reason.DrainLoop, why)}
+	}
+	if n := q.Journal.RebootsInARow(); n >= MaxRebootsInARow && !q.Journal.IsCounted() && !q.IsForRollout {
+		why := fmt.Sprintf("the machine has rebooted %d times in a row, and is asked again: %s; remove the cause, or delete %s",
+			n, q.reasons, q.StateDir.Path(journal.RebootsFile))
+		return reason.List{reason.New(reason.RebootLoop, why)}
+	}
+	return nil
+}
+
+// CountUndoneDrain notes that a blocker has objected after the drain. isLast says that the agent stops trying.
+func (q *Requests) CountUndoneDrain(now time.Time, blocked reason.List) (why reason.Reason, isLast bool) {
+	q.undone = undoneDrains{q.undone.count + 1, now, blocked.String(), q.Settings}
+	return reason.New(reason.DrainLoop, q.undone.refuses()), q.undone.count >= MaxUndoneDrains
+}

@@ -1,0 +1,101 @@
+package bustest
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+const systemdPath = dbus.ObjectPath("/org/freedesktop/systemd1")
+
+// StartSystemd serves a service manager that has just booted. It has one unit, which restarts at once and stays active, and
+// the oneshot services. The end of the test waits for those that run.
+func (b *Bus) StartSystemd(unit string, onRestart func(), oneshots ...Oneshot) {
+	b.t.Helper()
+	var now unix.Timespec
+	b.check(unix.ClockGettime(unix.CLOCK_MONOTONIC, &now))
+	s := &systemd{unit: unit, started: time.Duration(now.Nano()), onRestart: onRestart, oneshots: map[dbus.ObjectPath]*oneshot{}}
+	for _, o := range oneshots {
+		s.oneshots[oneshotPath(o.Name)] = &oneshot{Oneshot: o}
+	}
+	b.t.Cleanup(s.end)
+	conn := b.Serve("org.freedesktop.systemd1", systemdPath, "org.freedesktop.systemd1.Manager", s)
+	b.check(conn.ExportSubtree(s, systemdPath, "org.freedesktop.DBus.Properties"))
+}
+
+// systemd has the methods of the service manager's interfaces.
+type systemd struct {
+	unit      string
+	started   time.Duration
+	onRestart func()
+	restarts  atomic.Int64
+	oneshots  map[dbus.ObjectPath]*oneshot
+
+	mu       sync.Mutex // orders starts and the end
+	hasEnded bool
+	running  sync.WaitGroup
+}
+
+func (s *systemd) end() {
+	s.mu.Lock()
+	s.hasEnded = true
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+func (s *systemd) LoadUnit(name string) (dbus.ObjectPath, *dbus.Error) {
+	if at := oneshotPath(name); s.oneshots[at] != nil {
+		return at, nil
+	}
+	return systemdPath + "/unit", nil
+}
+
+func (s *systemd) StartUnit(name, _ string) (dbus.ObjectPath, *dbus.Error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := s.oneshots[oneshotPath(name)]
+	if o == nil || s.hasEnded {
+		return "", dbus.NewError("org.freedesktop.systemd1.NoSuchUnit", []any{"Unit " + name + " not found."})
+	}
+	o.start(&s.running)
+	return systemdPath + "/job", nil
+}
+
+func (s *systemd) ResetFailedUnit(name string) *dbus.Error {
+	if o := s.oneshots[oneshotPath(name)]; o != nil {
+		o.resetFailed()
+	}
+	return nil
+}
+
+func (s *systemd) RestartUnit(_, _ string) (dbus.ObjectPath, *dbus.Error) {
+	s.restarts.Add(1)
+	s.onRestart()
+	return systemdPath + "/job", nil
+}
+
+// Get returns the time of the boot. To anything else it answers as for a job that has finished.
+func (s *systemd) Get(_, name string) (dbus.Variant, *dbus.Error) {
+	if name != "UserspaceTimestampMonotonic" {
+		return dbus.Variant{}, dbus.NewError(bus.UnknownObject, []any{"Unknown object"})
+	}
+	return dbus.MakeVariant(uint64(s.started.Microseconds())), nil
+}
+
+// GetAll returns the properties of a unit.
+func (s *systemd) GetAll(m dbus.Message, _ string) (map[string]any, *dbus.Error) {
+	at, _ := m.Headers[dbus.FieldPath].Value().(dbus.ObjectPath)
+	if o := s.oneshots[at]; o != nil {
+		return o.properties(), nil
+	}
+	return map[string]any{
+		"Id": s.unit, "LoadState": "loaded", "ActiveState": "active", "SubState": "running",
+		"InvocationID": fmt.Append(nil, s.restarts.Load()), "WantedBy": []string{}, "RequiredBy": []string{},
+	}, nil
+}

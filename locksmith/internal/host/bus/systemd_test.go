@@ -1,0 +1,174 @@
+package bus_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"github.com/godbus/dbus/v5/prop"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+)
+
+// fake is a fake org.freedesktop.systemd1 with one unit.
+type fake struct {
+	conn *dbus.Conn
+	unit *prop.Properties
+
+	mu       sync.Mutex
+	result   string // state of the unit after the next restart; "": the job never ends, "canceled": the unit is not touched
+	restarts []string
+}
+
+const (
+	service  = "org.freedesktop.systemd1"
+	path     = dbus.ObjectPath("/org/freedesktop/systemd1")
+	manager  = service + ".Manager"
+	unit     = "web.service"
+	unitPath = dbus.ObjectPath("/org/freedesktop/systemd1/unit/web_2eservice")
+	jobPath  = dbus.ObjectPath("/org/freedesktop/systemd1/job/42")
+)
+
+func readable(value any) *prop.Prop { return &prop.Prop{Value: value, Emit: prop.EmitFalse} }
+
+func startSystemd1(t *testing.T) *fake {
+	t.Helper()
+	s := &fake{result: "active"}
+	b := bustest.Start(t)
+	s.conn = b.Connect()
+	if err := s.conn.Export(s, path, manager); err != nil {
+		t.Fatal(err)
+	}
+	var err error
+	s.unit, err = prop.Export(s.conn, unitPath, prop.Map{
+		service + ".Unit": {
+			"LoadState": readable("loaded"), "ActiveState": readable("failed"), "SubState": readable("failed"),
+			"InvocationID": readable([]byte{1, 2, 3}), "WantedBy": readable([]string{}), "RequiredBy": readable([]string{"a.service"}),
+		},
+		service + ".Service": {
+			"Type": readable("oneshot"), "Result": readable("exit-code"), "ExecMainStatus": readable(int32(7)),
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.conn.Export(allProperties{s.unit}, unitPath, "org.freedesktop.DBus.Properties"); err != nil {
+		t.Fatal(err)
+	}
+	if reply, err := s.conn.RequestName(service, dbus.NameFlagDoNotQueue); err != nil || reply != dbus.RequestNameReplyPrimaryOwner {
+		t.Fatalf("RequestName returned %v, %v", reply, err)
+	}
+	return s
+}
+
+// allProperties answers GetAll without an interface like systemd does: with the
+// properties of all interfaces.
+type allProperties struct{ *prop.Properties }
+
+func (p allProperties) GetAll(string) (map[string]dbus.Variant, *dbus.Error) {
+	all, err := p.Properties.GetAll(service + ".Unit")
+	more, _ := p.Properties.GetAll(service + ".Service")
+	maps.Copy(all, more)
+	return all, err
+}
+
+func (s *fake) LoadUnit(name string) (dbus.ObjectPath, *dbus.Error) {
+	if name != unit {
+		return "", dbus.NewError("org.freedesktop.systemd1.NoSuchUnit", []any{"Unit " + name + " not found."})
+	}
+	return unitPath, nil
+}
+
+// job is a job of systemd. After its end it is an unknown object.
+type job struct{ left atomic.Int32 }
+
+func (j *job) Get(_, name string) (dbus.Variant, *dbus.Error) {
+	if j.left.Add(-1) < 0 {
+		return dbus.Variant{}, dbus.NewError(bus.UnknownObject, []any{"Unknown object."})
+	}
+	return dbus.MakeVariant("running"), nil
+}
+
+func (s *fake) RestartUnit(name, mode string) (dbus.ObjectPath, *dbus.Error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.restarts = append(s.restarts, name+" "+mode)
+	j := &job{}
+	j.left.Store(1)
+	switch s.result {
+	case "":
+		j.left.Store(1 << 30)
+	case "canceled":
+	default:
+		s.unit.SetMust(service+".Unit", "InvocationID", []byte{byte(len(s.restarts))})
+		s.unit.SetMust(service+".Unit", "ActiveState", s.result)
+	}
+	if err := s.conn.Export(j, jobPath, "org.freedesktop.DBus.Properties"); err != nil {
+		return "", dbus.MakeFailedError(err)
+	}
+	return jobPath, nil
+}
+
+func (s *fake) next(result string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.result = result
+}
+
+func TestRestart(t *testing.T) {
+	s := startSystemd1(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var m bus.Systemd
+	if err := m.Restart(ctx, unit); err != nil {
+		t.Fatal(err)
+	}
+	s.mu.Lock()
+	if want := []string{"web.service replace"}; !slices.Equal(s.restarts, want) {
+		t.Errorf("the restarts are %q, want %q", s.restarts, want)
+	}
+	s.mu.Unlock()
+	for result, want := range map[string]string{
+		"failed":   "restart of web.service: failed; the unit is failed, exit-code, status 7",
+		"canceled": "restart of web.service: systemd did not start it; the unit is ",
+	} {
+		s.next(result)
+		if err := m.Restart(ctx, unit); err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%s: Restart returned %v, want %s", result, err, want)
+		}
+	}
+	s.next("")
+	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	if err := m.Restart(short, unit); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Restart with an endless job returned %v, want DeadlineExceeded", err)
+	}
+	if err := m.Restart(ctx, "no.service"); err == nil || !strings.Contains(err.Error(), "Unit no.service not found.") {
+		t.Errorf("Restart of a missing unit returned %v", err)
+	}
+}
+
+func TestUnit(t *testing.T) {
+	startSystemd1(t)
+	var m bus.Systemd
+	got, err := m.Unit(t.Context(), unit)
+	want := bus.Unit{Load: "loaded", Active: "failed", Sub: "failed", Result: "exit-code", ExitStatus: 7, OneShot: true, Invocation: "010203", WantedBy: []string{}, RequiredBy: []string{"a.service"}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("Unit returned %+v, %v, want %+v", got, err, want)
+	}
+	if got.String() != "failed, exit-code, status 7" {
+		t.Errorf("the unit's text is %q", got)
+	}
+	if _, err := m.Unit(t.Context(), "no.service"); err == nil || !strings.Contains(err.Error(), "not found") {
+		t.Errorf("Unit returned %v for a missing unit", err)
+	}
+}

@@ -1,0 +1,69 @@
+package update
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+)
+
+// inhibitor is a logind that hands out the writing end of a pipe, as the real one does.
+type inhibitor struct{ fd dbus.UnixFD }
+
+func (i inhibitor) Inhibit(what, _, _, mode string) (dbus.UnixFD, *dbus.Error) {
+	if what != "shutdown" || mode != "block" {
+		return 0, dbus.MakeFailedError(errors.New("this lock would not block a shutdown"))
+	}
+	return i.fd, nil
+}
+
+// instant is a systemd whose update is over when its start returns.
+type instant struct {
+	Systemd
+	invocation string
+	update     func()
+}
+
+func (s *instant) Service(context.Context, string) (bus.Service, error) {
+	return bus.Service{Unit: bus.Unit{Load: "loaded", Active: "inactive", Result: "success", OneShot: true, Invocation: s.invocation}}, nil
+}
+
+func (s *instant) Start(context.Context, string) error {
+	s.invocation += "1"
+	s.update()
+	return nil
+}
+
+func TestRunBlocksShutdowns(t *testing.T) {
+	b := bustest.Start(t)
+	r, w, err := os.Pipe()
+	testenv.Must(t, err)
+	defer r.Close()
+	isReleased := func(wait time.Duration) bool {
+		for {
+			n, err := unix.Poll([]unix.PollFd{{Fd: int32(r.Fd())}}, int(wait.Milliseconds()))
+			if !errors.Is(err, unix.EINTR) {
+				return n > 0
+			}
+		}
+	}
+	b.Serve("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager", inhibitor{dbus.UnixFD(w.Fd())})
+	systemd := &instant{update: func() {
+		if w.Close(); isReleased(0) {
+			t.Error("nothing blocks a shutdown during the update")
+		}
+	}}
+	testenv.Must(t, Unit{Name: name, Dir: t.TempDir(), Systemd: systemd}.Run(t.Context(), io.Discard))
+	if !isReleased(time.Minute) {
+		t.Error("the lock outlasts the update")
+	}
+}

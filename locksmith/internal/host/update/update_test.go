@@ -1,0 +1,291 @@
+package update
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+const (
+	name     = "upgrade.service"
+	runner   = "locksmith-update@upgrade.service"
+	duration = 3 * time.Hour // of an update
+)
+
+var errBus = errors.New("the bus is gone")
+
+// simulated is a systemd with an update and its runner. Jobs wait a while before they begin.
+type simulated struct {
+	*testing.T
+	unit Unit
+	log  strings.Builder
+
+	status     int32 // with which the update exits
+	remains    bool  // RemainAfterExit=yes
+	isSkipped  bool  // a condition fails
+	startErr   error // the start does not happen
+	losesReply bool  // the start happens, and returns an error
+
+	mu       sync.Mutex
+	services map[string]*bus.Service
+	busErr   error
+	runs     int // that have ended
+}
+
+// simulate runs a test in a bubble, on a machine without logind.
+func simulate(t *testing.T, test func(*simulated)) {
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+filepath.Join(t.TempDir(), "no-bus"))
+	synctest.Test(t, func(t *testing.T) {
+		s := &simulated{T: t, services: map[string]*bus.Service{}}
+		s.unit = Unit{Name: name, Dir: t.TempDir(), Systemd: s}
+		for _, name := range []string{name, runner} {
+			s.services[name] = &bus.Service{Unit: bus.Unit{Load: "loaded", Active: "inactive", Sub: "dead", Result: "success", OneShot: true}}
+		}
+		test(s)
+	})
+}
+
+func (s *simulated) change(name string, do func(*bus.Service)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	do(s.services[name])
+}
+
+func (s *simulated) setBus(err error) { s.change(name, func(*bus.Service) { s.busErr = err }) }
+
+func (s *simulated) Service(ctx context.Context, name string) (bus.Service, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := errors.Join(s.busErr, ctx.Err()); err != nil {
+		return bus.Service{}, err
+	}
+	return *s.services[name], nil
+}
+
+func (s *simulated) Start(ctx context.Context, unit string) error {
+	if err := errors.Join(s.startErr, ctx.Err()); err != nil {
+		return err
+	}
+	s.change(unit, func(u *bus.Service) {
+		if !u.IsDown() {
+			return
+		}
+		u.HasJob = true
+		if unit == runner {
+			go s.runRunner()
+		} else {
+			go s.runUpdate()
+		}
+	})
+	if s.losesReply {
+		return errBus
+	}
+	return nil
+}
+
+func (s *simulated) Stop(_ context.Context, unit string) error {
+	s.change(unit, func(u *bus.Service) {
+		if u.Active == "activating" {
+			s.Error("the update was stopped while it ran")
+		}
+		u.HasJob = true
+	})
+	time.AfterFunc(time.Second, func() {
+		s.change(unit, func(u *bus.Service) { u.HasJob, u.Active, u.Sub = false, "inactive", "dead" })
+	})
+	return nil
+}
+
+func (s *simulated) runUpdate() {
+	time.Sleep(time.Second)
+	if s.isSkipped {
+		s.change(name, func(u *bus.Service) { u.HasJob = false })
+		return
+	}
+	s.change(name, func(u *bus.Service) {
+		u.Active, u.Sub, u.Result, u.Invocation = "activating", "start", "success", fmt.Sprint(s.runs)
+	})
+	time.Sleep(duration)
+	s.change(name, func(u *bus.Service) {
+		s.runs++
+		u.HasJob, u.Active, u.Sub, u.ExitStatus = false, "inactive", "dead", s.status
+		if s.status != 0 {
+			u.Active, u.Sub, u.Result = "failed", "failed", "exit-code"
+		} else if s.remains {
+			u.Active, u.Sub = "active", "exited"
+		}
+	})
+}
+
+func (s *simulated) runRunner() {
+	time.Sleep(time.Second)
+	_ = s.unit.Run(s.Context(), &s.log) // the agent reads only the file
+	s.change(runner, func(u *bus.Service) { u.HasJob = false })
+}
+
+// begin starts an update as the agent does.
+func (s *simulated) begin() {
+	s.Helper()
+	testenv.Must(s, s.unit.Prepare(s.Context()))
+	testenv.Must(s, s.unit.Start(s.Context()))
+}
+
+// ends waits for the result as the agent does. runs is how often the update must have run to its end by then.
+func (s *simulated) ends(failure string, runs int) {
+	s.Helper()
+	r := Result{IsRunning: true}
+	for deadline := time.Now().Add(5 * duration); r.IsRunning && time.Now().Before(deadline); time.Sleep(700 * time.Millisecond) {
+		r, _ = s.unit.Result(s.Context()) // after an error it still runs
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.IsRunning || (r.Failure == "") != (failure == "") || !strings.Contains(r.Failure, failure) || s.runs != runs {
+		s.Errorf("the result is %+v after %d runs, want the failure %q after %d", r, s.runs, failure, runs)
+	}
+}
+
+// runAlone runs the runner without the agent's checks.
+func (s *simulated) runAlone(ctx context.Context, failure string, runs int) {
+	s.Helper()
+	if err := s.unit.Run(ctx, io.Discard); (err == nil) != (failure == "") {
+		s.Errorf("Run returned %v, want the failure %q", err, failure)
+	}
+	s.ends(failure, runs)
+}
+
+func TestResults(t *testing.T) {
+	for title, test := range map[string]func(*simulated){
+		"a success, without logind": func(s *simulated) {
+			s.begin()
+			s.ends("", 1)
+			if !strings.Contains(s.log.String(), "cannot block shutdowns") {
+				s.Errorf("the log is %q", &s.log)
+			}
+		},
+		"a failure outlasts reset-failed, but not a success": func(s *simulated) {
+			s.status = 100
+			s.begin()
+			s.ends("result exit-code and the status 100", 1)
+			s.change(name, func(u *bus.Service) { u.Active, u.Sub, u.Result, s.status = "inactive", "dead", "success", 0 })
+			s.ends("status 100", 1)
+			s.begin()
+			s.ends("", 2)
+		},
+		"a condition skips the unit after an earlier success": func(s *simulated) {
+			s.begin()
+			s.ends("", 1)
+			s.isSkipped = true
+			s.begin()
+			s.ends("conditions", 1)
+		},
+		"RemainAfterExit": func(s *simulated) {
+			s.remains = true
+			for runs := 1; runs <= 2; runs++ {
+				s.begin()
+				s.ends("", runs)
+			}
+		},
+		"the bus is gone while the update ends": func(s *simulated) {
+			s.begin()
+			time.Sleep(duration / 2)
+			s.setBus(errBus)
+			time.Sleep(duration)
+			if r, err := s.unit.Result(s.Context()); !r.IsRunning || !errors.Is(err, errBus) {
+				s.Errorf("without the bus the result is %+v, %v", r, err)
+			}
+			s.setBus(nil)
+			s.ends("", 1)
+			if n := strings.Count(s.log.String(), errBus.Error()); n != 1 {
+				s.Errorf("the log has the outage %d times", n)
+			}
+		},
+		"systemd refuses the start": func(s *simulated) {
+			s.startErr = errors.New("access denied")
+			s.runAlone(s.Context(), "access denied", 0)
+		},
+		"the reply to the start is lost": func(s *simulated) {
+			s.losesReply = true
+			s.runAlone(s.Context(), "", 1)
+		},
+		"a shutdown stops the runner": func(s *simulated) {
+			ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+			defer cancel()
+			s.runAlone(ctx, "", 1)
+		},
+		"a timer has started the unit": func(s *simulated) {
+			testenv.Must(s, s.Start(s.Context(), name))
+			if err := s.unit.Prepare(s.Context()); err == nil || !strings.Contains(err.Error(), "runs already") {
+				s.Errorf("Prepare returned %v", err)
+			}
+			s.runAlone(s.Context(), "", 2) // the first run may have missed packages
+		},
+		"the runner is killed after an earlier success": func(s *simulated) {
+			s.begin()
+			s.ends("", 1)
+			testenv.Must(s, s.unit.Prepare(s.Context()))
+			testenv.Must(s, s.Start(s.Context(), name))
+			s.change(runner, func(u *bus.Service) { u.Active, u.Result = "failed", "signal" })
+			s.ends("has left no result", 2)
+		},
+		"the runner is killed while it writes": func(s *simulated) {
+			testenv.Must(s, os.WriteFile(s.unit.resultFile(), nil, 0o600))
+			s.ends("has left no result", 0)
+		},
+		"the result cannot be stored": func(s *simulated) {
+			s.unit.Dir = filepath.Join(s.unit.Dir, "missing")
+			s.runAlone(s.Context(), "has left no result", 1)
+		},
+	} {
+		t.Run(title, func(t *testing.T) { simulate(t, test) })
+	}
+}
+
+func TestUnfitUnits(t *testing.T) {
+	for want, spoil := range map[string]func(*bus.Service){
+		"Type=oneshot":      func(u *bus.Service) { u.OneShot = false },
+		"(not-found)":       func(u *bus.Service) { u.Load = "not-found" },
+		"RefuseManualStart": func(u *bus.Service) { u.RefusesStart = true },
+	} {
+		for _, unit := range []string{name, runner} {
+			t.Run(want+" of "+unit, func(t *testing.T) {
+				simulate(t, func(s *simulated) {
+					s.change(unit, spoil)
+					if err := s.unit.Prepare(s.Context()); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), unit) {
+						s.Errorf("Prepare returned %v", err)
+					}
+					if unit == name {
+						s.runAlone(s.Context(), want, 0)
+					}
+				})
+			})
+		}
+	}
+}
+
+// A service with Type=simple may run for ever.
+func TestRunDoesNotWaitForADaemon(t *testing.T) {
+	simulate(t, func(s *simulated) {
+		s.change(name, func(u *bus.Service) { u.OneShot, u.Active, u.Sub = false, "active", "running" })
+		ended := make(chan error, 1)
+		go func() { ended <- s.unit.Run(s.Context(), io.Discard) }()
+		time.Sleep(time.Minute)
+		if len(ended) == 0 {
+			s.Error("Run blocks shutdowns for a unit that it will refuse")
+		}
+		s.change(name, func(u *bus.Service) { u.Active, u.Sub = "inactive", "dead" })
+		if err := <-ended; err == nil || !strings.Contains(err.Error(), "Type=oneshot") {
+			s.Errorf("Run returned %v", err)
+		}
+	})
+}

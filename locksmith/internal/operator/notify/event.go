@@ -1,0 +1,131 @@
+package notify
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/setting"
+)
+
+// Event is one message. Its JSON is promised to the users of the format json.
+type Event struct {
+	ID      string    `json:"id"`
+	Kind    Kind      `json:"event"`
+	Time    time.Time `json:"time"` // when a notifier noticed it
+	Group   string    `json:"group"`
+	Rollout string    `json:"rollout,omitempty"`
+	Summary string    `json:"summary,omitempty"`
+
+	Problems []report.Problem `json:"problems,omitempty"` // the first maxProblems
+	More     int              `json:"more,omitempty"`     // problems that are left out
+}
+
+// Kind is the type of an [Event].
+type Kind string
+
+// The kinds of event. Further ones are "rollout_" and an outcome of [report.State], and "machine_" and a [report.Kind].
+const (
+	rolloutStarted Kind = "rollout_started"
+	rolloutDone    Kind = "rollout_done"
+	breakerOpen    Kind = "breaker_open"
+	test           Kind = "test"
+)
+
+func machineKind(k report.Kind) Kind  { return Kind("machine_" + k) }
+func outcomeKind(s report.State) Kind { return Kind("rollout_" + s) }
+
+func (k Kind) isOfMachine() bool { return strings.HasPrefix(string(k), "machine_") }
+func (k Kind) needsPerson() bool {
+	return k != rolloutStarted && k != rolloutDone && k != outcomeKind(report.Canceled) && k != test
+}
+
+// title has nobody's text, so no format needs to escape it. The kind was read from the store.
+func (k Kind) title() string {
+	return "locksmith: " + strings.Map(func(r rune) rune {
+		if r < 'a' || r > 'z' {
+			return ' '
+		}
+		return r
+	}, line.Of(string(k), maxName))
+}
+
+// Limits of an event, and of its text in bytes. ntfy makes an attachment of a message above 4,096 bytes.
+const (
+	maxProblems = 10
+	maxAdvised  = 3 // problems of one message for which it has commands
+	maxCodes    = 3 // of one problem
+	maxCode     = 30
+	maxName     = 100
+	maxWhy      = 400
+	maxLine     = 700
+	maxText     = 3500
+)
+
+// add adds problems, or counts them.
+func (e *Event) add(problems []report.Problem) {
+	for _, p := range problems {
+		if len(e.Problems) >= maxProblems {
+			e.More++
+			continue
+		}
+		p.Hostname, p.Why = line.Of(p.Hostname, setting.MaxTextBytes), line.Of(p.Why, maxWhy)
+		if _, err := p.Since.MarshalJSON(); err != nil { // machines report their own times
+			p.Since = time.Time{}
+		}
+		p.Reasons = codesOf(p.Reasons)
+		e.Problems = append(e.Problems, p)
+	}
+}
+
+// codesOf returns the first reasons with only their codes. The ledger must stay small, and Why has their sentences.
+func codesOf(reasons reason.List) (codes reason.List) {
+	for _, r := range reasons[:min(len(reasons), maxCodes)] {
+		codes = append(codes, reason.Reason{Code: reason.Code(line.Of(string(r.Code), maxCode))})
+	}
+	return codes
+}
+
+// lines returns the message for people, without its title.
+func (e *Event) lines() []string {
+	about := "Group " + line.Of(e.Group, maxName)
+	if e.Rollout != "" {
+		about += ", rollout " + line.Of(e.Rollout, maxName)
+	}
+	if n := len(e.Problems) + e.More; e.Kind.isOfMachine() && n > 1 {
+		about += fmt.Sprintf(": %d machines", n)
+	}
+	if e.Summary != "" {
+		about += ": " + line.Of(e.Summary, maxLine)
+	}
+	lines, more := []string{about}, e.More
+	for i := range e.Problems {
+		text := describe(&e.Problems[i], len(e.Problems) <= maxAdvised)
+		if len(strings.Join(lines, "\n"))+len(strings.Join(text, "\n")) > maxText {
+			more += len(e.Problems) - i
+			break
+		}
+		lines = append(lines, text...)
+	}
+	if more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
+	}
+	return append(lines, fmt.Sprintf("Event %s, %s", line.Of(e.ID, maxName), e.Time.UTC().Format(time.RFC3339)))
+}
+
+func describe(p *report.Problem, withAdvice bool) []string {
+	text := line.Of(p.Why, maxWhy)
+	if name := p.Name(); name != "" {
+		text = line.Of(name, maxName) + ": " + text
+	}
+	lines := []string{"- " + text}
+	for _, a := range p.Advice {
+		if advice := "  " + line.Printable(a.When+": "+a.Command); withAdvice && len(advice) <= maxLine { // a command must not be cut
+			lines = append(lines, advice)
+		}
+	}
+	return lines
+}

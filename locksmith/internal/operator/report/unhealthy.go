@@ -1,0 +1,79 @@
+package report
+
+import (
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// UnhealthyEffect says what a machine that [plan.Machine.IsBroken] means for the others of its group.
+func UnhealthyEffect(m *plan.Machine) string {
+	switch {
+	case m.Forgotten:
+		return "no other machine waits for it"
+	case m.Down:
+		return "it counts as down, so other machines may wait for it"
+	}
+	return "it does not count as down, so another machine may go down beside it"
+}
+
+// UnhealthyAdvice returns what helps with such a machine.
+func UnhealthyAdvice(group string, m *plan.Machine) []Advice {
+	advice := lookAdvice(group, m.Name())
+	switch {
+	case m.Forgotten:
+		return advice
+	case m.Down:
+		return append(advice, Advice{"to let others go down", forget(group, m.Name())})
+	}
+	return append(advice, Advice{"to make others wait", "locksmithctl --group " + word(group) + " policy --count-missing"})
+}
+
+// StillCounts is the warning of a command that has not made others stop waiting for such a machine.
+func StillCounts(group string, m *plan.Machine) string {
+	return m.Name() + " counts as down until its checks pass. To let others go down beside it, run: " + forget(group, m.Name())
+}
+
+// diagnoseHealth finds a machine without a slot whose checks have been failing for too long.
+func diagnoseHealth(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
+	limit := later(m.Since, m.UnhealthySince).Add(stuckAfter)
+	if !m.Unhealthy || m.Forgotten || IsRecovering(m) || !now.After(limit) {
+		return nil
+	}
+	effect := "any later stage waits until it has recovered and soaked again"
+	if m.Down {
+		effect = UnhealthyEffect(m)
+	}
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: "soak", Advice: UnhealthyAdvice(group, m)}
+	p.Because(reason.Unhealthy, "it has been unhealthy for more than "+Duration(stuckAfter)+", and "+effect, m.Reasons...)
+	return p
+}
+
+// diagnoseUnhealthy is diagnoseDown for a machine without a slot whose agent is alive. seen is nil if it is of another group.
+func (j *judge) diagnoseUnhealthy(seen *plan.Machine) *Problem {
+	if seen == nil || IsRecovering(seen) {
+		return nil
+	}
+	m := j.pending.Get(seen.Identity())
+	if m != nil && m.Stage == j.stage && !m.Stuck && m.State != rollout.Failed { // it goes first, and that may repair it
+		return nil
+	}
+	if !seen.Failed && (m == nil || m.State != rollout.Failed) {
+		return diagnoseHealth(j.Group, seen, j.stuckAfter, j.Now)
+	}
+	p := &Problem{Kind: KindStuck, ID: seen.ID, Hostname: seen.Hostname, Since: seen.Since, Advice: UnhealthyAdvice(j.Group, seen)}
+	p.Because(reason.Unhealthy, UnhealthyEffect(seen), seen.Reasons...)
+	return p
+}
+
+// doubtUnhealthy notes the unhealthy machines that count as down. Nobody can tell when they recover.
+func (j *judge) doubtUnhealthy() {
+	for i := range j.plan.Machines {
+		if m := &j.plan.Machines[i]; m.IsBroken() && m.Down {
+			j.Unhealthy = append(j.Unhealthy, m.Name())
+			j.doubtEnd(m.Name())
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package webapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// scheduleFields are the fields of hold and set-schedule.
+type scheduleFields struct {
+	For          string    `json:"for"`
+	Windows      *[]string `json:"windows"`
+	Blackouts    *[]string `json:"blackouts"`
+	PauseBetween *string   `json:"pause_between"`
+}
+
+func (q *request) hold(ctx context.Context) (any, error) {
+	length, err := input.RetentionUpTo(q.For, slots.MaxDuration)
+	switch {
+	case q.Machine == "":
+		return nil, errNoMachine
+	case q.Reason == "":
+		return nil, errNoReason
+	case err != nil:
+		return nil, invalid("for: %v", err)
+	}
+	now := time.Now().UTC()
+	return plan.Hold(ctx, q.in, q.Machine, slots.MachineHold{By: q.by, Reason: q.Reason, Since: now, Until: now.Add(length)}, q.Force)
+}
+
+func (q *request) unhold(ctx context.Context) (any, error) {
+	if q.Machine == "" {
+		return nil, errNoMachine
+	}
+	return plan.Unhold(ctx, q.in, q.Machine, q.by, time.Now().UTC())
+}
+
+func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
+	if q.Windows == nil && q.Blackouts == nil && q.PauseBetween == nil {
+		return nil, invalid("give windows, blackouts or pause_between")
+	}
+	var pause time.Duration
+	if q.PauseBetween != nil {
+		if pause, err = input.UnambiguousDuration(*q.PauseBetween); err != nil {
+			return nil, invalid("pause_between: %v", err)
+		}
+	}
+	_, changed, err := q.in.ChangeTerms(ctx, func(_ *slots.Policy, s *slots.Schedule) {
+		if q.Windows != nil {
+			s.Windows = *q.Windows
+		}
+		if q.Blackouts != nil {
+			s.Blackouts = *q.Blackouts
+		}
+		if q.PauseBetween != nil {
+			s.PauseBetweenSeconds = int64((pause + time.Second - 1) / time.Second)
+		}
+	})
+	return plan.Current(changed.Schedule, time.Now()), err
+}

@@ -1,0 +1,57 @@
+package action
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Lock takes a slot for a caller who drains, acts and verifies. name is an id or a host name. It may be that of another
+// machine, whose own settings are unknown here. A slot that a dry run grants has no fence.
+func (m *Machine) Lock(ctx context.Context, name, by string) (*slots.Slot, error) {
+	short, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	id, err := plan.IDOf(short, m.Group, name)
+	if err != nil {
+		return nil, err
+	}
+	want := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + by, Since: time.Now().UTC()}
+	own, _ := m.Agent.Machine.ReadID() // an operator's laptop may have none
+	if id == own {
+		want.Hostname = m.hostname()
+	}
+	if err := copyAgentStatus(short, m.Group, &want); err != nil {
+		return nil, err
+	}
+	if slot, err := m.Group.Find(short, id); !errors.Is(err, slots.ErrNotHeld) {
+		if err == nil && slot.Record.TakenBy != slots.TakenByOperator {
+			m.warnOfBorrowed(&slot.Record)
+		}
+		return slot, err
+	}
+	p := m.newPipeline(rules.Lock, want)
+	if id != own {
+		m.addQuorum(p, quorum.Guard{IsRemote: true})
+	} else if err := m.addOwnRules(p); err != nil {
+		return nil, err
+	}
+	passed := p.Warnings(ctx) // with the slot, the check of the quorum would move the leader
+	if err := p.Enter(ctx, m.Timeout); err != nil {
+		return nil, err
+	}
+	m.warnOf(passed)
+	return p.Slot(), nil
+}
+
+// warnOfBorrowed tells that a slot does not wait for the caller's unlock.
+func (m *Machine) warnOfBorrowed(r *slots.Record) {
+	m.Warn(line.Printable(fmt.Sprintf("%s has this slot from %s, which may release it at any moment: "+
+		"wait for that and lock again, before you take the machine down", r.Name(), r.TakenBy)))
+}

@@ -1,0 +1,90 @@
+// Package handover fits reboots and restarts to the services that run under lock-leader@.service. It turns the answers of
+// package standby into reasons.
+//
+// [Candidates.Check] is only a hint: two machines may pass it at once. [Withdrawals.Renew] is the proof.
+package handover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+const (
+	askTimeout = 10 * time.Second
+	maxDetail  = 500 // bytes
+)
+
+// Candidates are the candidates on one machine. The zero value has none.
+type Candidates struct{ dir *standby.Dir }
+
+// In returns the candidates that listen in a directory.
+func In(dir standby.Dir) Candidates { return Candidates{&dir} }
+
+// Verdict is what the candidates say about a reboot.
+type Verdict struct {
+	Refusals reason.List // why the machine must stay up
+	Warnings reason.List // the services that are down while it is
+}
+
+// Check asks whether the services can spare the machine. It changes nothing.
+func (c Candidates) Check(ctx context.Context) Verdict {
+	return c.each(func(unit string) (standby.Status, error) { return c.Status(ctx, unit) })
+}
+
+// each sends a request to each candidate, until one refuses. All machines use the same order.
+func (c Candidates) each(request func(unit string) (standby.Status, error)) (v Verdict) {
+	if c.dir == nil {
+		return v
+	}
+	units, err := c.dir.Units()
+	if err != nil {
+		return refusal("", "cannot list the services under lock-leader@: "+err.Error())
+	}
+	for _, unit := range units {
+		switch status, err := request(unit); {
+		case errors.Is(err, standby.ErrNoCandidate): // it has just been stopped
+		case err != nil:
+			return refusal(unit, fmt.Sprintf("%s may need this machine: %v", unit, err))
+		case status.Needed != "":
+			return refusal(unit, fmt.Sprintf("%s needs this machine: %s", unit, status.Needed))
+		case status.IsSole:
+			v.Warnings = append(v.Warnings, about(unit, reason.SoleCandidate, unit+" has no other candidate, and is down while this machine is"))
+		}
+	}
+	return v
+}
+
+func refusal(unit, text string) Verdict {
+	return Verdict{Refusals: reason.List{about(unit, reason.Standby, text)}}
+}
+
+// about returns a reason whose detail is the whole sentence, because earlier releases do not know its code.
+func about(unit string, code reason.Code, text string) reason.Reason {
+	return reason.Reason{Code: code, Subject: unit, Detail: line.Of(text, maxDetail)}
+}
+
+// Status is [standby.Dir.Ask] with a timeout. A socket unit runs where its service does.
+func (c Candidates) Status(ctx context.Context, unit string) (standby.Status, error) {
+	if c.dir == nil {
+		return standby.Status{}, standby.ErrNoCandidate
+	}
+	if name, isSocket := strings.CutSuffix(unit, ".socket"); isSocket {
+		unit = name + ".service"
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return c.dir.Ask(ctx, unit)
+}
+
+// IsStandby reports whether a unit is known to be meant not to run here.
+func (c Candidates) IsStandby(ctx context.Context, unit string) bool {
+	status, err := c.Status(ctx, unit)
+	return err == nil && status.IsStandby()
+}

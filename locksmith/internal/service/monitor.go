@@ -1,0 +1,171 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
+)
+
+const (
+	checkInterval = 5 * time.Second // also the time that one check may take
+	// maxFailures is how many failed checks in a row, or restarts after failures, make the leader hand over.
+	maxFailures = 3
+	// stableTime is how long a service must run until its restarts are forgiven.
+	stableTime = time.Minute
+	// settleTime is how long a service must be active before it counts as running. Type=simple is active even if it exits at once.
+	settleTime = time.Second
+)
+
+// failure is why a leader hands over and backs off.
+type failure struct{ error }
+
+func isFailure(err error) bool {
+	_, is := errors.AsType[failure](err)
+	return is
+}
+
+// monitor judges a service that this machine leads. A restart or a reload by others is no failure.
+type monitor struct {
+	unit      string
+	check     []string
+	deadline  time.Duration
+	probation time.Duration // in addition to settleTime
+
+	invocation   string // at the last look
+	restarts     uint32 // at the last look
+	crashes      uint32 // restarts after a failure, since the service was last stable
+	crashedAt    time.Time
+	crashPeriod  time.Duration // between the last two crashes
+	waitsSince   time.Time     // since when its start may have waited for units outside the set
+	activeSince  time.Time     // zero unless it works
+	isRunning    bool          // this invocation has settled, and has passed its check
+	nextCheck    time.Time
+	failedChecks int
+}
+
+// judge returns a [failure] if the machine must hand over. hasSucceeded says that the last run of the service has ended well.
+func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time.Time) error {
+	main := s.main
+	isPausing := strings.HasPrefix(main.Sub, "auto-restart") && main.Result == "success"
+	isIdle := main.IsDown() && main.Active == "inactive" && hasSucceeded && (isTask(main) || isListening(s))
+	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.Sub == "start")
+	m.observe(s, works, hasSucceeded, now)
+	switch part := failedVitalPart(s); {
+	case hasFailed(main):
+		return failure{fmt.Errorf("%s is %s", m.unit, main.Unit)}
+	case part != nil:
+		return failure{fmt.Errorf("%s is %s", part.ID, part.Unit)}
+	case main.IsDown() && !isIdle:
+		return failure{fmt.Errorf("%s has ended, was stopped by hand, or did not start. To keep it stopped, run on the standbys "+
+			"and then on the leader: systemctl mask --now %s@%s", m.unit, leaderTemplate, strings.TrimSuffix(m.unit, ".service"))}
+	case m.crashes >= maxFailures:
+		return failure{fmt.Errorf("systemd has restarted %s %d times", m.unit, m.crashes)}
+	case now.Sub(m.waitsSince) >= m.deadline:
+		return failure{fmt.Errorf("the start of %s has waited for other units for %v", m.unit, m.deadline)}
+	case !works, now.Sub(m.activeSince) < settleTime+m.probation, now.Before(m.nextCheck), isPausing && m.isRunning:
+		return nil
+	}
+	return m.runCheck(ctx, now)
+}
+
+// observe updates the counters and times with one look.
+func (m *monitor) observe(s *set, works, hasSucceeded bool, now time.Time) {
+	main := s.main
+	// A worker that ends after each batch may never be active for long. Its runs count as one until it has settled.
+	isNextBatch := hasSucceeded && main.Restarts > 0 && !m.isRunning
+	if (main.Invocation != m.invocation || !works) && !isNextBatch {
+		m.activeSince = time.Time{}
+		m.isRunning = false
+		m.failedChecks = 0
+	}
+	if works && m.activeSince.IsZero() {
+		m.activeSince = now
+	}
+	switch {
+	case main.Restarts < m.restarts, hasSucceeded, works && now.Sub(m.activeSince) >= stableTime:
+		m.crashes = 0
+	case main.Restarts > m.restarts:
+		m.crashes += main.Restarts - m.restarts
+		if !m.crashedAt.IsZero() {
+			m.crashPeriod = now.Sub(m.crashedAt)
+		}
+		m.crashedAt = now
+	}
+	isChanging := func(c *bus.Component) bool { return c.Active == "activating" || c.Active == "deactivating" }
+	if main.Active != "inactive" || !main.HasJob || slices.ContainsFunc(s.parts, isChanging) { // systemd limits those itself
+		m.waitsSince = now
+	}
+	m.invocation = main.Invocation
+	m.restarts = main.Restarts
+}
+
+// isTask reports whether a service is meant to end, and is never active.
+func isTask(c *bus.Component) bool { return c.OneShot && !c.RemainsAfterExit }
+
+// isListening reports whether a connection would start the service.
+func isListening(s *set) bool {
+	return slices.ContainsFunc(s.parts, func(c *bus.Component) bool { return c.IsActive() && slices.Contains(s.main.Triggers, c.ID) })
+}
+
+func hasFailed(c *bus.Component) bool { return c.IsDown() && c.Active == "failed" }
+
+// failedVitalPart returns a failed part without which the service does not work, or nil.
+func failedVitalPart(s *set) *bus.Component {
+	for _, part := range s.parts {
+		if hasFailed(part) && (slices.Contains(part.RequiredBy, s.main.ID) || wasLastDaemon(s, part)) {
+			return part
+		}
+	}
+	return nil
+}
+
+// stoppedVitalPart is failedVitalPart for a part that is only inactive. That is no reason to hand over: an operator may work on
+// it, or run it without systemd. A part that is no instance and has exited by itself may just be done.
+func stoppedVitalPart(s *set) *bus.Component {
+	for _, part := range s.parts {
+		if wasLastDaemon(s, part) && (strings.Contains(part.ID, "@") || part.Signal != 0) {
+			return part
+		}
+	}
+	return nil
+}
+
+// wasLastDaemon reports whether the service only stands for its daemons, of which part is one, and all are down. For an instance,
+// only those of its template count.
+func wasLastDaemon(s *set, part *bus.Component) bool {
+	isDaemon := func(c *bus.Component) bool { return isService(c.ID) && !c.OneShot }
+	template := part.ID[:strings.Index(part.ID, "@")+1] // "" for a unit that is no instance
+	return s.main.Sub == "exited" && isDaemon(part) && !slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
+		return isDaemon(c) && !c.IsDown() && strings.HasPrefix(c.ID, template)
+	})
+}
+
+// runCheck gives a service that has just started until the deadline to pass.
+func (m *monitor) runCheck(ctx context.Context, now time.Time) error {
+	var err error
+	if len(m.check) > 0 {
+		bounded, cancel := context.WithTimeout(ctx, checkInterval)
+		defer cancel()
+		err = command.Check(bounded, m.check, command.Options{})
+	}
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		m.isRunning, m.failedChecks, m.nextCheck = true, 0, now.Add(checkInterval)
+	case m.isRunning:
+		if m.failedChecks, m.nextCheck = m.failedChecks+1, now.Add(checkInterval); m.failedChecks >= maxFailures {
+			return failure{fmt.Errorf("the check of %s has failed %d times: %w", m.unit, m.failedChecks, err)}
+		}
+	case now.Sub(m.activeSince) >= m.deadline:
+		return failure{fmt.Errorf("the check of %s has not passed within %v: %w", m.unit, m.deadline, err)}
+	default:
+		m.nextCheck = now.Add(settleTime)
+	}
+	return nil
+}

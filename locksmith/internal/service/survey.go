@@ -1,0 +1,157 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes"
+)
+
+const surveyInterval = 5 * time.Second
+
+// surveyor looks for what the election does not cover, on the leader and on standbys. It also keeps the candidate's report in the
+// store up to date, so that no start or stop waits for that.
+type surveyor struct {
+	*Candidate
+	strays []string // the units that the last survey has found active without the permit
+}
+
+// run ends with ctx.
+func (v *surveyor) run(ctx context.Context) {
+	ticker := time.NewTicker(surveyInterval)
+	defer ticker.Stop()
+	v.survey(ctx)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			v.survey(ctx)
+		case <-v.reportChanged:
+			v.publish(ctx)
+		}
+	}
+}
+
+func (v *surveyor) survey(ctx context.Context) {
+	isBetweenTerms := v.controlling.TryLock()
+	if isBetweenTerms {
+		defer v.controlling.Unlock()
+	}
+	s, err := v.readSet(ctx)
+	if err != nil { // the service manager may be reloading
+		return
+	}
+	v.setParts(s.partNames())
+	_ = v.recordUnmanaged(ctx, s) // the next survey tries again
+	var failed []string
+	if isBetweenTerms {
+		v.stopStrays(ctx, s)
+	} else {
+		v.strays = nil
+		failed = describeFailed(s.parts)
+	}
+	hazards := v.findHazards(ctx, s)
+	if v.isDisabled(ctx, leaderTemplate) {
+		hazards = append(hazards, fmt.Sprintf("%s has no gate after the next boot. Run 'systemctl enable %s@%s'",
+			v.Unit.Name, leaderTemplate, v.short()))
+	}
+	v.changeReport(func(r *recipes.ServiceReport) {
+		r.Hazard = reportText(strings.Join(hazards, "; "))
+		r.FailedParts = reportText(strings.Join(failed, "; "))
+	})
+}
+
+func describeFailed(units []*bus.Component) (failed []string) {
+	for _, c := range units {
+		if hasFailed(c) {
+			failed = append(failed, fmt.Sprintf("%s is %s", c.ID, c.Unit))
+		}
+	}
+	return failed
+}
+
+// stopStrays stops what is active without the permit: a part without a gate, a mount by hand, or one that was busy until now.
+func (v *surveyor) stopStrays(ctx context.Context, s *set) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_ = v.recordFailedCommands(ctx, s) // the next survey repeats each step that fails
+	var strays []string
+	for _, c := range s.owned() {
+		if !c.IsActive() {
+			continue
+		}
+		strays = append(strays, c.ID)
+		if slices.Contains(v.strays, c.ID) {
+			_ = v.recordFailedCleanup(errNotStopped(c))
+		}
+		_ = v.Systemd.Stop(ctx, c.ID)
+	}
+	v.strays = strays
+}
+
+// publish writes the report, unless the store is known to have it. After a failure, the next survey calls it again.
+func (c *Candidate) publish(ctx context.Context) {
+	c.mu.Lock()
+	s := c.store
+	c.mu.Unlock()
+	if s == nil {
+		return
+	}
+	s.publishing.Lock()
+	defer s.publishing.Unlock()
+	report := c.currentReport()
+	if report == s.published {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	s.published = recipes.ServiceReport{} // a write that fails may still be applied
+	if s.SetReport(ctx, report) == nil {
+		s.published = report
+	}
+}
+
+// republish writes the report in any case, because an operator may have removed the candidate's record since the last turn.
+func (c *Candidate) republish(ctx context.Context, s *store) {
+	s.publishing.Lock()
+	s.published = recipes.ServiceReport{}
+	s.publishing.Unlock()
+	c.publish(ctx)
+}
+
+func (c *Candidate) currentReport() recipes.ServiceReport {
+	c.mu.Lock()
+	report := c.report
+	c.mu.Unlock()
+	report.Unit = c.Unit.Name
+	report.FailedCleanup = reportText(c.failedCleanup())
+	return report
+}
+
+// changeReport does not wait for the store.
+func (c *Candidate) changeReport(change func(*recipes.ServiceReport)) {
+	c.mu.Lock()
+	change(&c.report)
+	c.mu.Unlock()
+	c.wakeSurveyor()
+}
+
+func (c *Candidate) wakeSurveyor() {
+	select {
+	case c.reportChanged <- struct{}{}:
+	default:
+	}
+}
+
+// setFailure reports why the service does not work here or, with "", that it works somewhere.
+func (c *Candidate) setFailure(why string) {
+	c.changeReport(func(r *recipes.ServiceReport) { r.Failure = reportText(why) })
+}
+
+func reportText(text string) string { return line.Of(text, recipes.MaxReasonBytes) }

@@ -1,0 +1,259 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+const (
+	guardPID  = 7
+	mountUnit = "srv.mount"
+)
+
+// fakeSystemd has one service with its drop-in, a timer, and the guard. It fails the test if the services of two machines run at once.
+type fakeSystemd struct {
+	t       *testing.T
+	unit    *Unit
+	running *atomic.Int32 // services with processes, on all machines
+
+	mu        sync.Mutex
+	service   bus.Component
+	isMounted bool
+	token     string // of the last start
+	leftover  bool   // a process outlives a stop
+	hasGuard  bool
+	startsAt  time.Time
+	watchdog  *time.Timer
+	next      *time.Timer // the end of a stop or of a job
+
+	// Tests set these.
+	stopTime, runTime time.Duration // 0: the service runs for ever
+	isPersistent      bool
+	isDisabled        bool
+	isBusy            bool // the mount, which tests add to ConsistsOf of the service
+	failsToStop       bool
+	isBroken          bool
+	isFrozen          bool // the holder's calls block
+	calendar          string
+	timerState        string
+	state             string
+}
+
+func (f *fakeSystemd) with(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change()
+}
+
+// call is with for a call of the holder.
+func (f *fakeSystemd) call(change func()) {
+	for isFrozen := true; isFrozen; {
+		if f.with(func() {
+			if isFrozen = f.isFrozen; !isFrozen {
+				change()
+			}
+		}); isFrozen {
+			time.Sleep(time.Second)
+		}
+	}
+}
+
+func (f *fakeSystemd) isActive() (is bool) {
+	f.with(func() { is = f.service.Active == "active" })
+	return is
+}
+
+func (f *fakeSystemd) hasProcesses() bool { return f.service.MainPID != 0 || f.leftover }
+
+// set changes the processes of the service.
+func (f *fakeSystemd) set(active string, mainPID uint32, leftover bool) {
+	had := f.hasProcesses()
+	f.service.Active, f.service.MainPID, f.service.HasJob, f.leftover = active, mainPID, active == "deactivating", leftover
+	if f.next != nil {
+		f.next.Stop()
+	}
+	if had && !f.hasProcesses() {
+		f.running.Add(-1)
+	}
+	if !had && f.hasProcesses() && f.running.Add(1) > 1 {
+		f.t.Errorf("the service runs on two machines at %v", time.Now())
+	}
+}
+
+func (f *fakeSystemd) after(d time.Duration, change func()) {
+	f.next = time.AfterFunc(d, func() { f.with(change) })
+}
+
+func (f *fakeSystemd) startService() {
+	f.service.HasJob = false
+	if _, err := os.Stat(f.unit.path(permitFile)); err != nil || f.service.MainPID != 0 {
+		return
+	}
+	token, _ := os.ReadFile(f.unit.path(tokenFile))
+	f.token, f.service.Result, f.service.Signal = string(token), "success", 0
+	f.service.Starts++
+	f.service.Restarts = 0
+	f.service.WasActive = true
+	f.isMounted = true
+	f.service.Invocation += "i"
+	f.set("active", 1, false)
+	switch {
+	case f.isBroken:
+		f.after(time.Millisecond, func() { f.service.Result = "exit-code"; f.set("failed", 0, false) })
+	case f.runTime > 0:
+		f.after(f.runTime, func() { f.set("inactive", 0, false) })
+	}
+}
+
+func (f *fakeSystemd) killService() {
+	if f.service.MainPID != 0 {
+		f.service.Result, f.service.Signal = "signal", syscall.SIGKILL
+		f.set("failed", 0, false)
+	}
+	f.set(f.service.Active, 0, false)
+}
+
+// endGuard does what the first two commands of lock-guard@.service do.
+func (f *fakeSystemd) endGuard() {
+	if f.hasGuard {
+		f.hasGuard = false
+		f.watchdog.Stop()
+		_ = f.unit.remove(permitFile) // the test shows whether it is gone
+		f.killService()
+	}
+}
+
+func isGuard(name string) bool { return strings.HasPrefix(name, "lock-guard@") }
+
+func (f *fakeSystemd) Component(_ context.Context, name string) (s bus.Component, _ error) {
+	f.call(func() {
+		switch {
+		case name == mountUnit:
+			s.Unit = bus.Unit{ID: name, Load: "loaded", Active: "inactive"}
+			s.Needs = f.service.Needs
+			if f.isMounted {
+				s.Active = "active"
+			}
+		case !isGuard(name):
+			s = f.service
+		case f.hasGuard:
+			s.Active, s.MainPID = "active", guardPID
+		default:
+			s.Active = "inactive"
+		}
+	})
+	return s, nil
+}
+
+func (f *fakeSystemd) Start(_ context.Context, name string) error {
+	f.call(func() {
+		if !isGuard(name) {
+			f.startService()
+			return
+		}
+		f.hasGuard, f.watchdog = true, time.AfterFunc(killMargin, func() { f.with(f.endGuard) })
+	})
+	return nil
+}
+
+func (f *fakeSystemd) Stop(_ context.Context, name string) error {
+	f.call(func() {
+		f.isMounted = f.isMounted && f.isBusy
+		switch {
+		case isGuard(name):
+			f.endGuard()
+		case f.service.Active == "active" && f.failsToStop:
+			f.service.Result = "exit-code"
+			f.set("failed", 0, false)
+		case f.service.Active == "active":
+			f.set("deactivating", 1, false)
+			f.after(f.stopTime+time.Millisecond, func() { f.service.Signal = syscall.SIGTERM; f.set("inactive", 0, true) })
+		}
+	})
+	return nil
+}
+
+func (f *fakeSystemd) SetWatchdog(pid uint32, after time.Duration) (err error) {
+	f.call(func() {
+		if !f.hasGuard || pid != guardPID {
+			err = syscall.ESRCH
+			return
+		}
+		f.watchdog.Reset(after)
+	})
+	return err
+}
+
+func (f *fakeSystemd) Kill(context.Context, string) error { f.call(f.killService); return nil }
+func (f *fakeSystemd) KillCgroup(string)                  {}
+
+func (f *fakeSystemd) KillProcess(uint32) error { return f.Kill(context.Background(), f.unit.Name) }
+
+func (f *fakeSystemd) IsDescendant(pid, ancestor uint32) bool { return pid == ancestor }
+
+func (f *fakeSystemd) StopUnordered(ctx context.Context, name string) error { return f.Stop(ctx, name) }
+
+func (f *fakeSystemd) Uptime() time.Duration { return time.Since(time.Unix(0, 0)) }
+
+func (f *fakeSystemd) ResetFailed(_ context.Context, name string) error {
+	f.call(func() {
+		if !isGuard(name) && f.service.Active == "failed" {
+			f.service.Active = "inactive"
+		}
+	})
+	return nil
+}
+
+func (f *fakeSystemd) Processes(context.Context, string) (all []bus.Process, _ error) {
+	f.call(func() {
+		if f.hasProcesses() {
+			all = []bus.Process{{PID: 1}}
+		}
+	})
+	return all, nil
+}
+
+func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) {
+	f.call(func() {
+		timer = bus.Timer{Unit: bus.Unit{Active: "active", Sub: f.timerState}, Calendar: []string{cmp.Or(f.calendar, "*-*-* *:00/10:00")}}
+		timer.IsPersistent = f.isPersistent
+	})
+	return timer, nil
+}
+
+func (f *fakeSystemd) State(context.Context) (state string, _ error) {
+	f.call(func() { state = f.state })
+	return state, nil
+}
+
+func (f *fakeSystemd) IsEnabled(context.Context, string) (is bool, _ error) {
+	f.call(func() { is = !f.isDisabled })
+	return is, nil
+}
+
+func (f *fakeSystemd) Reload(context.Context) error { return nil }
+
+func (f *fakeSystemd) StartAt(_ context.Context, _, _ string, at time.Time) error {
+	f.call(func() { f.startsAt = at })
+	return nil
+}
+
+func (f *fakeSystemd) RunningJobs(context.Context) (units []string, _ error) {
+	f.call(func() {
+		if f.state == "stopping" {
+			units = []string{"lock-leader@app.service"}
+		}
+	})
+	return units, nil
+}
+
+func (f *fakeSystemd) CgroupsOfChildren(uint32) []string { return nil }
