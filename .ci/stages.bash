@@ -4,7 +4,7 @@
 
 # Stages begin in this order, so the long ones come first.
 default_stages=(lint long race machines quick compatibility manual cluster libraries)
-other_stages=(simulation systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
+other_stages=(simulation second-day systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
 
 # The directories whose long tests a stage runs. The stage long has all others, and so each new package.
 declare -A directories=(
@@ -24,19 +24,21 @@ declare -A directories=(
 # What a stage needs: Debian's packages, conda:NAME of install_conda, and make:TARGET.
 programs='make:build make:peers'
 booting='make:build make:nfpm systemd systemd-container dbus iproute2 e2fsprogs mount'
+guests='curl dnf dnf-plugins-core iputils-arping needrestart nginx prometheus-alertmanager rpm'
 libraries='make:recipes/node/node_modules flit python3-pip'
 host_tools='dbus needrestart prometheus prometheus-alertmanager systemd'
 declare -A needs=(
   [lint]='conda:golangci-lint conda:buf make:recipes/node/node_modules'
-  [machines]="$booting conda:kubernetes curl dnf dnf-plugins-core iputils-arping needrestart nginx prometheus-alertmanager rpm"
+  [machines]="$booting $guests conda:kubernetes"
   [quick]='make:build'
-  [long]="$programs $host_tools curl iproute2 jq"
+  [long]="$programs $host_tools curl iproute2 jq mount"
   [race]='make:peers gcc libc6-dev prometheus systemd'
   [manual]="$programs $libraries $host_tools curl haproxy iproute2 jq libnginx-mod-stream mount nginx openssl sqlite3
     patroni postgresql python3-etcd python3-etcd3"
   [cluster]="$programs make:released iproute2 mount patroni postgresql python3-etcd"
   [compatibility]="$programs make:released make:nfpm etcd-server lintian rpm systemd"
   [libraries]="$programs $libraries make:released curl jq sqlite3 python3-eventlet python3-gevent python3-gunicorn python3-uvicorn"
+  [second-day]="$booting $guests make:released"
   [simulation]=''
   [systemd]="$booting debian-archive-keyring mmdebstrap nginx"
   [store]="$programs make:released curl jq openssl strace"
@@ -46,7 +48,7 @@ declare -A needs=(
   [databases]='conda:mysql mariadb-server-core postgresql redis-server sqlite3'
   [browser]='make:build make:e2e/browser/node_modules chromium strace'
   [earlier-releases]="$programs $libraries make:earlier-releases"
-  [race-rest]="make:peers $host_tools gcc libc6-dev strace"
+  [race-rest]="make:peers $host_tools gcc libc6-dev mount strace"
   [release]="$libraries locales podman rpm runc unzip zip"
 )
 
@@ -54,6 +56,8 @@ declare -A needs=(
 race_pattern='^\./(recipes|locksmith/slots|locksmith/internal/agent)$'
 # The tests that run programs of the releases before the last one.
 earlier_tests=EarlierRelease
+# The tests of booted machines that take many minutes.
+second_day_tests='SecondDay|TestServiceWithParts|TestFloatingAddress'
 
 # tested_packages TAGS prints the packages of the main module that have tests.
 tested_packages() {
@@ -105,6 +109,8 @@ run_stage() {
       git grep -l "^func Test.*$earlier_tests" | sed 's|^|./|; s|/[^/]*$||' | sort -u | test_packages test-long RUN=$earlier_tests
       ;;
     release) GOFLAGS='' PGO=auto make --keep-going vet-darwin test-release ;;
+    machines) packages_of machines | test_packages test-long SKIP="$second_day_tests" ;;
+    second-day) packages_of machines | test_packages test-long RUN="$second_day_tests" ;;
     long) packages_of long | test_packages test-long ;;
     *) packages_of "$1" | test_packages test-long SKIP=$earlier_tests ;;
   esac

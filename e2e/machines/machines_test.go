@@ -70,7 +70,7 @@ func tell(t *testing.T, f *machines.Fleet) {
 
 func execute(t *testing.T, m *machines.Machine, argv ...string) string {
 	t.Helper()
-	out, err := m.Exec(harness.WithTimeout(t, 30*time.Second), argv...)
+	out, err := m.Exec(harness.WithTimeout(t, rolloutTime), argv...)
 	testenv.Must(t, err)
 	return strings.TrimSpace(out)
 }
