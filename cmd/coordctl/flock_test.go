@@ -343,12 +343,20 @@ func TestStoppedJobDoesNotOutliveItsLock(t *testing.T) {
 func TestJobThatCannotBeKilledKeepsItsLock(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.NeedProgram(t, "setpriv")
+	testenv.NeedProgram(t, "mount")
 	t.Parallel()
-	s := startUserShell(t, "setpriv --bounding-set=-kill --inh-caps=-kill coordctl run --lock job --ttl 8 --")
-	s.play(dialog{
-		"$LOCKED setpriv --reuid 65534 sh -c 'echo ready:$?; read answer; echo got:$answer'\n", "ready:0",
-		suspKey, "continues in the background and keeps job",
-		"coordctl run --lock job --timeout 10s true\n", "[124]",
-		"fg\nyes\n", "got:yes", "", "[0]",
-	})
+	const withoutKill = "setpriv --regid 65533 --clear-groups --bounding-set=-kill,-sys_ptrace --inh-caps=-kill,-sys_ptrace"
+	for _, hidepid := range []string{"0", "2"} {
+		t.Run("hidepid="+hidepid, func(t *testing.T) {
+			t.Parallel()
+			s := startUserShell(t, withoutKill+" coordctl run --lock job --ttl 8 --")
+			mount := `unshare -m sh -c 'mount -t proc -o hidepid=` + hidepid + ` proc /proc && exec "$@"' - `
+			s.play(dialog{
+				mount + "$LOCKED setpriv --reuid 65534 sh -c 'echo ready:$?; read answer; echo got:$answer'\n", "ready:0",
+				suspKey, "continues in the background and keeps job",
+				"coordctl run --lock job --timeout 10s true\n", "[124]",
+				"fg\nyes\n", "got:yes", "", "[0]",
+			})
+		})
+	}
 }

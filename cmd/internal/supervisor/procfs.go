@@ -17,6 +17,13 @@ func hasProcfs() bool {
 	return err == nil && self == strconv.Itoa(os.Getpid())
 }
 
+// mayInclude reports whether a listing has a matching process, or may have missed one: with the mount option hidepid,
+// /proc hides the processes of other users, such as init and sudo.
+func mayInclude(listing []Process, matches func(Process) bool) bool {
+	_, seesInit := readProcess(1)
+	return !seesInit || slices.ContainsFunc(listing, matches)
+}
+
 // descendants lists those of this process, parents first, without the subtrees of except. It reads all processes,
 // because not every kernel lists children. It can miss a process that starts, or whose parent ends, meanwhile.
 func descendants(except []Process) []Process {

@@ -123,7 +123,7 @@ func (j *job) await() {
 			j.send(request{Expiry: j.expiry()})
 		case <-time.After(j.pollDelay()):
 			j.send(request{Expiry: j.expiry()})
-			if j.state.Unstoppable && slices.ContainsFunc(j.process.descendants(), isStoppedInOurGroup) {
+			if j.state.Unstoppable && mayInclude(j.process.descendants(), isStoppedInOurGroup) {
 				continueGroup()
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"slices"
 	"syscall"
 	"time"
 )
@@ -140,7 +139,7 @@ func (s *server) handleSuspension() {
 	if s.Placement != callersGroup || s.Expiry == never || !s.isCallerStopped() {
 		return
 	}
-	if !slices.ContainsFunc(s.tree.list(), func(p Process) bool { return !p.zombie && !p.killable() }) {
+	if !mayInclude(s.tree.list(), func(p Process) bool { return !p.zombie && !p.killable() }) {
 		writeOnce(&s.Notices.Suspended)
 		return
 	}
