@@ -21,7 +21,7 @@ from ._deadlock import enter_async_block
 from ._errors import BusyError, Error
 from ._future import Future, subscribed, time_left
 from ._grant import BaseHold, Grant, format_scheduled
-from ._holds import Actor, Blocks, Use, current_actor
+from ._holds import Actor, Blocks, CallSite, Use, current_actor
 from ._owner import Owner
 from ._pool import Pool
 from ._request import Request
@@ -31,7 +31,10 @@ F = TypeVar("F", bound=Callable[..., object])
 
 
 def _coroutine_function(function: F) -> F:
-    """Mark a plain function that returns a coroutine, so that asyncio and mocks treat it like an async def."""
+    """Mark a plain function that returns a coroutine, so that asyncio and mocks treat it like an async def.
+
+    Such a function notes its caller before the coroutine starts: wait_for, shield and gather run that in another task.
+    """
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(function)
     else:
@@ -136,22 +139,29 @@ class AsyncBlock(BaseLock):
 
     def __init__(self, core: Core, request: Request) -> None:
         super().__init__(core, request)
-        self._async_blocks: Blocks[tuple[AsyncHold, _CancelScope]] = Blocks(request.name)
+        self._async_blocks: Blocks[tuple[AsyncHold, _CancelScope]] = Blocks(self._holds)
 
-    async def __aenter__(self) -> AsyncHold:
-        use = self._holds.begin_use(by_block=True, transferable=False)
+    @_coroutine_function
+    def __aenter__(self) -> Coroutine[Any, Any, AsyncHold]:
+        return self._enter(CallSite(sys._getframe(1)), self._holds.begin_use(by_block=True))
+
+    @_coroutine_function
+    def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> Coroutine[Any, Any, None]:
+        return self._exit(CallSite(sys._getframe(1)), error)
+
+    async def _enter(self, site: CallSite, use: Use) -> AsyncHold:
         acquisition = self._new_acquisition(self._request)
         enter_async_block(acquisition)
         hold = await self._acquire_async(acquisition, use)
-        self._async_blocks.enter((hold, _CancelScope(hold._grant)))
+        self._async_blocks.enter(site, (hold, _CancelScope(hold._grant)))
         return hold
 
-    async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        block = self._async_blocks.leave(self._holds)
+    async def _exit(self, site: CallSite, error: BaseException | None) -> None:
+        block = self._async_blocks.leave(site)
         entered, scope = block or (None, None)
         reason = scope.leave() if scope else None
         cancelled = isinstance(error, asyncio.CancelledError)
-        hold = self._holds.to_exit(entered, current_actor())
+        hold = self._holds.to_exit(entered, site.actor)
         if isinstance(hold, AsyncHold):
             await hold._release(confirm=error is None, until=now() + CLEANUP_SECONDS if cancelled else math.inf)
         if reason and cancelled:
@@ -184,8 +194,6 @@ class AsyncLock(AsyncBlock):
 
     If the hold is lost or the client is closed, the block is cancelled, and async with raises LostError or ClosedError.
     """
-
-    # These methods note their caller before the coroutine starts: wait_for, shield and gather run it in another task.
 
     @_coroutine_function
     def acquire(self) -> Coroutine[Any, Any, AsyncHold]:

@@ -7,6 +7,8 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable, Hashable, Iterable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Generic, TypeVar
 
@@ -154,13 +156,19 @@ class BaseClient(Generic[LockT]):
         return self._lock_type(self._core, Request("election", name, wait, reason, value=value))
 
 
+def _warn_of_release(core: Core, name: str, doubt: str) -> None:
+    with suppress(ClosedError):  # A closed client has told its holders to stop.
+        runtime = core.runtime()
+        runtime.starts.submit(lambda _: runtime.warnings.doubtful_release(name, doubt))
+
+
 class BaseLock:
     """What Lock and AsyncLock share. It is no decorator: that would release the lock of a coroutine before it runs."""
 
     def __init__(self, core: Core, request: Request) -> None:
         self._core = core
         self._request = request
-        self._holds = Holds(request)
+        self._holds = Holds(request, partial(_warn_of_release, core, request.name))
 
     def _new_acquisition(self, request: Request) -> Acquisition:
         return Acquisition(self._core.runtime(), request)

@@ -19,7 +19,7 @@ from ._deadlock import prevent_deadlock
 from ._errors import BusyError, Error
 from ._future import block_on
 from ._grant import BaseHold, Grant, format_scheduled
-from ._holds import Blocks, current_actor
+from ._holds import Blocks, CallSite, current_actor
 from ._owner import Owner
 from ._request import Request
 
@@ -87,15 +87,15 @@ class Lock(AsyncBlock):
 
     def __init__(self, core: Core, request: Request) -> None:
         super().__init__(core, request)
-        self._blocks: Blocks[Hold] = Blocks(request.name)
+        self._blocks: Blocks[Hold] = Blocks(self._holds)
 
     def __enter__(self) -> Hold:
         hold = self._acquire(self._request, Owner(caller=sys._getframe(1)), by_block=True)
-        self._blocks.enter(hold)
+        self._blocks.enter(CallSite(sys._getframe(1)), hold)
         return hold
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        entered = self._blocks.leave(self._holds)
+        entered = self._blocks.leave(CallSite(sys._getframe(1)))
         hold = self._holds.to_exit(entered, current_actor())
         if isinstance(hold, Hold):
             hold._release(confirm=error_type is None)
@@ -114,8 +114,8 @@ class Lock(AsyncBlock):
     def release(self) -> None:
         """Release what acquire has returned, like Hold.release.
 
-        It raises RuntimeError if this object has several holds, or if it is used more than once and another thread,
-        task or job of a thread pool has acquired the hold.
+        It raises RuntimeError if this object has several holds, or if another thread, task or job of a thread pool
+        has the hold. Only what the object's first and only acquire has returned can be released there, with a warning.
         """
         hold = self._holds.to_release(current_actor())
         if isinstance(hold, Hold):

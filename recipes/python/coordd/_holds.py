@@ -9,12 +9,13 @@ from __future__ import annotations
 import inspect
 import itertools
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from types import CodeType, FrameType
 from typing import Generic, TypeVar
 
 from ._grant import BaseHold
-from ._owner import Caller, current_caller, stack
+from ._owner import Caller, current_caller, enters_with_statement, stack
 from ._request import Request
 
 T = TypeVar("T")
@@ -28,51 +29,50 @@ _SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENER
 _FrameID = FrameType | tuple[int, CodeType]
 
 
-def _statement_frame() -> _FrameID | None:
+def _statement_frame(caller: FrameType) -> _FrameID | None:
     """Identify the frame of the with statement that is entered or left, also through a wrapper or an ExitStack."""
-    for frame in stack(inspect.currentframe()):
-        module = frame.f_globals.get("__name__")
-        if module not in (__name__, "contextlib") and frame.f_code.co_name not in _CONTEXT_METHODS:
+    for frame in stack(caller):
+        if frame.f_globals.get("__name__") != "contextlib" and frame.f_code.co_name not in _CONTEXT_METHODS:
             return (id(frame), frame.f_code) if frame.f_code.co_flags & _SUSPENDS else frame
     return None
 
 
-@dataclass(frozen=True, eq=False)
-class _Block(Generic[T]):
-    frame: _FrameID | None
-    caller: Actor
-    value: T
+class CallSite:
+    """The code that has called a method of a context manager."""
+
+    def __init__(self, caller: FrameType) -> None:
+        self.frame = _statement_frame(caller)
+        self.actor = current_actor()
+        self.begins_statement = enters_with_statement(caller)
 
 
 class Blocks(Generic[T]):
-    """Keeps a value for each open with statement. Only the methods of a context manager may call enter and leave.
+    """Keeps a value for each block that was entered and not left.
 
-    A statement is known by its frame, because a generator can enter it on one thread and leave it on another. If
-    different functions enter and leave a block, the thread or task decides.
+    A with statement is known by its frame, because a generator can enter it on one thread and leave it on another.
+    If other code has entered a block, and a different function leaves it, the thread or task decides.
     """
 
-    def __init__(self, name: str) -> None:
-        self._name = name
-        self._open: dict[_Block[T], None] = {}  # The innermost block of a frame comes last.
+    def __init__(self, holds: Holds) -> None:
+        self._holds = holds
+        self._open: dict[CallSite, T] = {}  # The innermost block of a frame comes last.
 
-    def enter(self, value: T) -> None:
-        self._open[_Block(_statement_frame(), current_actor(), value)] = None
+    def enter(self, site: CallSite, value: T) -> None:
+        self._open[site] = value
 
-    def leave(self, holds: Holds) -> T | None:
+    def leave(self, site: CallSite) -> T | None:
         """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
-        blocks = list(self._open.copy())
-        frame = _statement_frame()
-        caller = current_actor()
-        own = [block for block in blocks if block.frame == frame]
+        entries = list(self._open.copy())
+        by_hand = [entry for entry in entries if not entry.begins_statement]
+        own = [entry for entry in entries if entry.frame == site.frame]
         if not own:
-            own = [block for block in blocks if block.caller is caller]
-        if not own and (holds.acquired_by(caller) or not blocks):
+            own = [entry for entry in by_hand if entry.actor is site.actor]
+        if own:
+            return self._open.pop(own[-1])
+        if not by_hand or self._holds.acquired_by(site.actor):
             return None
-        if not own and holds.is_reused:  # The caller may have failed to enter.
-            raise RuntimeError(f"other threads or tasks have entered the blocks of {self._name}: use hold.release()")
-        block = (own or blocks)[-1]
-        del self._open[block]
-        return block.value
+        self._holds.check_handover()
+        return self._open.pop(by_hand[-1])
 
 
 Actor = Caller | FrameType
@@ -100,23 +100,22 @@ class Use:
 class Holds:
     """The holds of a lock object that are not released yet, including lost ones."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: Request, warn: Callable[[str], None]) -> None:
+        """warn gets the reason why a release may have ended the hold of other code."""
         self._request = request
+        self._warn = warn
         self._holders: dict[BaseHold, Use] = {}
         self._uses = itertools.count()
-        self.is_reused = False
-        self._is_transferable = True
+        self._is_reused = False
         self._was_acquired = False
 
-    def begin_use(self, *, by_block: bool = False, transferable: bool = True) -> Use:
+    def begin_use(self, *, by_block: bool = False) -> Use:
         """Note that the caller asks for a hold."""
         if next(self._uses) > 0:
-            self.is_reused = True
-        if self.is_reused or not transferable:
-            self._is_transferable = False
+            self._is_reused = True
         use = Use(current_actor(), by_block)
         for outer in self._holders.copy().values():
-            if outer.by_block and outer.caller is use.caller:
+            if outer.caller is use.caller:
                 outer.has_nested_use = True
         return use
 
@@ -133,12 +132,12 @@ class Holds:
         """Return the hold that the end of a block releases. entered is the hold with which the block began."""
         acquired = self.acquired_by(caller)
         if not entered:
-            return acquired[-1] if acquired else self.to_release(caller)
+            return acquired[-1] if acquired else self.to_release(caller, by_exit=True)
         if entered not in self._holders and acquired and acquired[-1].sort_key > entered.sort_key:
             return acquired[-1]  # The block has released the lock, and acquired it again.
         return entered
 
-    def to_release(self, caller: Actor) -> BaseHold | None:
+    def to_release(self, caller: Actor, *, by_exit: bool = False) -> BaseHold | None:
         """Return the hold that the caller of release means, or None if all are released. Raise if that is in doubt."""
         name = self._request.name
         if not self._was_acquired:
@@ -149,10 +148,29 @@ class Holds:
         # An exclusive lock has one real hold. A lost one beside it must not keep the real holder from releasing.
         if len(holders) > 1 and not self._request.excludes(self._request):
             raise RuntimeError(f"{name} has several holds: call release on the hold that acquire has returned")
-        # An object with a single use stands for its hold, and may be handed to another thread or task.
-        own = [hold for hold, use in holders.items() if use.caller is caller or self._is_transferable]
+        own = [hold for hold, use in holders.items() if use.caller is caller]
+        hold = (own or list(holders))[-1]
+        use = holders[hold]
         if not own:
-            raise RuntimeError(f"another thread or task has acquired {name}: only hold.release() releases its hold")
-        if holders[own[-1]].has_nested_use:  # The call may be the cleanup of a nested acquire that has failed.
+            if use.by_block:
+                raise self._foreign_hold_error()
+            self.check_handover()
+        elif use.by_block and (use.has_nested_use or by_exit):  # The call may be the cleanup of a failed acquire.
             raise RuntimeError(f"an enclosing block holds {name}: only its end or hold.release() releases that hold")
-        return own[-1]
+        elif use.has_nested_use and self._request.excludes(self._request):
+            self._warn("after its holder had failed to acquire it a second time")
+        return hold
+
+    def check_handover(self) -> None:
+        """Allow a release by code that has not acquired, or raise.
+
+        An object with a single use stands for its hold, and may be handed to another thread or task. After a second
+        use, the caller may be one whose acquisition has failed.
+        """
+        if self._is_reused:
+            raise self._foreign_hold_error()
+        self._warn("by a thread or task that had not acquired it")
+
+    def _foreign_hold_error(self) -> RuntimeError:
+        name = self._request.name
+        return RuntimeError(f"another thread or task has acquired {name}: only hold.release() releases its hold")

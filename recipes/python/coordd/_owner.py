@@ -11,6 +11,8 @@ from types import FrameType
 
 Caller = asyncio.Task[object] | threading.Thread
 
+_ENTERING_OPCODES = ("SETUP_WITH", "BEFORE_WITH", "BEFORE_ASYNC_WITH")
+
 
 def current_caller() -> Caller:
     """Return the running task, or else the thread. Under gevent and eventlet, each greenlet counts as a thread."""
@@ -71,13 +73,13 @@ def _entering_frames(caller: FrameType | None) -> Iterator[FrameType]:
     """Yield the frames whose with statements lead to this __enter__, also through other context managers."""
     for frame in stack(caller):
         code = frame.f_code
-        if _enters_with_statement(frame):
+        if enters_with_statement(frame):
             yield frame
         if code.co_name != "__enter__" and not code.co_flags & inspect.CO_GENERATOR:
             return
 
 
-def _enters_with_statement(frame: FrameType) -> bool:
+def enters_with_statement(frame: FrameType) -> bool:
     """With bytecode that it does not know, it answers no. Then a nested wait blocks, as with a threading.Lock."""
     code, at = frame.f_code.co_code, frame.f_lasti
-    return dis.opname[code[at]] in ("SETUP_WITH", "BEFORE_WITH") or dis.opname[code[at - 2]] == "LOAD_SPECIAL"
+    return dis.opname[code[at]] in _ENTERING_OPCODES or dis.opname[code[at - 2]] == "LOAD_SPECIAL"

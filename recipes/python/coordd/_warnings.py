@@ -37,6 +37,10 @@ class Warnings:
         )
         self._once(text, text)
 
+    def doubtful_release(self, name: str, doubt: str) -> None:
+        text = f"{name} was released {doubt}, so its holder may still work: if that is intended, use hold.release()"
+        self._once(doubt, text)
+
     def _once(self, key: str | Outage, text: str) -> None:
         with self._lock:
             if key in self._seen:

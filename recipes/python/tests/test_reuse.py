@@ -100,6 +100,18 @@ class ThreadsTest(unittest.TestCase):
             self.assertRaisesRegex(RuntimeError, "another thread", self.on_other_thread, self.lock.release)
             self.assertTrue(second.valid)
 
+    def test_stray_cleanup_does_not_end_the_first_block(self) -> None:
+        def exit_without_enter() -> None:
+            with ExitStack() as stack:
+                stack.push(self.lock)
+
+        with self.lock as hold:
+            self.assertRaisesRegex(RuntimeError, "another thread", self.on_other_thread, self.lock.release)
+            self.assertRaisesRegex(RuntimeError, "another thread", self.on_other_thread, exit_without_enter)
+            self.assertRaisesRegex(RuntimeError, "enclosing block", exit_without_enter)
+            self.assertTrue(self.client.verify(hold.token, self.id()))
+        self.assertFalse(hold.valid)
+
     def test_job_does_not_release_for_an_earlier_job_of_its_thread(self) -> None:
         hold = self.on_other_thread(self.lock.acquire)
         self.assertIsNone(self.on_other_thread(self.lock.try_acquire))
@@ -174,6 +186,28 @@ class TasksTest(AsyncTest):
         self.assertTrue(hold.valid)
         await lock.release()
         self.assertFalse(hold.valid)
+
+    async def test_block_is_entered_and_left_by_helper_tasks(self) -> None:
+        lock = self.client.lock(self.name)
+        for _ in range(2):
+            hold = await asyncio.create_task(lock.__aenter__())
+            await asyncio.shield(lock.__aexit__(None, None, None))
+            self.assertFalse(hold.valid)
+
+    async def test_doubtful_release_warns(self) -> None:
+        lock = self.client.lock(self.name)
+
+        async def stranger() -> None:
+            await lock.release()
+
+        with self.assertLogs("coordd") as logs:
+            await lock.acquire()
+            await asyncio.create_task(stranger())
+            await until(lambda: "had not acquired it" in "".join(logs.output))
+            await lock.acquire()
+            self.assertIsNone(await lock.try_acquire())
+            await lock.release()
+            await until(lambda: "a second time" in "".join(logs.output))
 
     async def test_mock_of_a_lock_can_be_awaited(self) -> None:
         lock = mock.create_autospec(coordd.AsyncLock, instance=True)
