@@ -75,6 +75,20 @@ func heldPackageLock(root string) string {
 	return ""
 }
 
+// BusyPackageLock returns a lock that keeps a package manager from working now, or "". Besides the locks under which
+// packages change, it checks the given ones, such as the lock of a download.
+func BusyPackageLock(others []string) string {
+	for _, path := range others {
+		if isLocked, _ := isWriteLocked(path); isLocked { // a missing file is not locked
+			return path
+		}
+	}
+	if namesProcess("/" + dnf4Lock) {
+		return "/" + dnf4Lock
+	}
+	return heldPackageLock("/")
+}
+
 // namesProcess reports whether a file contains the ID of a running process.
 func namesProcess(path string) bool {
 	text, err := os.ReadFile(path)
