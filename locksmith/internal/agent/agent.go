@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/agent/shutdown"
 	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
+	"github.com/coordd/coordd/locksmith/internal/agent/updater"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
@@ -56,6 +57,7 @@ type Agent struct {
 	journal     journal.Journal
 	requests    trigger.Requests
 	participant participant.Participant
+	updater     *updater.Updater
 	terms       admission.Cache
 	pipeline    pipeline.Pipeline
 	notice      shutdown.Notice
@@ -69,34 +71,14 @@ type Agent struct {
 	stepError string      // why the last step failed; "": it did not fail
 	over      bool        // Run ends
 
-	isAsleep       bool      // in Queued: the machine need not ask for a slot in this step
-	packagesListed time.Time // when reviewSoak last looked for a rollback
-	attempt
+	// The data of states. The transition into a state sets its data.
+	isAsleep  bool          // Queued: the machine need not ask for a slot in this step
+	attempt   attempt       // from Holding to the reboot
+	uncertain reason.Reason // Asked: the answer of logind
+	aborted   aborted       // GivingUp, and the BackingOff that follows
+	arrival   arrival       // Verifying and Failed
+
 	comparison
-}
-
-// attempt is how far the states from Holding on have come with one reboot.
-type attempt struct {
-	drained bool // programs before the reboot have run
-	checked bool // in Updating and Rebooting: the last check found nothing against the action
-	asked   bool // logind was asked
-	leaving bool // in Gone: logind has confirmed the shutdown
-
-	wasSick      bool  // the health checks failed before the drain for an update
-	breaksChecks bool  // they fail only after it
-	updated      bool  // in Updating: the update has begun
-	startErr     error // why its unit may not have started
-
-	doubtSince time.Time   // since when the brakes give no answer
-	sole       reason.List // the services that no other machine takes over
-
-	failure    reason.List // from Asked and GivingUp on: why the machine stays up
-	isOverdue  bool        // in GivingUp: the store knows that the machine was not healthy in time
-	afterAbort State       // in GivingUp: the next state
-	until      time.Time   // in Asked: the end of the state; in GivingUp and BackingOff: the next attempt
-
-	returns  bool   // in Verifying and Failed: the machine has rebooted
-	fellBack string // why that has missed its purpose; "": it has not
 }
 
 // New returns an agent in state Starting.
@@ -112,13 +94,14 @@ func New(c Config) *Agent {
 		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
 		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
 	}
+	a.updater = updater.New(s, j, &a.participant, &a.canary)
 	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
 	a.presence.Join(a.foreignInQueue)
 	return a
 }
 
-// State returns the current state.
-func (a *Agent) State() State { return a.state }
+// State returns the current state as operators see it, which is never a substate.
+func (a *Agent) State() State { return a.state.published() }
 
 // Step executes one step of the current state. idle is how long the agent may then sleep,
 // unless a slot becomes free or a trigger signals a change; 0 is no sleep. After an error
@@ -134,7 +117,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 	if a.state.isWithoutSlot() {
 		a.poll(ctx, now)
 	}
-	if a.state != Starting && a.state != Asked && a.state != Gone {
+	if a.state != Starting && !a.state.isGoingDown() {
 		a.participant.Step(ctx, a.progress(), now)
 	}
 	clock := setup.ClockFrom(now)
@@ -155,13 +138,18 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		}
 		a.participant.Recheck(ctx, now)
 		a.canary.Step(ctx, now)
-		if a.journal.Update.IsSet() {
+		if a.updater.IsUnverified() {
 			return 0, a.verifyUnlockedUpdate(ctx, now)
 		}
-		if err := a.reviewSoak(ctx, now); err != nil {
+		if err := a.updater.ReviewSoak(ctx, now); err != nil {
 			return 0, err
 		}
 	}
+	return a.stepOfState(ctx, now)
+}
+
+// stepOfState runs the step of each state after Starting.
+func (a *Agent) stepOfState(ctx context.Context, now time.Time) (idle time.Duration, err error) {
 	switch a.state {
 	case Idle, Closed, Blocked, Queued:
 		return a.wait(ctx, now)
@@ -169,18 +157,28 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		return a.hold(ctx, now)
 	case Draining:
 		return 0, a.drain(ctx, now)
+	case Drained:
+		return 0, a.updateOrReboot(ctx, now)
 	case Updating:
-		return a.update(ctx, now)
+		return a.checkBeforeUpdate(ctx, now)
+	case ClearedToUpdate:
+		return 0, a.startUpdate(ctx, now)
+	case Installing:
+		return a.followUpdate(ctx, now)
 	case Rebooting:
-		return a.reboot(ctx, now)
-	case Asked, Gone:
+		return a.checkBeforeReboot(ctx, now)
+	case ClearedToReboot:
+		return 0, a.reboot(ctx, now)
+	case Asked, Gone, ShuttingDown:
 		return a.goDown(ctx, now)
 	case Verifying, Failed:
 		return a.verify(ctx, now)
 	case GivingUp:
 		return a.giveUp(ctx, now)
+	case BackingOff:
+		return a.backOff(ctx, now)
 	}
-	return a.backOff(ctx, now)
+	panic(fmt.Sprintf("agent: %s has no step", a.state))
 }
 
 // stepTimeout returns how long the step of the current state, with the report of the status
@@ -191,7 +189,7 @@ func (a *Agent) stepTimeout() time.Duration {
 	if a.participant.Follows() { // the same again: see [participant.Participant.Step]
 		d *= 2
 	}
-	switch a.state {
+	switch a.State() {
 	case Draining, Updating, Rebooting, Verifying, Failed, GivingUp:
 		d += handover.Timeout + a.callTimeout()
 	}
@@ -207,11 +205,17 @@ func (a *Agent) callTimeout() time.Duration {
 }
 
 // transition changes the state. why tells operators what the machine waits for in the new state.
+// Operators notice no transition within a published state.
 func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
 	if !slices.Contains(states[a.state].next, next) {
 		panic(fmt.Sprintf("agent: %s cannot become %s", a.state, next))
 	}
-	args := []any{"state", next.String(), "was", a.state.String()}
+	was := a.State()
+	a.state = next
+	if a.State() == was {
+		return
+	}
+	args := []any{"state", a.State().String(), "was", was.String()}
 	if a.slot() != nil {
 		args = append(args, "fence", a.slot().Fence())
 	}
@@ -221,15 +225,16 @@ func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
 	if len(why) > 0 {
 		args = append(args, "why", reason.List(why).String())
 	}
-	a.Log.Info(next.String(), args...)
-	a.Metrics.became(a.state, next, a.slot() != nil)
-	a.state, a.since, a.why = next, now, why
+	a.Log.Info(a.State().String(), args...)
+	a.Metrics.became(was, a.State(), a.slot() != nil)
+	a.since = now
+	a.why = why
 }
 
 // waits records what keeps the agent in its state, and logs it when it changes.
 func (a *Agent) waits(why ...reason.Reason) {
 	if !slices.Equal(why, a.why) {
-		a.Log.Info("waits", "state", a.state.String(), "why", reason.List(why).String())
+		a.Log.Info("waits", "state", a.State().String(), "why", reason.List(why).String())
 	}
 	a.why = why
 }
@@ -243,11 +248,10 @@ func (a *Agent) current() *pipeline.Pipeline {
 	if a.participant.RequestsUpdate() {
 		r.Way = rules.RolloutUpdate
 	}
-	repairsRelapse := r.Way == rules.RolloutUpdate && a.participant.HasRelapsed() && a.canary.Verdict() != health.MayServe
-	r.IsRepair = a.journal.Update.NeedsRepair || repairsRelapse
+	r.IsRepair = a.updater.IsRepair()
 	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
 	// If the hooks have only stopped a service, a package may have started it again.
-	r.IsDrained = r.WasDrained && (a.state == Updating || a.state == Rebooting) && !a.journal.Update.UndrainsFirst
+	r.IsDrained = r.WasDrained && (a.State() == Updating || a.State() == Rebooting) && !a.updater.UndrainsFirst()
 	if a.Group == nil {
 		r.Way = rules.WithoutSlot
 	} else {

@@ -49,14 +49,14 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 // maxDrainedDoubt is how long a drained machine waits for an answer of the brakes. Then it goes back to work.
 const maxDrainedDoubt = time.Minute
 
-// isStopped gives up the attempt if a brake stops it. It is also true after an error: the machine must not go on.
-func (a *Agent) isStopped(ctx context.Context, clock func() time.Time) (bool, error) {
+// applyBrakes gives up the attempt if a brake stops it. stopped is also true after an error: the machine must not go on.
+func (a *Agent) applyBrakes(ctx context.Context, clock func() time.Time) (stopped bool, err error) {
 	s, err := a.brakes(ctx, clock)
 	if err == nil {
-		a.doubtSince = time.Time{}
+		a.attempt.doubtSince = time.Time{}
 	} else if a.pipeline.IsTouched() && ctx.Err() == nil {
-		a.doubtSince = cmp.Or(a.doubtSince, clock())
-		if clock().Sub(a.doubtSince) >= maxDrainedDoubt {
+		a.attempt.doubtSince = cmp.Or(a.attempt.doubtSince, clock())
+		if clock().Sub(a.attempt.doubtSince) >= maxDrainedDoubt {
 			s, err = &stop{BackingOff, reason.List{reason.New(reason.ActionFailed, "cannot confirm the reboot: "+err.Error())}}, nil
 		}
 	}

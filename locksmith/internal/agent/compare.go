@@ -179,20 +179,20 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 	}
 	r := a.recordWithoutSlot("a restore of the store has lost its slot")
 	r.StayedUp = a.pipeline.IsUndone()
-	if a.state == Updating {
+	if a.state == Installing {
 		r.Phase, r.Claim, r.StayedUp = slots.Updating, a.journal.Claim, false
 	}
 	if r.StayedUp {
 		r.Undone = a.journal.Outage.Undone
 	}
-	if a.state == Failed || r.StayedUp && a.isOverdue {
+	if a.state == Failed || (r.StayedUp && a.aborted.isOverdue) {
 		r.Failed = a.why.String()
 	}
 	return a.InStore(ctx, func(ctx context.Context) error {
 		if err := a.pipeline.Regain(ctx, r, now); err != nil {
 			return err
 		}
-		if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease && (do != resume || a.state != Updating) {
+		if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease && (do != resume || a.state != Installing) {
 			a.pipeline.Drop()
 			return slots.ErrNotHeld
 		}

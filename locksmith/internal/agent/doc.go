@@ -7,24 +7,31 @@
 // the boot id has changed, it releases the slot once the machine is healthy. If not, only
 // the agent was restarted, and it continues from the recorded phase.
 //
-//	Starting ──► Idle ──► Closed ◄─► Blocked ◄─► Queued       a reboot is wanted
-//	  │ │ │       ▲▲▲       │           │           │
-//	  │ │ │       │││◄──────┴───────────┴───────────┤
-//	  │ │ │       │││                               ▼ the machine's turn
-//	  │ │ └───────┼┼┼─────────────────────────► Holding ──┐
-//	  │ │         │││                               ▼     │
-//	  │ ├─────────┼┼┼─────────────────────────► Draining ─┤
-//	  │ │         │││                               ▼     │
-//	  │ ├─────────┼┼┼───────────────────────► (Updating) ─┤ ─► Verifying, if it needs no reboot
-//	  │ │         │││                               ▼     │
-//	  │ └─────────┼┼┼─────────────────────────► Rebooting ┤ ─► Gone
-//	  │           │││                               ▼     │
-//	  │           │││                             Asked ──┤
-//	  │           ││└─── BackingOff ◄─┐                   │
-//	  │           │└────────────── GivingUp ◄─────────────┘
-//	  │           │
-//	  ├──► Verifying ──► Failed      the machine was booted
-//	  └──────────────────► │         both end in Idle
+// These are all transitions. An indented state is a substate: operators see the state above it.
+//
+//	Starting          ──► Idle, Holding, Draining, Updating, Installing, Rebooting, Verifying, Failed, GivingUp
+//	Idle              ──► Closed, Blocked, Queued, Holding, Verifying
+//	Closed            ──► Idle, Blocked, Queued, Holding, Verifying
+//	Blocked           ──► Idle, Closed, Queued, Holding, Verifying
+//	Queued            ──► Idle, Closed, Blocked, Holding, Verifying
+//	Holding           ──► Draining, GivingUp
+//	Draining          ──► Drained, GivingUp
+//	  Drained         ──► Updating, Rebooting, GivingUp
+//	Updating          ──► ClearedToUpdate, GivingUp
+//	  ClearedToUpdate ──► Installing, Updating, Rebooting, GivingUp
+//	  Installing      ──► Rebooting, Verifying, GivingUp
+//	Rebooting         ──► ClearedToReboot, GivingUp
+//	  ClearedToReboot ──► Gone, Asked, Rebooting, GivingUp
+//	Asked             ──► GivingUp
+//	Gone              ──► ShuttingDown
+//	  ShuttingDown    ──► GivingUp
+//	Verifying         ──► Idle, Failed
+//	Failed            ──► Idle, Holding
+//	GivingUp          ──► Idle, BackingOff, Holding, Verifying
+//	BackingOff        ──► Idle, Verifying
+//
+// The usual reboot goes from Idle through Queued, Holding, Draining and Rebooting to Gone. After the boot, it goes from
+// Starting through Verifying to Idle. An update adds Updating after the drain. Whatever stops an attempt leads to GivingUp.
 //
 // A machine that is still out of service in GivingUp keeps its slot, and goes back to Holding when it may try again.
 // So does one that has failed after an update, for the next update.
@@ -41,7 +48,7 @@
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
 //   - It never reboots as a candidate of a service that another machine could run: see handOver.
 //   - It asks logind or systemd at most once for each attempt of a rollout: see [participant.Participant.Commit].
-//   - Nothing ends the state Updating while the unit of the update runs: see awaitUpdate.
+//   - Nothing ends the state Installing while the unit of the update runs: see awaitUpdate.
 //   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
 //   - The agent releases a slot only if the drain has not begun, or if the machine has passed its
 //     checks since: see package pipeline.
@@ -50,5 +57,5 @@
 //     the record says that the machine reboots.
 //   - The agent may crash between any two writes: the next agent continues.
 //
-// The states take the steps of package pipeline. The other parts of [Agent] each own what they know.
+// The states take the steps of packages pipeline and updater. The other parts of [Agent] each own what they know.
 package agent

@@ -174,7 +174,7 @@ func (e *explorer) step() bool {
 	before, had := e.record()
 	owned := e.agent.slot() != nil
 	_, err := e.agent.Step(e.Context(), e.now)
-	for err == nil && e.agent.checked { // the reboot follows its last check at once
+	for err == nil && e.agent.state.isCleared() { // the reboot follows its last check at once
 		_, err = e.agent.Step(e.Context(), e.now)
 	}
 	e.now = e.now.Add(time.Second)
@@ -282,7 +282,7 @@ func (e *explorer) situation() string {
 	}
 	return fmt.Sprint(
 		a.state, a.requests.Wanted != "", a.slot() != nil, a.slot() != nil && held && a.slot().Fence() == r.Fence,
-		a.journal.Drained == "", a.journal.Drained == a.BootID, a.drained, a.checked, a.leaving, a.over, a.failure != nil, a.afterAbort, a.until.After(e.now),
+		a.journal.Drained == "", a.journal.Drained == a.BootID, a.over, a.aborted.why != nil, a.aborted.next, a.aborted.retryAt.After(e.now),
 		min(e.now.Sub(a.since), 4*time.Second), a.BootID == m.bootID(),
 		m.wanted != nil, m.blocks != nil, m.sick, m.refuse, m.before != nil, m.down, e.closed, e.paused, e.cancelled, e.going, e.drained,
 		held, r.Phase, r.Failed != "", r.BootID == m.bootID(), e.taken != nil, state.Waiting,

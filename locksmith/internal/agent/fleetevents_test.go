@@ -141,7 +141,7 @@ func (f *fleet) run(n *node) bool {
 	if !n.runsAgent() {
 		return false
 	}
-	for range states {
+	for range publishedStates() {
 		if was := n.agent.State(); !f.step(n) || n.agent.State() == was && was != Updating && was != Rebooting {
 			break
 		}

@@ -47,7 +47,7 @@ func (f *fleet) stateOfVoter(name string) quorumtest.State {
 
 // killVoter spares the moment between an agent's last check and its reboot. No rule can cover that.
 func (f *fleet) killVoter(*node) bool {
-	if n := f.voterNodes()[0]; n.runsAgent() && n.agent.checked {
+	if n := f.voterNodes()[0]; n.runsAgent() && n.agent.state.isCleared() {
 		return false
 	}
 	f.seen.Store(voterDies, true)

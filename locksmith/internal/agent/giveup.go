@@ -19,11 +19,20 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
+// aborted is the data of GivingUp, and of the BackingOff that follows.
+type aborted struct {
+	why       reason.List // the machine stays up
+	next      State       // after GivingUp
+	retryAt   time.Time   // no other attempt begins earlier
+	byLogind  bool        // the agent has asked logind, which has not taken the machine down
+	isOverdue bool        // the store knows that the machine was not healthy in time
+}
+
 // abort ends an attempt to reboot, and says why the machine stays up.
 func (a *Agent) abort(now time.Time, next State, why ...reason.Reason) {
-	a.failure, a.afterAbort, a.until = why, next, now
+	a.aborted = aborted{why: why, next: next, retryAt: now}
 	if next == BackingOff {
-		a.until = now.Add(a.Settings.Reboot.BackOff)
+		a.aborted.retryAt = now.Add(a.Settings.Reboot.BackOff)
 	}
 	if a.pipeline.IsTouched() {
 		a.journal.SetOutage(journal.Outage{BootID: a.BootID, Undone: cmp.Or(a.journal.Outage.Undone, now), Why: why[0]})
@@ -38,11 +47,12 @@ func (a *Agent) abortRefused(now time.Time, err error) {
 	}
 	a.Metrics.reboots.WithLabelValues("refused").Inc()
 	a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
+	a.aborted.byLogind = true
 }
 
 // abortBlocked ends the attempt because a blocker objects. A service that needs the machine is no fault of the drain.
 func (a *Agent) abortBlocked(now time.Time, why reason.List) {
-	isDrained := a.state == Updating || a.state == Rebooting
+	isDrained := a.State() == Updating || a.State() == Rebooting
 	if isDrained {
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
 	}
@@ -113,12 +123,13 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	a.journal.ForgetReboot()
 	clock := setup.ClockFrom(now)
 	if err := a.undoDrain(ctx, now); err != nil {
-		if a.journal.Update.IsSet() {
+		if a.updater.IsUnverified() {
 			a.verifyWithoutStore(ctx, now)
 		}
 		return 0, err
 	}
-	if a.failIfRolledBack(ctx, now); a.journal.Update.Failure != "" {
+	a.updater.FailIfRolledBack(ctx, now)
+	if a.updater.Phase() == journal.UpdateFailed {
 		return 0, a.verifyUpdate(ctx, now)
 	}
 	if a.pipeline.IsTouched() {
@@ -135,9 +146,9 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
-	a.journal.FinishUpdate()
+	a.updater.Finish()
 	a.unsilence(ctx, true)
-	a.transition(a.afterAbort, now, a.failure...)
+	a.transition(a.aborted.next, now, a.aborted.why...)
 	return 0, nil
 }
 
@@ -145,7 +156,7 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 // After an update, the checks undrain it.
 func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 	var hookErr error
-	if !a.journal.Update.IsSet() {
+	if !a.updater.IsUnverified() {
 		hookErr = a.undrain(ctx)
 	}
 	if deadline := a.Settings.Health.Deadline; hookErr != nil && deadline > 0 && now.Sub(a.since) >= deadline {
@@ -155,7 +166,7 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 		return hookErr
 	}
 	err := a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
-		return a.pipeline.Undo(ctx, a.failure.String(), a.journal.Outage.Undone)
+		return a.pipeline.Undo(ctx, a.aborted.why.String(), a.journal.Outage.Undone)
 	}))
 	if err = a.unlessRestored(ctx, err, now); errors.Is(err, slots.ErrNotHeld) { // an operator has decided that the machine does not count
 		a.pipeline.Reset()
@@ -166,21 +177,21 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 
 // staysDown keeps the slot of a machine that is not healthy after an undone drain.
 func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Time) (time.Duration, error) {
-	a.waits(append(slices.Clone(a.failure), result.Why)...)
-	if result.State == health.Overdue && a.journal.Update.IsSet() {
-		a.failUpdate(a.journal.Update, result.Failure+"; it has not rebooted: "+a.failure.String(), now)
+	a.waits(append(slices.Clone(a.aborted.why), result.Why)...)
+	if result.State == health.Overdue && a.updater.IsUnverified() {
+		a.updater.Fail(result.Failure+"; it has not rebooted: "+a.aborted.why.String(), now)
 		return 0, nil
 	}
-	if result.State == health.Overdue && !a.isOverdue {
-		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String()+"; "+result.Failure)); err != nil {
+	if result.State == health.Overdue && !a.aborted.isOverdue {
+		if err := a.unlessFull(a.recordFailure(ctx, now, a.aborted.why.String()+"; "+result.Failure)); err != nil {
 			return 0, err
 		}
-		a.isOverdue = true
+		a.aborted.isOverdue = true
 		a.unsilence(ctx, false)
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
-	if result.Why.Code == reason.Unhealthy && !now.Before(a.until) && !a.failure.Has(reason.Moved) {
-		a.until = now.Add(a.Settings.Poll)
+	if result.Why.Code == reason.Unhealthy && !now.Before(a.aborted.retryAt) && !a.aborted.why.Has(reason.Moved) {
+		a.aborted.retryAt = now.Add(a.Settings.Poll)
 		if _, err := a.tryAgain(ctx, now); a.state != GivingUp || err != nil {
 			return 0, err
 		}
@@ -204,7 +215,7 @@ func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error
 	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
 		why := reason.List{refused.Reason()}
 		if errors.Is(err, pipeline.ErrServes) {
-			why = append(why, a.queueAgain(now)...)
+			why = append(why, a.updater.QueueAgain(now)...)
 		}
 		return why, nil
 	}
@@ -253,13 +264,13 @@ func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 	if err := a.staysUp(ctx); err != nil { // the programs after the reboot have taken time
 		return err
 	}
-	if a.failure.Has(reason.DrainFailed, reason.DrainLoop) || (a.asked && len(a.notice.Cancellation(now)) == 0) {
-		if err := a.unlessFull(a.recordFailure(ctx, now, a.failure.String())); err != nil {
+	if a.aborted.why.Has(reason.DrainFailed, reason.DrainLoop) || (a.aborted.byLogind && len(a.notice.Cancellation(now)) == 0) {
+		if err := a.unlessFull(a.recordFailure(ctx, now, a.aborted.why.String())); err != nil {
 			return err
 		}
 	}
 	if !a.pipeline.IsUndone() { // for the history
-		if err := a.unlessFull(a.record(ctx, slots.Held, a.failure.String())); err != nil {
+		if err := a.unlessFull(a.record(ctx, slots.Held, a.aborted.why.String())); err != nil {
 			return err
 		}
 	}
@@ -269,17 +280,17 @@ func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 // endBackOff allows the next attempt at once.
 func (a *Agent) endBackOff(now time.Time) {
 	if a.state == GivingUp || a.state == BackingOff {
-		a.until = now
+		a.aborted.retryAt = now
 	}
 }
 
 // backOff is the step of BackingOff. It asks the triggers, because later stages wait for a machine that wants a reboot.
 func (a *Agent) backOff(ctx context.Context, now time.Time) (time.Duration, error) {
-	if !now.Before(a.until) {
+	if !now.Before(a.aborted.retryAt) {
 		a.transition(Idle, now)
 		return 0, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
-	return a.until.Sub(now), a.askTriggers(ctx, now)
+	return a.aborted.retryAt.Sub(now), a.askTriggers(ctx, now)
 }

@@ -54,8 +54,8 @@ func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 		"Whether its own windows and blackouts let this machine start a reboot: 1 or 0. Those of its group do not count."), func() float64 {
 		return number(m.schedule.Load().At(time.Now(), time.Time{}).Open)
 	})
-	for s := range states {
-		m.state.WithLabelValues(State(s).String()).Set(0)
+	for _, s := range publishedStates() {
+		m.state.WithLabelValues(s.String()).Set(0)
 	}
 	m.state.WithLabelValues(Starting.String()).Set(1)
 	for _, result := range []string{"started", "refused", "returned", "failed"} {

@@ -13,9 +13,17 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// attempt is the data of the states from Holding to the reboot.
+type attempt struct {
+	doubtSince   time.Time   // since when the brakes give no answer
+	soleServices reason.List // the services that no other machine takes over, as last logged
+}
+
 // begin begins an attempt to reboot, or continues one after a restart of the agent.
 func (a *Agent) begin(at State, now time.Time, why ...reason.Reason) {
 	a.attempt = attempt{}
+	a.aborted = aborted{}
+	a.arrival = arrival{}
 	if at != Holding && !a.journal.IsDrained() {
 		a.journal.SetDrained(a.BootID)
 	}
@@ -48,7 +56,7 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	a.notice.SetPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
 	if err == nil && next == Queued {
-		if stopped, err := a.isStopped(ctx, clock); stopped {
+		if stopped, err := a.applyBrakes(ctx, clock); stopped {
 			return false, 0, err
 		}
 		why, idle = a.notice.WarnUsers(ctx, a.requests.Wanted, clock()) // the time that users get begins after the checks above
@@ -87,38 +95,41 @@ func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) 
 	return 0, a.advance(ctx, now, Draining, slots.Draining)
 }
 
-// drain is the step of Draining. It records the reboot before the machine goes down:
-// without the record, a reboot could look like a restart of the agent.
+// drain is the step of Draining.
 func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	clock := setup.ClockFrom(now)
-	if !a.drained { // otherwise the store has not answered since
-		a.notice.SetPlaceholder(ctx)
-		a.noteHealthBeforeDrain(ctx)
-		a.silence(ctx)
-		if !a.handOver(ctx, clock) {
-			return ctx.Err()
-		}
-		a.journal.SetDrained(a.BootID)
-		s := a.runBefore(ctx, clock)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case s != nil:
-			a.abort(clock(), s.next, s.why...)
-			return nil
-		}
-		a.drained = true
+	a.notice.SetPlaceholder(ctx)
+	a.updater.BeforeDrain(ctx)
+	a.silence(ctx)
+	if !a.handOver(ctx, clock) {
+		return ctx.Err()
 	}
+	a.journal.SetDrained(a.BootID)
+	stop := a.runBefore(ctx, clock)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if stop != nil {
+		a.abort(clock(), stop.next, stop.why...)
+		return nil
+	}
+	a.transition(Drained, now)
+	return a.updateOrReboot(ctx, clock())
+}
+
+// updateOrReboot is the step of Drained.
+func (a *Agent) updateOrReboot(ctx context.Context, now time.Time) error {
 	if a.participant.RequestsUpdate() {
 		a.transition(Updating, now)
 		return nil
 	}
-	return a.beginRebooting(ctx, clock)
+	return a.beginRebooting(ctx, setup.ClockFrom(now))
 }
 
 // beginRebooting leaves a drained machine only its last checks. The brakes come before the history says that it reboots.
+// Without the phase in the slot, a reboot could look like a restart of the agent.
 func (a *Agent) beginRebooting(ctx context.Context, clock func() time.Time) error {
-	if stopped, err := a.isStopped(ctx, clock); stopped {
+	if stopped, err := a.applyBrakes(ctx, clock); stopped {
 		return err
 	}
 	return a.advance(ctx, clock(), Rebooting, slots.Rebooting)
@@ -135,11 +146,11 @@ func (a *Agent) handOver(ctx context.Context, clock func() time.Time) bool {
 		return false
 	}
 	for _, warning := range verdict.Warnings {
-		if !slices.Contains(a.sole, warning) {
+		if !slices.Contains(a.attempt.soleServices, warning) {
 			a.Log.Warn(warning.String())
 		}
 	}
-	a.sole = verdict.Warnings
+	a.attempt.soleServices = verdict.Warnings
 	return true
 }
 
@@ -163,38 +174,33 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 	return s
 }
 
-// mayAct is the last check before the update or the reboot. It takes two steps. Checking the machine takes time, so the brakes
-// and the slot are checked again afterwards, in the step that acts. Both steps renew the handover, because the agent or a
-// candidate may have restarted since the drain. prepare runs between them.
-func (a *Agent) mayAct(ctx context.Context, clock func() time.Time, prepare func()) (may bool, idle time.Duration, err error) {
-	if !a.handOver(ctx, clock) {
-		return false, 0, ctx.Err()
+// checkBeforeReboot is the step of Rebooting.
+func (a *Agent) checkBeforeReboot(ctx context.Context, now time.Time) (time.Duration, error) {
+	passed, idle, err := a.runLastCheck(ctx, now)
+	if !passed {
+		return idle, err
 	}
-	if !a.checked {
-		if a.checked, idle, err = a.ready(ctx, clock()); a.checked {
-			prepare()
-			a.silence(ctx)
-		}
-		return false, idle, err
-	}
-	a.checked = false
-	stopped, err := a.isStopped(ctx, clock)
-	return !stopped, 0, err
+	a.requests.RecordReboot()
+	a.silence(ctx)
+	a.transition(ClearedToReboot, now)
+	return 0, nil
 }
 
-// reboot is the step of Rebooting.
-func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
+// reboot is the step of ClearedToReboot.
+func (a *Agent) reboot(ctx context.Context, now time.Time) error {
+	defer a.revokeClearance(now)
 	clock := setup.ClockFrom(now)
-	if may, idle, err := a.mayAct(ctx, clock, a.requests.RecordReboot); !may {
-		return idle, err
+	confirmed, err := a.confirmClearance(ctx, clock)
+	if !confirmed {
+		return err
 	}
 	now = clock()
 	a.notice.RemovePlaceholder(ctx)
 	if err := a.participant.Commit(now); err != nil {
 		a.abort(now, BackingOff, reason.Of(err, reason.ActionFailed))
-		return 0, nil
+		return nil
 	}
-	return 0, a.ask(ctx, now)
+	return a.ask(ctx, now)
 }
 
 const uncertainTimeout = 2 * time.Minute // how long after an uncertain answer the machine may still go down
@@ -204,7 +210,6 @@ const uncertainTimeout = 2 * time.Minute // how long after an uncertain answer t
 func (a *Agent) ask(ctx context.Context, now time.Time) error {
 	rebootCtx, cancel := context.WithTimeout(ctx, a.callTimeout())
 	defer cancel()
-	a.asked = true
 	err := a.Machine.Reboot(rebootCtx)
 	switch {
 	case err == nil:
@@ -213,8 +218,8 @@ func (a *Agent) ask(ctx context.Context, now time.Time) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, bus.ErrUncertain):
-		a.failure, a.until = reason.List{reason.Of(err, reason.ActionFailed)}, now.Add(uncertainTimeout)
-		a.transition(Asked, now, a.failure...)
+		a.uncertain = reason.Of(err, reason.ActionFailed)
+		a.transition(Asked, now, a.uncertain)
 	default:
 		a.abortRefused(now, err)
 	}
@@ -223,7 +228,7 @@ func (a *Agent) ask(ctx context.Context, now time.Time) error {
 
 const askedPoll = time.Second // between two checks whether the machine goes down
 
-// goDown is the step of Asked and of Gone. It notices when the machine stays up: after an
+// goDown is the step of Asked, Gone and ShuttingDown. It notices when the machine stays up: after an
 // uncertain answer, or because an operator cancels the shutdown while logind delays it. If
 // a program reboots the machine, logind may not know about the shutdown.
 func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error) {
@@ -233,16 +238,17 @@ func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error
 	switch {
 	case err != nil:
 		return 0, err
-	case down, a.state == Asked && now.Before(a.until):
-		a.leaving = down
+	case down && a.state == Gone:
+		a.transition(ShuttingDown, now)
 		return askedPoll, nil
-	case a.state == Gone && !a.leaving:
-		a.over = true
-		return 0, nil
+	case down, a.state == Asked && now.Sub(a.since) < uncertainTimeout:
+		return askedPoll, nil
 	case a.state == Gone:
+		a.over = true
+	case a.state == ShuttingDown:
 		a.abortRefused(now, bus.ErrCancelled)
 	default:
-		a.abortRefused(now, a.failure[0])
+		a.abortRefused(now, a.uncertain)
 	}
 	return 0, nil
 }

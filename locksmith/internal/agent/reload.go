@@ -22,7 +22,7 @@ var errMoved = reason.New(reason.Moved, "the store, the group, the id or the str
 // refresh takes over those of the newest settings that apply in every state, and returns all. It returns nil if there
 // are none, or if the agent has asked for the reboot: the settings of that request say how to watch it.
 func (a *Agent) refresh() *Config {
-	if a.Latest == nil || a.state == Asked || a.state == Gone {
+	if a.Latest == nil || a.state.isGoingDown() {
 		return nil
 	}
 	next := a.Latest(a.Group)
@@ -32,7 +32,6 @@ func (a *Agent) refresh() *Config {
 	if next.Settings.Machine.StoreMember != a.Settings.Machine.StoreMember { // operators' locks take the member from the status
 		a.presence.DoubtMember()
 	}
-	a.checked = a.checked && next.Machine == a.Machine // it may have other blockers
 	a.Settings, a.Machine, a.Schedule, a.Notes, a.OthersReboot = next.Settings, next.Machine, next.Schedule, next.Notes, next.OthersReboot
 	if next.Group == a.Group { // otherwise they use another client
 		a.participant.Units = next.Units
@@ -43,9 +42,13 @@ func (a *Agent) refresh() *Config {
 
 // reload takes over the newest settings. moved is true if the agent has left its queue and its session.
 func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
+	checkedMachine := a.Machine
 	next := a.refresh()
 	if next == nil {
 		return false
+	}
+	if a.Machine != checkedMachine { // the new settings may have other blockers
+		a.revokeClearance(now)
 	}
 	isOff := next.Settings.Strategy == config.StrategyOff
 	isElsewhere := isOff || next.Group != a.Group || next.Self.ID != a.Self.ID
@@ -76,7 +79,8 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 		a.useStoreOf(next)
 		return true
 	}
-	if a.state == Holding || a.state == Draining || a.state == Updating && !a.updated || a.state == Rebooting {
+	switch a.state {
+	case Holding, Draining, Drained, Updating, ClearedToUpdate, Rebooting, ClearedToReboot:
 		a.abort(now, Idle, errMoved)
 	}
 	a.Notes = append(slices.Clone(a.Notes), errMoved.Error()+"; that applies when this reboot is over")

@@ -13,6 +13,12 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// arrival is the data of Verifying and Failed.
+type arrival struct {
+	hasRebooted bool
+	fellBack    string // why the reboot has missed its purpose, or ""; the status shows the text until the next attempt
+}
+
 // verifyReturn begins to verify the machine. found is a slot that the pipeline does not have yet, or nil.
 func (a *Agent) verifyReturn(ctx context.Context, now time.Time, found *slots.Slot, why string) error {
 	a.pipeline.Hold(found)
@@ -43,14 +49,18 @@ func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, w
 		uptime, err = a.Machine.Uptime(ctx)
 		a.Warn("cannot find out when the machine booted; health.deadline counts from now", err)
 	}
-	a.returns = a.journal.IsDrained() && a.journal.Drained != a.BootID || a.journal.Upgrade.IsDone(a.BootID)
-	if a.returns {
+	a.arrival = arrival{
+		hasRebooted: (a.journal.IsDrained() && a.journal.Drained != a.BootID) || a.journal.Upgrade.IsDone(a.BootID),
+		fellBack:    a.journal.Upgrade.Missed(a.BootID, a.Running),
+	}
+	if a.arrival.hasRebooted {
 		a.Metrics.wants(false) // the reboot has completed the request
 	}
-	a.fellBack = a.journal.Upgrade.Missed(a.BootID, a.Running)
-	event, since := "the boot", now.Add(-uptime)
-	if a.journal.Update.BootID == a.BootID {
-		event, since = "the update", a.journal.Updated
+	event := "the boot"
+	since := now.Add(-uptime)
+	if a.updater.BeganInThisBoot() {
+		event = "the update"
+		since = a.updater.EndedAt()
 	}
 	a.pipeline.BeginVerifying(event, since, next == Failed)
 	a.transition(next, now, note(why))
@@ -80,8 +90,9 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	if a.state == Holding || err != nil {
 		return 0, err
 	}
-	a.failIfRolledBack(ctx, now)
-	if why := a.unaccepted(ctx); len(why) > 0 { // no health check ends that
+	a.updater.FailIfRolledBack(ctx, now)
+	a.reviewFailure(ctx)
+	if why := a.unaccepted(); len(why) > 0 { // no health check ends that
 		if a.state == Verifying {
 			return 0, a.fail(ctx, now, why...)
 		}
@@ -94,8 +105,8 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	case result.State == health.Healthy:
 		return 0, a.release(ctx, now)
-	case result.State == health.Overdue && a.state == Verifying && a.journal.Update.IsSet() && !a.isFailureAccepted():
-		a.failUpdate(a.journal.Update, result.Failure, now)
+	case result.State == health.Overdue && a.state == Verifying && a.updater.IsUnverified() && !a.isFailureAccepted():
+		a.updater.Fail(result.Failure, now)
 		return 0, nil
 	case result.State == health.Overdue && a.state == Verifying:
 		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
@@ -113,7 +124,12 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 
 // verifyWithoutStore undrains a healthy machine while the store does not answer. Only its slot waits for that.
 func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
-	if a.failIfRolledBack(ctx, now); a.journal.IsDrained() && len(a.unaccepted(ctx)) == 0 {
+	a.updater.FailIfRolledBack(ctx, now)
+	if !a.journal.IsDrained() {
+		return
+	}
+	a.reviewFailure(ctx)
+	if len(a.unaccepted()) == 0 {
 		_, _ = a.pipeline.Verify(ctx, a.checks(now), now) // the next step has the result
 	}
 }
@@ -126,7 +142,7 @@ func (a *Agent) checks(now time.Time) pipeline.Checks {
 		return hasHooks, a.undrain(ctx)
 	}
 	machine := func(ctx context.Context) (string, error) {
-		if a.journal.Update.UndrainsFirst && a.journal.Drained == a.BootID {
+		if a.updater.UndrainsFirst() && a.journal.Drained == a.BootID {
 			if err := a.undrain(ctx); err != nil {
 				return "", err
 			}
@@ -141,24 +157,31 @@ func (a *Agent) awaitsUndrain() bool {
 	return a.journal.IsDrained() && len(a.Settings.HooksOf("after")) > 0
 }
 
-// unaccepted returns why the machine has failed whatever its checks say: its update has, or it runs the old release. An operator
-// accepts that by releasing its slot.
-func (a *Agent) unaccepted(ctx context.Context) reason.List {
-	switch u := a.journal.Update; {
+// reviewFailure ends the failure of an update if an operator has accepted it. Until then, the machine gets no services.
+func (a *Agent) reviewFailure(ctx context.Context) {
+	if a.isFailureAccepted() {
+		a.updater.AcceptFailure()
+	}
+	if a.updater.Phase() == journal.UpdateFailed {
+		a.current().HandOver(ctx) // a boot or a restart of the agent has ended the last handover
+	}
+}
+
+// unaccepted returns why the machine has failed whatever its checks say: its update has failed, or it runs the old release.
+// An operator accepts such a failure by releasing the slot.
+func (a *Agent) unaccepted() reason.List {
+	switch {
 	case a.isFailureAccepted():
-		u.Failure = ""
-		a.journal.SetUpdate(u)
-	case u.Failure != "":
-		a.current().HandOver(ctx) // a boot or a restart of the agent has ended the last one
-		return a.whyUpdateFailed(&u)
-	case a.fellBack != "":
+	case a.updater.Phase() == journal.UpdateFailed:
+		return a.updater.WhyFailed()
+	case a.arrival.fellBack != "":
 		return reason.List{a.whyFellBack()}
 	}
 	return nil
 }
 
 func (a *Agent) whyFellBack() reason.Reason {
-	why := a.fellBack
+	why := a.arrival.fellBack
 	if a.Group != nil {
 		group := a.Group.Name()
 		if a.slot() != nil {
@@ -185,7 +208,7 @@ func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) e
 }
 
 // hasChanged reports whether the checks follow a reboot or an update, and not only an outage of the agent.
-func (a *Agent) hasChanged() bool { return a.returns || a.journal.Update.IsSet() }
+func (a *Agent) hasChanged() bool { return a.arrival.hasRebooted || a.updater.IsUnverified() }
 
 func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) error {
 	record := a.recordFailure
@@ -195,7 +218,7 @@ func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) e
 	if err := record(ctx, now, reason.List(why).String()); err != nil {
 		return err
 	}
-	if a.slot() != nil || a.returns {
+	if a.slot() != nil || a.arrival.hasRebooted {
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
 	a.unsilence(ctx, false)
@@ -206,7 +229,7 @@ func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) e
 // release records that the machine is back, and releases its slot. After a failed return, the
 // failure still counts.
 func (a *Agent) release(ctx context.Context, now time.Time) error {
-	isBack := (a.slot() != nil || a.returns) && a.journal.Update.BootID != a.BootID
+	isBack := (a.slot() != nil || a.arrival.hasRebooted) && !a.updater.BeganInThisBoot()
 	err := a.InStore(ctx, func(ctx context.Context) error {
 		if a.slot() == nil && a.hasChanged() {
 			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, a.recordWithoutSlot(""), now))
@@ -221,14 +244,14 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		why = "the machine is back and healthy"
 		a.Metrics.reboots.WithLabelValues("returned").Inc()
 	}
-	if a.returns { // the reboot has completed the request
+	if a.arrival.hasRebooted { // the reboot has completed the request
 		a.journal.SetUpgrade(journal.Upgrade{})
 		a.requests.IsDecided = true
 	}
 	a.requests.Wanted = ""
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
-	a.journal.FinishUpdate()
+	a.updater.Finish()
 	a.unsilence(ctx, true)
 	a.participant.SetVerified()
 	a.canary.SetHealthy()

@@ -355,7 +355,7 @@ func restartWhileRebooting(w *world) {
 	w.restart()
 	w.steps(Rebooting, Rebooting)
 	w.machine.wanted = nil
-	w.agent.checked = false
+	w.agent.revokeClearance(w.now)
 	w.staysUp(Idle, "no longer requested")
 }
 

@@ -28,7 +28,8 @@ func (a *Agent) Run(ctx context.Context) {
 			continue
 		}
 		a.participant.Watch(ctx, a.mayDeferNews())
-		was, lastError := a.state, a.stepError
+		was := a.State()
+		lastError := a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {
 			break
@@ -102,7 +103,7 @@ func (a *Agent) end() {
 	a.stopPolls()
 	a.pipeline.Close()
 	a.participant.End(shutdownTimeout)
-	if a.presence.Waiter.Session == nil || a.state == Gone || a.slot() != nil {
+	if a.presence.Waiter.Session == nil || a.State() == Gone || a.slot() != nil {
 		a.presence.Waiter.Detach()
 		return
 	}

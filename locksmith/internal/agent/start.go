@@ -24,13 +24,16 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	a.participant.Load()
 	a.compared = now
 	a.notice.CheckScheduledShutdown(checkCtx)
-	if err := a.reviewUpdate(checkCtx, now); err != nil {
+	if err := a.updater.Recover(checkCtx, now); err != nil {
 		return err
+	}
+	if a.updater.Phase() == journal.UpdateRuns {
+		a.current().HandOver(checkCtx) // the start may wait for the store
 	}
 	if a.Group != nil {
 		return a.startInGroup(checkCtx, now)
 	}
-	if a.journal.Update.IsRunning {
+	if a.updater.Phase() == journal.UpdateRuns {
 		a.resumeUpdate(now, nil)
 		return nil
 	}
@@ -50,7 +53,7 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if a.journal.Update.IsRunning || do == resume && slot.Record.Phase == slots.Updating {
+	if a.updater.Phase() == journal.UpdateRuns || (do == resume && slot.Record.Phase == slots.Updating) {
 		a.resumeUpdate(now, slot)
 		return nil
 	}
@@ -117,7 +120,7 @@ func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
 func (a *Agent) recordWithoutSlot(reason string) slots.Record {
 	r := a.Self
 	r.Member, r.BootID, r.TakenBy, r.Reason = a.presence.Member, a.BootID, slots.TakenByAgent, reason
-	r.Updated = a.journal.Update.IsSet()
+	r.Updated = a.updater.IsUnverified()
 	return r
 }
 

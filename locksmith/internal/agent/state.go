@@ -1,5 +1,7 @@
 package agent
 
+import "cmp"
+
 // State is a state of the agent.
 type State int
 
@@ -12,41 +14,159 @@ const (
 	Queued
 	Holding
 	Draining
+	Drained
 	Updating
+	ClearedToUpdate
+	Installing
 	Rebooting
+	ClearedToReboot
 	Asked
 	Gone
+	ShuttingDown
 	Verifying
 	Failed
 	GivingUp
 	BackingOff
 )
 
-// states is the table of the state machine. docs/reference/agent.md has the names and meanings; a test compares them.
+// states is the table of the state machine. Tests compare it with the package comment and with docs/reference/agent.md.
 var states = [...]struct {
 	name, means string
+	partOf      State // of a substate: the state that operators see instead
 	next        []State
 }{
-	Starting:   {"starting", "the agent looks for a slot of this machine", []State{Idle, Holding, Draining, Updating, Rebooting, Verifying, Failed, GivingUp}},
-	Idle:       {"idle", "no reboot is requested", []State{Closed, Blocked, Queued, Holding, Verifying}},
-	Closed:     {"closed", "a reboot is requested; the window is closed, the jitter is not over, or a rollout begins later", []State{Idle, Blocked, Queued, Holding, Verifying}},
-	Blocked:    {"blocked", "a blocker, a paused rollout or the policy forbids the reboot, or the agent has stopped trying", []State{Idle, Closed, Queued, Holding, Verifying}},
-	Queued:     {"queued", "the machine waits for a slot", []State{Idle, Closed, Blocked, Holding, Verifying}},
-	Holding:    {"holding", "the machine has a slot; logged-in users get their warning", []State{Draining, GivingUp}},
-	Draining:   {"draining", "the hooks before the reboot run", []State{Updating, Rebooting, GivingUp}},
-	Updating:   {"updating", "the agent checks everything again, runs the update to its end, and asks whether it needs a reboot", []State{Rebooting, Verifying, GivingUp}},
-	Rebooting:  {"rebooting", "the agent checks everything again and asks logind to reboot", []State{Gone, Asked, GivingUp}},
-	Asked:      {"asked", "logind gave no clear answer; the machine may still go down", []State{GivingUp}},
-	Gone:       {"gone", "the machine shuts down", []State{GivingUp}},
-	Verifying:  {"verifying", "the machine is back or updated; health checks and the hooks after the reboot run", []State{Idle, Failed}},
-	Failed:     {"failed", "the machine was not healthy in time, runs the old kernel, or its update has failed; it keeps its slot", []State{Idle, Holding}},
-	GivingUp:   {"giving up", "the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy", []State{Idle, BackingOff, Holding, Verifying}},
-	BackingOff: {"backing off", "the reboot failed; the agent waits before it tries again", []State{Idle, Verifying}},
+	Starting: {
+		name:  "starting",
+		means: "the agent looks for a slot of this machine",
+		next:  []State{Idle, Holding, Draining, Updating, Installing, Rebooting, Verifying, Failed, GivingUp},
+	},
+	Idle: {
+		name:  "idle",
+		means: "no reboot is requested",
+		next:  []State{Closed, Blocked, Queued, Holding, Verifying},
+	},
+	Closed: {
+		name:  "closed",
+		means: "a reboot is requested; the window is closed, the jitter is not over, or a rollout begins later",
+		next:  []State{Idle, Blocked, Queued, Holding, Verifying},
+	},
+	Blocked: {
+		name:  "blocked",
+		means: "a blocker, a paused rollout or the policy forbids the reboot, or the agent has stopped trying",
+		next:  []State{Idle, Closed, Queued, Holding, Verifying},
+	},
+	Queued: {
+		name:  "queued",
+		means: "the machine waits for a slot",
+		next:  []State{Idle, Closed, Blocked, Holding, Verifying},
+	},
+	Holding: {
+		name:  "holding",
+		means: "the machine has a slot; logged-in users get their warning",
+		next:  []State{Draining, GivingUp},
+	},
+	Draining: {
+		name:  "draining",
+		means: "the hooks before the reboot run",
+		next:  []State{Drained, GivingUp},
+	},
+	Drained: {
+		name:   "drained",
+		partOf: Draining,
+		means:  "the hooks have run, and do not run again while the store gives no answer",
+		next:   []State{Updating, Rebooting, GivingUp},
+	},
+	Updating: {
+		name:  "updating",
+		means: "the agent checks everything again, runs the update to its end, and asks whether it needs a reboot",
+		next:  []State{ClearedToUpdate, GivingUp},
+	},
+	ClearedToUpdate: {
+		name:   "cleared to update",
+		partOf: Updating,
+		means:  "the last check has passed; only the brakes can stop the update",
+		next:   []State{Installing, Updating, Rebooting, GivingUp},
+	},
+	Installing: {
+		name:   "installing",
+		partOf: Updating,
+		means:  "the update has begun; the journal says how far it is",
+		next:   []State{Rebooting, Verifying, GivingUp},
+	},
+	Rebooting: {
+		name:  "rebooting",
+		means: "the agent checks everything again and asks logind to reboot",
+		next:  []State{ClearedToReboot, GivingUp},
+	},
+	ClearedToReboot: {
+		name:   "cleared to reboot",
+		partOf: Rebooting,
+		means:  "the last check has passed; only the brakes can stop the reboot",
+		next:   []State{Gone, Asked, Rebooting, GivingUp},
+	},
+	Asked: {
+		name:  "asked",
+		means: "logind gave no clear answer; the machine may still go down",
+		next:  []State{GivingUp},
+	},
+	Gone: {
+		name:  "gone",
+		means: "the machine shuts down",
+		next:  []State{ShuttingDown},
+	},
+	ShuttingDown: {
+		name:   "shutting down",
+		partOf: Gone,
+		means:  "logind has confirmed the shutdown, so the agent can notice a cancellation",
+		next:   []State{GivingUp},
+	},
+	Verifying: {
+		name:  "verifying",
+		means: "the machine is back or updated; health checks and the hooks after the reboot run",
+		next:  []State{Idle, Failed},
+	},
+	Failed: {
+		name:  "failed",
+		means: "the machine was not healthy in time, runs the old kernel, or its update has failed; it keeps its slot",
+		next:  []State{Idle, Holding},
+	},
+	GivingUp: {
+		name:  "giving up",
+		means: "the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy",
+		next:  []State{Idle, BackingOff, Holding, Verifying},
+	},
+	BackingOff: {
+		name:  "backing off",
+		means: "the reboot failed; the agent waits before it tries again",
+		next:  []State{Idle, Verifying},
+	},
 }
 
 func (s State) String() string { return states[s].name }
+
+// published returns the state that the status, the log and the metrics show for s.
+func (s State) published() State { return cmp.Or(states[s].partOf, s) }
+
+// publishedStates returns all states but the substates.
+func publishedStates() (all []State) {
+	for s := range State(len(states)) {
+		if s.published() == s {
+			all = append(all, s)
+		}
+	}
+	return all
+}
 
 // isWithoutSlot reports whether a machine in this state is in service, and only waits.
 func (s State) isWithoutSlot() bool {
 	return s == Idle || s == Closed || s == Blocked || s == Queued || s == BackingOff
 }
+
+// isCleared reports whether the next step begins the update or the reboot.
+func (s State) isCleared() bool { return s == ClearedToUpdate || s == ClearedToReboot }
+
+// isPastUpdate reports whether the attempt has passed the step in which it would start an update.
+func (s State) isPastUpdate() bool { return s == Installing || s.published() == Rebooting }
+
+// isGoingDown reports whether the agent has asked logind, and the machine may go down at any moment.
+func (s State) isGoingDown() bool { return s == Asked || s.published() == Gone }

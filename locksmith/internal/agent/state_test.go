@@ -19,36 +19,52 @@ func TestDocsHaveTheTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := "| State | Meaning |\n|---|---|\n"
-	for s, state := range states {
-		want += fmt.Sprintf("| %s | %s |\n", State(s), state.means)
+	for _, s := range publishedStates() {
+		want += fmt.Sprintf("| %s | %s |\n", s, states[s].means)
 	}
 	if !strings.Contains(string(docs), "\n\n"+want+"\n") {
 		t.Errorf("docs/reference/agent.md must have this table:\n\n%s", want)
 	}
 }
 
-// TestDrawingHasEveryState: the drawing in doc.go names each state as the code does.
-func TestDrawingHasEveryState(t *testing.T) {
+// identifier returns the name of a state's constant.
+func identifier(s State) (name string) {
+	for word := range strings.FieldsSeq(s.String()) {
+		name += strings.ToUpper(word[:1]) + word[1:]
+	}
+	return name
+}
+
+// The agent takes only the transitions of the table, so the package comment is true if it equals the table.
+func TestPackageCommentHasTheTransitions(t *testing.T) {
 	doc, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	drawn := strings.ToLower(string(doc))
-	for s := range states {
-		if !strings.Contains(drawn, strings.ReplaceAll(State(s).String(), " ", "")) {
-			t.Errorf("%s is not in the drawing in doc.go", State(s))
+	want := "//\n"
+	for s := range State(len(states)) {
+		from := identifier(s)
+		if s.published() != s {
+			from = "  " + from
 		}
+		var to []string
+		for _, next := range states[s].next {
+			to = append(to, identifier(next))
+		}
+		want += fmt.Sprintf("//\t%-17s ──► %s\n", from, strings.Join(to, ", "))
+	}
+	if !strings.Contains(string(doc), want+"//\n") {
+		t.Errorf("doc.go must have these transitions:\n%s", want)
 	}
 }
 
-// TestDocsHaveTheMetrics compares the list in docs/reference/agent.md with the registered metrics.
 func TestTransitions(t *testing.T) {
 	entered := map[State]bool{Starting: true}
 	for s, state := range states {
 		if state.name == "" || state.means == "" {
 			t.Errorf("state %d has no name or no meaning", s)
 		}
-		if State(s) != Gone && len(state.next) == 0 {
+		if len(state.next) == 0 {
 			t.Errorf("%s has no next state", State(s))
 		}
 		for _, next := range state.next {

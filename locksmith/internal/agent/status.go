@@ -18,15 +18,15 @@ import (
 
 func (a *Agent) status() slots.Status {
 	q, why := &a.requests, a.reasons()
-	notes := append(slices.Clone(a.Notes), a.foreign, a.notice.Scheduled, a.fellBack, a.presence.GroupNote())
+	notes := append(slices.Clone(a.Notes), a.foreign, a.notice.Scheduled, a.arrival.fellBack, a.presence.GroupNote())
 	notes = append(notes, a.participant.RecheckNotes()...)
 	s := slots.Status{
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.presence.Member, BootID: a.BootID, PreviousBoot: a.journal.BootBefore(a.BootID),
 		Kernel: a.Running.Kernel, OS: a.Running.OS, Distribution: a.Running.Distribution, Version: a.Version,
-		State: a.state.String(), Since: a.since.UTC(), Reasons: why, Blocked: why.Sentences(),
+		State: a.State().String(), Since: a.since.UTC(), Reasons: why, Blocked: why.Sentences(),
 		Wanted: q.Wanted, Spent: q.Wanted != "" && q.IsSpent(), Unhealthy: a.journal.IsUnhealthy(),
-		OnlyRollouts: q.IsForRollout && !q.IsOwn, Updated: a.journal.Updated,
+		OnlyRollouts: q.IsForRollout && !q.IsOwn, Updated: a.updater.EndedAt(),
 		Rollouts: a.participant.Consent(a.since), Notifies: a.Settings.Notify.IsSet(), OthersReboot: a.OthersReboot,
 		Notes: slices.DeleteFunc(notes, func(note string) bool { return note == "" }),
 	}
@@ -53,7 +53,7 @@ func (a *Agent) reasons() (why reason.List) {
 		why = slices.Clone(a.why)
 	}
 	if a.state == BackingOff { // its reason may be gone by now
-		why = append(why, reason.Reason{Code: reason.BackingOff, Until: a.until.UTC()})
+		why = append(why, reason.Reason{Code: reason.BackingOff, Until: a.aborted.retryAt.UTC()})
 	}
 	if a.journal.IsUnhealthy() && (a.state == Starting || a.state.isWithoutSlot()) {
 		why = append(why, a.journal.Unhealthy)
@@ -67,7 +67,7 @@ func (a *Agent) reasons() (why reason.List) {
 // progress returns the state as rollouts see it.
 func (a *Agent) progress() participant.Reboot {
 	r := participant.Reboot{State: rollout.Waiting, Why: a.why, HasJoined: a.state == Queued || !a.state.isWithoutSlot()}
-	switch a.state {
+	switch a.State() {
 	case Draining:
 		r.State = rollout.Draining
 	case Updating:
@@ -81,8 +81,8 @@ func (a *Agent) progress() participant.Reboot {
 	case Failed:
 		r.State = rollout.Failed
 	}
-	if a.asked {
-		r.Refused = a.failure
+	if a.aborted.byLogind {
+		r.Refused = a.aborted.why
 	}
 	return r
 }

@@ -33,7 +33,7 @@ func (u *simulatedUpdate) interrupt() {
 	}
 }
 
-func (m *simulated) PrepareUpdate(context.Context, string) error {
+func (m *simulated) ResetUpdate(context.Context, string) error {
 	if m.update.unfit == nil {
 		m.update.result = nil
 	}

@@ -74,7 +74,7 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 		why = a.admit(checkCtx, now)
 	}
 	if len(why) == 0 {
-		why = a.prepareUpdate(checkCtx)
+		why = a.updater.ResetUnit(checkCtx)
 	}
 	a.Metrics.isBlockedBy(why)
 	if _, isScheduled := admission.Opens(why); isScheduled {
@@ -90,7 +90,7 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 const termsPoll = time.Minute
 
 func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
-	switch a.state {
+	switch a.State() {
 	case Closed, Blocked, Queued:
 		a.terms.MaxAge = termsPoll
 	case Holding, Draining, Updating, Rebooting: // the brakes follow
@@ -116,7 +116,7 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 
 // askTriggers is [trigger.Requests.Ask] with the requests of rollouts.
 func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
-	if err := a.requests.Ask(ctx, a.participant.Requests(a.mayUpdate(), now), now); err != nil {
+	if err := a.requests.Ask(ctx, a.participant.Requests(!a.state.isPastUpdate(), now), now); err != nil {
 		if a.requests.Wanted == "" {
 			a.Metrics.wanted.Reset()
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 )
 
-// PrepareUpdate is [update.Unit.Prepare].
-func (h *Host) PrepareUpdate(ctx context.Context, unit string) error {
-	return update.Local(unit).Prepare(ctx)
+// ResetUpdate is [update.Unit.Reset].
+func (h *Host) ResetUpdate(ctx context.Context, unit string) error {
+	return update.Local(unit).Reset(ctx)
 }
 
 // StartUpdate is [update.Unit.Start].

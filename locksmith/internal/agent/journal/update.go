@@ -32,8 +32,29 @@ type Update struct {
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 }
 
-// IsSet reports whether there is an update.
-func (u *Update) IsSet() bool { return u.Unit != "" }
+// UpdatePhase is how far an update is. Package updater has the transitions.
+type UpdatePhase int
+
+// The phases.
+const (
+	NoUpdate        UpdatePhase = iota // the machine has passed its checks since its last update
+	UpdateRuns                         // the unit was started, and the agent has not seen it end
+	UpdateInstalled                    // the unit has ended, and the machine has yet to pass its checks
+	UpdateFailed                       // only a retry or an unlock puts the machine back into service
+)
+
+// Phase returns how far the update is.
+func (u *Update) Phase() UpdatePhase {
+	switch {
+	case u.Unit == "":
+		return NoUpdate
+	case u.IsRunning:
+		return UpdateRuns
+	case u.Failure != "":
+		return UpdateFailed
+	}
+	return UpdateInstalled
+}
 
 // maxFailure leaves room for the names of packages in a notification.
 const maxFailure = 200 // bytes
@@ -68,8 +89,9 @@ func (j *Journal) SetUpdate(u Update) {
 
 // FinishUpdate saves that the machine is in service again.
 func (j *Journal) FinishUpdate() {
-	if j.Update.IsSet() {
-		j.LastUpdate, j.LastUpdate.NeedsRepair = j.Update, false
+	if j.Update.Phase() != NoUpdate {
+		j.LastUpdate = j.Update
+		j.LastUpdate.NeedsRepair = false
 		j.SetUpdate(Update{})
 	}
 }

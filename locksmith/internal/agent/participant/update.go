@@ -10,7 +10,8 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// The result of its update says how far a task is. With UpdateNeedsReboot, it goes on like the task of a reboot.
+// A task has the report of its update, which package updater derives from the journal. The report outlasts the journal's record.
+// With UpdateNeedsReboot, the task goes on like the task of a reboot.
 //
 //	none ──► UpdateRuns ──► UpdateSucceeded ◄──► UpdateNeedsReboot
 //	             └──────────────┴───► UpdateFailed ◄────┘
@@ -63,32 +64,34 @@ func (p *Participant) BeginUpdate(unit string, now time.Time) error {
 	return p.saveOrFail(tasks, now)
 }
 
-// EndUpdate notes that the unit has ended, and which versions it has installed, if isKnown. It has succeeded unless FailUpdate follows.
-func (p *Participant) EndUpdate(installed []string, isKnown bool, now time.Time) {
+// ReportPackages adds the versions that the running update has installed to its report. ReportUpdate must follow.
+func (p *Participant) ReportPackages(installed []string) {
 	for _, t := range p.updates(rollout.UpdateRuns) {
-		t.Progress.Update.Result = rollout.UpdateSucceeded
-		p.progress(t, rollout.Updating, now)
-		if isKnown {
-			t.Progress.Update.Packages = new(rollout.PackagesOf(installed))
-		}
+		t.Progress.Update.Packages = new(rollout.PackagesOf(installed))
 		if t.Target.Stage > t.Rollout.FirstStage {
 			t.NewPackages = installed
 		}
 	}
-	p.saveTasks()
 }
 
-// FailUpdate ends the attempts whose update has begun. Only an operator begins another.
-func (p *Participant) FailUpdate(why reason.List, now time.Time) {
+// ReportUpdate notes the result of an update whose unit has ended. A failure ends the attempt, and only an operator begins
+// another attempt.
+func (p *Participant) ReportUpdate(failure reason.List, now time.Time) {
 	for _, t := range p.updates(rollout.UpdateRuns, rollout.UpdateSucceeded, rollout.UpdateNeedsReboot) {
-		t.Progress.Update.Result = rollout.UpdateFailed
-		p.progress(t, rollout.Failed, now, why...)
+		switch {
+		case len(failure) > 0:
+			t.Progress.Update.Result = rollout.UpdateFailed
+			p.progress(t, rollout.Failed, now, failure...)
+		case t.result() == rollout.UpdateRuns:
+			t.Progress.Update.Result = rollout.UpdateSucceeded
+			p.progress(t, rollout.Updating, now)
+		}
 	}
 	p.saveTasks()
 }
 
-// NeedReboot makes the updates that have just succeeded request a reboot. It reports whether there were any.
-func (p *Participant) NeedReboot() bool {
+// RequestRebootAfterUpdate makes the updates that have just succeeded request a reboot. It reports whether there were any.
+func (p *Participant) RequestRebootAfterUpdate() bool {
 	succeeded := p.updates(rollout.UpdateSucceeded)
 	for _, t := range succeeded {
 		t.Progress.Update.Result = rollout.UpdateNeedsReboot

@@ -38,7 +38,7 @@ type Machine interface {
 	Health(ctx context.Context) (instances string, failed error) // runs the checks once
 
 	// These run the unit that updates the machine: see package update.
-	PrepareUpdate(ctx context.Context, unit string) error
+	ResetUpdate(ctx context.Context, unit string) error
 	StartUpdate(ctx context.Context, unit string) error
 	UpdateResult(ctx context.Context, unit string) (update.Result, error)
 	Packages(ctx context.Context) ([]string, error)

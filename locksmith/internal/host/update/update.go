@@ -83,8 +83,8 @@ func checkFit(name string, s *bus.Service) error {
 	return nil
 }
 
-// Prepare is Check that also forgets the last result. It must precede Start.
-func (u Unit) Prepare(ctx context.Context) error {
+// Reset is Check that also forgets the last result. It must precede Start.
+func (u Unit) Reset(ctx context.Context) error {
 	if err := u.Check(ctx); err != nil {
 		return err
 	}

@@ -137,7 +137,7 @@ func (s *simulated) runRunner() {
 // begin starts an update as the agent does.
 func (s *simulated) begin() {
 	s.Helper()
-	testenv.Must(s, s.unit.Prepare(s.Context()))
+	testenv.Must(s, s.unit.Reset(s.Context()))
 	testenv.Must(s, s.unit.Start(s.Context()))
 }
 
@@ -225,15 +225,15 @@ func TestResults(t *testing.T) {
 		},
 		"a timer has started the unit": func(s *simulated) {
 			testenv.Must(s, s.Start(s.Context(), name))
-			if err := s.unit.Prepare(s.Context()); err == nil || !strings.Contains(err.Error(), "runs already") {
-				s.Errorf("Prepare returned %v", err)
+			if err := s.unit.Reset(s.Context()); err == nil || !strings.Contains(err.Error(), "runs already") {
+				s.Errorf("Reset returned %v", err)
 			}
 			s.runAlone(s.Context(), "", 2) // the first run may have missed packages
 		},
 		"the runner is killed after an earlier success": func(s *simulated) {
 			s.begin()
 			s.ends("", 1)
-			testenv.Must(s, s.unit.Prepare(s.Context()))
+			testenv.Must(s, s.unit.Reset(s.Context()))
 			testenv.Must(s, s.Start(s.Context(), name))
 			s.change(runner, func(u *bus.Service) { u.Active, u.Result = "failed", "signal" })
 			s.ends("has left no result", 2)
@@ -261,8 +261,8 @@ func TestUnfitUnits(t *testing.T) {
 			t.Run(want+" of "+unit, func(t *testing.T) {
 				simulate(t, func(s *simulated) {
 					s.change(unit, spoil)
-					if err := s.unit.Prepare(s.Context()); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), unit) {
-						s.Errorf("Prepare returned %v", err)
+					if err := s.unit.Reset(s.Context()); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), unit) {
+						s.Errorf("Reset returned %v", err)
 					}
 					if unit == name {
 						s.runAlone(s.Context(), want, 0)

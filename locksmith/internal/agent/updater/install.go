@@ -1,0 +1,171 @@
+package updater
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/host/update"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// The agent calls the steps of this file in their order.
+
+// ResetUnit readies the unit of a requested update, or returns why the unit could not start. Then the machine is not drained.
+func (u *Updater) ResetUnit(ctx context.Context) reason.List {
+	if !u.participant.RequestsUpdate() {
+		return nil
+	}
+	unit := u.Settings.Rollouts.Update
+	if err := u.Machine.ResetUpdate(ctx, unit); err != nil {
+		return reason.List{{Code: reason.UpdateUnfit, Subject: unit, Detail: err.Error()}}
+	}
+	return nil
+}
+
+// survey tells health checks that the drain has broken from those that were broken before.
+type survey struct{ beforeDrain, afterDrain checkResult }
+
+type checkResult int
+
+const (
+	notChecked checkResult = iota
+	checksPassed
+	checksFailed
+)
+
+func (u *Updater) runChecks(ctx context.Context) checkResult {
+	if _, err := u.CheckHealth(ctx); err != nil {
+		return checksFailed
+	}
+	return checksPassed
+}
+
+// BeforeDrain notes the health of a machine that is about to be drained for an update.
+func (u *Updater) BeforeDrain(ctx context.Context) {
+	u.survey = survey{}
+	if u.participant.RequestsUpdate() && (!u.journal.IsDrained() || u.IsUnverified()) {
+		u.survey.beforeDrain = u.runChecks(ctx)
+	}
+}
+
+// AfterDrain notes the health and the packages of the drained machine. For a repair and after a relapse, the packages before
+// the first update count.
+func (u *Updater) AfterDrain(ctx context.Context) {
+	u.survey.afterDrain = u.runChecks(ctx)
+	if u.IsUnverified() || u.participant.HasRelapsed() {
+		return
+	}
+	before, err := u.Machine.Packages(ctx)
+	u.Warn("the report will not say which packages the update installs", err)
+	u.journal.SetPackages(journal.BeforeUpdate, before)
+}
+
+// drainBreaksChecks judges the survey. If the checks failed before the drain too, the previous update knows better.
+func (u *Updater) drainBreaksChecks() bool {
+	failsDrained := u.survey.afterDrain == checksFailed
+	if u.IsUnverified() {
+		return u.UndrainsFirst() || (failsDrained && u.survey.beforeDrain == checksPassed)
+	}
+	return failsDrained && (u.survey.beforeDrain != checksFailed || u.journal.LastUpdate.UndrainsFirst)
+}
+
+// Start records the update on the disk, and then starts its unit. If Start returns a reason, the update has not begun.
+// Otherwise [Updater.Poll] finds out what has become of the unit.
+func (u *Updater) Start(ctx context.Context, unit string, now time.Time) reason.List {
+	u.journal.Failed = ""
+	err := u.journal.BeginUpdate(journal.Update{
+		Unit:          unit,
+		BootID:        u.BootID,
+		IsRunning:     true,
+		UndrainsFirst: u.drainBreaksChecks(),
+		NeedsRepair:   u.journal.Update.NeedsRepair,
+	})
+	if err != nil {
+		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
+		u.participant.Fail(why, now)
+		return reason.List{why}
+	}
+	u.startErr = u.startUnit(ctx, unit, now)
+	return nil
+}
+
+func (u *Updater) startUnit(ctx context.Context, unit string, now time.Time) error {
+	if err := u.participant.BeginUpdate(unit, now); err != nil {
+		return err
+	}
+	// The start must not end with the agent: the next agent would find no result.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setup.StoreTimeout)
+	defer cancel()
+	return u.Machine.StartUpdate(ctx, unit)
+}
+
+// WhyRunning names the unit of the running update.
+func (u *Updater) WhyRunning() reason.Reason {
+	return reason.Reason{Code: reason.Updating, Subject: u.journal.Update.Unit}
+}
+
+// Poll looks at the unit of the running update once. If the unit has ended, Poll records its result.
+func (u *Updater) Poll(ctx context.Context, now time.Time) error {
+	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	result, err := u.Machine.UpdateResult(checkCtx, u.journal.Update.Unit)
+	if err != nil || result.IsRunning {
+		return err
+	}
+	if result.Failure != "" && u.startErr != nil {
+		result.Failure = "cannot start it: " + u.startErr.Error()
+	}
+	return u.end(ctx, result, now)
+}
+
+// Recover ends an update that was running when the machine went down. An update of this boot is left to [Updater.Poll].
+func (u *Updater) Recover(ctx context.Context, now time.Time) error {
+	if unit := u.participant.RunningUpdate(); unit != "" && u.Phase() == journal.NoUpdate { // the journal was damaged
+		u.journal.SetUpdate(journal.Update{Unit: unit, BootID: u.BootID, IsRunning: true})
+	}
+	if u.Phase() != journal.UpdateRuns || u.BeganInThisBoot() {
+		return nil
+	}
+	result, err := u.Machine.UpdateResult(ctx, u.journal.Update.Unit) // a shutdown waits for the unit
+	if err != nil {
+		return err
+	}
+	if result.IsRunning || result.IsLost {
+		result.Failure = "the machine went down while it ran"
+	}
+	return u.end(ctx, result, now)
+}
+
+// end records the result of the unit, and the packages that the unit has installed.
+func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) error {
+	before := u.journal.Packages(journal.BeforeUpdate)
+	after, err := u.Machine.Packages(ctx)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	u.Warn("cannot list the packages after the update", err)
+	var installed []string
+	if len(before) > 0 && err == nil {
+		installed = update.Added(before, after)
+		u.participant.ReportPackages(installed)
+	}
+	record := u.journal.Update
+	record.IsRunning = false
+	record.Installed = rollout.PackagesOf(installed).String()
+	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)
+	u.journal.Updated = now.UTC()
+	if result.Failure != "" {
+		u.saveFailure(record, result.Failure, now)
+		return nil
+	}
+	u.journal.SetPackages(journal.ByUpdate, installed)
+	u.save(record, now)
+	return nil
+}
+
+// RequestReboot makes the rollout of the installed update request the reboot that the machine's triggers ask for.
+// isNew is false if the rollout requests that reboot already.
+func (u *Updater) RequestReboot() (isNew bool) { return u.participant.RequestRebootAfterUpdate() }
