@@ -66,6 +66,13 @@ const (
 	UpdateUnfit  Code = "update-unfit"  // the agent cannot start the update; also a label of locksmithd_blocked
 )
 
+// The preparation of an update, while the machine serves. The subject is the ID of the rollout.
+const (
+	Preparing     Code = "preparing"      // the machine records or downloads the versions of its update; also a label of locksmithd_blocked
+	PrepareFailed Code = "prepare-failed" // the package manager cannot prepare the update, and tries again; also a label of locksmithd_blocked
+	VersionsGone  Code = "versions-gone"  // the machine can no longer install the versions that it has recorded
+)
+
 // What plans and reports conclude about a machine. No agent reports these.
 const (
 	NoAgent  Code = "no-agent"  // the machine's agent does not respond

@@ -39,6 +39,10 @@ var sentences = map[Code]string{
 	UpdateFailed: "the update has failed: {detail}; to see its log, run there: journalctl -u {subject}",
 	UpdateUnfit:  "rollouts.update: {detail}",
 
+	Preparing:     "it prepares its update: {detail}",
+	PrepareFailed: "it cannot prepare its update, and tries again: {detail}",
+	VersionsGone:  "it cannot install the recorded versions: {detail}; to record the current ones, run: locksmithctl rollout retry {subject}",
+
 	NotRequested:  "the reboot is no longer requested",
 	TriggerFailed: "cannot find out whether the reboot is still requested: {detail}",
 	NotDrained:    "the hooks before a reboot run only if locksmithd reboots the machine",

@@ -37,6 +37,10 @@ type Rollout struct {
 	// Front is the [SortKey] of the last machine that joins the queue at once, or "" if all do.
 	Front string `json:"front,omitempty"`
 
+	// Retries counts the retries of an update. Each retry makes all pending machines record their versions again.
+	// Earlier releases drop the field when they change the record.
+	Retries int `json:"retries,omitempty"`
+
 	Paused   *Decision `json:"paused,omitempty"`
 	Canceled *Decision `json:"canceled,omitempty"`
 	// PauseLasts says that Paused outlasts the end of the rollout. Earlier releases promised the opposite, so their pauses lack it.
@@ -163,7 +167,8 @@ type Progress struct {
 
 	Reason reason.Reason `json:"reason,omitzero"` // the first of those in Why; earlier releases write none
 
-	Update Update `json:"update,omitzero"` // from when it begins
+	Preparation Preparation `json:"preparation,omitzero"` // until the update begins
+	Update      Update      `json:"update,omitzero"`      // from when it begins
 	// HoldsBack says that the machine has relapsed after its update. Until that ends, the other machines of all stages wait.
 	HoldsBack bool `json:"holds_back,omitempty"`
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -21,6 +22,26 @@ type Update struct {
 
 	Packages *Packages `json:"packages,omitempty"` // installed or upgraded; nil: unknown
 	Untried  Packages  `json:"untried,omitzero"`   // of those: no machine of an earlier stage has run the version
+
+	Findings
+}
+
+// Findings is what an update has left for a person to look at. None of it fails the update. Only the shipped units report findings.
+type Findings struct {
+	KeptBack    Packages `json:"kept_back,omitzero"`    // packages that the operator keeps back on purpose
+	KeptConfigs Packages `json:"kept_configs,omitzero"` // changed configuration files that a package would have replaced
+	OldCode     Packages `json:"old_code,omitzero"`     // services that still run replaced code; a reboot empties the list
+	NewKernel   string   `json:"new_kernel,omitempty"`  // is installed, and the machine does not run it
+	Warnings    []string `json:"warnings,omitempty"`
+}
+
+// Preparation is what a machine has found out about its update while it serves.
+type Preparation struct {
+	Planned *Packages `json:"planned,omitempty"` // the recorded versions that the machine will install; nil: unknown
+	Untried Packages  `json:"untried,omitzero"`  // as in [Update]; known when the earlier stages are done
+
+	Error        string    `json:"error,omitempty"` // of the package manager; the machine tries again
+	FailingSince time.Time `json:"failing_since,omitzero"`
 }
 
 // UpdateResult is how an update has ended. It also fails if the machine is not healthy in time.
@@ -34,7 +55,7 @@ const (
 	UpdateNeedsReboot UpdateResult = "needs-reboot" // it has succeeded, and the machine has yet to reboot for it
 )
 
-// Packages counts versions of packages, and names some.
+// Packages counts versions of packages, and names some. [Findings] also uses it for files and services.
 type Packages struct {
 	Count int      `json:"count"`
 	First []string `json:"first,omitempty"` // each is a name, a space and a version
