@@ -75,6 +75,17 @@ linters:
           files: ["!$test", "${config-path}/cmd/coordctl/**", "${config-path}/cmd/internal/**"]
           deny:
             - pkg: github.com/coordd/coordd/coordd$
+        cli: # What all commands of coordctl share knows no command.
+          list-mode: lax
+          files: ["!$test", "${config-path}/cmd/coordctl/internal/{cli,exit,fileowner,freshness,output}/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/cmd/coordctl/internal/
+          allow:
+            - github.com/coordd/coordd/cmd/coordctl/internal/cli
+            - github.com/coordd/coordd/cmd/coordctl/internal/credentials/credfile
+            - github.com/coordd/coordd/cmd/coordctl/internal/exit
+            - github.com/coordd/coordd/cmd/coordctl/internal/fileowner
+            - github.com/coordd/coordd/cmd/coordctl/internal/output
         server: # Only its API runs recipes. cmd/coordd adds locksmith.
           list-mode: lax
           files: ["!$test", "${config-path}/coordd/**", "!${config-path}/coordd/internal/api/**"]

@@ -131,7 +131,7 @@ bin/_debian/%:
 	e2e/machines/debian-tree.sh $* $@
 
 vet-darwin:
-	GOOS=darwin $(GO) vet ./cmd/coordctl
+	GOOS=darwin $(GO) vet ./cmd/coordctl/...
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs git, podman, runc, rpm, zip, make clients and root)
 	$(TEST) -timeout 30m -tags release ./e2e/release

@@ -27,13 +27,13 @@ const module = "github.com/coordd/coordd/"
 // startsGoroutines lists the only files that may start goroutines. The goroutines of kvcore end
 // before the call returns that started them.
 var startsGoroutines = []string{
-	"cmd/coordctl/check.go",
-	"cmd/coordctl/child.go",
-	"cmd/coordctl/endpoint.go",
-	"cmd/coordctl/lease.go",
-	"cmd/coordctl/locks.go",
-	"cmd/coordctl/make_mirror.go",
-	"cmd/coordctl/watch.go",
+	"cmd/coordctl/internal/cluster/check.go",
+	"cmd/coordctl/internal/locks/child.go",
+	"cmd/coordctl/internal/cluster/endpoint.go",
+	"cmd/coordctl/internal/kv/lease.go",
+	"cmd/coordctl/internal/locks/locks.go",
+	"cmd/coordctl/internal/kv/make_mirror.go",
+	"cmd/coordctl/internal/kv/watch.go",
 	"cmd/coordd/main.go",
 	"coordd/local/proxy.go",
 	"coordd/local/server.go",

@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -32,9 +33,9 @@ type parentCommand struct {
 }
 
 var parentCommands = map[string]parentCommand{
-	"run":       {"run --lock job", exitLost},
-	"lock":      {"lock job", exitError},
-	"semaphore": {"semaphore acquire job --limit 1", exitLost},
+	"run":       {"run --lock job", exit.Lost},
+	"lock":      {"lock job", exit.Failure},
+	"semaphore": {"semaphore acquire job --limit 1", exit.Lost},
 	"barrier":   {"barrier enter job --parties 1", 0},
 }
 
@@ -213,7 +214,7 @@ func (s *supervised) waitsForAll(signal syscall.Signal) {
 	s.awaitTERM()
 	s.wantHeld(true)
 	s.descendantGate.Close()
-	s.wantExit(exitSignalBase + int(signal))
+	s.wantExit(exit.SignalBase + int(signal))
 	s.wantLiving(0)
 	s.wantHeld(false)
 }
@@ -278,7 +279,7 @@ var endings = map[string]struct {
 		s.await("coordctl releases", func() bool { return s.lease() == clientv3.NoLease })
 		s.wantLiving(0)
 		s.said("the supervisor has died (signal: killed); killed process-tree")
-		s.wantExit(exitSignalBase + int(syscall.SIGKILL))
+		s.wantExit(exit.SignalBase + int(syscall.SIGKILL))
 	}},
 }
 
@@ -356,5 +357,5 @@ func TestLostLockNamesWhatItCannotKill(t *testing.T) {
 	_, err := client.Revoke(t.Context(), s.lease())
 	testenv.Must(t, err)
 	s.said(`so they continue: "sh" (pid ` + pid + ")")
-	s.wantExit(exitError)
+	s.wantExit(exit.Failure)
 }

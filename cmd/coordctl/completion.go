@@ -3,60 +3,53 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
+	"github.com/coordd/coordd/cmd/coordctl/internal/locks"
 	"github.com/coordd/coordd/recipes"
 )
 
-func completionCommand() command {
+func completionCommand() cli.Command {
 	shells := []string{"bash", "zsh", "fish", "powershell"}
-	return command{
-		use:   "completion [bash|zsh|fish|powershell]",
-		short: "Print a completion script for a shell",
-		example: `  source <(coordctl completion bash)
+	return cli.Command{
+		Use:   "completion [bash|zsh|fish|powershell]",
+		Short: "Print a completion script for a shell",
+		Example: `  source <(coordctl completion bash)
   coordctl completion bash > /etc/bash_completion.d/coordctl
   coordctl completion zsh > "${fpath[1]}/_coordctl"
   coordctl completion fish > ~/.config/fish/completions/coordctl.fish
   coordctl completion powershell | Out-String | Invoke-Expression`,
-		edit:    func(cmd *cobra.Command) { cmd.ValidArgs, cmd.DisableFlagsInUseLine = shells, true },
-		offline: true,
-		args:    anyArguments,
-		run: func(r request) error {
-			switch root := r.cmd.Root(); strings.Join(r.args, " ") {
+		Edit:    func(cmd *cobra.Command) { cmd.ValidArgs, cmd.DisableFlagsInUseLine = shells, true },
+		Offline: true,
+		Args:    cli.AnyArguments,
+		Run: func(r cli.Request) error {
+			switch root := r.Cmd.Root(); strings.Join(r.Args, " ") {
 			case "bash":
-				return root.GenBashCompletionV2(r.stdout, true)
+				return root.GenBashCompletionV2(r.Stdout, true)
 			case "zsh":
-				return root.GenZshCompletion(r.stdout)
+				return root.GenZshCompletion(r.Stdout)
 			case "fish":
-				return root.GenFishCompletion(r.stdout, true)
+				return root.GenFishCompletion(r.Stdout, true)
 			case "powershell":
-				return root.GenPowerShellCompletionWithDesc(r.stdout)
+				return root.GenPowerShellCompletionWithDesc(r.Stdout)
 			}
-			return fmt.Errorf("%s needs the name of a shell: %s", r.cmd.CommandPath(), strings.Join(shells, ", "))
+			return fmt.Errorf("%s needs the name of a shell: %s", r.Cmd.CommandPath(), strings.Join(shells, ", "))
 		},
 	}
 }
 
-// completionTimeout limits how long the shell waits for suggestions after the user pressed the Tab key.
-const completionTimeout = time.Second
-
 // maxKeys limits the number of suggested keys: each one costs a request.
 const maxKeys = 100
 
-// completer lists possible values of an argument that begin with the typed text. A tab separates a value from its
-// description.
-type completer func(r request, typed string) ([]string, error)
-
 // addSuggestions adds shell completion to the commands whose arguments name something in the cluster.
-func (s *session) addSuggestions(root *cobra.Command) {
+func addSuggestions(s *cli.Session, root *cobra.Command) {
 	find := func(path string) *cobra.Command {
 		cmd, rest, err := root.Find(strings.Fields(path))
 		if err != nil || len(rest) > 0 {
@@ -65,7 +58,7 @@ func (s *session) addSuggestions(root *cobra.Command) {
 		return cmd
 	}
 	barriers, latches, semaphores := namesBelow(recipes.DefaultBarrierPrefix), namesBelow(recipes.DefaultLatchPrefix), heldAs("semaphore")
-	for path, arguments := range map[string][]completer{
+	for path, arguments := range map[string][]cli.Completer{
 		"get": {keys, keys}, "put": {keys}, "del": {keys, keys}, "watch": {keys, keys}, "du": {keys}, "limit": {keys},
 		"lease revoke": {leases}, "lease timetolive": {leases}, "lease keep-alive": {leases},
 		"member remove": {members}, "member update": {members}, "member promote": {members}, "move-leader": {members},
@@ -78,39 +71,15 @@ func (s *session) addSuggestions(root *cobra.Command) {
 		"lock": {heldAs("lock")}, "elect": {heldAs("election")},
 		"locks": {heldAsKind}, "locks ask": {heldAsKind}, "locks break": {heldAsKind},
 	} {
-		find(path).ValidArgsFunction = s.complete(arguments...)
+		find(path).ValidArgsFunction = s.Complete(arguments...)
 	}
-	_ = find("run").RegisterFlagCompletionFunc("lock", s.complete(heldByRun)) // the flag exists
-}
-
-// complete completes each argument with its own function, and a flag with the only one. There are no suggestions if the
-// cluster does not respond in time, or requires a password that is not set.
-func (s *session) complete(arguments ...completer) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
-		directive = cobra.ShellCompDirectiveNoFileComp
-		cmd.SetErr(io.Discard) // warnings would disturb the command line that the user types
-		r := s.newRequest(cmd, args)
-		if len(args) >= len(arguments) || s.prepare(cmd) != nil || s.lacksPassword() || r.discover() != nil {
-			return nil, directive
-		}
-		defer r.untilRefused(0, s.endpoints...)()
-		s.spec.DialTimeout, s.commandTimeout = min(s.spec.DialTimeout, completionTimeout), min(s.commandTimeout, completionTimeout)
-		_ = r.call(func(r request) (err error) { // the shell cannot show an error
-			found, err = arguments[len(args)](r, typed)
-			return err
-		})
-		found = slices.DeleteFunc(found, func(name string) bool { return !strings.HasPrefix(name, typed) })
-		if slices.ContainsFunc(found, func(name string) bool { return strings.HasSuffix(name, "/") }) {
-			directive |= cobra.ShellCompDirectiveNoSpace // more follows, as after a directory name
-		}
-		return found, directive
-	}
+	_ = find("run").RegisterFlagCompletionFunc("lock", s.Complete(heldByRun)) // the flag exists
 }
 
 // namesBelow returns a function that suggests the names with keys below a prefix of recipes.
-func namesBelow(prefix string) completer {
-	return func(r request, _ string) (names []string, err error) {
-		found, err := recipes.List(r.ctx, r.Client, prefix)
+func namesBelow(prefix string) cli.Completer {
+	return func(r cli.Request, _ string) (names []string, err error) {
+		found, err := recipes.List(r.Ctx, r.Client, prefix)
 		for _, l := range found {
 			names = append(names, l.Name)
 		}
@@ -118,23 +87,20 @@ func namesBelow(prefix string) completer {
 	}
 }
 
-// heldAs returns a function that suggests the names of one kind that have holders or waiters, or of all kinds for "".
-func heldAs(kind string) completer {
-	return func(r request, _ string) (names []string, err error) {
-		found, err := (&contenderQuery{kind: kind}).list(r, nil)
-		for _, l := range found.Listings {
-			names = append(names, l.Name)
-		}
+// heldAs returns a function that suggests the names in use of one kind, or of all kinds for "".
+func heldAs(kind string) cli.Completer {
+	return func(r cli.Request, _ string) (names []string, err error) {
+		names, err = locks.NamesInUse(r, kind)
 		return printable(names), err
 	}
 }
 
-func heldAsKind(r request, typed string) ([]string, error) {
-	return heldAs(r.cmd.Flag("kind").Value.String())(r, typed)
+func heldAsKind(r cli.Request, typed string) ([]string, error) {
+	return heldAs(r.Cmd.Flag("kind").Value.String())(r, typed)
 }
 
-func heldByRun(r request, typed string) ([]string, error) {
-	if r.changed("slots") {
+func heldByRun(r cli.Request, typed string) ([]string, error) {
+	if r.Changed("slots") {
 		return heldAs("semaphore")(r, typed)
 	}
 	return heldAs("lock")(r, typed)
@@ -146,10 +112,10 @@ func printable(names []string) []string {
 }
 
 // keys suggests keys like file names: up to the next slash. With an error, it returns those found before.
-func keys(r request, typed string) (found []string, err error) {
-	from, end := cmp.Or(typed, openEnd), clientv3.GetPrefixRangeEnd(typed)
+func keys(r cli.Request, typed string) (found []string, err error) {
+	from, end := cmp.Or(typed, cli.OpenEnd), clientv3.GetPrefixRangeEnd(typed)
 	for range maxKeys {
-		resp, err := r.Get(r.ctx, from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
+		resp, err := r.Get(r.Ctx, from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
 		if err != nil || len(resp.Kvs) == 0 {
 			return printable(found), err
 		}
@@ -164,16 +130,16 @@ func keys(r request, typed string) (found []string, err error) {
 	return printable(found), nil
 }
 
-func members(r request, _ string) (found []string, err error) {
-	resp, err := r.MemberList(r.ctx, clientv3.WithSerializable())
+func members(r cli.Request, _ string) (found []string, err error) {
+	resp, err := r.MemberList(r.Ctx, clientv3.WithSerializable())
 	for _, m := range (*pb.MemberListResponse)(resp).GetMembers() {
 		found = append(found, fmt.Sprintf("%x\t%s", m.ID, strings.Join(printable([]string{m.Name}), "")))
 	}
 	return found, err
 }
 
-func leases(r request, _ string) (found []string, err error) {
-	resp, err := r.Leases(r.ctx)
+func leases(r cli.Request, _ string) (found []string, err error) {
+	resp, err := r.Leases(r.Ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -183,16 +149,16 @@ func leases(r request, _ string) (found []string, err error) {
 	return found, nil
 }
 
-func users(r request, _ string) ([]string, error) {
-	resp, err := r.UserList(r.ctx)
+func users(r cli.Request, _ string) ([]string, error) {
+	resp, err := r.UserList(r.Ctx)
 	return printable((*pb.AuthUserListResponse)(resp).GetUsers()), err
 }
 
-func roles(r request, _ string) ([]string, error) {
-	resp, err := r.RoleList(r.ctx)
+func roles(r cli.Request, _ string) ([]string, error) {
+	resp, err := r.RoleList(r.Ctx)
 	return printable((*pb.AuthRoleListResponse)(resp).GetRoles()), err
 }
 
-func permissions(request, string) ([]string, error) {
+func permissions(cli.Request, string) ([]string, error) {
 	return []string{"read", "write", "readwrite"}, nil
 }

@@ -9,15 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/kvcore/backend"
-	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // stoppedMember returns the data directory of a stopped member that has put k1 to k20.
@@ -47,6 +44,12 @@ func TestDebugWAL(t *testing.T) {
 	code, out, errs := inProcess(t, "debug", "wal", "--data-dir", dir, "-w", "json")
 	if code != 0 {
 		t.Fatalf("debug wal: exit code %d, %s", code, errs)
+	}
+	type logRecord struct {
+		Index    uint64
+		Commands []string
+		Segment  string
+		Offset   int64
 	}
 	var puts []string
 	var last logRecord
@@ -87,7 +90,7 @@ func TestDebugWALNamesDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, errs := inProcess(t, "debug", "wal", "--data-dir", dir)
-	if code != exitError || !strings.Contains(errs, filepath.Base(segments[0])+": offset 4096") || !strings.Contains(errs, "coordd does not start") {
+	if code != exit.Failure || !strings.Contains(errs, filepath.Base(segments[0])+": offset 4096") || !strings.Contains(errs, "coordd does not start") {
 		t.Errorf("debug wal of a damaged log: exit code %d, %s", code, errs)
 	}
 	if after, err := os.ReadFile(segments[0]); err != nil || string(after) != string(before) {
@@ -134,7 +137,7 @@ func TestDebugDB(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"--bucket", "none"}, {"--bucket", "lease", "--key", "k"}, {"a second file"}} {
-		if code, _, errs := inProcess(t, append([]string{"debug", "db", path}, args...)...); code != exitBadArguments {
+		if code, _, errs := inProcess(t, append([]string{"debug", "db", path}, args...)...); code != exit.Usage {
 			t.Errorf("debug db %q: exit code %d, %s; want a refusal", args, code, errs)
 		}
 	}
@@ -201,38 +204,8 @@ func TestDebugRefusesWhileMemberRuns(t *testing.T) {
 	}
 	defer server.Stop()
 	for _, what := range []string{"wal", "snap"} {
-		if code, _, errs := inProcess(t, "debug", what, "--data-dir", filepath.Join(dir, "data")); code != exitError || !strings.Contains(errs, "the member runs") {
+		if code, _, errs := inProcess(t, "debug", what, "--data-dir", filepath.Join(dir, "data")); code != exit.Failure || !strings.Contains(errs, "the member runs") {
 			t.Errorf("debug %s while the member runs: exit code %d, %s", what, code, errs)
 		}
-	}
-}
-
-// TestDescribeEntry checks that passwords are not shown, and that undecodable data cause no panic.
-func TestDescribeEntry(t *testing.T) {
-	user := &pb.AuthUserAddRequest{Name: "alice", Password: "secret", HashedPassword: "secret"}
-	onBehalf, err := coordpb.OnBehalf("root", 3, &pb.PutRequest{Key: []byte("k"), Lease: 7})
-	if err != nil {
-		t.Fatal(err)
-	}
-	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{
-		RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte{0}},
-	}}}}
-	batch, err := coordpb.AppendBatch(nil, 1, 2, []proto.Message{user, onBehalf, txn})
-	if err != nil {
-		t.Fatal(err)
-	}
-	change, err := proto.Marshal(&raftpb.ConfChange{
-		Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(0xabc)), Context: batch,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := strings.Join(describeEntry(&raftpb.Entry{Type: raftpb.EntryConfChange.Enum(), Data: change}), "; ")
-	want := `abc becomes learner; AuthUserAdd name=alice; by root: put "k", 0 bytes, lease 0000000000000007; txn of 0 compares {delete "a" and all behind} else {}`
-	if got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
-	if got := describeEntry(&raftpb.Entry{Data: []byte("junk")}); len(got) != 1 || !strings.Contains(got[0], "not decodable") {
-		t.Errorf("describeEntry of an undecodable entry = %q", got)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -127,9 +128,9 @@ func TestLockCommandsBesideAHangingDisk(t *testing.T) {
 				t.Errorf("the leader prints %q and %q", key, value)
 			}
 			holder.line(t)
-			exits(start("run", "--lock", "report", "--timeout", "1s", "true"), exitNotAcquired)
+			exits(start("run", "--lock", "report", "--timeout", "1s", "true"), exit.NotAcquired)
 			exits(start("locks", "break", "report", "--force", "--reason", "it hangs"), 0)
-			if exits(holder, exitError); !strings.Contains(holder.stderr.String(), "it hangs") {
+			if exits(holder, exit.Failure); !strings.Contains(holder.stderr.String(), "it hangs") {
 				t.Errorf("the holder does not tell the reason: %s", holder.stderr.String())
 			}
 			for _, b := range others {

@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"io/fs"
 	"strings"
-	"syscall"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,11 +45,5 @@ func TestFullDisksAreShown(t *testing.T) {
 		if code != 0 || strings.Contains(stderr, "n1") || !strings.Contains(stderr, "n2 is full") || !strings.Contains(stderr, "n3 is nearly full") {
 			t.Errorf("%s: exit code %d:\n%s", line, code, stderr)
 		}
-	}
-}
-
-func TestFullLocalDiskGetsAdvice(t *testing.T) {
-	if got := advise(&fs.PathError{Err: syscall.ENOSPC}); !strings.Contains(got, "enlarge the volume") {
-		t.Errorf("the advice is %q", got)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/kv"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -387,7 +388,7 @@ func compareTools(t *testing.T, theirs, ours *tool, s step) {
 
 func (x *tool) run(t *testing.T, s step) (o outcome, stderr string) {
 	t.Helper()
-	words, err := splitWords(s.args)
+	words, err := kv.SplitWords(s.args)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -159,12 +160,12 @@ func TestDefragStops(t *testing.T) {
 		if got := second.log(); got != c.next {
 			t.Errorf("after %v: the next member got the call %q, want %q", c.answer, got, c.next)
 		}
-		if told := strings.Contains(stderr, "Not defragmented: "+secondEndpoint); code != exitError || told != (c.next == "") {
+		if told := strings.Contains(stderr, "Not defragmented: "+secondEndpoint); code != exit.Failure || told != (c.next == "") {
 			t.Errorf("after %v: exit code %d and stderr:\n%s", c.answer, code, stderr)
 		}
 	}
 	code, stdout, _ := runLine(t, "--endpoints 127.0.0.1:1,"+secondEndpoint+" defrag")
-	if code != exitError || !strings.Contains(stdout, "Finished defragmenting etcd member["+secondEndpoint) {
+	if code != exit.Failure || !strings.Contains(stdout, "Finished defragmenting etcd member["+secondEndpoint) {
 		t.Errorf("after a member that does not run: exit code %d and stdout:\n%s", code, stdout)
 	}
 }

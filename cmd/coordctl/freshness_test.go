@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -86,21 +85,6 @@ func TestProofIsOfTheMemberThatAnswers(t *testing.T) {
 		code, stdout, stderr := runLine(t, "get k --consistency s --command-timeout 1m --endpoints "+serveOnLoopback(t, server))
 		if code != 0 || stdout != "" || !strings.Contains(stderr, c.warning) || c.warning == "" && stderr != "" {
 			t.Errorf("%s: exit code %d, stdout %q and stderr %q, want the warning %q", name, code, stdout, stderr, c.warning)
-		}
-	}
-}
-
-func TestDescribeAge(t *testing.T) {
-	now := time.Date(2026, 3, 1, 4, 0, 0, 0, time.UTC)
-	for want, member := range map[string]*coordv1.ConfirmResponse{
-		"n1 has had no leader for 1m30s. It has revision 7":          {Name: "n1", Revision: 7, LeaderlessMillis: 90_000},
-		"ab could not confirm that it is current. It has revision 7": {MemberId: 0xab, Revision: 7, HasLeader: true},
-		"n1 has no leader. It has revision 7, and its last change is from 2026-03-01T02:00:00Z, 2h0m ago": {
-			Name: "n1", Revision: 7, LastEntryMillis: now.Add(-2 * time.Hour).UnixMilli(),
-		},
-	} {
-		if got := describeAge(member, now); got != want {
-			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -168,8 +169,8 @@ func testLostLockKillsTheCommand(t *testing.T, ours *tool, c *clientv3.Client) {
 			if rest, err := b.stdout.ReadString('\n'); rest != "" || err == nil {
 				t.Errorf("the command still runs, and wrote %q", rest)
 			}
-			if code := b.end(t); code != exitError {
-				t.Errorf("exit code %d, want %d", code, exitError)
+			if code := b.end(t); code != exit.Failure {
+				t.Errorf("exit code %d, want %d", code, exit.Failure)
 			}
 			if text := b.stderr.String(); !strings.Contains(text, "lost what was held: ") || !strings.Contains(text, "killed sh") {
 				t.Errorf("stderr does not report the lost lock: %s", text)
@@ -215,8 +216,8 @@ func testInterruptedWaitLeavesTheQueue(t *testing.T, ours *tool, c *clientv3.Cli
 	second := ours.start(t, "lock", "queue", "--", "echo", "ran")
 	awaitKeys(t, c, "queue/", 2)
 	second.Process.Signal(os.Interrupt)
-	if code := second.end(t); code != exitError {
-		t.Errorf("exit code %d, want %d", code, exitError)
+	if code := second.end(t); code != exit.Failure {
+		t.Errorf("exit code %d, want %d", code, exit.Failure)
 	}
 	awaitKeys(t, c, "queue/", 1)
 }

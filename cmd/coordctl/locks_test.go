@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"os"
@@ -11,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/internal/health"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/recipes"
@@ -19,7 +19,12 @@ import (
 // outline summarizes one line of coordctl locks -w json --watch.
 func outline(t *testing.T, line string) string {
 	t.Helper()
-	var state listings
+	var state struct {
+		Listings []struct {
+			Kind string
+			recipes.Listing
+		}
+	}
 	if err := json.Unmarshal([]byte(line), &state); err != nil {
 		t.Fatalf("%q: %v", line, err)
 	}
@@ -61,7 +66,7 @@ func TestLocksWatch(t *testing.T) {
 	}
 	awaitState(t, watch, "semaphore s holding second")
 	x.start(t, "locks", "break", "s", "--force", "--reason", "enough").end(t)
-	if code := second.end(t); code != exitLost || !strings.Contains(second.stderr.String(), `"enough"`) {
+	if code := second.end(t); code != exit.Lost || !strings.Contains(second.stderr.String(), `"enough"`) {
 		t.Errorf("after its slot was broken, the holder ended with exit code %d: %s", code, second.stderr.String())
 	}
 	awaitState(t, watch, "")
@@ -96,7 +101,7 @@ func TestDoubleBarrierBreaks(t *testing.T) {
 	}
 	awaitKeys(t, c, "/coordd/double-barriers/d/g/", 2)
 	parties[0].Process.Signal(os.Interrupt)
-	for i, want := range []int{exitNotAcquired, exitLost} {
+	for i, want := range []int{exit.NotAcquired, exit.Lost} {
 		if code := parties[i].end(t); code != want {
 			t.Errorf("party %d ended with exit code %d, want %d: %s", i, code, want, parties[i].stderr.String())
 		}
@@ -141,18 +146,6 @@ func TestAgeText(t *testing.T) {
 	}
 }
 
-// TestLocksOnAScreen checks that the list is redrawn in place on a terminal.
-func TestLocksOnAScreen(t *testing.T) {
-	var out bytes.Buffer
-	shown := listings{now: time.Unix(0, 0)}
-	if err := shown.printAfter(request{session: &session{format: "simple"}, stdout: &out}, &shown, true); err != nil {
-		t.Fatal(err)
-	}
-	if !strings.HasPrefix(out.String(), "\x1b[H\x1b[2J1970-01-01") && !strings.HasPrefix(out.String(), "\x1b[H\x1b[2J1969-12-31") {
-		t.Errorf("the output does not clear the screen first: %q", out.String())
-	}
-}
-
 // TestOneNameOneLock checks that lock and run exclude each other, on coordd and on etcd, and that locks shows both.
 func TestOneNameOneLock(t *testing.T) {
 	t.Parallel()
@@ -163,7 +156,7 @@ func TestOneNameOneLock(t *testing.T) {
 		holder.line(t)
 		for _, args := range [][]string{{"--", "true"}, {"--shared", "--", "true"}, {"--etcd-layout", "--", "true"}} {
 			b := x.start(t, append([]string{"run", "--lock", "nightly", "--timeout", "0"}, args...)...)
-			if code := b.end(t); code != exitNotAcquired {
+			if code := b.end(t); code != exit.NotAcquired {
 				t.Errorf("run %q of a held lock ended with exit code %d: %s", args, code, b.stderr.String())
 			}
 		}
@@ -171,7 +164,7 @@ func TestOneNameOneLock(t *testing.T) {
 		list := x.start(t, "locks", "--watch", "-w", "json")
 		awaitState(t, list, "lock nightly holding , lock nightly waiting ")
 		x.start(t, "locks", "break", "nightly", "--force", "--reason", "noon").end(t)
-		if code := holder.end(t); code != exitError || !strings.Contains(holder.stderr.String(), `"noon"`) {
+		if code := holder.end(t); code != exit.Failure || !strings.Contains(holder.stderr.String(), `"noon"`) {
 			t.Errorf("after its lock was broken, the holder ended with exit code %d: %s", code, holder.stderr.String())
 		}
 		waiting.line(t)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
+	"github.com/coordd/coordd/cmd/coordctl/internal/locks"
 	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/cmd/internal/supervisor"
 )
@@ -31,8 +33,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
-	code := report(stderr, err, root.PersistentFlags())
-	if _, ok := errors.AsType[ctrlCError](err); ok {
+	code := cli.Report(stderr, err, root.PersistentFlags())
+	if _, ok := errors.AsType[locks.CtrlCError](err); ok {
 		supervisor.RaiseINT()
 	}
 	return code

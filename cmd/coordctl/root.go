@@ -6,13 +6,21 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/version"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/access"
+	"github.com/coordd/coordd/cmd/coordctl/internal/backup"
+	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
+	"github.com/coordd/coordd/cmd/coordctl/internal/cluster"
+	"github.com/coordd/coordd/cmd/coordctl/internal/credentials"
+	"github.com/coordd/coordd/cmd/coordctl/internal/kv"
+	"github.com/coordd/coordd/cmd/coordctl/internal/locks"
+	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/cmd/internal/build"
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/help"
 )
 
 func newRootCommand() *cobra.Command {
-	s := new(session)
+	s := new(cli.Session)
 	root := &cobra.Command{
 		Use:   "coordctl",
 		Short: "Command line client for coordd and etcd",
@@ -51,42 +59,36 @@ Exit codes, unless the help of a command has others:
 			if err := cleanNames(cmd, args); err != nil {
 				return err
 			}
-			if err := s.prepare(cmd); err != nil {
+			if err := s.Prepare(cmd); err != nil {
 				return err
 			}
-			if s.format == "text" { // locksmithctl's name for simple
-				s.format = "simple"
+			if s.Format == "text" { // locksmithctl's name for simple
+				s.Format = "simple"
 			}
 			return nil
 		},
 	}
-	root.SetFlagErrorFunc(usageError)
+	root.SetFlagErrorFunc(cli.UsageError)
 	root.SetVersionTemplate("coordctl version: {{.Version}}\nAPI version: " + version.APIVersion + "\n")
-	s.bind(root.PersistentFlags())
-	setChoices(root.PersistentFlags(), "write-out", allFormats.list()...)
-	group := func(id, title string, commands ...command) {
+	s.Bind(root.PersistentFlags())
+	cli.SetChoices(root.PersistentFlags(), "write-out", output.AllFormats.List()...)
+	group := func(id, title string, commands ...cli.Command) {
 		root.AddGroup(&cobra.Group{ID: id, Title: title})
 		for _, c := range commands {
-			cmd := s.build(c)
+			cmd := s.Build(c)
 			cmd.GroupID = id
 			root.AddCommand(cmd)
 		}
 	}
-	group("kv", "Keys and leases:",
-		withFlags(getCommand), withFlags(putCommand), withFlags(delCommand), withFlags(txnCommand), withFlags(watchCommand),
-		withFlags(historyCommand), withFlags(undoCommand), leaseCommand(), withFlags(compactionCommand), retentionCommand,
-		withFlags(duCommand), withFlags(limitCommand))
-	group("cluster", "Cluster:",
-		withFlags(statusCommand), withFlags(endpointCommand), withFlags(consoleCommand), memberCommand, moveLeaderCommand, alarmCommand, withFlags(defragCommand),
-		downgradeCommand, snapshotCommand, backupCommand, withFlags(convertCommand), debugCommand)
-	group("coordination", "Coordination:",
-		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand,
-		latchCommand(), withFlags(locksCommand), jobsCommand, epochCommand)
-	group("auth", "Users and roles:", secretCommand, credentialsCommand, authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
+	group("kv", "Keys and leases:", kv.Commands()...)
+	group("cluster", "Cluster:", append(cluster.Commands(), backup.Commands()...)...)
+	group("coordination", "Coordination:", locks.Commands()...)
+	group("auth", "Users and roles:", append(access.Commands(), credentials.Command)...)
 	group("other", "Other:",
-		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand, optionsCommand, completionCommand(), versionCommand)
+		cli.WithFlags(cluster.PlayCommand), cli.WithFlags(kv.MakeMirrorCommand), cluster.CheckCommand(cli.WithFlags(backup.CheckDataCommand)),
+		optionsCommand, completionCommand(), versionCommand)
 	root.SetHelpCommandGroupID("other")
-	s.addSuggestions(root)
+	addSuggestions(s, root)
 	environment.AddAliases(root)
 	help.Install(root, firstScreen)
 	return root
@@ -102,32 +104,32 @@ var firstScreen = help.Screen{
 	},
 }
 
-var optionsCommand = command{
-	use:     "options",
-	short:   "Print the global flags",
-	example: `  coordctl options`,
-	offline: true,
-	run: func(r request) error {
-		_, err := fmt.Fprintf(r.stdout, "The following options can be passed to any command:\n\n%s", r.cmd.Root().PersistentFlags().FlagUsages())
+var optionsCommand = cli.Command{
+	Use:     "options",
+	Short:   "Print the global flags",
+	Example: `  coordctl options`,
+	Offline: true,
+	Run: func(r cli.Request) error {
+		_, err := fmt.Fprintf(r.Stdout, "The following options can be passed to any command:\n\n%s", r.Cmd.Root().PersistentFlags().FlagUsages())
 		return err
 	},
 }
 
-var versionCommand = command{
-	use:     "version",
-	short:   "Print the version of coordctl and of the API it speaks",
-	example: `  coordctl version`,
-	offline: true,
-	formats: allFormats,
-	ask: func(request) (result, error) {
+var versionCommand = cli.Command{
+	Use:     "version",
+	Short:   "Print the version of coordctl and of the API it speaks",
+	Example: `  coordctl version`,
+	Offline: true,
+	Formats: output.AllFormats,
+	Ask: func(cli.Request) (output.Result, error) {
 		shown := struct {
 			Version    string `json:"version"`
 			APIVersion string `json:"api_version"`
 		}{build.Version(), version.APIVersion}
-		return result{json: shown, text: func(t *text) {
-			t.linef("coordctl version: %s\nAPI version: %s", shown.Version, shown.APIVersion)
-			t.quoted("Version", shown.Version)
-			t.quoted("APIVersion", shown.APIVersion)
+		return output.Result{JSON: shown, Text: func(t *output.Text) {
+			t.Linef("coordctl version: %s\nAPI version: %s", shown.Version, shown.APIVersion)
+			t.Quoted("Version", shown.Version)
+			t.Quoted("APIVersion", shown.APIVersion)
 		}}, nil
 	},
 }

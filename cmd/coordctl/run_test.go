@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/creack/pty"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/creack/pty"
-
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
@@ -177,8 +177,8 @@ func TestRunKillsTheGroupOfALostLock(t *testing.T) {
 				t.Fatal(err)
 			}
 			b.gone(t)
-			if code := b.end(t); code != exitLost {
-				t.Errorf("exit code %d, want %d", code, exitLost)
+			if code := b.end(t); code != exit.Lost {
+				t.Errorf("exit code %d, want %d", code, exit.Lost)
 			}
 			if text := b.stderr.String(); !strings.Contains(text, "lost what was held: ") || !strings.Contains(text, "; killed sh") {
 				t.Errorf("stderr does not report the lost lock: %s", text)
@@ -227,8 +227,8 @@ func TestRunEndsBeforeAnotherMayHold(t *testing.T) {
 		t.Fatal(err)
 	}
 	for did, b := range runs {
-		if code := b.end(t); code != exitLost {
-			t.Errorf("%s: exit code %d, want %d", did, code, exitLost)
+		if code := b.end(t); code != exit.Lost {
+			t.Errorf("%s: exit code %d, want %d", did, code, exit.Lost)
 		}
 		want := regexp.MustCompile(`the cluster has not renewed the session in time, and another client may get the lock in [0-9.]+m?s; ` + did + ` sh\n`)
 		if text := b.stderr.String(); !want.MatchString(text) {
@@ -247,7 +247,7 @@ func TestSilenceAfterFinishedWork(t *testing.T) {
 	}{
 		"run --lock job":               {0, "Warning: the cluster has not confirmed the release"},
 		"lock job":                     {0, "Warning: the cluster has not confirmed the release"},
-		"run --lock job --once-per 1h": {exitError, "another host may run it again"},
+		"run --lock job --once-per 1h": {exit.Failure, "another host may run it again"},
 	} {
 		t.Run(args, func(t *testing.T) {
 			t.Parallel()

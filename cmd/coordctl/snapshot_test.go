@@ -16,6 +16,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
+	"github.com/coordd/coordd/cmd/coordctl/internal/fileowner"
+	"github.com/coordd/coordd/cmd/coordctl/internal/fileowner/ownertest"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -122,10 +125,10 @@ func TestSnapshotSaveFails(t *testing.T) {
 		says   string
 		code   int
 	}{
-		{"stream breaks", &snapshotServer{data: data, err: errors.New("disk on fire")}, nil, "disk on fire", exitInterrupted},
-		{"damaged in transit", &snapshotServer{data: wrong}, nil, "checksum is wrong", exitInterrupted},
-		{"no checksum", &snapshotServer{data: data[:len(data)-1]}, nil, "no checksum", exitInterrupted},
-		{"two members", &snapshotServer{data: data}, []string{"--endpoints", "127.0.0.1:1"}, "must name one", exitInterrupted},
+		{"stream breaks", &snapshotServer{data: data, err: errors.New("disk on fire")}, nil, "disk on fire", exit.Interrupted},
+		{"damaged in transit", &snapshotServer{data: wrong}, nil, "checksum is wrong", exit.Interrupted},
+		{"no checksum", &snapshotServer{data: data[:len(data)-1]}, nil, "no checksum", exit.Interrupted},
+		{"two members", &snapshotServer{data: data}, []string{"--endpoints", "127.0.0.1:1"}, "must name one", exit.Interrupted},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "saved.db")
@@ -203,7 +206,7 @@ func TestSnapshotSaveForEtcd(t *testing.T) {
 		}
 	}
 	for _, wrong := range [][2]string{{path, "3.4"}, {path, "3.8"}, {path, "3.60"}, {path, "3.6.x"}, {"/dev/stdout", "3.6"}} {
-		if code, _, errs := save(wrong[0], wrong[1]); code != exitBadArguments || !strings.Contains(errs, "--for-etcd") {
+		if code, _, errs := save(wrong[0], wrong[1]); code != exit.Usage || !strings.Contains(errs, "--for-etcd") {
 			t.Errorf("%v: exit code %d, %s; want a refusal that names --for-etcd", wrong, code, errs)
 		}
 	}
@@ -235,7 +238,7 @@ func TestSnapshotRestore(t *testing.T) {
 		{"snapshot", "save"},
 		{"snapshot", "status", path, "other"},
 	} {
-		if code, _, errs := inProcess(t, args...); code != exitBadArguments {
+		if code, _, errs := inProcess(t, args...); code != exit.Usage {
 			t.Errorf("%q: exit code %d, %s; want a refusal", args, code, errs)
 		}
 	}
@@ -244,7 +247,7 @@ func TestSnapshotRestore(t *testing.T) {
 	if code, out, errs := inProcess(t, args...); code != 0 || out != "" || !strings.Contains(errs, dir) {
 		t.Fatalf("exit code %d, output %q, %s", code, out, errs)
 	}
-	if code, _, errs := inProcess(t, args...); code != exitError || !strings.Contains(errs, "not empty") {
+	if code, _, errs := inProcess(t, args...); code != exit.Failure || !strings.Contains(errs, "not empty") {
 		t.Errorf("restore into a directory that is not empty: exit code %d, %s", code, errs)
 	}
 	if code, out, errs := inProcess(t, "debug", "hash", "--data-dir", dir); code != 0 || !strings.HasSuffix(out, ", 60, 60\n") {
@@ -266,7 +269,7 @@ func TestDebugHash(t *testing.T) {
 		}
 		rev++
 	}
-	if code, _, errs := inProcess(t, "debug", "hash", path, "--rev", "29"); code != exitError || !strings.Contains(errs, "compacted") {
+	if code, _, errs := inProcess(t, "debug", "hash", path, "--rev", "29"); code != exit.Failure || !strings.Contains(errs, "compacted") {
 		t.Errorf("a compacted revision: exit code %d, %s", code, errs)
 	}
 }
@@ -315,4 +318,19 @@ func TestSaveKeepsABackupThatItMayNotRead(t *testing.T) {
 	if got, err := os.ReadFile(kept); err != nil || !bytes.Equal(got, etcdBackup(t)) {
 		t.Errorf("the kept file differs from the backup (%v)", err)
 	}
+}
+
+func TestRestoreGivesTheFilesToTheOwnerOfTheDirectory(t *testing.T) {
+	owner := fileowner.Account{UID: 1234, GID: 5678}
+	data, log := ownertest.TempDir(t, owner), ownertest.TempDir(t, owner)
+	testenv.Must(t, os.Mkdir(filepath.Join(data, "lost+found"), 0o700))
+	code, _, stderr := inProcess(t, "snapshot", "restore", backupFile(t), "--data-dir", data, "--wal-dir", log)
+	if code != 0 || !strings.Contains(stderr, data+" belong to user") {
+		t.Fatalf("exit code %d: %s", code, stderr)
+	}
+	ownertest.Expect(t, owner, data, "member", "member/lock", "member/snap", "member/snap/db")
+	ownertest.Expect(t, fileowner.Account{}, data, "lost+found")
+	segments, err := os.ReadDir(log)
+	testenv.Must(t, err)
+	ownertest.Expect(t, owner, log, segments[0].Name())
 }

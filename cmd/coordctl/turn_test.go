@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -69,7 +70,7 @@ func TestCommandsWaitThroughAnOutage(t *testing.T) {
 		awaitText("Warning: still waiting for an answer")
 	}
 	testenv.Must(t, interrupted.Process.Signal(os.Interrupt))
-	if code := interrupted.end(t); code != exitNotAcquired {
+	if code := interrupted.end(t); code != exit.NotAcquired {
 		t.Errorf("an interrupted wait has the exit code %d", code)
 	}
 	awaitKeys(t, c, "taken/", 1) // the standby's lease has expired
@@ -102,7 +103,7 @@ func TestWaitEndsWithoutAStore(t *testing.T) {
 		{stranger.Listener.Addr().String(), "--timeout=1h"}, // without TLS
 	} {
 		b := (&tool{coordctl(t), c.endpoint}).start(t, "--command-timeout=100ms", "run", "--lock=a", c.flag, "true")
-		if code := b.end(t); code != exitError {
+		if code := b.end(t); code != exit.Failure {
 			t.Errorf("%v: the exit code is %d:\n%s", c, code, &b.stderr)
 		}
 	}
@@ -117,8 +118,8 @@ func TestTimeoutBoundsAnUnansweredRequest(t *testing.T) {
 	defer proxy.Close()
 	proxy.Hold(local.Requests | local.Replies)
 	b := (&tool{coordctl(t), proxy.Address()}).start(t, "--command-timeout=1h", "run", "--lock=a", "--timeout=1s", "true")
-	if code := b.end(t); code != exitError {
-		t.Errorf("the exit code is %d, want %d:\n%s", code, exitError, &b.stderr)
+	if code := b.end(t); code != exit.Failure {
+		t.Errorf("the exit code is %d, want %d:\n%s", code, exit.Failure, &b.stderr)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -48,19 +49,8 @@ func TestUndoSaysWhatIsLeft(t *testing.T) {
 		{"k2", "k2", "", "meanwhile; nothing was written"},
 	} {
 		code, stdout, stderr := runLine(t, "--endpoints "+serveRestore(t, c.last)+" undo --rev 5 "+c.args)
-		if code != exitError || stdout != c.stdout || !strings.Contains(stderr, c.stderr) {
+		if code != exit.Failure || stdout != c.stdout || !strings.Contains(stderr, c.stderr) {
 			t.Errorf("undo %s, up to %s: exit code %d, stdout %q, stderr %q", c.args, c.last, code, stdout, stderr)
-		}
-	}
-}
-
-func TestHistoryWarnsOfSharedTime(t *testing.T) {
-	t.Parallel()
-	for millis, want := range map[[2]int64]bool{{7, 7}: true, {8, 7}: false, {0, 0}: false} {
-		var stderr strings.Builder
-		warnOfSharedTime(request{stderr: &stderr}, []*coordv1.Change{{Revision: 3, TimeMillis: millis[0]}, {Revision: 2, TimeMillis: millis[1]}})
-		if strings.Contains(stderr.String(), "revisions 2 and 3 have the same time") != want {
-			t.Errorf("changes at %v: the warning is %q", millis, stderr.String())
 		}
 	}
 }

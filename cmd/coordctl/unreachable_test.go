@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -43,7 +44,7 @@ func TestRefusedKeepsExitCode(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	for line, want := range map[string]int{
-		"put a b": exitError, "--user u:p put a b": exitBadConnection, "lease timetolive 1": exitBadConnection,
+		"put a b": exit.Failure, "--user u:p put a b": exit.BadConnection, "lease timetolive 1": exit.BadConnection,
 	} {
 		code, _, stderr := runLine(t, "--endpoints 127.0.0.1:1 "+line)
 		if code != want || !strings.Contains(stderr, "connection refused: no server listens at 127.0.0.1:1\n") {

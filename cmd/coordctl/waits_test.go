@@ -24,11 +24,12 @@ func startWaiting(t *testing.T) string {
 
 // TestWaitingMachineIsQuoted has a timeout that no command must reach.
 func TestWaitingMachineIsQuoted(t *testing.T) {
+	const advice = "the machine serves clients when that is solved; until then, another machine may answer"
 	flags := "--command-timeout 1h --dial-timeout 1h --endpoints " + startWaiting(t)
 	save := "snapshot save " + filepath.Join(t.TempDir(), "saved.db")
 	for _, line := range []string{"get a", "put a b", "member plan", "member list", "endpoint health", "endpoint status", "--user u:p get a", save} {
 		code, _, stderr := runLine(t, flags+" "+line)
-		if code == 0 || !strings.Contains(stderr, "no answer from http://127.0.0.1:1 ") || !strings.Contains(stderr, waitsAdvice) {
+		if code == 0 || !strings.Contains(stderr, "no answer from http://127.0.0.1:1 ") || !strings.Contains(stderr, advice) {
 			t.Errorf("%s: exit code %d:\n%s", line, code, stderr)
 		}
 	}

@@ -56,7 +56,9 @@ func readHelp(t *testing.T) (commands []string) {
 	t.Helper()
 	files, err := filepath.Glob("../../cmd/*/*.go")
 	testenv.Must(t, err)
-	for _, file := range files {
+	internal, err := filepath.Glob("../../cmd/*/internal/*/*.go")
+	testenv.Must(t, err)
+	for _, file := range slices.Concat(files, internal) {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
@@ -82,7 +84,7 @@ func exampleFields(t *testing.T, file string) (texts []string) {
 			continue
 		}
 		value := types.ExprString(field.Value)
-		if strings.HasSuffix(value, ".example") {
+		if strings.HasSuffix(value, ".Example") {
 			continue // coordctl passes its own field on to cobra
 		}
 		text, err := strconv.Unquote(value)

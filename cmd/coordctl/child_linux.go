@@ -1,6 +1,0 @@
-package main
-
-import "golang.org/x/sys/unix"
-
-// fionread is the ioctl that counts unread bytes.
-const fionread = unix.TIOCINQ

@@ -1,7 +1,0 @@
-package main
-
-import "os/exec"
-
-func ownGroup(*exec.Cmd) {}
-
-func hasUnreadInput() bool { return false }

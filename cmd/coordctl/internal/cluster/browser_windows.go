@@ -1,0 +1,5 @@
+package cluster
+
+import "os/exec"
+
+func ownGroup(*exec.Cmd) {}

@@ -1,0 +1,3 @@
+package locks
+
+func hasUnreadInput() bool { return false }

@@ -1,0 +1,260 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
+	"github.com/coordd/coordd/cmd/coordctl/internal/output"
+	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes"
+)
+
+// contenderQuery selects which holders and waiters to show.
+type contenderQuery struct {
+	kind   string // "" means all
+	prefix string // "" means the kind's default
+}
+
+func locksCommand(f *pflag.FlagSet) cli.Command {
+	q := bindContenderQuery(f)
+	watch := f.Bool("watch", false, "show the list again after each change, until interrupted")
+	return cli.Command{
+		Use:   "locks [NAME...]",
+		Short: "Show who holds locks, semaphores, elections and queue items, and who waits",
+		Long: `Show who holds locks, semaphores, elections and queue items, and who waits for them, in the order of the queue. With
+names, coordctl shows only those. The exit code is 1 if one of them has no holder, waiter or limit.
+
+  holding   the client holds it
+  waiting   the client is in the queue
+  delayed   the client crashed while it held the lock, and nobody gets the lock until its lock delay has passed
+  unknown   the client is first in the queue, but coordctl cannot tell whether it waits for a key below NAME/
+
+A lock in etcd's layout alone, as of etcdctl, also waits for older data below NAME/. The list names such a key.
+
+The age is the time since the client began to wait, by the clock of its host.
+
+The list includes the locks and elections of etcdctl and etcd's library. It omits what the user may not read: credentials
+with --lock-prefix see their own names, and those with --role lock-viewer see all but queues.
+
+With --watch -w json, each list is one line.`,
+		Example: `  coordctl locks
+  coordctl locks nightly-backup -w json
+  coordctl locks --kind semaphore --watch
+  coordctl locks ask nightly-backup --reason "maintenance at noon"
+  coordctl locks break nightly-backup --reason "web1 burnt down"`,
+		Sub:     []cli.Command{cli.WithFlags(locksAskCommand), cli.WithFlags(locksBreakCommand)},
+		Formats: output.TableFormats,
+		Args:    cli.AnyArguments,
+		Check:   q.check,
+		Run: func(r cli.Request) error {
+			if *watch {
+				return r.Follow(q.watch)
+			}
+			return r.Call(q.show)
+		},
+	}
+}
+
+func bindContenderQuery(f *pflag.FlagSet) *contenderQuery {
+	q := new(contenderQuery)
+	f.StringVar(&q.kind, "kind", "", "show only one kind: lock, semaphore, election or queue")
+	f.StringVar(&q.prefix, "prefix", "", "prefix of the keys of --kind, if it is not the default")
+	cli.SetChoices(f, "kind", kindNames()...)
+	return q
+}
+
+func kindNames() (names []string) {
+	for _, k := range recipes.Kinds() {
+		names = append(names, k.Name)
+	}
+	return names
+}
+
+func (q *contenderQuery) check(cli.Request) error {
+	switch {
+	case q.kind != "" && !slices.Contains(kindNames(), q.kind):
+		return exit.BadArguments("--kind is %q: give %s", q.kind, strings.Join(kindNames(), ", "))
+	case q.prefix != "" && q.kind == "":
+		return exit.BadArguments("--prefix needs --kind: give %s", strings.Join(kindNames(), ", "))
+	case strings.HasSuffix(q.prefix, "/"):
+		return exit.BadArguments("--prefix is %q: leave out the slash at its end", q.prefix)
+	}
+	return nil
+}
+
+// list reads the places of these names; none: of all. It omits kinds that the user may not read, unless --kind selects one.
+func (q *contenderQuery) list(r cli.Request, names []string) (listings, error) {
+	var kinds []recipes.Kind
+	for _, k := range recipes.Kinds() {
+		if q.kind == "" || q.kind == k.Name {
+			k.Prefix = cmp.Or(q.prefix, k.Prefix)
+			kinds = append(kinds, k)
+		}
+	}
+	defer r.Within(r.CommandTimeout)()
+	all, err := recipes.ListKinds(r.Ctx, r.Client, kinds)
+	found := listings{Listings: []listing{}, now: time.Now(), readable: all}
+	for _, of := range all {
+		for _, l := range of.Listings {
+			if len(names) == 0 || slices.Contains(names, l.Name) {
+				found.Listings = append(found.Listings, listing{of.Kind.Name, l})
+			}
+		}
+	}
+	if err != nil {
+		return found, clientv3.ContextError(r.Ctx, err)
+	}
+	return found, found.checkReadable(names)
+}
+
+// listToShow returns the places of the names in the arguments, with all states that can be found out.
+func (q *contenderQuery) listToShow(r cli.Request) (listings, error) {
+	found, err := q.list(r, r.Args)
+	if err == nil {
+		found.resolveUnknown(r)
+	}
+	return found, err
+}
+
+// show prints the places of the names in the arguments.
+func (q *contenderQuery) show(r cli.Request) error {
+	found, err := q.listToShow(r)
+	if err := r.PrintUnless(found.result(), err); err != nil {
+		return err
+	}
+	for _, name := range r.Args {
+		if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) {
+			return nothingHeld(name)
+		}
+	}
+	return nil
+}
+
+// checkReadable fails if the user may not read one of the names or keys. Otherwise it would seem that nobody holds it.
+func (l listings) checkReadable(targets []string) error {
+	for _, target := range targets {
+		covers := func(of recipes.KindListing) bool {
+			return of.Covers(target) ||
+				slices.ContainsFunc(of.Prefixes, func(prefix string) bool { return strings.HasPrefix(target, prefix) }) ||
+				slices.ContainsFunc(of.Listings, func(l recipes.Listing) bool { return l.Name == target }) // in etcd's layout
+		}
+		if !slices.ContainsFunc(l.readable, covers) {
+			return fmt.Errorf("list the holders of %q: %w", target, rpctypes.ErrPermissionDenied)
+		}
+	}
+	return nil
+}
+
+// nothingHeld returns the error for a name without holders and waiters.
+func nothingHeld(name string) error {
+	return exit.WithAdvice(
+		fmt.Errorf("nobody holds %q or waits for it", name),
+		fmt.Sprintf("`coordctl locks` shows all locks; `coordctl get --prefix %s/` shows those of coordctl lock and etcdctl lock", name),
+	)
+}
+
+// debounceDelay is the delay after a change that collects related changes, such as a release and the next grant.
+const debounceDelay = 50 * time.Millisecond
+
+// refreshInterval is how often the list is read even if no watch reports a change. The keys of etcd's own locks can have any
+// name, so no watch covers them.
+const refreshInterval = 2 * time.Second
+
+// watch shows the list now and after each change, until interrupted.
+func (q *contenderQuery) watch(r cli.Request) error {
+	screen := logging.IsTerminal(r.Stdout) && (r.Format == "simple" || r.Format == "table")
+	var shown *listings
+	var changed chan struct{}
+	for refreshes, failing := time.Tick(refreshInterval), false; ; {
+		found, err := q.listToShow(r)
+		if shown != nil && storeerr.IsTransient(err) && r.Ctx.Err() == nil {
+			if !failing {
+				r.Notef("Warning: the list is out of date; trying again: %v", err)
+			}
+			failing = true
+			time.Sleep(refreshInterval / 4)
+			continue
+		}
+		if failing && err == nil {
+			failing = false
+			r.Notef("The list is current again")
+		}
+		if err == nil {
+			err = found.printAfter(r, shown, screen)
+		}
+		if err != nil {
+			return err
+		}
+		shown = &found
+		if changed == nil {
+			changed = watchKinds(r.Ctx, r.Client, found.readable)
+		}
+		select {
+		case <-changed:
+			time.Sleep(debounceDelay)
+		case <-refreshes:
+		case <-r.Ctx.Done():
+			return nil
+		}
+	}
+}
+
+// watchKinds returns a channel that has a value after each change of these kinds, and once the watches have begun.
+func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.KindListing) chan struct{} {
+	var prefixes []string
+	for _, k := range kinds {
+		prefixes = append(prefixes, k.Prefixes...)
+	}
+	changed := make(chan struct{}, 1)
+	for _, prefix := range prefixes {
+		changes := c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		go func() {
+			for range changes {
+				select {
+				case changed <- struct{}{}:
+				default: // a value is waiting already
+				}
+			}
+		}()
+	}
+	return changed
+}
+
+// printAfter prints the list if it differs from the previous one, which may be nil. On a screen, it always redraws the
+// list, because the ages change.
+func (l listings) printAfter(r cli.Request, previous *listings, screen bool) error {
+	separator := ""
+	switch {
+	case screen:
+		const home, erase = "\x1b[H", "\x1b[2J"
+		separator = home + erase + l.now.Format(time.DateTime) + "\n\n"
+	case previous != nil && reflect.DeepEqual(l.Listings, previous.Listings):
+		return nil
+	case previous != nil && r.Format != "json":
+		separator = "\n"
+	}
+	_, err := io.WriteString(r.Stdout, separator)
+	return r.PrintUnless(l.result(), err)
+}
+
+// NamesInUse returns the names of one kind that have holders or waiters, or those of all kinds for "".
+func NamesInUse(r cli.Request, kind string) (names []string, err error) {
+	found, err := (&contenderQuery{kind: kind}).list(r, nil)
+	for _, l := range found.Listings {
+		names = append(names, l.Name)
+	}
+	return names, err
+}

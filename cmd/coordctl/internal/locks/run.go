@@ -1,0 +1,212 @@
+package locks
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
+	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/schedule"
+)
+
+// runOptions configure the lock or semaphore under which a command runs.
+type runOptions struct {
+	lock       string
+	weight     int64 // above 0: lock names a semaphore, and this is the number of slots to acquire
+	limit      int64 // of a semaphore that has no limit yet
+	shared     bool
+	etcdLayout bool
+	reason     string
+	ttlSeconds int64
+	killAfter  time.Duration      // between TERM and KILL if the hold is in danger; 0: no TERM
+	timeout    time.Duration      // or noTimeout
+	oncePer    time.Duration      // above 0: skip the command if it already ran for the same scheduled time
+	schedule   *schedule.Schedule // if set: skip the command if it already ran for the due time
+	yield      bool               // release, or send TERM to the command, when another client asks for the release
+}
+
+func runCommand(f *pflag.FlagSet) cli.Command {
+	o := bindRunOptions(f)
+	f.StringVar(&o.lock, "lock", "", "name of the lock, or with -n of the semaphore")
+	f.Int64VarP(&o.limit, "slots", "n", 0, "run in a slot of the semaphore NAME; this is its limit if it has none yet")
+	f.BoolVar(&o.shared, "shared", false, "share the lock with others that share it")
+	f.BoolVar(&o.etcdLayout, "etcd-layout", false, "the command gets the key and the token of etcd's layout")
+	f.DurationVar(&o.oncePer, "once-per", 0, "time between two runs of a schedule; only one of the hosts that start the command runs it")
+	f.String("schedule", "", "when the job is due, as in '02:00 Europe/Berlin', systemd's OnCalendar= or a crontab; one host runs it")
+	return cli.Command{
+		Use:   "run --lock NAME [flags] -- command [arg...]",
+		Short: "Run a command under a lock or in a slot of a semaphore",
+		Long: `Run a command under a lock, or with -n in one of several slots. coordctl lock and coordd's libraries use the same locks.
+So do etcdctl lock and etcd's library, if the user may write the keys below NAME/. The command gets these variables:
+
+  COORDD_TOKEN          the fencing token, see docs/guides/fencing.md
+  COORDD_SORT_KEY       the token as a text that a database can compare
+  COORDD_LOCK           the name
+  COORDD_LOCK_KEY       the holder's key in the store
+  COORDD_LOCK_REVISION  the revision of the grant
+  COORDD_DUE            with --schedule: the due time, such as 2027-01-05T02:00:00+01:00
+
+The command gets the standard input and the terminal, as under flock. On a terminal it shares coordctl's process group,
+and otherwise it has its own. coordctl passes on the signals INT, TERM, HUP, QUIT, USR1 and USR2, but INT and HUP stay
+ignored if its caller ignores them. coordctl releases the lock when the command and its descendants in that group have
+ended. A daemon that has left the group lives on. If the cluster does not confirm the release, coordctl only warns.
+
+After TERM, INT or --yield, or if the command has died of a signal, coordctl keeps the lock until
+all descendants of the command have ended, in any group or session. It names those for which it waits. A further TERM or
+INT then sends TERM to all of them.
+
+If the cluster does not confirm the lock in time, or coordctl is stopped (Ctrl-Z), all descendants get TERM and, after
+--kill-after, KILL. Only then can another client get the lock. If coordctl is killed, they get TERM at once and KILL within
+5 s, and the lock lasts for its TTL. A second process, lock-supervisor, sees to that. If somebody breaks the lock, they get
+KILL as soon as coordctl hears of it: at once, or up to about 20 s later while a member is degraded.
+
+This work can continue without the lock, and only a check of the token protects resources from it:
+  - processes of other users, as under sudo, unless coordctl runs as root
+  - work that another program does for the command, as with ssh, docker or systemctl
+  - everything, for a moment, when a paused machine wakes up
+  - the command's descendants, if coordctl and lock-supervisor are both killed
+  - without Linux and /proc: processes that left the group, and all while coordctl is stopped or after it was killed
+
+--schedule runs a job on one host, although a timer or cron starts it on several: see docs/guides/jobs.md. A start belongs to the
+latest due time, or to the next one if that is at most a minute away, and at most a tenth of the time between the two. The
+job runs once for each due time. The other hosts wait while it runs, say that they skip it, and exit with 0, even if the job
+has failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or
+one of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no space to record it.
+coordctl jobs shows the last runs.
+
+--once-per does the same without a schedule. A job does not run if another has begun within half of that duration, by the
+hosts' clocks, so a host that starts late can cancel the next run. It records when a job has begun, while --schedule and the
+libraries record when it was due: do not use both for one name.
+
+coordctl waits for the lock through outages of the cluster, and says why it waits. A refusal ends the wait at once. Locks
+are not reentrant: coordctl warns if it waits for a lock under which it runs itself.
+
+If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield the group also gets TERM.
+
+Exit codes:
+  the command's, or 128 and the number of the signal that ended it
+  124  no lock within --timeout, or interrupted before; after Ctrl-C, a shell shows 130
+  125  the lock was in danger or lost, so coordctl ended the command
+  126  the command cannot be run
+  127  the command is not found
+  1    the cluster refused, was still away at the end of --timeout, or did not record the run of a job
+  2    the same, for the login
+  128  wrong arguments`,
+		Example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
+  coordctl run --lock nightly-backup --timeout 0 -- backup   # fails if it runs elsewhere
+  coordctl run --lock builders -n 3 --reason "build 4711" -- make
+  coordctl run --lock inventory --shared -- report
+  coordctl run --lock report --schedule '02:00 Europe/Berlin' -- report --mail   # in a timer or cron, on each host`,
+		Edit:        func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
+		LongRunning: true,
+		Args:        cli.AnyArguments,
+		Check:       o.checkRun,
+		Run:         func(r cli.Request) error { return o.run(r, r.Args) },
+	}
+}
+
+// bindRunOptions adds the flags that all commands with a hold share.
+func bindRunOptions(f *pflag.FlagSet) *runOptions {
+	o := new(runOptions)
+	f.StringVar(&o.reason, "reason", "", "reason that coordctl locks shows (default the command)")
+	f.Int64Var(&o.ttlSeconds, "ttl", recipes.DefaultTTLSeconds, "seconds until a crashed holder loses it")
+	f.DurationVar(&o.killAfter, "kill-after", 0, "time between TERM and KILL if the cluster does not answer (default a tenth of --ttl)")
+	f.DurationVar(&o.timeout, "timeout", 0, "give up after this time; 0: do not wait (default: wait without limit)")
+	f.BoolVar(&o.yield, "yield", false, yieldUsage)
+	return o
+}
+
+// yieldUsage is the help text of --yield for locks and semaphores.
+const yieldUsage = "release it on request, see coordctl locks ask; a command gets TERM"
+
+func (o *runOptions) checkRun(r cli.Request) error {
+	switch slots := r.Changed("slots"); {
+	case o.lock == "":
+		return exit.BadArguments("run needs --lock NAME")
+	case len(r.Args) == 0:
+		return exit.BadArguments("run needs a command: coordctl run --lock NAME -- command")
+	case o.shared && slots, o.etcdLayout && (o.shared || slots || o.yield):
+		return exit.BadArguments("-n excludes --shared, and --etcd-layout excludes -n, --shared and --yield")
+	case r.Changed("once-per"), r.Changed("schedule"):
+		if err := o.checkJob(r); err != nil {
+			return err
+		}
+	case slots:
+		o.weight = 1
+		if err := cli.CheckRange("-n", o.limit, 1, recipes.MaxLimit); err != nil {
+			return err
+		}
+	}
+	return o.check(r)
+}
+
+// check checks the flags of bindRunOptions, and sets their defaults.
+func (o *runOptions) check(r cli.Request) error {
+	ttl := time.Duration(o.ttlSeconds) * time.Second
+	switch err := checkTTL(o.ttlSeconds); {
+	case o.timeout < 0:
+		return exit.BadArguments("--timeout is %v: give 0 or more, or leave it out to wait without limit", o.timeout)
+	case err != nil:
+		return err
+	case o.killAfter < 0 || o.killAfter > ttl/2:
+		return exit.BadArguments("--kill-after is %v: give at most half of --ttl, %v", o.killAfter, ttl/2)
+	}
+	if !r.Changed("timeout") {
+		o.timeout = noTimeout
+	}
+	if !r.Changed("kill-after") {
+		o.killAfter = o.defaultKillAfter()
+	}
+	return nil
+}
+
+// run runs a command while it holds what the options name.
+func (o *runOptions) run(r cli.Request, command []string) error {
+	return newRequest(r).wrapping(func(r request) error { return o.runChild(r, newRunChild(r, o, command)) })
+}
+
+func (o *runOptions) runChild(r request, c *child) error {
+	if c.Err != nil {
+		return runExitCode(c.Err) // before anyone waits for the lock
+	}
+	o.reason = cmp.Or(o.reason, c.Args[0])
+	due, isDue := o.dueAt(r.Request, time.Now())
+	if !isDue {
+		return nil
+	}
+	return o.withHold(r, func(r request, hold *recipes.Hold) error {
+		c.Env = append(os.Environ(), tokenVariables(hold)...)
+		c.Env = append(c.Env, "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(), fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
+		if o.oncePer > 0 || o.schedule != nil {
+			return o.runJob(r.Request, c, hold, due)
+		}
+		return runExitCode(c.run(hold))
+	})
+}
+
+// tokenVariables returns the part of a command's environment that fences its writes.
+func tokenVariables(hold *recipes.Hold) []string {
+	return []string{"COORDD_TOKEN=" + hold.Token().String(), "COORDD_SORT_KEY=" + hold.Token().SortKey()}
+}
+
+// runExitCode adds the exit code to the error of a child that was ended or did not start.
+func runExitCode(err error) error {
+	switch _, hasCode := exit.ExplicitCode(err); {
+	case hasCode:
+		return err
+	case errors.Is(err, errLost):
+		return exit.WithCode(exit.Lost, err)
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
+		return exit.WithCode(exit.NotFound, err)
+	}
+	return exit.WithCode(exit.CannotRun, err)
+}
