@@ -41,7 +41,7 @@ var sentences = map[Code]string{
 
 	Preparing:     "it prepares its update: {detail}",
 	PrepareFailed: "it cannot prepare its update, and tries again: {detail}",
-	VersionsGone:  "it cannot install the recorded versions: {detail}; to record the current ones, run: locksmithctl rollout retry {subject}",
+	VersionsGone:  "it cannot install the recorded versions: {detail}; to record the current ones, run: locksmithctl rollout retry --id {subject}",
 
 	NotRequested:  "the reboot is no longer requested",
 	TriggerFailed: "cannot find out whether the reboot is still requested: {detail}",

@@ -120,6 +120,9 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 	if a.state != Starting && !a.state.isGoingDown() {
 		a.participant.Step(ctx, a.progress(), now)
 	}
+	if a.state.mayPrepare() {
+		a.updater.Prepare(ctx, now)
+	}
 	clock := setup.ClockFrom(now)
 	defer func() {
 		if a.state != Starting {
@@ -144,6 +147,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		if err := a.updater.ReviewSoak(ctx, now); err != nil {
 			return 0, err
 		}
+		a.updater.FinishIfUpToDate(ctx, now)
 	}
 	return a.stepOfState(ctx, now)
 }
@@ -155,6 +159,8 @@ func (a *Agent) stepOfState(ctx context.Context, now time.Time) (idle time.Durat
 		return a.wait(ctx, now)
 	case Holding:
 		return a.hold(ctx, now)
+	case Rechecking:
+		return a.awaitRecheck(now), nil
 	case Draining:
 		return 0, a.drain(ctx, now)
 	case Drained:

@@ -14,7 +14,8 @@
 //	Closed            ──► Idle, Blocked, Queued, Holding, Verifying
 //	Blocked           ──► Idle, Closed, Queued, Holding, Verifying
 //	Queued            ──► Idle, Closed, Blocked, Holding, Verifying
-//	Holding           ──► Draining, GivingUp
+//	Holding           ──► Rechecking, Draining, GivingUp
+//	  Rechecking      ──► Holding
 //	Draining          ──► Drained, GivingUp
 //	  Drained         ──► Updating, Rebooting, GivingUp
 //	Updating          ──► ClearedToUpdate, GivingUp
@@ -48,6 +49,7 @@
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
 //   - It never reboots as a candidate of a service that another machine could run: see handOver.
 //   - It asks logind or systemd at most once for each attempt of a rollout: see [participant.Participant.Commit].
+//   - It drains a machine for an update only if the update is prepared: see [updater.Updater.WhyUnprepared].
 //   - Nothing ends the state Installing while the unit of the update runs: see awaitUpdate.
 //   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
 //   - The agent releases a slot only if the drain has not begun, or if the machine has passed its

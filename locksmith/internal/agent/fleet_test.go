@@ -53,6 +53,7 @@ type fleet struct {
 	soakedAt  time.Time
 	printed   []string // commands that the status has printed, and that nobody has run since
 
+	repository     *repository // nil: the machines have the operator's own unit
 	isDatabaseDead atomic.Bool
 	isVoterDead    atomic.Bool // the one outside the fleet
 	voters         quorumtest.Voters
@@ -210,7 +211,7 @@ func (f *fleet) pass(d time.Duration) {
 // disturb applies random events. Each fleet has much of some rare ones and none of others, so that they meet.
 func (f *fleet) disturb(random *rand.Rand) {
 	var choices []fleetInput
-	for _, input := range fleetInputs() {
+	for _, input := range f.inputs() {
 		if input.weight < 10 {
 			input.weight *= []int{0, 1, 1, 6}[random.IntN(4)]
 		}
@@ -230,7 +231,7 @@ func (f *fleet) apply(input fleetInput, n *node) {
 }
 
 func (f *fleet) applyNamed(n *node, names ...string) {
-	all := fleetInputs()
+	all := f.inputs()
 	for _, name := range names {
 		f.apply(all[slices.IndexFunc(all, func(input fleetInput) bool { return input.name == name })], n)
 	}
@@ -277,19 +278,23 @@ func (n *node) isStoppedByKernel() bool {
 	return n.agent.State() == Failed || slices.ContainsFunc(n.agent.why, awaitsKernel)
 }
 
-func (f *fleet) explore(seed uint64) {
-	defer func() {
-		if f.Failed() {
-			f.Logf("the events:\n%s\nrepeat it with: go test ./locksmith/internal/agent -run 'TestExploreFleet$' -seed %d -seeds 1",
-				strings.Join(f.events, "\n"), seed)
-		}
-	}()
+// beginBySeed takes some fleets to a situation that random events seldom reach.
+func (f *fleet) beginBySeed(seed uint64) {
 	if seed%4 == 1 || seed%4 == 2 { // twelve seeds begin with each fate
 		f.beginWithUpdate(updateFates[int(seed/2+seed/12)%len(updateFates)])
 	}
 	if seed%12 == 3 || seed%12 == 4 { // under both limits
 		f.beginWithRelapse()
 	}
+}
+
+func (f *fleet) explore(seed uint64) {
+	defer func() {
+		if f.Failed() {
+			f.Logf("the events:\n%s\nrepeat it with: go test ./locksmith/internal/agent -run '%s' -seed %d -seeds 1",
+				strings.Join(f.events, "\n"), strings.Replace(f.Name(), "/", "$/", 1), seed)
+		}
+	}()
 	if i := int(seed/2) % (len(defects) + 1); i < len(defects) { // twelve seeds begin with each or none, under both limits
 		f.spread(defects[i])
 	}
@@ -322,7 +327,12 @@ func TestExploreFleet(t *testing.T) {
 	var seen sync.Map
 	count := testenv.Rounds(1, *seeds)
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { inFleet(t, seed, &seen, func(f *fleet) { f.explore(seed) }) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inFleet(t, seed, &seen, func(f *fleet) {
+				f.beginBySeed(seed)
+				f.explore(seed)
+			})
+		})
 	}
 	for _, what := range wanted {
 		if _, ok := seen.Load(what); !ok && *firstSeed == 0 && count >= fleetSeeds {

@@ -117,6 +117,7 @@ func (f *fleet) tryStep(n *node) error {
 		n.isOverridden = false
 	}
 	f.checkServing()
+	f.checkPreparation(n)
 	return err
 }
 

@@ -79,6 +79,9 @@ func (f *fleet) checkUpdateStart(n *node) {
 	} else if !t.drained {
 		f.addViolation(n.id, "updated without a drain")
 	}
+	if f.repository != nil && !n.manager().isPrepared() {
+		f.addViolation(n.id, "updated without a preparation")
+	}
 	if f.paused {
 		f.addViolation(n.id, "updated during a pause")
 	}
@@ -141,10 +144,10 @@ func (f *fleet) acceptUpdate(n *node) bool {
 	return n.runsAgent() && n.agent.State() == Failed && n.agent.why.Has(reason.UpdateFailed) && f.unlockUpdate(n)
 }
 
-func (f *fleet) retryUpdate(n *node) bool {
-	if !n.is().updateFailed {
-		return false
-	}
+func (f *fleet) retryUpdate(n *node) bool { return n.is().updateFailed && f.retryRollout(n) }
+
+// retryRollout retries a machine that has failed in the update rollout, for whatever reason.
+func (f *fleet) retryRollout(n *node) bool {
 	active := f.activeRollouts()
 	i := slices.IndexFunc(active, func(r *rollout.Rollout) bool { return r.Update })
 	if i < 0 {

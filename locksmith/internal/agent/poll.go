@@ -94,7 +94,7 @@ func (a *Agent) pollInterval() time.Duration {
 // mayDeferNews reports whether the next full poll is soon enough to learn that a rollout has changed. It is not for a machine with
 // an obstacle of its own: an operator who skips that machine expects the rollout to go on.
 func (a *Agent) mayDeferNews() bool {
-	awaitsRollout := a.state == Blocked && a.why.Has(reason.AwaitsRollout, reason.RolloutPaused)
+	awaitsRollout := a.state == Blocked && a.why.Has(reason.AwaitsRollout, reason.RolloutPaused, reason.Preparing)
 	return a.Settings.Poll <= quickPoll && (a.state == Idle || a.state == Closed || a.state == Queued || awaitsRollout)
 }
 

@@ -70,7 +70,7 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 		return err == nil, 0, a.abortIfRefused(now, err)
 	case idle > 0:
 		a.waits(why...)
-	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout):
+	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout, reason.Preparing, reason.PrepareFailed):
 		a.abortBlocked(now, why)
 	default:
 		a.abort(now, Idle, why...)
@@ -89,6 +89,11 @@ func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase sl
 }
 
 func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) {
+	if a.updater.NeedsRecheck(a.since, now) {
+		a.updater.BeginRecheck(now)
+		a.transition(Rechecking, now)
+		return 0, nil
+	}
 	if ready, idle, err := a.ready(ctx, now); !ready {
 		return idle, err
 	}

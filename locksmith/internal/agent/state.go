@@ -13,6 +13,7 @@ const (
 	Blocked
 	Queued
 	Holding
+	Rechecking
 	Draining
 	Drained
 	Updating
@@ -63,7 +64,13 @@ var states = [...]struct {
 	Holding: {
 		name:  "holding",
 		means: "the machine has a slot; logged-in users get their warning",
-		next:  []State{Draining, GivingUp},
+		next:  []State{Rechecking, Draining, GivingUp},
+	},
+	Rechecking: {
+		name:   "rechecking",
+		partOf: Holding,
+		means:  "the package manager checks that the prepared update can still be installed",
+		next:   []State{Holding},
 	},
 	Draining: {
 		name:  "draining",
@@ -170,3 +177,9 @@ func (s State) isPastUpdate() bool { return s == Installing || s.published() == 
 
 // isGoingDown reports whether the agent has asked logind, and the machine may go down at any moment.
 func (s State) isGoingDown() bool { return s == Asked || s.published() == Gone }
+
+// mayPrepare reports whether the package manager may begin to prepare an update. It may not from the last check of a drained
+// machine until its update or its reboot is over.
+func (s State) mayPrepare() bool {
+	return s != Starting && !s.isCleared() && !s.isPastUpdate() && !s.isGoingDown()
+}

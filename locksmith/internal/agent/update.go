@@ -13,6 +13,19 @@ import (
 
 // This file keeps the slot and the states in step with an update. The update itself is in package updater.
 
+const recheckPoll = 500 * time.Millisecond // short, because other machines wait for the slot
+
+// awaitRecheck is the step of Rechecking. Holding acts on the result, and checks all rules again.
+func (a *Agent) awaitRecheck(now time.Time) (idle time.Duration) {
+	if a.updater.IsRechecking() {
+		a.waits(a.updater.WhyUnprepared(now)...)
+		return min(recheckPoll, a.Settings.Poll)
+	}
+	a.waits()
+	a.transition(Holding, now)
+	return 0
+}
+
 // checkBeforeUpdate is the step of Updating.
 func (a *Agent) checkBeforeUpdate(ctx context.Context, now time.Time) (time.Duration, error) {
 	passed, idle, err := a.runLastCheck(ctx, now)
@@ -38,6 +51,10 @@ func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 		return a.beginRebooting(ctx, clock)
 	}
 	now = clock()
+	if why := a.updater.WhyUnprepared(now); len(why) > 0 { // the brakes have found a retry
+		a.abort(now, Idle, why...)
+		return nil
+	}
 	if err := a.record(ctx, slots.Updating, ""); err != nil {
 		return a.abortIfLost(now, err)
 	}

@@ -24,10 +24,12 @@ type simulatedUpdate struct {
 	result   *update.Result // nil: there is none
 	packages []string
 	starts   int
+	manager  simulatedManager
 }
 
 // interrupt is what a power cut does.
 func (u *simulatedUpdate) interrupt() {
+	u.manager.running.Step = ""
 	if u.result != nil && u.result.IsRunning {
 		u.result = nil
 	}
@@ -43,6 +45,7 @@ func (m *simulated) ResetUpdate(context.Context, string) error {
 func (m *simulated) StartUpdate(context.Context, string) error {
 	m.update.result = &update.Result{IsRunning: true}
 	m.update.starts++
+	m.update.packages = m.update.manager.install(m.update.packages)
 	m.do("update")
 	return nil
 }

@@ -71,6 +71,9 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 	}
 	why = slices.Concat(a.requests.Refusal(), a.notice.Cancellation(now))
 	if len(why) == 0 {
+		why = a.updater.WhyUnprepared(now)
+	}
+	if len(why) == 0 {
 		why = a.admit(checkCtx, now)
 	}
 	if len(why) == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 )
 
@@ -25,3 +26,16 @@ func (h *Host) UpdateResult(ctx context.Context, unit string) (update.Result, er
 
 // Packages is [update.Packages].
 func (h *Host) Packages(ctx context.Context) ([]string, error) { return update.Packages(ctx) }
+
+// PackageManager is a [pkgmanager.Unit] or a simulation.
+type PackageManager interface {
+	CanPrepare(ctx context.Context) (bool, error)
+	Start(ctx context.Context, request pkgmanager.Request) error
+	Stop(ctx context.Context) error
+	Preparation(ctx context.Context) (pkgmanager.Report, error)
+	RequestInstall(id string) error
+	Installation() (pkgmanager.Report, bool)
+}
+
+// PackageManager is [pkgmanager.Local].
+func (h *Host) PackageManager(unit string) PackageManager { return pkgmanager.Local(unit) }

@@ -43,6 +43,28 @@ func (a *Assignment) JoinDelay() time.Duration {
 	return delayAt(a.Target.Rank - done)
 }
 
+// A large fleet must not ask its mirror all at once either. The records are close together, so that they have the same versions.
+const (
+	maxRecordTime    = time.Minute
+	maxDownloadTime  = 30 * time.Minute
+	downloadInterval = time.Second // between two machines, unless that would exceed maxDownloadTime
+)
+
+// RecordDelay returns how long the machine waits before it refreshes its package index for an update.
+func (a *Assignment) RecordDelay() time.Duration { return a.spread(joinInterval, maxRecordTime) }
+
+// DownloadDelay returns how long the machine waits between that refresh and the download of its packages.
+func (a *Assignment) DownloadDelay() time.Duration {
+	return a.spread(downloadInterval, maxDownloadTime)
+}
+
+// spread is JoinDelay with another interval. The interval shrinks if the last machine would wait longer than limit.
+func (a *Assignment) spread(interval, limit time.Duration) time.Duration {
+	interval = min(interval, limit/time.Duration(max(1, a.Rollout.Machines)))
+	position := int64(a.JoinDelay() / joinInterval)
+	return time.Duration(position) * interval
+}
+
 // SortKey orders the machines of a large rollout by stage and priority, as the queue does. A hash shuffles equals, so that all
 // zones are near the front. Agents compare their own key with Rollout.Front, so its form must not change.
 func SortKey(id string, stage, priority int) string {

@@ -51,6 +51,8 @@ type State struct {
 	Updated time.Time `json:"updated,omitzero"` // when the last one ended
 	// LastUpdate is the last one whose machine has passed its checks.
 	LastUpdate Update `json:"last_update,omitzero"`
+	// RecordID names the versions that the package manager has last recorded for an update.
+	RecordID string `json:"record_id,omitempty"`
 }
 
 // Outage lasts from the first hook of a drain until the machine's slot ends.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -24,12 +25,15 @@ type Update struct {
 	BootID    string `json:"boot_id"`              // in which it began
 	IsRunning bool   `json:"is_running,omitempty"` // as far as the agent knows
 	Failure   string `json:"failure,omitempty"`    // why the unit or the checks have failed, until an operator accepts that
+	Cause     string `json:"cause,omitempty"`      // of the unit's failure, in the words of the package manager
 	Installed string `json:"installed,omitempty"`  // names some of its packages
 
 	// UndrainsFirst says that the drain makes the health checks fail. Without a boot, only the hooks after it let them pass.
 	UndrainsFirst bool `json:"undrains_first,omitempty"`
 	// NeedsRepair says that an update has failed since the machine was last in service. The next update is then a repair.
 	NeedsRepair bool `json:"needs_repair,omitempty"`
+	// HasFailed says that this update has failed, even if an operator has accepted the failure.
+	HasFailed bool `json:"has_failed,omitempty"`
 }
 
 // UpdatePhase is how far an update is. Package updater has the transitions.
@@ -62,6 +66,9 @@ const maxFailure = 200 // bytes
 // WhyFailed returns Failure as a reason, and names the packages.
 func (u *Update) WhyFailed() reason.List {
 	why := reason.List{{Code: reason.UpdateFailed, Subject: u.Unit, Detail: line.Of(u.Failure, maxFailure)}}
+	if u.Cause != "" {
+		why = append(why, reason.New(reason.Other, line.Of(u.Cause, maxFailure)))
+	}
 	if u.Installed != "" {
 		why = append(why, reason.New(reason.Other, "its packages are "+u.Installed))
 	}
@@ -93,6 +100,21 @@ func (j *Journal) FinishUpdate() {
 		j.LastUpdate = j.Update
 		j.LastUpdate.NeedsRepair = false
 		j.SetUpdate(Update{})
+	}
+}
+
+// FinishEmptyUpdate saves an update that had nothing to install, and for which the machine has stayed in service.
+func (j *Journal) FinishEmptyUpdate(unit string, now time.Time) {
+	j.LastUpdate = Update{Unit: unit, BootID: j.BootID, UndrainsFirst: j.LastUpdate.UndrainsFirst}
+	j.Updated = now.UTC()
+	j.Save()
+}
+
+// SetRecordID saves which record the package manager has, or with "" that the record is about to be replaced.
+func (j *Journal) SetRecordID(id string) {
+	if j.RecordID != id {
+		j.RecordID = id
+		j.Save()
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Participant is what an agent knows about rollouts. What it does for them is in reboot.go, update.go and restart.go.
+// Participant is what an agent knows about rollouts. What it does for them is in reboot.go, prepare.go, update.go and restart.go.
 type Participant struct {
 	*setup.Setup
 	Journal *journal.Journal
@@ -152,7 +152,7 @@ func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List
 
 // isDue reports whether the machine may act for a task, and has not done so.
 func (p *Participant) isDue(t *task, now time.Time) bool {
-	if t.Acted || t.needsNoStep() || t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed {
+	if t.Acted || t.needsNoStep() || t.hasEnded() {
 		return false
 	}
 	_, why := p.whyNot(t, now)
@@ -207,6 +207,9 @@ func (p *Participant) Report(ctx context.Context) error {
 	for _, t := range p.Tasks {
 		if !t.isCurrent || t.isReported() {
 			continue
+		}
+		if err := p.comparePlan(ctx, t); err != nil {
+			return err
 		}
 		if err := p.sharePackages(ctx, t); err != nil {
 			return err

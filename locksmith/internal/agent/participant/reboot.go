@@ -18,8 +18,12 @@ import (
 // Requests returns the requests of rollouts. Without mayUpdate, it leaves out updates that have not begun: they are no reason to reboot.
 func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []host.Request) {
 	p.requested = nil
+	var nextUpdate *task
+	if mayUpdate {
+		nextUpdate = p.nextUpdate(now)
+	}
 	for _, t := range p.Tasks {
-		if t.isReboot() && t.BootID == p.BootID && p.isDue(t, now) && (mayUpdate || !t.awaitsUpdate()) {
+		if t.isReboot() && t.BootID == p.BootID && p.isDue(t, now) && (t == nextUpdate || !t.awaitsUpdate()) {
 			p.requested = append(p.requested, t)
 			kernel := host.Release{Kernel: line.Of(t.Rollout.Kernel, maxWhy)}
 			requests = append(requests, host.Request{Why: t.purpose(), Made: t.Progress.Waiting, For: kernel})

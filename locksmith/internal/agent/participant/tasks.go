@@ -23,6 +23,7 @@ type task struct {
 	Ended              string           `json:"ended,omitempty"`        // why the rollout is over; a restored store may not know
 	NewPackages        []string         `json:"new_packages,omitempty"` // of an update, until they are compared with those of earlier stages
 	Relapse            relapse          `json:"relapse,omitzero"`
+	RetriesSeen        int              `json:"retries_seen,omitempty"` // unlike Rollout.Retries, the count never falls
 
 	isCurrent bool      // the last read has found the assignment, or did not need to
 	hasSoaked bool      // an update whose rollout was over when its machine became unhealthy
@@ -30,12 +31,19 @@ type task struct {
 	stageAt   time.Time // when Stage was last read
 	turnSince time.Time // since when no earlier stage is pending; zero: one is
 	release   release   // the last one
+
+	planToCompare []string // the planned versions, until they are compared with those of earlier stages
 }
 
 // isReboot reports whether the task may reboot the machine. An update may.
 func (t *task) isReboot() bool { return t.Rollout.Unit == "" }
 
 func (t *task) isReported() bool { return reflect.DeepEqual(t.Reported, t.Progress) }
+
+// hasEnded reports whether the attempt is done or has failed.
+func (t *task) hasEnded() bool {
+	return t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed
+}
 
 // isOver reports whether the machine has nothing more to do or to report.
 func (t *task) isOver() bool {
@@ -63,6 +71,9 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 	isFirstRead := t.stageAt.IsZero()                               // of this agent
 	hasPaused := t.Rollout.Paused != nil || a.Rollout.Paused != nil // in a pause, the delay tells who must hear of its end at once
 	isReleased := isFirstRead || hasPaused || t.Target.Attempt != a.Target.Attempt
+	if a.Rollout.Retries != 0 && a.Rollout.Retries != t.Rollout.Retries {
+		t.RetriesSeen++
+	}
 	t.Assignment, t.isCurrent, t.stageAt = *a, true, now
 	switch {
 	case t.Progress.Attempt >= a.Target.Attempt:
@@ -92,7 +103,7 @@ const (
 	maxTasks  = 500        // keeps the file below its limit
 )
 
-// taskList has the tasks of the machine, oldest first.
+// taskList has the tasks of the machine, oldest first. The age of an update counts from its start on this machine.
 type taskList struct {
 	Tasks    []*task `json:"tasks"`
 	Revision int64   `json:"revision"` // the highest of the store; it is saved only with a change of the tasks

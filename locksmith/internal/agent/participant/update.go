@@ -26,8 +26,7 @@ func (t *task) needsNoStep() bool { return t.result() != "" && t.result() != rol
 // updates returns the tasks that have one of these results, and have neither ended nor relapsed.
 func (p *Participant) updates(results ...rollout.UpdateResult) (found []*task) {
 	for _, t := range p.Tasks {
-		hasEnded := t.Progress.State == rollout.Done || t.Progress.State == rollout.Failed
-		if slices.Contains(results, t.result()) && !hasEnded && !t.hasRelapsed() {
+		if slices.Contains(results, t.result()) && !t.hasEnded() && !t.hasRelapsed() {
 			found = append(found, t)
 		}
 	}
@@ -37,11 +36,6 @@ func (p *Participant) updates(results ...rollout.UpdateResult) (found []*task) {
 // RequestsUpdate reports whether an update was among the last requests.
 func (p *Participant) RequestsUpdate() bool {
 	return slices.ContainsFunc(p.requested, (*task).awaitsUpdate)
-}
-
-// IsUpdateDue reports whether an update would be among the requests now.
-func (p *Participant) IsUpdateDue(now time.Time) bool {
-	return slices.ContainsFunc(p.Tasks, func(t *task) bool { return t.awaitsUpdate() && p.isDue(t, now) })
 }
 
 // RunningUpdate returns the unit of an update that has begun and not ended, or "".
@@ -57,11 +51,27 @@ func (p *Participant) BeginUpdate(unit string, now time.Time) error {
 	tasks := slices.DeleteFunc(slices.Clone(p.requested), func(t *task) bool { return !t.awaitsUpdate() })
 	for _, t := range tasks {
 		t.setRelapse(relapse{}) // from here on, the slot holds the others back
-		t.Progress.Update = rollout.Update{Unit: unit, Result: rollout.UpdateRuns}
+		p.beginReport(t, rollout.Update{Unit: unit, Result: rollout.UpdateRuns})
 		p.progress(t, rollout.Updating, now, reason.Reason{Code: reason.Updating, Subject: unit})
 	}
 	p.isVerified = false
 	return p.saveOrFail(tasks, now)
+}
+
+// beginReport replaces the preparation of a task with its update. The task becomes the last of the list, because
+// a scheduled update may run after an update that was requested later.
+func (p *Participant) beginReport(t *task, report rollout.Update) {
+	t.forgetPreparation()
+	t.Progress.Update = report
+	p.Tasks = slices.DeleteFunc(p.Tasks, func(other *task) bool { return other == t })
+	p.Tasks = append(p.Tasks, t)
+}
+
+// ReportFindings adds what the running update has left behind to its report. ReportUpdate must follow.
+func (p *Participant) ReportFindings(findings rollout.Findings) {
+	for _, t := range p.updates(rollout.UpdateRuns) {
+		t.Progress.Update.Findings = findings
+	}
 }
 
 // ReportPackages adds the versions that the running update has installed to its report. ReportUpdate must follow.
@@ -110,7 +120,14 @@ func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 	if t.awaitsUpdate() {
 		t.BootID = p.BootID
 	}
-	if u.Rebooted = t.BootID != p.BootID; u.Rebooted && u.Result == rollout.UpdateNeedsReboot {
+	u.Rebooted = t.BootID != p.BootID
+	if u.Rebooted {
+		u.OldCode = rollout.Packages{}
+	}
+	if u.NewKernel == p.Running.Kernel {
+		u.NewKernel = ""
+	}
+	if u.Rebooted && u.Result == rollout.UpdateNeedsReboot {
 		u.Result = rollout.UpdateSucceeded
 	}
 	switch u.Result {
@@ -130,14 +147,11 @@ func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 // tells later stages what it runs. If it cannot, they only report too many versions as untried.
 func (p *Participant) sharePackages(ctx context.Context, t *task) error {
 	if len(t.NewPackages) > 0 {
-		err := p.InStore(ctx, func(ctx context.Context) error {
-			untried, err := p.openInbox().Untried(ctx, &t.Assignment, t.NewPackages)
-			t.Progress.Update.Untried = rollout.PackagesOf(untried)
-			return err
-		})
+		untried, err := p.findUntried(ctx, t, t.NewPackages)
 		if err != nil {
 			return err
 		}
+		t.Progress.Update.Untried = untried
 		t.NewPackages = nil
 	}
 	if !t.Rollout.Update || t.Progress.State != rollout.Done || t.Target.Stage >= t.Rollout.LastStage {
@@ -152,4 +166,14 @@ func (p *Participant) sharePackages(ctx context.Context, t *task) error {
 	}
 	p.Warn("cannot tell later stages which packages the machine runs", err)
 	return nil
+}
+
+// findUntried returns the versions that no machine of an earlier stage has run.
+func (p *Participant) findUntried(ctx context.Context, t *task, versions []string) (rollout.Packages, error) {
+	var untried []string
+	err := p.InStore(ctx, func(ctx context.Context) (err error) {
+		untried, err = p.openInbox().Untried(ctx, &t.Assignment, versions)
+		return err
+	})
+	return rollout.PackagesOf(untried), err
 }

@@ -21,6 +21,7 @@ func (u *Updater) Fail(failure string, now time.Time) { u.saveFailure(u.journal.
 func (u *Updater) saveFailure(record journal.Update, failure string, now time.Time) {
 	record.Failure = failure
 	record.NeedsRepair = true
+	record.HasFailed = true
 	u.save(record, now)
 	u.journal.SetPackages(journal.ByUpdate, nil)
 }
@@ -43,12 +44,13 @@ func (u *Updater) whyFailed(record *journal.Update) reason.List {
 func (u *Updater) AcceptFailure() {
 	record := u.journal.Update
 	record.Failure = ""
+	record.Cause = ""
 	u.journal.SetUpdate(record)
 }
 
 // IsRetryDue reports whether a rollout asks for another update before the last update is verified.
 func (u *Updater) IsRetryDue(now time.Time) bool {
-	return u.IsUnverified() && u.participant.IsUpdateDue(now)
+	return u.IsUnverified() && u.participant.NextUpdate(now).IsDue
 }
 
 // IsRepair reports whether the next update is for a machine that an earlier update has taken out of service.

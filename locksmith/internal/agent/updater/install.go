@@ -6,8 +6,10 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
@@ -55,9 +57,12 @@ func (u *Updater) BeforeDrain(ctx context.Context) {
 // the first update count.
 func (u *Updater) AfterDrain(ctx context.Context) {
 	u.survey.afterDrain = u.runChecks(ctx)
-	if u.IsUnverified() || u.participant.HasRelapsed() {
-		return
+	if !u.IsUnverified() && !u.participant.HasRelapsed() {
+		u.notePackages(ctx)
 	}
+}
+
+func (u *Updater) notePackages(ctx context.Context) {
 	before, err := u.Machine.Packages(ctx)
 	u.Warn("the report will not say which packages the update installs", err)
 	u.journal.SetPackages(journal.BeforeUpdate, before)
@@ -75,21 +80,32 @@ func (u *Updater) drainBreaksChecks() bool {
 // Start records the update on the disk, and then starts its unit. If Start returns a reason, the update has not begun.
 // Otherwise [Updater.Poll] finds out what has become of the unit.
 func (u *Updater) Start(ctx context.Context, unit string, now time.Time) reason.List {
-	u.journal.Failed = ""
-	err := u.journal.BeginUpdate(journal.Update{
-		Unit:          unit,
-		BootID:        u.BootID,
-		IsRunning:     true,
-		UndrainsFirst: u.drainBreaksChecks(),
-		NeedsRepair:   u.journal.Update.NeedsRepair,
-	})
-	if err != nil {
+	if err := u.recordStart(unit); err != nil {
 		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
 		u.participant.Fail(why, now)
 		return reason.List{why}
 	}
 	u.startErr = u.startUnit(ctx, unit, now)
 	return nil
+}
+
+// recordStart tells the unit which versions to install, and the next agent that the unit runs.
+func (u *Updater) recordStart(unit string) error {
+	recordID := u.preparation.recordID
+	if u.preparation.phase == unsupported {
+		recordID = ""
+	}
+	if err := u.Machine.PackageManager(unit).RequestInstall(recordID); err != nil {
+		return err
+	}
+	u.journal.Failed = ""
+	return u.journal.BeginUpdate(journal.Update{
+		Unit:          unit,
+		BootID:        u.BootID,
+		IsRunning:     true,
+		UndrainsFirst: u.drainBreaksChecks(),
+		NeedsRepair:   u.journal.Update.NeedsRepair,
+	})
 }
 
 func (u *Updater) startUnit(ctx context.Context, unit string, now time.Time) error {
@@ -155,6 +171,10 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	record := u.journal.Update
 	record.IsRunning = false
 	record.Installed = rollout.PackagesOf(installed).String()
+	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
+		record.Cause = line.Of(report.Error, maxError)
+		u.participant.ReportFindings(findingsOf(&report))
+	}
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)
 	u.journal.Updated = now.UTC()
 	if result.Failure != "" {
@@ -164,6 +184,22 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	u.journal.SetPackages(journal.ByUpdate, installed)
 	u.save(record, now)
 	return nil
+}
+
+const maxWarnings = 5 // in the report of one update
+
+// findingsOf returns what operators must learn from a report of the package manager, in a size that fits into the store.
+func findingsOf(report *pkgmanager.Report) rollout.Findings {
+	findings := rollout.Findings{
+		KeptBack:    rollout.PackagesOf(report.KeptBack),
+		KeptConfigs: rollout.PackagesOf(report.KeptConfigs),
+		OldCode:     rollout.PackagesOf(report.OldCode),
+		NewKernel:   line.Of(report.NewKernel, maxError),
+	}
+	for _, warning := range report.Warnings[:min(len(report.Warnings), maxWarnings)] {
+		findings.Warnings = append(findings.Warnings, line.Of(warning, maxError))
+	}
+	return findings
 }
 
 // RequestReboot makes the rollout of the installed update request the reboot that the machine's triggers ask for.

@@ -1,8 +1,9 @@
-// Package updater owns the update of a machine, from its start to its report.
+// Package updater owns the update of a machine, from its preparation to its report.
 //
 // The journal is the one record of an update's progress, and only an [Updater] changes that record. The report to the
 // rollout is derived from the record: see [Updater.save]. The agent decides when each step may run, because it has the slot.
 //
+//   - prepare.go has the steps on the machine that still serves. They record and download the versions to install.
 //   - install.go has the steps on the drained machine. They lead through [journal.UpdateRuns] to [journal.UpdateInstalled].
 //   - failure.go has the ways into and out of [journal.UpdateFailed], and the soak that follows [Updater.Finish].
 package updater
@@ -23,6 +24,7 @@ type Updater struct {
 	participant *participant.Participant
 	canary      *canary.Watch
 
+	preparation    preparation
 	survey         survey
 	startErr       error     // why the unit of the running update may not have started
 	packagesListed time.Time // when ReviewSoak last looked for a rollback

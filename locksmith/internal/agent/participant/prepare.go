@@ -1,0 +1,126 @@
+package participant
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// PendingUpdate is an update whose rollout has begun, and which the machine has yet to install.
+type PendingUpdate struct {
+	RolloutID string
+	RecordID  string // names the versions to install; each retry changes it
+	IsDue     bool   // no pause, earlier stage or stagger makes the machine wait
+
+	RecordDelay   time.Duration
+	DownloadDelay time.Duration
+}
+
+// NextUpdate returns the update that the machine prepares and installs next, or the zero value.
+func (p *Participant) NextUpdate(now time.Time) PendingUpdate {
+	t := p.nextUpdate(now)
+	if t == nil {
+		return PendingUpdate{}
+	}
+	return PendingUpdate{
+		RolloutID:     t.Rollout.ID,
+		RecordID:      fmt.Sprintf("%s-%d-%d", t.Rollout.ID, t.RetriesSeen, t.Progress.Attempt),
+		IsDue:         p.isDue(t, now),
+		RecordDelay:   t.RecordDelay(),
+		DownloadDelay: t.DownloadDelay(),
+	}
+}
+
+// nextUpdate chooses one task, because a machine has one record of versions. A task that is due comes first, and otherwise
+// the task whose rollout began first.
+func (p *Participant) nextUpdate(now time.Time) (next *task) {
+	for _, t := range p.Tasks {
+		if p.isPending(t, now) && (next == nil || p.precedes(t, next, now)) {
+			next = t
+		}
+	}
+	return next
+}
+
+func (p *Participant) precedes(a, b *task, now time.Time) bool {
+	if p.isDue(a, now) != p.isDue(b, now) {
+		return p.isDue(a, now)
+	}
+	return a.beginsAt().Before(b.beginsAt())
+}
+
+func (t *task) beginsAt() time.Time { return cmp.Or(t.Rollout.NotBefore, t.Rollout.Started) }
+
+// isPending reports whether a task is a [PendingUpdate].
+func (p *Participant) isPending(t *task, now time.Time) bool {
+	if !t.awaitsUpdate() || t.hasEnded() || now.Before(t.Rollout.NotBefore) {
+		return false
+	}
+	_, why := p.whyNot(t, now)
+	return !why.Has(reason.RolloutEnded, reason.RolloutRefused)
+}
+
+// ReportPlan reports the versions that a pending update will install.
+func (p *Participant) ReportPlan(rolloutID string, versions []string) {
+	t := p.find(rolloutID)
+	t.Progress.Preparation.Planned = new(rollout.PackagesOf(versions))
+	t.Progress.Preparation.Untried = rollout.Packages{}
+	if t.Target.Stage > t.Rollout.FirstStage {
+		t.planToCompare = versions
+	}
+}
+
+// ReportPrepareError reports why a pending update is not prepared, or with "" that the failure is over.
+func (p *Participant) ReportPrepareError(rolloutID, failure string, now time.Time) {
+	report := &p.find(rolloutID).Progress.Preparation
+	report.Error = line.Of(failure, maxWhy)
+	report.FailingSince = cmp.Or(report.FailingSince, now.UTC())
+	if failure == "" {
+		report.FailingSince = time.Time{}
+	}
+}
+
+// ForgetPreparation takes back ReportPlan and ReportPrepareError, if the machine still knows the rollout.
+func (p *Participant) ForgetPreparation(rolloutID string) {
+	if t := p.find(rolloutID); t != nil {
+		t.forgetPreparation()
+	}
+}
+
+func (t *task) forgetPreparation() {
+	t.Progress.Preparation = rollout.Preparation{}
+	t.planToCompare = nil
+}
+
+// FailPreparation ends the attempt of a pending update. Only an operator begins another attempt.
+func (p *Participant) FailPreparation(rolloutID string, why reason.Reason, now time.Time) {
+	t := p.find(rolloutID)
+	t.forgetPreparation()
+	p.progress(t, rollout.Failed, now, why)
+}
+
+// FinishUpToDate completes a pending update that has nothing to install.
+func (p *Participant) FinishUpToDate(rolloutID, unit string, findings rollout.Findings, now time.Time) {
+	t := p.find(rolloutID)
+	p.beginReport(t, rollout.Update{Unit: unit, Result: rollout.UpdateSucceeded, Packages: &rollout.Packages{}, Findings: findings})
+	p.progress(t, rollout.Done, now, reason.New(reason.Other, "it had nothing to install, and was not drained"))
+}
+
+// comparePlan finds the planned versions that no earlier stage has run, once the rollout lets the machine go.
+func (p *Participant) comparePlan(ctx context.Context, t *task) error {
+	if len(t.planToCompare) == 0 || t.Progress.Reason.Code != "" {
+		return nil
+	}
+	untried, err := p.findUntried(ctx, t, t.planToCompare)
+	if err != nil {
+		return err
+	}
+	t.Progress.Preparation.Untried = untried
+	t.planToCompare = nil
+	return nil
+}
