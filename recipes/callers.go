@@ -15,17 +15,13 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// callerGroups has a group for each client and TTL with running calls of WithLock and its siblings. It is a global because those calls
-// get only etcd's client, which has no room for our state.
-var callerGroups refCounted[groupKey, *callerGroup]
-
 // groupKey is what calls must have in common to share a session.
 type groupKey struct {
 	client     *clientv3.Client
 	ttlSeconds int64
 }
 
-// callerGroup is what the concurrent calls of one client share. A session for each would overload the store: its
+// callerGroup is what the calls of one client share. A session for each would overload the store: its
 // streams each cost a login.
 type callerGroup struct {
 	groupKey
@@ -49,8 +45,6 @@ type target struct{ kind, name string }
 
 func (t target) isHeldBy(h *Hold) bool { return t == target{h.entry.what, h.entry.name()} }
 
-func newCallerGroup(key groupKey) *callerGroup { return &callerGroup{groupKey: key} }
-
 // joinSession returns a session that has room for one more caller, until leave.
 func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	g.mu.Lock()
@@ -69,14 +63,21 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	}
 }
 
-// leave ends a call. The last caller closes the sessions, and waits for the store until ctx ends.
+// isReusable reports whether a group without calls has exactly one session, whose renewals are on time. A session that
+// has missed a renewal could expire just after the next grant. The further sessions of a burst are not worth renewing.
+func (g *callerGroup) isReusable() bool {
+	if len(g.sessions) != 1 {
+		return false
+	}
+	s := g.sessions[0].current
+	return s != nil && s.Remaining() > s.validity()/2
+}
+
+// close closes the sessions of a group without calls, and waits for the store until ctx ends.
 //
 // After an outage each lease has its whole TTL again, and the next caller would wait behind its own process. So a revocation
 // without an answer goes on until the store is back or the client is closed.
-func (g *callerGroup) leave(ctx context.Context) {
-	if last := callerGroups.leave(g.groupKey); !last {
-		return
-	}
+func (g *callerGroup) close(ctx context.Context) {
 	for _, s := range g.sessions {
 		if storeerr.IsTransient(s.closeWithin(ctx)) {
 			go func() { _ = s.current.revoke(g.client.Ctx(), s.current.lease) }() // if the store refuses, the lease expires
@@ -132,11 +133,7 @@ func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire ac
 // acquireThroughOutages calls acquire, and again with a new session after each outage.
 func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire acquirer, onlyIfFree bool) (*Hold, error) {
 	for {
-		var hold *Hold
-		s, err := sessions.Session(ctx)
-		if err == nil {
-			hold, err = acquire(ctx, s, onlyIfFree)
-		}
+		hold, err := acquireInLiveSession(ctx, sessions, acquire, onlyIfFree)
 		if !IsOutage(err) || ctx.Err() != nil {
 			return hold, err
 		}
@@ -144,4 +141,24 @@ func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acqui
 			return nil, errors.Join(ctx.Err(), err)
 		}
 	}
+}
+
+// acquireInLiveSession calls acquire, and once more if the session turns out to have ended before the caller could enter
+// a queue. An idle session hears late that its lease was revoked, or that the store was restored.
+func acquireInLiveSession(ctx context.Context, sessions *SessionProvider, acquire acquirer, onlyIfFree bool) (*Hold, error) {
+	s, err := sessions.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	created := s.created.Load()
+	hold, err := acquire(ctx, s, onlyIfFree)
+	hasEnded := errors.Is(err, ErrLeaseGone) || errors.Is(err, ErrEpochChanged)
+	if !hasEnded || s.created.Load() > created {
+		return hold, err
+	}
+	s, err = sessions.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return acquire(ctx, s, onlyIfFree)
 }

@@ -163,6 +163,7 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 		e.lastHeader.Store(last.Header)
 		if last.Succeeded {
 			e.revision = last.Header.Revision
+			e.session.created.Add(1)
 			return nil
 		}
 		return e.recognize(last.Responses[reads:])

@@ -218,6 +218,13 @@ func (h *Hold) finishWithin(ctx context.Context) (lost, unconfirmed error) {
 	}
 }
 
+// leftNothing reports whether the store has confirmed the release of an intact hold, and needed no tombstone for it.
+func (h *Hold) leftNothing() bool {
+	h.release.Lock()
+	defer h.release.Unlock()
+	return h.released && h.result == nil && !h.entry.ambiguous()
+}
+
 // removeLater continues the removal in the background. An attached session leaves that to its caller.
 func (h *Hold) removeLater(remove removeFunc) {
 	if e := h.entry; !e.session.attached && !h.removing {

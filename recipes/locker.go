@@ -132,20 +132,20 @@ func (l Locker) holdOnce(
 	}
 	ctx, stop := join(ctx, client.Ctx())
 	defer stop()
-	group := callerGroups.join(groupKey{client, cmp.Or(l.TTLSeconds, DefaultTTLSeconds)}, newCallerGroup)
-	hold, err := l.acquire(ctx, group, t, acquire)
+	group := callerGroups.join(groupKey{client, cmp.Or(l.TTLSeconds, DefaultTTLSeconds)})
+	hold, err := l.acquire(ctx, group.callerGroup, t, acquire)
 	if err != nil {
 		stop() // the wait is over, whatever has ended it
 		cleanup, cancel := cleanupContext(ctx)
 		defer cancel()
-		group.leave(cleanup)
+		callerGroups.leave(cleanup, group, false)
 		return err
 	}
 	defer func() { // also if f panics
 		cleanup, cancel := cleanupContext(ctx)
 		defer cancel()
 		err = errors.Join(err, releaseAfterWork(cleanup, hold))
-		group.leave(cleanup)
+		callerGroups.leave(cleanup, group, err == nil && hold.leftNothing())
 	}()
 	return hold.call(ctx, carryToken(f))
 }

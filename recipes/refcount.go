@@ -24,14 +24,13 @@ func (r *refCounted[K, V]) join(key K, create func(K) V) V {
 }
 
 // leave removes a user, and with the last one the value.
-func (r *refCounted[K, V]) leave(key K) (last bool) {
+func (r *refCounted[K, V]) leave(key K) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.users[key]--
 	if r.users[key] > 0 {
-		return false
+		return
 	}
 	delete(r.users, key)
 	delete(r.values, key)
-	return true
 }

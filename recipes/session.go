@@ -126,6 +126,7 @@ type Session struct {
 	stream  atomic.Pointer[watchStream] // for new watches
 	shared  *sharedWatch
 	waiting atomic.Int32 // calls that wait for events of a watch
+	created atomic.Int64 // entries that the store has created with the lease
 	// onCoordd says that the store is coordd, as the header of each keepalive stream tells. coordd starts a watch at a past
 	// revision at once, and reports turns. On etcd such a watch waits until the store catches it up, up to 100 ms. So there a
 	// watch starts at the present, and a read follows it. That works on coordd too.
