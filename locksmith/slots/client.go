@@ -39,6 +39,7 @@ type ClientConfig struct {
 	SecretFile  string // the cluster's secret; its holder is root
 
 	// Paced is for a program that runs on thousands of machines: while its requests time out, it sends only one at a time.
+	// It also keeps its connections through a stall of up to 15 s, which is too long for the holder of a short lease.
 	Paced bool
 	// LogsInLater is for a program that must start while the store is away: its first request logs in, and not NewClient.
 	LogsInLater bool
@@ -57,7 +58,7 @@ func NewClient(c ClientConfig) (*clientv3.Client, error) {
 	config.DialTimeout = c.Timeout
 	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(addDialError))
 	if c.Paced {
-		config.DialOptions = append(config.DialOptions, pacing.DialOption())
+		pacing.Configure(&config)
 	}
 	if c.LogsInLater && config.Username != "" {
 		login := &lateLogin{}

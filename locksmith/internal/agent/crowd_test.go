@@ -131,7 +131,8 @@ func (c *crowd) connect(machine int, m *meter) (*clientv3.Client, error) {
 	config := c.configure(machine)
 	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithStatsHandler(m))
 	if machine >= 0 {
-		config.DialOptions = append(config.DialOptions, pacing.DialOption(), grpc.WithChainUnaryInterceptor(c.bottleneck.intercept))
+		pacing.Configure(&config)
+		config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(c.bottleneck.intercept))
 	}
 	return connection.New(config)
 }

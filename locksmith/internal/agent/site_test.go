@@ -121,7 +121,6 @@ func (s *site) configOf(machine int) clientv3.Config {
 		if s.isBalanced {
 			config.Endpoints = config.Endpoints[machine%len(config.Endpoints):][:1]
 		}
-		config.DialKeepAliveTimeout = time.Minute // the machines wait for each other's CPU time, and would blame the members
 		from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(machine/250), byte(1+machine%250))}}
 		config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return s.dial(ctx, &from, address)

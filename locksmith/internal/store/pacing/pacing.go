@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,8 +27,15 @@ const (
 	maxPacedAnswers = 60 // well above what an agent needs to report after an outage
 )
 
-// DialOption paces one client.
-func DialOption() grpc.DialOption { return grpc.WithChainUnaryInterceptor(newPacer().intercept) }
+// pingTimeout lets connections outlast a stall of the store. Otherwise the handshakes and logins of the whole fleet would
+// reach the store just when it has a backlog. A client still leaves a dead member well within an agent's lease.
+const pingTimeout = 15 * time.Second
+
+// Configure paces the one client that is made from config.
+func Configure(config *clientv3.Config) {
+	config.DialKeepAliveTimeout = pingTimeout
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(newPacer().intercept))
+}
 
 type pacer struct {
 	mu       sync.Mutex
