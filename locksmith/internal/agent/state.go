@@ -53,7 +53,7 @@ var states = [...]struct {
 	},
 	Blocked: {
 		name:  "blocked",
-		means: "a blocker, a paused rollout or the policy forbids the reboot, or the agent has stopped trying",
+		means: "a blocker, a paused rollout or the policy forbids the reboot, an update is not prepared yet, or the agent has stopped trying",
 		next:  []State{Idle, Closed, Queued, Holding, Verifying},
 	},
 	Queued: {
