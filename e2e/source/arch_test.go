@@ -1,8 +1,6 @@
 //go:build !race
 
-// Package arch tests the rules of the code that no linter knows, such as which files may start goroutines.
-// The layers are in .golangci.yml. These tests only read files, so the race detector would only slow them down.
-package arch
+package source
 
 import (
 	"encoding/json"

@@ -1,6 +1,6 @@
 //go:build !race
 
-package arch
+package source
 
 import (
 	"fmt"
@@ -186,7 +186,7 @@ func pagesNamedInCode(t *testing.T, tree fs.FS) (problems []string) {
 			return err
 		case entry.IsDir() && notSource.MatchString(entry.Name()):
 			return fs.SkipDir
-		case !entry.Type().IsRegular() || name == "docs_test.go":
+		case !entry.Type().IsRegular() || name == "e2e/source/docs_test.go":
 			return nil
 		}
 		for line := range strings.Lines(readText(t, tree, name)) {

@@ -1,6 +1,6 @@
 //go:build !race
 
-package arch
+package source
 
 import (
 	"os"
