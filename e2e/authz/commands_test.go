@@ -179,6 +179,7 @@ var notRun = map[string][]string{
 	"needs systemd; see e2e/machines": {
 		"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload",
 		"locksmithctl service lead", "locksmithctl service timer", "locksmithctl service fence", "locksmithd run-update",
+		"locksmithd prepare-upgrade", "locksmithd upgrade",
 	},
 }
 

@@ -24,8 +24,9 @@ const (
 func withUpgradeUnits(t *testing.T) func(*machines.Spec) {
 	t.Helper()
 	return func(s *machines.Spec) {
+		s.Programs = map[string]string{"/opt/locksmithd": testenv.Program(t, "locksmithd")}
 		s.Files["/usr/lib/locksmith/upgrade"] = deployed(t, "locksmith-upgrade")
-		for _, unit := range []string{aptUpgrade, dnfUpgrade} {
+		for _, unit := range []string{aptUpgrade, dnfUpgrade, "locksmith-prepare@.service"} {
 			s.Files["/usr/lib/systemd/system/"+unit] = deployed(t, unit)
 		}
 	}
@@ -80,6 +81,7 @@ func newUpgradeUnit(t *testing.T, name string) upgradeUnit {
 	m := f.Add(spec)
 	f.Start()
 	m.WaitBoots(harness.WithTimeout(t, time.Minute), 1)
+	execute(t, m, "cp", "/opt/locksmithd", "/usr/bin/") // a package cannot replace a mount
 	return upgradeUnit{t, m, name}
 }
 
@@ -92,13 +94,13 @@ func (u upgradeUnit) startUntil(text string) {
 
 func (u upgradeUnit) await(text string) {
 	u.Helper()
-	u.m.WaitJournal(harness.WithTimeout(u.T, 30*time.Second), u.name, text)
+	u.m.WaitJournal(harness.WithTimeout(u.T, rolloutTime), u.name, text)
 }
 
 // wantFailure runs the unit, which must fail and log the text.
 func (u upgradeUnit) wantFailure(text string) {
 	u.Helper()
-	if _, err := u.m.Exec(harness.WithTimeout(u.T, 30*time.Second), "systemctl", "start", u.name); err == nil {
+	if _, err := u.m.Exec(harness.WithTimeout(u.T, rolloutTime), "systemctl", "start", u.name); err == nil {
 		u.Fatalf("%s succeeds, want %q", u.name, text)
 	}
 	u.await(text)
@@ -174,9 +176,9 @@ func TestAptUpgradeUnit(t *testing.T) {
 	u.wantFailure("error processing package kernel")
 	publishDeb(t, m, deb{name: "kernel", version: "4"})
 
-	// Nothing interrupts dpkg, not even a package that replaces the script of the unit.
+	// Nothing interrupts dpkg, not even a package that replaces the program of the unit.
 	replacing := app("3", "")
-	replacing.files["usr/lib/locksmith/upgrade"] = strings.Replace(deployed(t, "locksmith-upgrade"), "\n", "\n# A new version.\n", 1)
+	replacing.files["usr/bin/locksmithd"] = "#!/bin/sh\nexec /opt/locksmithd \"$@\"\n"
 	publishDeb(t, m, replacing)
 	m.WriteFile("/run/postinst", "")
 	execute(t, m, "systemctl", "start", "--no-block", aptUpgrade)
@@ -198,6 +200,7 @@ func TestAptUpgradeUnit(t *testing.T) {
 	u.wantFailure("cannot be installed: app.")
 	execute(t, m, "apt-mark", "hold", "app")
 	execute(t, m, "systemctl", "start", aptUpgrade)
+	execute(t, m, "sh", "/usr/lib/locksmith/upgrade", "apt", "-o", "Acquire::Retries=0") // as in a copy of an earlier unit
 	execute(t, m, "apt-mark", "unhold", "app")
 	publishDeb(t, m, app("5", "Conflicts: kernel\n"))
 	u.wantFailure("remove is disabled")
@@ -227,7 +230,9 @@ func publishRPM(t *testing.T, m *machines.Machine, name, version, requires, scri
 	return repository + "/" + file
 }
 
-func TestDNFUpgradeUnit(t *testing.T) {
+// newDNFUnit returns a machine whose only repository is that of [publishRPM].
+func newDNFUnit(t *testing.T) upgradeUnit {
+	t.Helper()
 	testenv.NeedProgram(t, "dnf")
 	testenv.NeedProgram(t, "rpmbuild")
 	u := newUpgradeUnit(t, dnfUpgrade)
@@ -235,6 +240,12 @@ func TestDNFUpgradeUnit(t *testing.T) {
 	m.WriteFile("/etc/dnf/dnf.conf", "[main]\nplugins=0\n")
 	m.WriteFile("/etc/dnf/vars/releasever", "1\n")
 	m.WriteFile("/etc/yum.repos.d/local.repo", "[local]\nbaseurl=file://"+repository+"\nskip_if_unavailable=1\n")
+	return u
+}
+
+func TestDNFUpgradeUnit(t *testing.T) {
+	u := newDNFUnit(t)
+	m := u.m
 	// /bin/sh is not a package here, so the scripts are in Lua.
 	lua := func(section, shell string) string {
 		return section + " -p <lua>\nos.execute('" + strings.TrimSpace(shell) + "')\n"
@@ -256,7 +267,7 @@ func TestDNFUpgradeUnit(t *testing.T) {
 	u.wantOutput("done", "cat", "/srv/posttrans")
 
 	publishRPM(t, m, "library", "3", "", "%post -p <lua>\nerror('broken')\n")
-	u.wantFailure("The script of a package has failed")
+	u.wantFailure("the script of a package has failed")
 
 	publishRPM(t, m, "app", "3", "missing", "")
 	u.wantFailure("nothing provides missing")

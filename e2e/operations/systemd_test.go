@@ -115,11 +115,11 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 	}
 	checkUnits(t, arguments...)
-	if len(services) != 10 {
-		t.Errorf("the services are %q, want ten", services)
+	if len(services) != 11 {
+		t.Errorf("the services are %q, want eleven", services)
 	}
 	for _, service := range services {
-		if name := filepath.Base(service); name == "locksmith-apt-upgrade.service" || name == "locksmith-dnf-upgrade.service" {
+		if name := filepath.Base(service); strings.HasSuffix(name, "-upgrade.service") || strings.HasPrefix(name, "locksmith-prepare@") {
 			continue // a package manager cannot be sandboxed: packages and their scripts may change anything
 		}
 		threshold := "25"

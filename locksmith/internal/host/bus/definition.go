@@ -12,7 +12,9 @@ type Definition struct {
 	Commands         [][]string // of ExecStart= and of the settings that run before and after it; variables are not expanded
 	Environment      []string   // KEY=value
 	EnvironmentFiles []EnvironmentFile
-	IsTransient      bool // made at run time, as by systemd-run
+	Dependencies     []string // the units that start with it
+	HasOwnView       bool     // it has a network, mounts or credentials that other services lack
+	IsTransient      bool     // made at run time, as by systemd-run
 }
 
 // EnvironmentFile is a value of EnvironmentFile=.
@@ -44,6 +46,17 @@ func (Systemd) Definition(ctx context.Context, name string) (Definition, error) 
 	var d Definition
 	d.Environment, _ = all["Environment"].Value().([]string)
 	d.IsTransient, _ = all["Transient"].Value().(bool)
+	for _, key := range []string{"Requires", "Wants", "BindsTo"} {
+		units, _ := all[key].Value().([]string)
+		d.Dependencies = append(d.Dependencies, units...)
+	}
+	network, _ := all["NetworkNamespacePath"].Value().(string)
+	d.HasOwnView = network != ""
+	for _, key := range []string{"BindPaths", "BindReadOnlyPaths", "LoadCredential", "LoadCredentialEncrypted"} {
+		if entries, _ := all[key].Value().([][]any); len(entries) > 0 {
+			d.HasOwnView = true
+		}
+	}
 	if d.EnvironmentFiles, err = optionalList[EnvironmentFile](all, "EnvironmentFiles"); err != nil {
 		return Definition{}, err
 	}

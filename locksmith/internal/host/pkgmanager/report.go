@@ -64,8 +64,9 @@ type Report struct {
 	RemovedKernels []string `json:"removed_kernels,omitempty"`
 }
 
-// RunDir holds requests and reports, so none outlasts a boot.
-const RunDir = "/run/locksmith"
+// RunDir holds requests and reports, so none outlasts a boot. Root acts on these files, and /run/locksmith can
+// belong to another user.
+const RunDir = "/run/locksmith-upgrade"
 
 // Mailbox holds one request and its report. Its value is the common beginning of their paths. The agent uses a mailbox
 // only while the unit does not run.

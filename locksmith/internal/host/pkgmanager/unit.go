@@ -44,8 +44,9 @@ func (u Unit) Manager() string {
 // Preparer returns the name of the service that prepares the updates of a shipped unit.
 func (u Unit) Preparer() string { return "locksmith-prepare@" + u.Manager() + ".service" }
 
-// CanPrepare reports whether the unit is a shipped one that runs only its shipped command. A command of the operator
-// may set up the repository, or update more than packages, so no preparation could tell what such a unit will do.
+// CanPrepare reports whether the unit is a shipped one that runs only its shipped command. A command, a service or
+// a mount that the operator has added may set up the repository, or update more than packages. No preparation could
+// tell what such a unit will do.
 func (u Unit) CanPrepare(ctx context.Context) (bool, error) {
 	if u.Manager() == "" {
 		return false, nil
@@ -53,6 +54,10 @@ func (u Unit) CanPrepare(ctx context.Context) (bool, error) {
 	definition, err := u.Systemd.Definition(ctx, u.Name)
 	if err != nil {
 		return false, err
+	}
+	startsService := slices.ContainsFunc(definition.Dependencies, func(unit string) bool { return strings.HasSuffix(unit, ".service") })
+	if startsService || definition.HasOwnView {
+		return false, nil
 	}
 	shipped := []string{"upgrade", u.Manager(), "--", "$UPGRADE_OPTIONS"}
 	for _, argv := range definition.Commands {

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/locksmith/app"
+)
+
+func newUpgradeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "upgrade apt|dnf [-- OPTION...]",
+		Short: "Install this machine's updates; the shipped update units run this",
+		Long: `upgrade finishes an interrupted update, removes unused kernels, installs all updates, and runs needrestart.
+The options are for apt-get or dnf. It takes no slot and drains nothing.
+To update machines in turn, run: locksmithctl rollout start --update`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return app.Upgrade(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
+		},
+	}
+}
+
+func newPrepareCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "prepare-upgrade apt|dnf [-- OPTION...]",
+		Short: "Record and download updates; locksmith-prepare@.service runs this",
+		Long: `prepare-upgrade records or downloads the versions that a rollout will install, as the agent has requested.
+It installs nothing. The options are for apt-get or dnf.`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return app.PrepareUpgrade(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
+		},
+	}
+}

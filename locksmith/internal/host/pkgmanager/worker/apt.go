@@ -1,0 +1,192 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	debversion "pault.ag/go/debian/version"
+)
+
+// apt is the manager of Debian and its derivatives.
+type apt struct {
+	*runner
+	options options
+}
+
+// command returns a command line of apt-get or apt-cache. The operator's options override the defaults, but not args.
+func (a *apt) command(program string, in index, operators []string, args ...string) []string {
+	argv := []string{program, "--quiet"}
+	for _, setting := range []string{
+		"APT::Get::Assume-Yes=true",
+		"APT::Get::Remove=false",
+		"APT::Get::AutomaticRemove=false",
+		"APT::Get::Never-Include-Phased-Updates=true", // phasing chooses by machine ID, and could pass over the canary
+		"APT::Update::Error-Mode=any",
+		"DPkg::Lock::Timeout=-1",
+		"DPkg::Use-Pty=false",
+		"DPkg::Options::=--force-confdef",
+		"DPkg::Options::=--force-confold",
+	} {
+		argv = append(argv, "-o", setting)
+	}
+	argv = append(argv, operators...)
+	if in != systemIndex {
+		dir := string(in)
+		argv = append(argv, "-o", "Dir::State::Lists="+dir+"/lists", "-o", "Dir::Cache="+dir, "-o", "Dir::Cache::Archives="+dir+"/archives")
+	}
+	return append(argv, args...)
+}
+
+func (a *apt) distUpgrade(in index, args ...string) []string {
+	return append(a.command("apt-get", in, a.options.upgrade, args...), "--fix-broken", "dist-upgrade")
+}
+
+// setting returns a value of apt's configuration, or "". A key that ends with /d is a directory, and with /b a boolean.
+func (a *apt) setting(ctx context.Context, key string) (string, error) {
+	out, err := a.query(ctx, a.command("apt-config", systemIndex, a.options.general, "shell", "value", key)...)
+	return strings.Trim(strings.TrimPrefix(out, "value="), "'\n"), err
+}
+
+// refresh always updates the system's index, from which apt needs only the differences.
+func (a *apt) refresh(ctx context.Context, in index) error {
+	err := a.fetch(ctx, a.command("apt-get", systemIndex, a.options.refresh, "update")...)
+	if err != nil || in == systemIndex {
+		return err
+	}
+	for _, dir := range []string{"lists/partial", "archives/partial"} {
+		if err := os.MkdirAll(filepath.Join(string(in), dir), 0o755); err != nil {
+			return err
+		}
+	}
+	dir, err := a.setting(ctx, "Dir::State::Lists/d")
+	if err != nil {
+		return err
+	}
+	lists, err := filepath.Glob(filepath.Join(dir, "*_*")) // each is named after its URL, with underscores for slashes
+	if err != nil {
+		return err
+	}
+	lists = slices.DeleteFunc(lists, func(path string) bool { return !hasAnyPart(filepath.Base(path), "_Packages", "Release") })
+	if len(lists) == 0 {
+		return nil
+	}
+	// The lists of a local repository are symbolic links into it.
+	return a.fetch(ctx, append([]string{"cp", "--dereference", "--target-directory", string(in) + "/lists"}, lists...)...)
+}
+
+func hasAnyPart(text string, parts ...string) bool {
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
+}
+
+// Lines of apt's output. Each pattern captures a name and a version.
+var (
+	aptInstalls  = regexp.MustCompile(`(?m)^Inst (\S+) (?:\[\S+\] )?\((\S+) `)
+	aptUpgrades  = regexp.MustCompile(`(?m)^Inst (\S+) \[\S+\] \((\S+) `)
+	aptRemoves   = regexp.MustCompile(`(?m)^(?:Remv|Purg) (\S+) \[([^\s\]]+)\]`)
+	aptAvailable = regexp.MustCompile(`(?m)^ *(\S+) \| +(\S+) \| .* Packages$`)
+	aptInstalled = regexp.MustCompile(`(?m)^(\S+):\n  Installed: (\d\S*)$`)
+	aptCandidate = regexp.MustCompile(`(?m)^(\S+):\n  Installed: \d\S*\n  Candidate: (\d\S*)$`)
+)
+
+func findPackages(pattern *regexp.Regexp, text string) []pkg {
+	var found []pkg
+	for _, match := range pattern.FindAllStringSubmatch(text, -1) {
+		found = append(found, pkg{Name: match[1], Version: match[2]})
+	}
+	return found
+}
+
+func (a *apt) resolve(ctx context.Context, in index) (plan, error) {
+	out, err := a.query(ctx, a.distUpgrade(in, "--simulate")...)
+	if err != nil {
+		fmt.Fprint(a.log, out) // it names the packages
+		return plan{}, err
+	}
+	p := plan{install: findPackages(aptInstalls, out)}
+	removed := findPackages(aptRemoves, out) // the operator's options can allow that
+
+	// An update is kept back on purpose if apt would install it without holds, pins and phasing.
+	out, _ = a.query(ctx, a.distUpgrade(in, "--simulate", "--ignore-hold", "--allow-change-held-packages", // a failure excuses no update
+		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
+		"-o", "APT::Get::Never-Include-Phased-Updates=false",
+		"-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir::Etc::PreferencesParts=/dev/null")...)
+	p.keptBack = without(findPackages(aptUpgrades, out), p.install)
+
+	candidates, err := a.upgradable(ctx, in)
+	if err != nil {
+		return plan{}, err
+	}
+	held, err := a.query(ctx, "apt-mark", "showhold")
+	if err != nil {
+		return plan{}, err
+	}
+	explained := names(slices.Concat(p.install, p.keptBack, removed))
+	var missing []string
+	for _, candidate := range candidates {
+		switch {
+		case slices.Contains(explained, candidate.Name):
+		case slices.Contains(strings.Fields(held), candidate.Name):
+			p.keptBack = append(p.keptBack, candidate)
+		default:
+			missing = append(missing, candidate.Name)
+		}
+	}
+	if len(missing) > 0 {
+		return plan{}, fmt.Errorf("these updates cannot be installed: %s. To go on without them, run: apt-mark hold %[1]s", strings.Join(missing, " "))
+	}
+	return p, nil
+}
+
+// upgradable returns the candidates that differ from the installed versions. The list that apt-get prints as kept back
+// is no substitute: apt 2.2 omits updates whose dependencies do not exist.
+func (a *apt) upgradable(ctx context.Context, in index) ([]pkg, error) {
+	installed, err := a.query(ctx, "dpkg-query", "--show", `--showformat=${binary:Package}\n`)
+	if err != nil {
+		return nil, err
+	}
+	out, err := a.query(ctx, append(a.command("apt-cache", in, a.options.general, "policy"), strings.Fields(installed)...)...)
+	return without(findPackages(aptCandidate, out), findPackages(aptInstalled, out)), err
+}
+
+// download takes no lock: it writes only to the record, and must not keep the operator from using apt.
+func (a *apt) download(ctx context.Context, in index) error {
+	return a.fetch(ctx, a.distUpgrade(in, "--download-only", "-o", "Debug::NoLocking=true")...)
+}
+
+func (a *apt) available(ctx context.Context, in index, names []string) ([]pkg, error) {
+	out, err := a.query(ctx, append(a.command("apt-cache", in, a.options.general, "madison"), names...)...)
+	return findPackages(aptAvailable, out), err
+}
+
+func (*apt) compareVersions(a, b string) int {
+	first, _ := debversion.Parse(a)  // dpkg installs no invalid version, so its order does not matter
+	second, _ := debversion.Parse(b) // likewise
+	return debversion.Compare(first, second)
+}
+
+func (a *apt) isInterrupted(ctx context.Context) (bool, error) {
+	out, err := a.query(ctx, "dpkg-query", "--show", `--showformat=${db:Status-Status}\n`)
+	unfinished := without(strings.Fields(out), []string{"installed", "config-files", "not-installed"})
+	journal, _ := filepath.Glob("/var/lib/dpkg/updates/[0-9]*") // the pattern is valid
+	return len(unfinished) > 0 || len(journal) > 0, err
+}
+
+func (a *apt) repair(ctx context.Context) error {
+	return a.change(ctx, "dpkg", "--force-confdef", "--force-confold", "--configure", "--pending")
+}
+
+func (a *apt) upgrade(ctx context.Context, in index) error {
+	return a.change(ctx, a.distUpgrade(in)...)
+}
+
+func (a *apt) autoremove(ctx context.Context) error {
+	if !a.options.autoremove {
+		return nil
+	}
+	return a.change(ctx, a.removal("autoremove")...)
+}

@@ -1,0 +1,163 @@
+package worker
+
+import (
+	"context"
+	_ "embed" // for needrestart.conf
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+)
+
+//go:embed needrestart.conf
+var needrestartConfig string
+
+const (
+	runDir       host.StateDir = pkgmanager.RunDir
+	restartsFile               = "needrestart.json"
+	configFile                 = "needrestart.conf"
+)
+
+// restarts is what the last update has done to services. needrestart sees only services that run, so without this
+// nothing would start a service again when the next update has mended its library.
+type restarts struct {
+	Stale  []string `json:"stale"`  // ran old code, and may have been restarted
+	Broken []string `json:"broken"` // had failed when the update ended
+}
+
+// restartServices makes services run the new code, so that the health checks judge it. It fails if a service does not
+// survive that: without a check for that service, the rollout would stop it on all machines.
+func (w *worker) restartServices(ctx context.Context) error {
+	stale, err := w.staleServices(ctx)
+	if errors.Is(err, exec.ErrNotFound) {
+		fmt.Fprintln(w.runner.log, "needrestart is not installed, so services may still run old code.")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(string(runDir), 0o755); err != nil {
+		return err
+	}
+	var last restarts
+	_, err = runDir.ReadJSON(restartsFile, &last)
+	w.warn("cannot tell which services the last update has restarted", err)
+
+	jobs := w.selectServices(ctx, stale, isJob)
+	stale = without(stale, slices.Concat(jobs, w.selectServices(ctx, stale, hasFailed)))
+	if err := w.needrestart(ctx, jobs); err != nil {
+		return err
+	}
+	for _, service := range w.selectServices(ctx, slices.Concat(last.Stale, last.Broken), hasFailed) {
+		w.warn("cannot start "+service+" again", w.startAgain(ctx, service))
+	}
+	broken := w.selectServices(ctx, slices.Concat(stale, last.Broken), hasFailed)
+	text, _ := json.Marshal(restarts{Stale: stale, Broken: broken}) // strings can always be encoded
+	w.warn("cannot note the restarted services", runDir.Write(restartsFile, string(text)))
+
+	w.report.OldCode, err = w.staleServices(ctx)
+	w.warn("cannot tell what still runs old code", err)
+	w.logList("Still running old code", w.report.OldCode)
+	if len(broken) > 0 {
+		return fmt.Errorf("these services do not start after the update: %s", strings.Join(broken, ", "))
+	}
+	return nil
+}
+
+// staleServices returns the services that use files which have been replaced.
+func (w *worker) staleServices(ctx context.Context) ([]string, error) {
+	out, err := w.runner.query(ctx, "needrestart", "-b", "-l", "-r", "l") // batch mode, libraries, only list
+	var services []string
+	for entry := range strings.Lines(out) {
+		name, isService := strings.CutPrefix(strings.TrimSpace(entry), "NEEDRESTART-SVC: ")
+		endsWithUpdate := strings.HasPrefix(name, "locksmith-")
+		if isService && !endsWithUpdate {
+			services = append(services, name)
+		}
+	}
+	return services, err
+}
+
+func (w *worker) needrestart(ctx context.Context, jobs []string) error {
+	if err := runDir.Write(configFile, needrestartConfig); err != nil {
+		return err
+	}
+	defaultMode := "l"                       // only list
+	if w.report.Step == pkgmanager.Install { // the agent's request proves that the machine is drained
+		defaultMode = "a"
+	}
+	argv := []string{"env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_MODE=" + defaultMode,
+		"LOCKSMITH_RUNNING_JOBS=" + strings.Join(jobs, " "), "needrestart", "-l", "-c", runDir.Path(configFile)}
+	if mode := os.Getenv("NEEDRESTART_MODE"); mode != "" {
+		argv = append(argv, "-r", mode)
+	}
+	if err := w.runner.change(ctx, argv...); err != nil {
+		return fmt.Errorf("needrestart has failed: %w", err)
+	}
+	return nil
+}
+
+func (w *worker) startAgain(ctx context.Context, service string) error {
+	if _, err := w.runner.query(ctx, "systemctl", "reset-failed", "--", service); err != nil {
+		return err
+	}
+	_, err := w.runner.query(ctx, "systemctl", "restart", "--", service)
+	return err
+}
+
+// selectServices returns the services that meet a condition, and those about which systemd does not answer.
+func (w *worker) selectServices(ctx context.Context, names []string, condition func(context.Context, string) (bool, error)) []string {
+	ctx, cancel := context.WithTimeout(ctx, busTimeout)
+	defer cancel()
+	var selected []string
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		if !strings.HasSuffix(name, ".service") { // needrestart also lists systemd itself
+			continue
+		}
+		isMet, err := condition(ctx, name)
+		w.warn("cannot read the state of "+name, err)
+		if isMet || err != nil {
+			selected = append(selected, name)
+		}
+	}
+	return selected
+}
+
+func hasFailed(ctx context.Context, name string) (bool, error) {
+	unit, err := bus.Systemd{}.Unit(ctx, name)
+	isCrashing := unit.Sub == "auto-restart" && unit.Result != "success"
+	return unit.Load == "loaded" && (unit.Active == "failed" || isCrashing), err
+}
+
+// isJob reports whether a restart would cut off work that ends by itself, or that runs under a lock.
+func isJob(ctx context.Context, name string) (bool, error) {
+	var systemd bus.Systemd
+	service, err := systemd.Service(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	definition, err := systemd.Definition(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	hasTimer := slices.ContainsFunc(service.Triggers, func(unit string) bool { return strings.HasSuffix(unit, ".timer") })
+	if service.OneShot || hasTimer || definition.IsTransient {
+		return true, nil
+	}
+	if service.Cgroup == "" {
+		return false, nil
+	}
+	processes, err := systemd.Processes(ctx, name)
+	return slices.ContainsFunc(processes, func(p bus.Process) bool {
+		program, _, _ := strings.Cut(p.Command, " ")
+		return slices.Contains([]string{"coordctl", "locksmithctl"}, filepath.Base(program))
+	}), err
+}
