@@ -36,6 +36,7 @@ func TestFloatingAddress(t *testing.T) {
 	s.sh(s.b, "systemctl restart nginx floating-address")
 	wantOnly(s.a, s.b)
 	s.await(s.b, "systemctl status lock-leader@nginx | grep 'Status:.*a leads since.*parts'")
+	s.await(s.c, servicesAreOK)
 	s.show(s.b, block("systemctl status"))
 	s.show(s.b, block("locksmithctl service move"))
 	wantOnly(s.b, s.a)

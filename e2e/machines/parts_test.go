@@ -185,8 +185,8 @@ func (s *services) reportHazards() {
 	s.sh(s.a, "systemd-run --unit=transient --property=PartOf=db.service sleep 1d; mkdir /sys/fs/cgroup/elsewhere; "+
 		"systemctl show --value --property=MainPID exporter >/sys/fs/cgroup/elsewhere/cgroup.procs")
 	s.awaitProblem("service_not_confined", "exporter.service can start on a standby, because another service uses it too")
-	s.awaitProblem("service_not_confined", "on a standby starts srv-disk-main.mount")
-	s.awaitProblem("service_not_confined", "on a standby starts systemd-fsck@dev-vdb.service")
+	s.awaitProblem("service_not_confined", "srv-disk-main.mount can run on a standby")
+	s.awaitProblem("service_not_confined", "systemd-fsck@dev-vdb.service can run on a standby")
 	s.awaitProblem("service_not_confined", "transient.service can start on a standby")
 	s.awaitProblem("service_not_confined", "a process of exporter.service has left its cgroup")
 	s.sh(s.a, "systemctl stop transient; systemd-run --unit=wrapper --property=PartOf=db.service "+

@@ -73,7 +73,7 @@ func (c *Candidate) lead(inSession, turn context.Context, s *store, leadership *
 // begin begins the term. If this machine is why it cannot, the error is a [failure].
 func (l *leader) begin(ctx context.Context, hold *recipes.Hold) (err error) {
 	if err = l.checkFit(ctx, leaderTemplate); err == nil {
-		l.term, err = l.beginTerm(ctx, hold, l.TTL, "COORDD_LOCK="+l.Name)
+		l.term, err = l.beginTerm(ctx, hold, l.TTL, "COORDD_LOCK="+l.Name, "XDG_SESSION_DESKTOP="+l.sessionLabel())
 	}
 	if err != nil && ctx.Err() == nil && hold.Valid() == nil && !errors.Is(err, ErrUnfit) {
 		return failure{err}
@@ -246,10 +246,10 @@ func (l *leader) watch(ctx context.Context) error {
 			}
 			return l.blame(ctx, err)
 		}
-		switch stopped := stoppedVitalPart(s); {
-		case stopped != nil:
-			l.setStatus(standby.Leading, "leading since %s, but %s is stopped", clockTime(l.began), stopped.ID)
-			l.setFailure(fmt.Sprintf("%s is stopped. To start it, run there: systemctl start %[1]s", stopped.ID))
+		switch why, remedy := l.whyNothingRuns(ctx, s); {
+		case why != "":
+			l.setStatus(standby.Leading, "leading since %s, but %s", clockTime(l.began), why)
+			l.setFailure(why + ". " + remedy)
 			if isReported {
 				isReported = l.store.SetRunning(ctx, time.Time{}) != nil
 			}
@@ -262,6 +262,17 @@ func (l *leader) watch(ctx context.Context) error {
 			l.setFailure(fmt.Sprintf("%s has been starting for more than %v", l.Unit.Name, l.Deadline))
 		}
 	}
+}
+
+// whyNothingRuns explains a service that is active without any of its daemons. For any other service, why is "".
+func (l *leader) whyNothingRuns(ctx context.Context, s *set) (why, remedy string) {
+	if stopped := stoppedVitalPart(s); stopped != nil {
+		return stopped.ID + " is stopped", "To start it, run there: systemctl start " + stopped.ID
+	}
+	if len(l.instances(s)) == 0 && l.standsForInstances(ctx, s) {
+		return l.Unit.Name + " has no instance", l.instanceRemedy()
+	}
+	return "", ""
 }
 
 // newMonitor puts a service on probation after a recent crash loop: it works only once it has outlived its last runs.

@@ -65,7 +65,7 @@ func (u *Unit) readSet(ctx context.Context) (*set, error) {
 		return nil, fmt.Errorf("status of %s: %w", u.Name, err)
 	}
 	s := &set{main: &main}
-	queue := slices.DeleteFunc(slices.Clone(main.Triggers), func(name string) bool { return !isSocket(name) })
+	queue := socketsOf(&main)
 	if !u.isJob() {
 		queue = append(queue, main.ConsistsOf...)
 	}
@@ -111,6 +111,13 @@ func isTarget(name string) bool  { return strings.HasSuffix(name, ".target") }
 
 func startsAtBoot(c *bus.Component) bool {
 	return slices.ContainsFunc(slices.Concat(c.WantedBy, c.RequiredBy), isTarget)
+}
+
+// starts reports whether a new leader starts a part: the part is enabled, or another unit of the set pulls it in.
+func (s *set) starts(part *bus.Component) bool {
+	return startsAtBoot(part) || slices.ContainsFunc(s.owned(), func(c *bus.Component) bool {
+		return slices.Contains(dependencies(c), part.ID)
+	})
 }
 
 // start queues the start of the service. It also starts the parts that the gate has skipped at the boot, and those in also.

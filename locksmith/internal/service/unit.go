@@ -22,6 +22,8 @@ type Systemd interface {
 	Timer(ctx context.Context, name string) (bus.Timer, error)
 	IsEnabled(ctx context.Context, unit string) (bool, error)
 	Processes(ctx context.Context, unit string) ([]bus.Process, error)
+	HasUnitFile(ctx context.Context, name string) (bool, error)
+	AllSessions(context.Context) ([]bus.Session, error)
 	RunningJobs(context.Context) (units []string, err error)
 	State(context.Context) (string, error)
 	Start(ctx context.Context, unit string) error
@@ -47,6 +49,15 @@ type Systemd interface {
 
 // Manager is the real service manager.
 type Manager struct{ bus.Systemd }
+
+// AllSessions asks logind only if it runs, because each call would try to start it.
+func (m Manager) AllSessions(ctx context.Context) ([]bus.Session, error) {
+	logind, err := m.Unit(ctx, "systemd-logind.service")
+	if err != nil || logind.Active != "active" {
+		return nil, err
+	}
+	return bus.Logind{}.AllSessions(ctx)
+}
 
 // The files in the directory of a unit. The generator names the first three, and one that is named after the holder's template.
 const (

@@ -3,6 +3,7 @@ package bus
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 )
 
@@ -14,7 +15,11 @@ type Component struct {
 	ConsistsOf []string // the loaded units that are PartOf= this one
 	Wants      []string
 	Requires   []string
+	BindsTo    []string
+	BoundBy    []string
+	Activates  []string // the units that this socket, timer, path or automount starts
 	Before     []string
+	IsSpecial  bool // systemd itself defines the unit, as it does network-online.target
 
 	WasActive                         bool   // its last start has succeeded
 	ControlPID                        uint32 // of ExecStartPre=, ExecStop= and the like
@@ -42,9 +47,11 @@ type Command struct {
 func (Systemd) Component(ctx context.Context, name string) (c Component, err error) {
 	var activated, deactivated, mainExited uint64
 	var lastMainPID uint32
+	var documentation []string
 	values := map[string]any{
 		"DropInPaths": &c.DropIns, "PartOf": &c.PartOf, "ConsistsOf": &c.ConsistsOf, "Wants": &c.Wants, "Requires": &c.Requires,
 		"Before": &c.Before, "ActiveEnterTimestampMonotonic": &activated, "ActiveExitTimestampMonotonic": &deactivated,
+		"BindsTo": &c.BindsTo, "BoundBy": &c.BoundBy, "Triggers": &c.Activates, "Documentation": &documentation,
 	}
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
@@ -54,6 +61,7 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 		})
 	}
 	c.Service, err = readService(ctx, name, values)
+	c.IsSpecial = slices.Contains(documentation, "man:systemd.special(7)")
 	c.WasActive = activated != 0 && activated >= c.Starts
 	hasOutlivedMain := c.MainPID == 0 && c.ExitStatus == 0 && (deactivated < activated || mainExited < deactivated)
 	c.IsStateOnly = c.RemainsAfterExit && (c.OneShot || lastMainPID == 0 || hasOutlivedMain)

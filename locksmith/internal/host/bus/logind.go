@@ -55,6 +55,8 @@ type Session struct {
 	Class      string    // user, greeter, lock-screen, background, manager, and later ones
 	State      string    // online, active, closing
 	Since      time.Time // of the login
+	Desktop    string    // XDG_SESSION_DESKTOP of the process that has opened the session
+	Scope      string    // the unit that has its processes
 }
 
 // isUser reports whether the session may belong to a person who would notice a reboot: it is not closing, and systemd
@@ -77,7 +79,13 @@ func (s Session) String() string {
 }
 
 // Sessions lists the sessions that may belong to people.
-func (Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
+func (l Logind) Sessions(ctx context.Context) ([]Session, error) {
+	all, err := l.AllSessions(ctx)
+	return slices.DeleteFunc(all, func(s Session) bool { return !s.isUser() }), err
+}
+
+// AllSessions also lists the sessions of programs, and those in which only background processes are left.
+func (Logind) AllSessions(ctx context.Context) (sessions []Session, err error) {
 	var listed []systemdlogin.Session
 	if err := logind.call(ctx, "ListSessions", nil, &listed); err != nil {
 		return nil, err
@@ -87,6 +95,7 @@ func (Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
 		var since uint64 // µs since 1970
 		_, err := allProperties(ctx, login1, one.Path, map[string]any{
 			"TTY": &s.TTY, "RemoteHost": &s.RemoteHost, "Class": &s.Class, "State": &s.State, "Timestamp": &since,
+			"Desktop": &s.Desktop, "Scope": &s.Scope,
 		})
 		if IsRefused(err, UnknownObject) {
 			continue // it has ended since it was listed
@@ -95,9 +104,7 @@ func (Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
 			return nil, fmt.Errorf("logind: session %s: %w", one.ID, err)
 		}
 		s.Since = time.UnixMicro(int64(since))
-		if s.isUser() {
-			sessions = append(sessions, s)
-		}
+		sessions = append(sessions, s)
 	}
 	return sessions, nil
 }

@@ -105,6 +105,15 @@ func (Systemd) IsEnabled(ctx context.Context, unit string) (bool, error) {
 	return state == "enabled" || state == "enabled-runtime", err
 }
 
+// HasUnitFile reports whether a unit or a template is installed. It loads no unit.
+func (Systemd) HasUnitFile(ctx context.Context, name string) (bool, error) {
+	err := manager.call(ctx, "GetUnitFileState", []any{name}, new(string))
+	if IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound") {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // Start queues a job that starts a unit, and does not wait for it. It first clears a failure, and with that the limit of starts.
 func (m Systemd) Start(ctx context.Context, unit string) error {
 	if err := m.ResetFailed(ctx, unit); err != nil {

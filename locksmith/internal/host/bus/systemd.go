@@ -28,6 +28,7 @@ type Unit struct {
 	Invocation string // differs after every start; empty for units that never ran
 	WantedBy   []string
 	RequiredBy []string
+	Upholds    []string // empty before systemd 249
 
 	// Not all types of units have the following fields.
 
@@ -69,6 +70,7 @@ func readUnit(ctx context.Context, name string, values map[string]any) (u Unit, 
 	all, err := allProperties(ctx, systemd1, at, values)
 	u.Invocation = hex.EncodeToString(id)
 	u.ID, _ = all["Id"].Value().(string)
+	u.Upholds, _ = all["Upholds"].Value().([]string)
 	u.Result, _ = all["Result"].Value().(string)
 	u.ExitStatus, _ = all["ExecMainStatus"].Value().(int32)
 	u.OneShot = all["Type"].Value() == "oneshot"

@@ -214,7 +214,10 @@ func (v service) GetAll(m dbus.Message, _ string) (map[string]any, *dbus.Error) 
 	at, _ := m.Headers[dbus.FieldPath].Value().(dbus.ObjectPath)
 	for _, s := range v.l.State().Sessions {
 		if s.ID == filepath.Base(string(at)) && s.ID != v.l.State().Ended {
-			return map[string]any{"TTY": s.TTY, "RemoteHost": s.RemoteHost, "Class": s.Class, "State": s.State, "Timestamp": uint64(s.Since.UnixMicro())}, nil
+			return map[string]any{
+				"TTY": s.TTY, "RemoteHost": s.RemoteHost, "Class": s.Class, "State": s.State, "Timestamp": uint64(s.Since.UnixMicro()),
+				"Desktop": s.Desktop, "Scope": s.Scope,
+			}, nil
 		}
 	}
 	return nil, dbus.NewError(bus.UnknownObject, []any{"Unknown object"})

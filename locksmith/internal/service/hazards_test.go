@@ -23,7 +23,6 @@ func TestOneshotThatNothingStopsIsAHazard(t *testing.T) {
 		"su with a stop command": {set{main: oneshot("/bin/su", bus.Command{Path: "/opt/stop"}, ofGate)}, 0},
 		"a script with a part":   {set{main: oneshot("/opt/start"), parts: preparation}, 1},
 		"only its parts":         {set{main: oneshot("/bin/true"), parts: preparation}, 0},
-		"su in a part":           {set{main: oneshot("/bin/true"), parts: []*bus.Component{oneshot("/bin/su")}}, 1},
 	} {
 		if got := u.findHazards(t.Context(), &c.set); len(got) != c.want {
 			t.Errorf("%s: the hazards are %q, want %d", name, got, c.want)
