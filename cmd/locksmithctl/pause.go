@@ -44,11 +44,7 @@ plan.`,
   locksmithctl resume --cluster`,
 		Args: cobra.NoArgs,
 	}, "resuming", func(ctx context.Context, _ []string) error {
-		r, err := s.fleet().Resume(ctx, cluster)
-		if err == nil {
-			defer s.fleet().WarnOfPausedUnits(ctx) // last, because it reads the whole fleet
-		}
-		return s.print(r, err)
+		return s.print(s.fleet().Resume(ctx, cluster))
 	})
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "end the pause of the whole cluster; pauses of single groups remain")
 	return cmd

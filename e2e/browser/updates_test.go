@@ -171,5 +171,6 @@ func testUpdate(t *testing.T, member string, store *clientv3.Client) {
 	p.photograph("update-unlock")
 	p.fill("reason", "it hangs")
 	p.confirm("Unlock")
+	p.sees("Warning: this does not stop the update of api-3")
 	p.seesInRow("api-3", "updating")
 }

@@ -7,6 +7,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/operator"
+	"github.com/coordd/coordd/locksmith/internal/operator/render"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -35,6 +37,11 @@ func (c *Client) warnOfEach(warnings []string) {
 	}
 }
 
+func (c *Client) remark(r operator.Remarks) {
+	render.Notes(c.Notes, r.Notes)
+	c.warnOfEach(r.Warnings)
+}
+
 // did says what a change did or, in a dry run, would do. It returns the error of a change that failed.
 func (c *Client) did(err error, value any, would, done string) (*Result, error) {
 	if err != nil {
@@ -60,4 +67,8 @@ func (c *Client) reports() *report.Reader {
 		return reader.DryRun()
 	}
 	return reader
+}
+
+func (c *Client) actions() *operator.Actions {
+	return &operator.Actions{Reports: c.reports(), Group: c.Group, By: c.By}
 }

@@ -15,18 +15,14 @@ import (
 
 // Hold gives a machine no slot for some time. With force, name may be an id that the store does not know.
 func (c *Client) Hold(ctx context.Context, name string, length time.Duration, reason string, force bool) (*Result, error) {
-	now := time.Now().UTC()
-	h := slots.MachineHold{By: c.By, Reason: reason, Since: now, Until: now.Add(length)}
-	held, err := plan.Hold(ctx, c.Group, name, h, force)
+	held, err := c.actions().Hold(ctx, name, length, reason, force)
 	if unknown, ok := errors.AsType[*plan.NameError](err); ok && unknown.Found == 0 {
 		return nil, &Error{Text: err.Error(), Hint: "Check --group. For the id of a FleetLock client, add --force."}
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, warning := range held.Warnings {
-		fmt.Fprintf(c.Notes, "Warning: %s.\n", line.Printable(warning))
-	}
+	c.remark(held.Remarks)
 	what := fmt.Sprintf("%s of group %s on hold until %s.\n", line.Printable(held.Name()), c.Group.Name(), held.Until.Local().Format(time.DateTime))
 	return c.did(nil, held, "Would put "+what, "Put "+what)
 }
@@ -43,7 +39,7 @@ func (c *Client) Holds(ctx context.Context) (*Result, error) {
 
 // Unhold ends the hold of a machine.
 func (c *Client) Unhold(ctx context.Context, name string) (*Result, error) {
-	h, err := plan.Unhold(ctx, c.Group, name, c.By, time.Now().UTC())
+	h, err := c.actions().Unhold(ctx, name)
 	if errors.Is(err, slots.ErrNotOnHold) {
 		return nil, &Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group '" + c.Group.Name() + "' hold"}
 	}

@@ -56,7 +56,7 @@ type Rollout struct {
 
 // StartRollout starts a rollout. That is nil in a dry run, and if there is nothing to do.
 func (c *Client) StartRollout(ctx context.Context, q RolloutRequest) (*Rollout, *Result, error) {
-	r, err := c.reports().Start(ctx, rollout.Request(q))
+	r, err := c.actions().StartRollout(ctx, rollout.Request(q))
 	if err != nil {
 		return nil, nil, err
 	}

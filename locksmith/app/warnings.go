@@ -11,8 +11,6 @@ import (
 
 	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
-	"github.com/coordd/coordd/locksmith/internal/operator/plan"
-	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -114,26 +112,5 @@ func (c *Client) warnIfFull(ctx context.Context) {
 	isFull := func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_NOSPACE }
 	if err == nil && slices.ContainsFunc(raised.Alarms, isFull) {
 		fmt.Fprintln(c.Notes, "Warning: the store is full, so no reboot begins.\n"+FullStoreAdvice)
-	}
-}
-
-// warnIfAwaited says that others still wait for a machine whose slot has been released. Without an answer,
-// it says nothing.
-func (c *Client) warnIfAwaited(ctx context.Context, id string) {
-	p, err := plan.Read(ctx, c.Group)
-	if err != nil {
-		return
-	}
-	for _, m := range p.Machines {
-		isLater := func(other plan.Machine) bool { return other.Stage > m.Stage }
-		if m.ID == id && m.IsBroken() && m.Down {
-			c.warn("%s", line.Printable(report.StillCounts(p.Group, &m)))
-		} else if m.ID == id && m.Failed && !m.IsAbsent() && slices.ContainsFunc(p.Machines, isLater) {
-			fmt.Fprintf(c.Notes, "Warning: later stages wait until %s passes its health checks, or has their stage.\n", line.Printable(m.Name()))
-		}
-		if m.ID == id && m.IsAbsent() && (m.Down || slices.ContainsFunc(p.Machines, isLater)) {
-			fmt.Fprintf(c.Notes, "Warning: %[1]s does not respond, so others may still wait for it. To go on without it, run: "+
-				"locksmithctl --group '%[2]s' forget '%[1]s'\n", line.Printable(m.Name()), p.Group)
-		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/notify"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
@@ -272,7 +273,8 @@ func (c *crowd) reboots() (n int) {
 
 // startRollout asks all machines to reboot.
 func (c *crowd) startRollout() *rollout.Rollout {
-	started, err := report.NewReader(c.operator, slots.DefaultPrefix).Start(c.Context(), rollout.Request{Group: crowdGroup, Reason: "a new kernel"})
+	actions := operator.Actions{Reports: report.NewReader(c.operator, slots.DefaultPrefix)}
+	started, err := actions.StartRollout(c.Context(), rollout.Request{Group: crowdGroup, Reason: "a new kernel"})
 	testenv.Must(c, err)
 	return &started.Rollout
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -101,11 +102,15 @@ func (f *fleet) node(name string) *node {
 	return f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return n.id == name })]
 }
 
+func (f *fleet) actionsOn(group *slots.Group) *operator.Actions {
+	return &operator.Actions{Reports: report.NewReader(f.client, slots.DefaultPrefix), Group: group, By: "ann"}
+}
+
 // override runs a command by which an operator decides that a machine does not count.
 func (f *fleet) override(verb string, group *slots.Group, name string) error {
 	n := f.node(name)
 	if verb == "forget" {
-		if _, err := plan.Forget(f.Context(), group, name, "ann", "", time.Now()); err != nil {
+		if _, err := f.actionsOn(group).Forget(f.Context(), name, ""); err != nil {
 			return err
 		}
 	} else {
@@ -132,17 +137,17 @@ func (f *fleet) changeRollout(verb, id, name string) error {
 	if err != nil {
 		return err
 	}
-	reader, decision := report.NewReader(f.client, slots.DefaultPrefix), rollout.Decision{At: time.Now()}
+	actions := f.actionsOn(f.group)
 	switch verb {
 	case "rollout retry":
-		_, err = reader.Retry(f.Context(), r, []string{name})
+		_, err = actions.Retry(f.Context(), r, []string{name})
 	case "rollout skip":
-		_, err = reader.Skip(f.Context(), r, []string{name}, decision)
+		_, err = actions.Skip(f.Context(), r, []string{name}, "")
 		if n := f.node(name); err == nil {
 			n.skippedIn = append(n.skippedIn, id)
 		}
 	case "rollout cancel":
-		_, err = reader.Cancel(f.Context(), id, decision)
+		_, err = actions.CancelRollout(f.Context(), id, "")
 	case "rollout resume":
 		_, err = f.rollouts.Resume(f.Context(), id, time.Now())
 	default:
@@ -153,7 +158,7 @@ func (f *fleet) changeRollout(verb, id, name string) error {
 
 func (f *fleet) retryAll(*node) (hasRetried bool) {
 	for _, r := range f.activeRollouts() {
-		_, err := report.NewReader(f.client, slots.DefaultPrefix).Retry(f.Context(), r, nil) // it fails if no machine has
+		_, err := f.actionsOn(f.group).Retry(f.Context(), r, nil) // it fails if no machine has
 		hasRetried = hasRetried || err == nil
 	}
 	f.notifyFollowers()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/overview"
@@ -69,7 +70,8 @@ func TestForgettingLastsUntilTheMachineIsHealthy(t *testing.T) {
 	inPair(t, func(one, two *world) {
 		later := one.peer("later", 1)
 		one.becomes("nginx is down")
-		_, err := plan.Forget(one.Context(), one.group, "one", "ann", "", one.now)
+		actions := operator.Actions{Group: one.group, By: "ann"}
+		_, err := actions.Forget(one.Context(), "one", "")
 		testenv.Must(t, err)
 		one.restart()
 		one.settle()

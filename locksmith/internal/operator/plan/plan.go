@@ -7,6 +7,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -128,6 +130,25 @@ func (p *Plan) HealthWarnings() []string {
 	}
 	return []string{"these agents are of an earlier release, and go down beside unhealthy machines until you upgrade them: " +
 		line.Few(p.IgnoreUnhealthy, ", ", maxNamesShown)}
+}
+
+// ScheduleNotes names the agents of Unscheduled, if there are any.
+func (p *Plan) ScheduleNotes() []string {
+	const maxNames = 20
+	if len(p.Unscheduled) == 0 {
+		return nil
+	}
+	return []string{"Agents of an earlier release ignore the group's windows, blackouts, pause between machines and holds: " +
+		line.Few(p.Unscheduled, ", ", maxNames)}
+}
+
+// PausedUnitNotes returns a note for each group of PausedUnits.
+func (p *Plan) PausedUnitNotes() (notes []string) {
+	const note = "Restarts in group %[1]s are PAUSED by %[2]s. To end that, run: locksmithctl --group '%[1]s' resume"
+	for _, group := range slices.Sorted(maps.Keys(p.PausedUnits)) {
+		notes = append(notes, fmt.Sprintf(note, group, p.PausedUnits[group].By))
+	}
+	return notes
 }
 
 // OpenRollout is a rollout that may still make machines act, or keeps them from it.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -44,7 +43,7 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 				line.Printable(p.By), p.Since.Local().Format(time.DateTime), line.Printable(p.Reason))
 		}
 	}
-	PausedUnits(w, p)
+	Notes(w, p.PausedUnitNotes())
 	if len(p.Outdated) > 0 {
 		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
 			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
@@ -63,7 +62,7 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 	for _, warning := range p.CanaryWarnings {
 		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
 	}
-	Unscheduled(w, p.Unscheduled)
+	Notes(w, p.ScheduleNotes())
 	printWithoutZone(w, p)
 	for _, warning := range p.SharedMembers.Warnings() {
 		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
@@ -120,14 +119,6 @@ func printOpenRollouts(w io.Writer, rollouts []plan.OpenRollout) {
 		if r.Binds.Code != "" {
 			fmt.Fprintf(w, "Its machines do not reboot for their own updates either: %s.\n", r.Binds)
 		}
-	}
-}
-
-// PausedUnits names the paused groups of restarts.
-func PausedUnits(w io.Writer, p *plan.Plan) {
-	for _, group := range slices.Sorted(maps.Keys(p.PausedUnits)) {
-		fmt.Fprintf(w, "Restarts in group %[1]s are PAUSED by %[2]s. To end that, run: locksmithctl --group '%[1]s' resume\n",
-			line.Printable(group), line.Printable(p.PausedUnits[group].By))
 	}
 }
 
@@ -211,14 +202,6 @@ func printDamage(w io.Writer, damaged []*slots.DamagedError) {
 	}
 	if more := len(damaged) - maxDamageShown; more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
-	}
-}
-
-// Unscheduled names the machines that ignore the group's schedule.
-func Unscheduled(w io.Writer, machines []string) {
-	if len(machines) > 0 {
-		fmt.Fprintf(w, "Agents of an earlier release ignore the group's windows, blackouts, pause between machines and holds: %s\n",
-			line.Printable(line.Few(machines, ", ", maxNamesInCell)))
 	}
 }
 

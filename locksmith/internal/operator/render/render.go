@@ -3,6 +3,8 @@ package render
 
 import (
 	"cmp"
+	"fmt"
+	"io"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
@@ -22,3 +24,10 @@ func age(since time.Time) string {
 
 // Few returns the first few names, for one line.
 func Few(names []string) string { return line.Printable(line.Few(names, ", ", maxNamesInLine)) }
+
+// Notes writes each note on a line.
+func Notes(w io.Writer, notes []string) {
+	for _, note := range notes {
+		fmt.Fprintln(w, line.Printable(note))
+	}
+}

@@ -261,8 +261,3 @@ func Rollouts(w io.Writer, group string, rollouts []report.Brief) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.ID, Cell(r.Group), r.Begins.Local().Format(minuteLayout), r.State, r.Summary, actionText(&r.Rollout))
 	}
 }
-
-// Change writes what was done to some machines of a rollout.
-func Change(w io.Writer, done string, c *report.Change) {
-	fmt.Fprintf(w, "%s %s in rollout %s of group %s.\n", done, Few(c.Machines), c.ID, line.Printable(c.Group))
-}

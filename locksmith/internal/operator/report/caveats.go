@@ -52,8 +52,8 @@ func (c *Caveats) warn(text string, names []string, advice string) {
 	c.Warnings = append(c.Warnings, text)
 }
 
-// doubt adds a warning if there is an error.
-func (c *Caveats) doubt(err error) {
+// Doubt adds a warning if there is an error.
+func (c *Caveats) Doubt(err error) {
 	if err != nil {
 		c.Warnings = append(c.Warnings, "cannot tell which machines go down anyway: "+err.Error())
 	}
@@ -61,17 +61,17 @@ func (c *Caveats) doubt(err error) {
 
 const pauseCluster = "To stop all, run: locksmithctl pause --cluster --reason WHY"
 
-// pauseCaveats returns what the pause of a group or, with "", of the cluster does not stop.
-func (rd *Reader) pauseCaveats(ctx context.Context, group string) (c Caveats) {
+// PauseCaveats returns what the pause of a group or, with "", of the cluster does not stop.
+func (rd *Reader) PauseCaveats(ctx context.Context, group string) (c Caveats) {
 	fleet, err := rd.Fleet(ctx)
 	if err != nil {
-		c.doubt(err)
+		c.Doubt(err)
 		return c
 	}
 	u := &c.Unaffected
 	if group != "" && !unitname.IsGroup(group) {
 		u.Groups, err = rd.otherGroups(ctx, fleet, group)
-		c.doubt(err)
+		c.Doubt(err)
 	}
 	for _, r := range fleet.Holders() {
 		if group == "" || r.Group == group || r.Home == group {
@@ -144,8 +144,8 @@ func (rd *Reader) fleetLockClients(ctx context.Context, group string) (ids []str
 	return slices.Compact(ids), err
 }
 
-// rolloutCaveats returns who goes down whatever a rollout says that has just been started, paused or canceled.
-func (rd *Reader) rolloutCaveats(ctx context.Context, v *rollout.View, fleet *slots.Snapshot, now time.Time) (c Caveats) {
+// RolloutCaveats returns who goes down whatever a rollout says that has just been started, paused or canceled.
+func (rd *Reader) RolloutCaveats(ctx context.Context, v *rollout.View, fleet *slots.Snapshot, now time.Time) (c Caveats) {
 	u := &c.Unaffected
 	for _, m := range v.Targets {
 		if m.Progress.State == rollout.Down || m.Progress.State == rollout.Updating { // its last checks may still stop it
@@ -157,13 +157,13 @@ func (rd *Reader) rolloutCaveats(ctx context.Context, v *rollout.View, fleet *sl
 		return c
 	}
 	bound, err := rd.boundByOthers(ctx, v, &c, now)
-	c.doubt(err)
+	c.Doubt(err)
 	if g := fleet.Groups[v.Group]; g != nil && !isHalted(fleet, v.Group) {
 		hasUsers, err := rd.store.HasUsers(ctx)
-		c.doubt(err)
+		c.Doubt(err)
 		u.addAgents(v, g, bound, hasUsers)
 		u.FleetLock, err = rd.fleetLockClients(ctx, v.Group)
-		c.doubt(err)
+		c.Doubt(err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(fleet.Groups)) {
 		if name != v.Group && !isHalted(fleet, name) && slices.ContainsFunc(fleet.Groups[name].Agents, willReboot) {
@@ -240,3 +240,6 @@ func (u *Unaffected) addAgents(v *rollout.View, g *slots.GroupView, bound machin
 func readsRollouts(c *slots.Consent) bool {
 	return c != nil && (c.Reboot || c.Update != "" || len(c.Restart) > 0) && c.Obstacle == ""
 }
+
+// isEarlier reports whether an agent knows neither updates nor the policy rollouts_only.
+func isEarlier(a slots.Status) bool { return a.Rollouts == nil || !a.Rollouts.KnowsUpdates }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/fleetlock"
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -27,7 +28,8 @@ func (f *fleet) fleetLock(group, id string) *slots.Slot {
 }
 
 func (f *fleet) pauseGroup(name string, cluster bool) report.Caveats {
-	p, err := f.reader.PauseGroup(f.Context(), f.groupOf(name), cluster, slots.Pause{By: "ann", Reason: "a storm", Since: f.now})
+	actions := operator.Actions{Reports: f.reader, Group: f.groupOf(name), By: "ann"}
+	p, err := actions.Pause(f.Context(), cluster, "a storm")
 	testenv.Must(f, err)
 	return p.Caveats
 }
@@ -35,7 +37,7 @@ func (f *fleet) pauseGroup(name string, cluster bool) report.Caveats {
 func TestWhoRebootsAnyway(t *testing.T) {
 	wants := func(s *slots.Status) { s.Wanted = "an update" }
 	cancel := func(f *fleet) report.Caveats {
-		s, err := f.reader.DryRun().Cancel(f.Context(), f.rollout.ID, rollout.Decision{At: f.now})
+		s, err := f.dryRun().CancelRollout(f.Context(), f.rollout.ID, "")
 		testenv.Must(f, err)
 		return s.Caveats
 	}
@@ -62,7 +64,7 @@ func TestWhoRebootsAnyway(t *testing.T) {
 			f.agent("b", func(s *slots.Status) { s.Wanted, s.OnlyRollouts = "the rollout", true })
 			f.agent("c", wants)
 			f.agent("old", func(s *slots.Status) { s.Distribution = "" })
-			r, err := f.reader.Start(f.Context(), rollout.Request{Group: "web", Names: []string{"a", "b", "old"}})
+			r, err := f.actions().StartRollout(f.Context(), rollout.Request{Group: "web", Names: []string{"a", "b", "old"}})
 			testenv.Must(f, err)
 			f.rollout = &r.Rollout
 			const unbound = `{"groups":["db"],"own_requests":["c"],"earlier_agents":["old"],"fleetlock":["z"]}`

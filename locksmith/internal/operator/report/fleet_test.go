@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -53,6 +54,10 @@ func newFleet(t testing.TB, client *clientv3.Client, names ...string) *fleet {
 	}
 	return f
 }
+
+func (f *fleet) actions() *operator.Actions { return &operator.Actions{Reports: f.reader} }
+
+func (f *fleet) dryRun() *operator.Actions { return &operator.Actions{Reports: f.reader.DryRun()} }
 
 func (f *fleet) groupOf(name string) *slots.Group {
 	g, err := slots.NewGroup(f.client, f.prefix, name)

@@ -41,8 +41,8 @@ type judge struct {
 	tooLate  []string // machines that cannot begin before the expiry
 }
 
-// slotGroup returns the group whose slots the machines of a rollout take.
-func slotGroup(r *rollout.Rollout) string {
+// SlotGroup returns the group whose slots the machines of a rollout take.
+func SlotGroup(r *rollout.Rollout) string {
 	if r.Unit != "" {
 		return unitname.Group(r.Unit)
 	}
@@ -54,7 +54,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
 		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{}, pending: machine.Index[*Machine]{},
 	}
-	j.scenario = plan.Scenario{Group: slotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual), Asking: make([]slots.Record, 0, v.Pending)}
+	j.scenario = plan.Scenario{Group: SlotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual), Asking: make([]slots.Record, 0, v.Pending)}
 	j.openings = firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires)
 	if v.Unit != "" {
 		j.scenario.Home = v.Group
@@ -359,7 +359,7 @@ func (j *judge) record(m *Machine, p *Problem) {
 		p.Advice = nil
 	}
 	if j.isAwaitedAfterSkip(m, p) {
-		p.Advice = append(p.Advice, Advice{"so that none waits", forget(j.Group, m.Name)})
+		p.Advice = append(p.Advice, Advice{"so that none waits", ForgetCommand(j.Group, m.Name)})
 	}
 	skip := Advice{"to go on without it", j.command("skip", m)}
 	seen := j.planned.Get(m.Identity())
@@ -368,7 +368,7 @@ func (j *judge) record(m *Machine, p *Problem) {
 	}
 	p.Advice = append(p.Advice, skip)
 	if seen != nil && seen.IsBroken() && seen.Down {
-		p.Advice = append(p.Advice, Advice{"then, to not count it", forget(j.Group, m.Name)})
+		p.Advice = append(p.Advice, Advice{"then, to not count it", ForgetCommand(j.Group, m.Name)})
 	}
 	m.Why, m.Reasons = p.Why, p.Reasons
 	j.Problems = append(j.Problems, *p)
@@ -404,7 +404,7 @@ func (j *judge) diagnoseDown(r *slots.Record) *Problem {
 	}
 	seen := j.planned.Get(r.Identity())
 	hasAgent := seen == nil || seen.State != ""
-	if hasAgent && servesRetry(&j.view.Rollout, r) && j.isRetrying(j.pending.Get(r.Identity())) {
+	if hasAgent && ServesRetry(&j.view.Rollout, r) && j.isRetrying(j.pending.Get(r.Identity())) {
 		return nil
 	}
 	return diagnoseSlot(r, hasAgent, j.stuckAfter, j.Now)
@@ -533,4 +533,10 @@ func (j *judge) groupProblems() (all []Problem) {
 		}
 	}
 	return all
+}
+
+// ServesRetry reports whether a retry goes on with a slot that an earlier attempt has kept. That holds for a restart, an update
+// and a drain.
+func ServesRetry(r *rollout.Rollout, kept *slots.Record) bool {
+	return kept.Group == SlotGroup(r) && (r.Unit != "" || r.Update && kept.Updated || plan.IsUndone(kept))
 }

@@ -12,7 +12,7 @@ import (
 func (rd *Reader) RolloutsOnlyCaveats(ctx context.Context, group string) (c Caveats) {
 	fleet, err := rd.Fleet(ctx)
 	if err != nil {
-		c.doubt(err)
+		c.Doubt(err)
 		return c
 	}
 	u, g := &c.Unaffected, cmp.Or(fleet.Groups[group], &slots.GroupView{})
@@ -34,7 +34,7 @@ func (rd *Reader) RolloutsOnlyCaveats(ctx context.Context, group string) (c Cave
 		}
 	}
 	u.FleetLock, err = rd.fleetLockClients(ctx, group)
-	c.doubt(err)
+	c.Doubt(err)
 	c.warn("these agents are of an earlier release, and reboot anyway:", u.EarlierAgents, "Upgrade them.")
 	c.warn("FleetLock clients are in no rollout, and reboot anyway:", u.FleetLock, "")
 	c.warn("another program is set to reboot these machines after updates:", u.OtherPrograms, "To see which, run there: locksmithd check")

@@ -167,13 +167,13 @@ func slotAdvice(r *slots.Record) []Advice {
 	advice := []Advice{ExplainAdvice(cmp.Or(r.Home, r.Group), r.Name())}
 	switch unit := r.RestartedUnit(); {
 	case r.Phase == slots.Updating:
-		return append(advice, Advice{"if it is lost", unlock(r)})
+		return append(advice, Advice{"if it is lost", UnlockCommand(r)})
 	case unit != "":
 		advice = append(advice, readLog(unit))
 	case r.TakenBy == slots.TakenByAgent:
 		advice = append(advice, readLog("locksmithd"))
 	}
-	return append(advice, Advice{"to risk the next one", unlock(r)})
+	return append(advice, Advice{"to risk the next one", UnlockCommand(r)})
 }
 
 // lookAdvice returns the commands that show what is wrong with a machine, and change nothing.
@@ -190,7 +190,7 @@ func ExplainAdvice(group, name string) Advice {
 
 // ForgetAdvice returns the command that takes a machine off the list.
 func ForgetAdvice(group, name string) Advice {
-	return Advice{"if it is gone for good", forget(group, name)}
+	return Advice{"if it is gone for good", ForgetCommand(group, name)}
 }
 
 // DamageAdvice returns the command that removes a key which cannot be read.
@@ -217,9 +217,13 @@ func diagnoseExpiry(id string) Problem {
 	}
 }
 
-func forget(group, name string) string { return command("--group "+word(group)+" forget", name) }
+// ForgetCommand returns the command after which nobody waits for a machine.
+func ForgetCommand(group, name string) string { return command("--group "+word(group)+" forget", name) }
 
-func unlock(r *slots.Record) string { return command("--group "+word(r.Group)+" unlock", r.Name()) }
+// UnlockCommand returns the command that releases a slot.
+func UnlockCommand(r *slots.Record) string {
+	return command("--group "+word(r.Group)+" unlock", r.Name())
+}
 
 // DiagnosePause returns the problem that a group or, with "", the cluster is paused.
 func DiagnosePause(group string, pause *slots.Pause) Problem {

@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Reader reads the reports of the rollouts below one prefix. It also makes the changes whose answers need the fleet.
+// Reader reads the reports of the rollouts below one prefix.
 type Reader struct {
 	client *clientv3.Client
 	prefix string
@@ -34,6 +34,9 @@ func (rd *Reader) KnowingUsers(has bool) *Reader {
 
 // DryRun is [rollout.Store.DryRun].
 func (rd *Reader) DryRun() *Reader { return &Reader{rd.client, rd.prefix, rd.store.DryRun(), true} }
+
+// IsDryRun reports whether the reader came from DryRun.
+func (rd *Reader) IsDryRun() bool { return rd.dryRun }
 
 // Client returns the client through which the reader reads.
 func (rd *Reader) Client() *clientv3.Client { return rd.client }
@@ -76,7 +79,7 @@ func (rd *Reader) ReadWith(ctx context.Context, r *rollout.Rollout, fleet *slots
 
 // Of is the function [Of], with the usual duration from the history. Without that, the report only lacks the expected times.
 func (rd *Reader) Of(ctx context.Context, v *rollout.View, fleet *slots.Snapshot, now time.Time) (*Report, error) {
-	g, err := slots.NewGroup(rd.client, rd.prefix, slotGroup(&v.Rollout))
+	g, err := slots.NewGroup(rd.client, rd.prefix, SlotGroup(&v.Rollout))
 	if err != nil {
 		return nil, err
 	}

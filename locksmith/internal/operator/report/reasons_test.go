@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -28,8 +29,8 @@ func (f *fleet) stayUp(name string, phase slots.Phase, failed string) {
 	})
 }
 
-func (f *fleet) pause() *report.Stopped {
-	s, err := f.reader.Pause(f.Context(), f.rollout.ID, rollout.Decision{At: f.now})
+func (f *fleet) pause() *operator.Stopped {
+	s, err := f.actions().PauseRollout(f.Context(), f.rollout.ID, "")
 	testenv.Must(f, err)
 	return s
 }
@@ -86,7 +87,7 @@ func TestMachinesThatStayUp(t *testing.T) {
 			f.want(f.after(0), report.Running, "a failed: exit 1|keeps its slot|retry") // its checks may pass
 			f.stayUp("a", slots.Verifying, "nginx is down")
 			f.want(f.after(0), report.Failed, "a failed|has not rebooted")
-			if c, err := f.reader.Retry(f.Context(), f.rollout, nil); err != nil || len(c.Slots) > 0 {
+			if c, err := f.actions().Retry(f.Context(), f.rollout, nil); err != nil || len(c.Slots) > 0 {
 				f.Errorf("the retry returns %+v, %v; it needs no unlock", c, err)
 			}
 			f.want(f.after(0), report.Running)

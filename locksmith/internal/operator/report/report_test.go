@@ -183,7 +183,7 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.slot("unit-nginx.service", "a", slots.Verifying, "exit 1")
 			f.progress("a", rollout.Failed, "exit 1")
 			f.want(f.after(0), report.Failed, "a failed|--group unit-nginx.service unlock a")
-			if c, err := f.reader.Retry(f.Context(), f.rollout, nil); err != nil || len(c.Slots) > 0 {
+			if c, err := f.actions().Retry(f.Context(), f.rollout, nil); err != nil || len(c.Slots) > 0 {
 				f.Errorf("the retry returns %+v, %v; it needs no unlock", c, err)
 			}
 			f.want(f.after(0), report.Running) // the slot still tells of the first attempt
@@ -212,7 +212,7 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.goDown("canary")
 			f.want(f.after(late), report.Stuck, "canary stuck|unlock canary|forget canary|skip")
 			f.delete("/slots/holders/web/id-canary")
-			change, err := f.reader.Skip(f.Context(), f.rollout, []string{"canary"}, rollout.Decision{At: f.now})
+			change, err := f.actions().Skip(f.Context(), f.rollout, []string{"canary"}, "")
 			if testenv.Must(f, err); !strings.Contains(strings.Join(change.Warnings, ""), "--group web forget canary") {
 				f.Errorf("the skip warns %q", change.Warnings)
 			}
@@ -456,7 +456,7 @@ func TestRetryThatNeverBegan(t *testing.T) {
 	f := newFleet(t, connect(t), "web-1")
 	f.start(rollout.Request{})
 	f.progress("web-1", rollout.Failed, "no network")
-	_, err := f.reader.Retry(t.Context(), f.rollout, nil)
+	_, err := f.actions().Retry(t.Context(), f.rollout, nil)
 	testenv.Must(t, err)
 	r := f.after(100 * time.Hour)
 	f.want(r, report.Expired, "web-1 failed|ended before the retry")

@@ -26,14 +26,9 @@ func UnhealthyAdvice(group string, m *plan.Machine) []Advice {
 	case m.Forgotten:
 		return advice
 	case m.Down:
-		return append(advice, Advice{"to let others go down", forget(group, m.Name())})
+		return append(advice, Advice{"to let others go down", ForgetCommand(group, m.Name())})
 	}
 	return append(advice, Advice{"to make others wait", "locksmithctl --group " + word(group) + " policy --count-missing"})
-}
-
-// StillCounts is the warning of a command that has not made others stop waiting for such a machine.
-func StillCounts(group string, m *plan.Machine) string {
-	return m.Name() + " counts as down until its checks pass. To let others go down beside it, run: " + forget(group, m.Name())
 }
 
 // diagnoseHealth finds a machine without a slot whose checks have been failing for too long.

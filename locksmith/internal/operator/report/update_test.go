@@ -25,7 +25,7 @@ func (f *fleet) allowUpdates(names ...string) {
 func (f *fleet) warnsAtStart(q rollout.Request, text string, want bool) {
 	f.Helper()
 	q.Group = "web"
-	r, err := f.reader.DryRun().Start(f.Context(), q)
+	r, err := f.dryRun().StartRollout(f.Context(), q)
 	testenv.Must(f, err)
 	if strings.Contains(strings.Join(r.Warnings, "\n"), text) != want {
 		f.Errorf("%+v has the warnings %q; want %q among them: %t", q, r.Warnings, text, want)
@@ -70,7 +70,7 @@ func TestRolloutsOnly(t *testing.T) {
 			f.want(f.after(time.Minute), report.Running)
 		},
 		"no machine needs a reboot": func(f *fleet) {
-			r, err := f.reader.Start(f.Context(), rollout.Request{Group: "web", Needed: true})
+			r, err := f.actions().StartRollout(f.Context(), rollout.Request{Group: "web", Needed: true})
 			testenv.Must(f, err)
 			if r.ID != "" || r.State != report.Done || r.Summary != "no machine needs a reboot" {
 				f.Errorf("the report is %+v", r)

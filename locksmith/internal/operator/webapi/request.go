@@ -12,6 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/operator"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -118,4 +120,16 @@ func fieldsOfQuery(r *http.Request) (map[string]json.RawMessage, error) {
 		}
 	}
 	return fields, nil
+}
+
+func (q *request) reports() *report.Reader {
+	reader := report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUsers)
+	if q.DryRun {
+		return reader.DryRun()
+	}
+	return reader
+}
+
+func (q *request) actions() *operator.Actions {
+	return &operator.Actions{Reports: q.reports(), Group: q.in, By: q.by}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -43,14 +42,6 @@ func (q *request) rejectEmpty() error {
 	return nil
 }
 
-func (q *request) reports() *report.Reader {
-	reader := report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUsers)
-	if q.DryRun {
-		return reader.DryRun()
-	}
-	return reader
-}
-
 // rolloutGroup returns the group in which to look for rollouts, or "" for all.
 func (q *request) rolloutGroup() string {
 	if q.has("group") {
@@ -61,10 +52,6 @@ func (q *request) rolloutGroup() string {
 
 func (q *request) chosen(ctx context.Context) (*rollout.Rollout, error) {
 	return q.reports().Store().Choose(ctx, q.rolloutGroup(), q.ID)
-}
-
-func (q *request) decision() rollout.Decision {
-	return rollout.Decision{By: q.by, Reason: q.Reason, At: time.Now().UTC()}
 }
 
 func (q *request) startRollout(ctx context.Context) (_ any, err error) {
@@ -86,7 +73,7 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 			return nil, invalid("stuck_after: %.40q is not a duration such as 30m", q.StuckAfter)
 		}
 	}
-	started, err := q.reports().Start(ctx, wanted)
+	started, err := q.actions().StartRollout(ctx, wanted)
 	if err != nil || !q.wantsExcerpt() {
 		return started, err
 	}
@@ -147,7 +134,7 @@ func (q *request) pauseRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Pause(ctx, r.ID, q.decision())
+	return q.actions().PauseRollout(ctx, r.ID, q.Reason)
 }
 
 func (q *request) resumeRollout(ctx context.Context) (any, error) {
@@ -155,7 +142,7 @@ func (q *request) resumeRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Store().Resume(ctx, r.ID, time.Now())
+	return q.actions().ResumeRollout(ctx, r.ID)
 }
 
 func (q *request) cancelRollout(ctx context.Context) (any, error) {
@@ -163,7 +150,7 @@ func (q *request) cancelRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Cancel(ctx, r.ID, q.decision())
+	return q.actions().CancelRollout(ctx, r.ID, q.Reason)
 }
 
 func (q *request) retry(ctx context.Context) (any, error) {
@@ -171,7 +158,7 @@ func (q *request) retry(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Retry(ctx, r, q.Machines)
+	return q.actions().Retry(ctx, r, q.Machines)
 }
 
 func (q *request) skip(ctx context.Context) (any, error) {
@@ -182,7 +169,7 @@ func (q *request) skip(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.reports().Skip(ctx, r, q.Machines, q.decision())
+	return q.actions().Skip(ctx, r, q.Machines, q.Reason)
 }
 
 // waitForRollout answers when a rollout has an outcome. It holds no reader between its reads.

@@ -2,10 +2,9 @@ package webapi
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -55,17 +54,11 @@ func (q *request) pause(ctx context.Context) (any, error) {
 	if q.Reason == "" {
 		return nil, errNoReason
 	}
-	p := slots.Pause{By: q.by, Reason: q.Reason, Since: time.Now().UTC()}
-	return q.reports().PauseGroup(ctx, q.in, q.Cluster, p)
+	return q.actions().Pause(ctx, q.Cluster, q.Reason)
 }
 
 func (q *request) resume(ctx context.Context) (any, error) {
-	t, err := q.of.Terms(ctx)
-	was := t.Standing
-	if err != nil || was.Pause == nil && was.Failures == 0 {
-		return was, err
-	}
-	return was, q.of.Resume(ctx, q.by, time.Now())
+	return q.actions().Resume(ctx, q.Cluster)
 }
 
 func (q *request) setMax(ctx context.Context) (any, error) {
@@ -83,18 +76,7 @@ func (q *request) unlock(ctx context.Context) (any, error) {
 	case q.Reason == "":
 		return nil, errNoReason
 	}
-	slot, err := plan.FindSlot(ctx, q.in, q.Machine)
-	if damaged, ok := errors.AsType[*slots.DamagedError](err); ok && q.Force {
-		removed := map[string]string{"id": q.Machine, "error": damaged.Error()}
-		return removed, q.in.RemoveDamaged(ctx, damaged, q.by, q.Reason, time.Now())
-	}
-	if err != nil {
-		return nil, err
-	}
-	if q.Fence != 0 && q.Fence != slot.Fence() {
-		return nil, fmt.Errorf("%w: fence %d was followed by %d", slots.ErrNotHeld, q.Fence, slot.Fence())
-	}
-	return slot.Record, slot.Unlock(ctx, q.by, q.Reason, time.Now())
+	return q.actions().Unlock(ctx, operator.UnlockRequest{Machine: q.Machine, Reason: q.Reason, Fence: q.Fence, Force: q.Force})
 }
 
 func (q *request) forget(ctx context.Context) (any, error) {
@@ -104,5 +86,5 @@ func (q *request) forget(ctx context.Context) (any, error) {
 	case q.Reason == "":
 		return nil, errNoReason
 	}
-	return plan.Forget(ctx, q.in, q.Machine, q.by, q.Reason, time.Now())
+	return q.actions().Forget(ctx, q.Machine, q.Reason)
 }

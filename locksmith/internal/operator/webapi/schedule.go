@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -27,15 +27,20 @@ func (q *request) hold(ctx context.Context) (any, error) {
 	case err != nil:
 		return nil, invalid("for: %v", err)
 	}
-	now := time.Now().UTC()
-	return plan.Hold(ctx, q.in, q.Machine, slots.MachineHold{By: q.by, Reason: q.Reason, Since: now, Until: now.Add(length)}, q.Force)
+	return q.actions().Hold(ctx, q.Machine, length, q.Reason, q.Force)
 }
 
 func (q *request) unhold(ctx context.Context) (any, error) {
 	if q.Machine == "" {
 		return nil, errNoMachine
 	}
-	return plan.Unhold(ctx, q.in, q.Machine, q.by, time.Now().UTC())
+	return q.actions().Unhold(ctx, q.Machine)
+}
+
+// changedSchedule is the answer of set-schedule.
+type changedSchedule struct {
+	slots.Schedule
+	operator.Remarks
 }
 
 func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
@@ -48,7 +53,7 @@ func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
 			return nil, invalid("pause_between: %v", err)
 		}
 	}
-	_, changed, err := q.in.ChangeTerms(ctx, func(_ *slots.Policy, s *slots.Schedule) {
+	changed, err := q.actions().ChangePolicy(ctx, false, func(_ *slots.Policy, s *slots.Schedule) bool {
 		if q.Windows != nil {
 			s.Windows = *q.Windows
 		}
@@ -58,6 +63,10 @@ func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
 		if q.PauseBetween != nil {
 			s.PauseBetweenSeconds = int64((pause + time.Second - 1) / time.Second)
 		}
+		return true
 	})
-	return plan.Current(changed.Schedule, time.Now()), err
+	if err != nil {
+		return nil, err
+	}
+	return changedSchedule{changed.Schedule, changed.Remarks}, nil
 }

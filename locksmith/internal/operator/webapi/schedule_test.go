@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -29,7 +30,7 @@ func TestSchedule(t *testing.T) {
 		}
 	}
 	get[slots.Schedule](t, m, `set-schedule {"group":"web","blackouts":["2000-01-01..2200-01-01 UTC a freeze"]}`)
-	get[plan.Held](t, m, `hold {"group":"web","machine":"web-2","for":"7d","reason":"a migration"}`)
+	get[operator.Held](t, m, `hold {"group":"web","machine":"web-2","for":"7d","reason":"a migration"}`)
 	if s := get[slots.Schedule](t, m, `set-schedule {"group":"web","pause_between":"10m"}`); len(s.Blackouts) != 1 || len(s.Holds) != 1 || s.PauseBetweenSeconds != 600 {
 		t.Errorf("the schedule is %+v", s)
 	}

@@ -102,11 +102,14 @@ function input(name, {label, options, read, ...attributes}) {
   return {element: el("label", {}, label, control, echo), entry};
 }
 
+export const remarksOf = ({notes = [], warnings = []} = {}) => [...notes, ...warnings.map((text) => `Warning: ${text}.`)];
+
 // tell says how things are after a change. news is a text, or a function that reads the store and returns one.
 async function tell(news, answer) {
   if (typeof news === "string") return say(news);
   const unread = "That is done, but the state after it cannot be read now.";
-  await Promise.race([news(answer).catch(() => unread).then(say), new Promise((resolve) => setTimeout(resolve, newsMillis))]);
+  const told = news(answer).catch(() => unread).then((text) => say([text, ...remarksOf(answer)].join(" ")));
+  await Promise.race([told, new Promise((resolve) => setTimeout(resolve, newsMillis))]);
 }
 
 let timer;

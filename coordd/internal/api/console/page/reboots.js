@@ -213,7 +213,6 @@ function actions(group, plan) {
 export const planOf = (group, find) => call("locksmith/v1/plan", find ? {group, find} : {group, limit: 0});
 
 export const awaitsCancel = ({binds}) => binds?.code === "rollout-expired";
-export const notesOf = ({warnings = []}) => warnings.map((warning) => `Note: ${warning}.`);
 
 // stopOf says what keeps all machines of a plan from rebooting, if anything does.
 export function stopOf(plan) {
@@ -229,14 +228,14 @@ export function stopOf(plan) {
 }
 
 // changing returns the run of a question that changes a group. isDone gets the plan and the answers. news gets the plan after
-// the change, and the change's answer.
+// the change.
 const changing = (group, what, request, isDone, news) => (fields, {change}) => change({
   send: () => call(`locksmith/v1/${what}`, {...request, ...fields}),
   check: async () => isDone(await planOf(group, request.machine), fields),
-  news: async (answer) => {
+  news: async () => {
     const plan = await planOf(group, request.machine);
     const isEmpty = request.group && !request.machine && sizeOf(plan) === 0; // its name may be mistyped
-    return [news(plan, answer), stopOf(plan), isEmpty && `The group ${label(group)} has no machines.`].filter(Boolean).join(" ");
+    return [news(plan), stopOf(plan), isEmpty && `The group ${label(group)} has no machines.`].filter(Boolean).join(" ");
   },
 });
 
@@ -249,7 +248,7 @@ const pause = (group, isCluster) => ask({
   title: `Pause reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Pause", fields: {reason: reasonField},
   text: "No further machine reboots. Those that are down come back as usual.",
   run: changing(group, "pause", scopeOf(group, isCluster), (plan) => pauseIn(plan, isCluster),
-    (plan, answer) => pauseIn(plan, isCluster) ? ["Reboots are paused.", ...notesOf(answer)].join(" ") : "Somebody has ended the pause already."),
+    (plan) => pauseIn(plan, isCluster) ? "Reboots are paused." : "Somebody has ended the pause already."),
 });
 
 const resume = (group, isCluster) => ask({
@@ -280,8 +279,7 @@ const unlock = (group, m, next) => ask({
 // holdButton puts a machine on hold, or ends its hold.
 export function holdButton(group, m, isHeld) {
   const holdIn = (plan) => plan.schedule?.holds?.find(({id}) => id === m.id);
-  const news = (plan, {warnings = []}) =>
-    [holdIn(plan) ? `${nameOf(m)} is on hold until ${when(holdIn(plan).until)}` : `${nameOf(m)} is not on hold`, ...warnings].join("; ") + ".";
+  const news = (plan) => holdIn(plan) ? `${nameOf(m)} is on hold until ${when(holdIn(plan).until)}.` : `${nameOf(m)} is not on hold.`;
   const hold = () => ask({
     title: `Hold ${nameOf(m)}?`, action: "Hold", text: "It gets no slot during that time. Later stages wait for it.",
     fields: {for: {label: "For, such as 90 min, 12h or 7d", value: "1d", required: true, read: readDuration}, reason: {...reasonField, maxlength: 200}},

@@ -2,14 +2,14 @@
 
 import {call} from "./api.js";
 import {fromText, label, toText} from "./bytes.js";
-import {ask} from "./dialog.js";
+import {ask, remarksOf} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {above, followFleet, matching, restFactor, selection} from "./excerpt.js";
 import {readFuture, readList} from "./fields.js";
 import {count, many, moment, when} from "./format.js";
 import {busiestGroup, choice, defaultGroup, locksmithctl, noMachines, sizeOf, turnTo, worstProblem} from "./groups.js";
 import {findings, inGroup, problemsOn} from "./problems.js";
-import {awaitsCancel, holdButton, notesOf, planOf, stopOf} from "./reboots.js";
+import {awaitsCancel, holdButton, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
 import {begin, empty, load, orRole, toRead} from "./state.js";
@@ -71,9 +71,9 @@ export function show(main, {place, options}) {
   const changing = (route, request, isDone, done) => (fields, {change}) => change({
     send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
     check: async () => isDone(await statusOf(request.id, request.machines?.[0])),
-    news: async (answer) => {
+    news: () => {
       chosen.reload();
-      return [await news(request.id, done), ...notesOf(answer)].join(" ");
+      return news(request.id, done);
     },
   });
 
@@ -287,7 +287,7 @@ export async function start(group, {needed} = {}) {
     text: [few({count: preview.machines, first: preview.targets.slice(0, mostListed).map(nameOf)}), `It begins ${when(preview.begins)}.`,
       preview.update && "Each machine is drained, runs its update, and reboots only if it then needs that.",
       ...(preview.left_out ?? []).map(({why, machines}) => el("p", {class: "note"}, el("bdi", {}, `Left out: ${few(machines)}: ${why}.`))),
-      ...notesOf(preview),
+      ...remarksOf(preview),
       ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
     async run(_, {signal, change}) {
       const {id} = await change({

@@ -1,4 +1,4 @@
-package report
+package operator
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -15,11 +16,11 @@ import (
 // although the machine may serve. Only the command that asks for that update can keep the limit.
 
 // checkEarlierAgents is refuseEarlierAgents for a rollout that is about to start.
-func (rd *Reader) checkEarlierAgents(ctx context.Context, q rollout.Request, fleet *slots.Snapshot, now time.Time) error {
+func (a *Actions) checkEarlierAgents(ctx context.Context, q rollout.Request, fleet *slots.Snapshot, now time.Time) error {
 	if g := fleet.Groups[q.Group]; !q.Update || g == nil || len(g.Holders) < 2 {
 		return nil
 	}
-	v, err := rd.DryRun().store.Start(ctx, q, fleet, now)
+	v, err := a.Reports.DryRun().Store().Start(ctx, q, fleet, now)
 	if err != nil {
 		return err
 	}
@@ -44,7 +45,7 @@ func refuseEarlierAgents(v *rollout.View, asked []rollout.Machine, fleet *slots.
 		if h.Updated && isAsked.Get(h.Identity()) && !isNew.Get(h.Identity()) {
 			return fmt.Errorf("%w: more machines hold a slot than the limit allows, and %s may go down beside the others: its agent is "+
 				"of an earlier release, or does not respond. Upgrade or start that agent or, if the machine serves, run: %s",
-				rollout.ErrConflict, line.Printable(h.Name()), unlock(&h))
+				rollout.ErrConflict, line.Printable(h.Name()), report.UnlockCommand(&h))
 		}
 	}
 	return nil

@@ -1,0 +1,123 @@
+package plan
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// FindForgettable returns the entry of the silent, missing or unhealthy machine with this id or host name. A machine that
+// was installed again has its name twice in the list: the entry that is alive is not meant. FindForgettable returns
+// [slots.ErrNotMissing] if only other machines have the name, and otherwise a [*NameError] unless exactly one has.
+func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.Time) (*slots.Machine, error) {
+	s, err := g.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var found []slots.Machine
+	for _, a := range s.Absent(g.Name()) {
+		if isCalled(a.ID, a.Hostname, name) {
+			a.Forgotten = false // that would say that it stays listed
+			found = append(found, a.Machine)
+		}
+	}
+	machines := named(Of(s, g.Name(), now).Machines, name)
+	if len(found) == 0 && len(machines) > 0 {
+		found = forgettable(s.Groups[g.Name()], machines)
+	}
+	if len(found) == 1 {
+		return &found[0], nil
+	}
+	if len(found) > 1 {
+		var names []string
+		for _, m := range found {
+			names = append(names, m.Name()+" ("+m.ID+")")
+		}
+		return nil, &NameError{len(found), fmt.Sprintf("%q may be any of %s", name, strings.Join(names, ", "))}
+	}
+	switch {
+	case len(machines) == 0:
+		return nil, &NameError{0, fmt.Sprintf("no machine of the group is called %q", name)}
+	case machines[0].Holder != nil:
+		return nil, fmt.Errorf("%w: %q holds a slot; %s", slots.ErrNotMissing, name, machines[0].Holder.HowToRelease())
+	}
+	return nil, fmt.Errorf("%w: the agent of %q is alive; stop it first, or wait a minute if it has crashed", slots.ErrNotMissing, name)
+}
+
+// forgettable returns the entries of the broken ones among some machines, as they are when they have been forgotten. An agent of
+// an earlier release would undo that.
+func forgettable(g *slots.GroupView, machines []Machine) (found []slots.Machine) {
+	for _, entry := range g.Machines {
+		isBroken := func(m Machine) bool { return m.IsBroken() && m.ID == entry.ID && m.Hostname == entry.Hostname }
+		keepsIt := func(s slots.Status) bool { return entry.Is(&s) && s.CountsUnhealthy }
+		if slices.ContainsFunc(machines, isBroken) && slices.ContainsFunc(g.Agents, keepsIt) {
+			entry.Forgotten = true
+			found = append(found, entry)
+		}
+	}
+	return found
+}
+
+// FindMachine returns the machine with this id or host name, or a [*NameError] unless exactly one machine has the name.
+// With force, an unknown name is taken for an id: FleetLock clients are not listed.
+func FindMachine(ctx context.Context, g *slots.Group, name string, force bool, now time.Time) (*Machine, error) {
+	s, events, err := readWithHistory(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	p := Of(s, g.Name(), now)
+	found := named(p.Machines, name) // a machine that was installed again has its name in the history too
+	if len(found) == 0 {
+		found = named(p.known(events, now), name)
+	}
+	switch {
+	case len(found) == 0 && force:
+		found = []Machine{{ID: name}}
+	case len(found) == 0:
+		return nil, &NameError{0, fmt.Sprintf("no machine of the group is called %q", name)}
+	case slices.ContainsFunc(found, func(m Machine) bool { return m.ID != found[0].ID }):
+		return nil, ambiguous(name, found)
+	}
+	return &found[0], nil
+}
+
+// FindHeld returns the machine on hold that has this id or host name. It returns [slots.ErrNotOnHold] if there
+// is none, and a [*NameError] if there are several.
+func FindHeld(ctx context.Context, g *slots.Group, name string, now time.Time) (*Machine, error) {
+	s, err := g.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if damage := s.Stops(g.Name()); damage != nil && damage.ID == "" {
+		return nil, damage
+	}
+	p := Of(s, g.Name(), now)
+	var found []Machine
+	for _, h := range p.Schedule.Holds {
+		isRenamed := slices.ContainsFunc(named(p.Machines, name), func(m Machine) bool { return m.ID == h.ID })
+		if isCalled(h.ID, h.Hostname, name) || isRenamed {
+			found = append(found, Machine{ID: h.ID, Hostname: h.Hostname})
+		}
+	}
+	switch len(found) {
+	case 0:
+		return nil, fmt.Errorf("%q: %w", name, slots.ErrNotOnHold)
+	case 1:
+		return &found[0], nil
+	}
+	return nil, ambiguous(name, found)
+}
+
+func named(machines []Machine, name string) []Machine {
+	return slices.DeleteFunc(slices.Clone(machines), func(m Machine) bool { return !isCalled(m.ID, m.Hostname, name) })
+}
+
+// isCalled reports whether name is the id of a machine, or its host name with or without the domain.
+func isCalled(id, hostname, name string) bool {
+	return id == name || hostname != "" && (slots.SameHost(hostname, name) || line.Printable(hostname) == name)
+}
