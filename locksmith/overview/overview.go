@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Kind is the kind of a [Finding].
+// Kind is the number of a code of [Finding]. A code without a number of its own has that of MachineStuck.
 type Kind int
 
 // The kinds.
@@ -42,8 +42,34 @@ const (
 	AgentsOutdated   // agents of an earlier release do not obey the policy of their group
 )
 
+var kinds = map[report.Code]Kind{
+	report.MachineFailed:    MachineFailed,
+	report.MachineStuck:     MachineStuck,
+	report.MachineMissing:   MachineMissing,
+	report.MachineSilent:    MachineSilent,
+	report.MachineUnhealthy: MachineUnhealthy,
+	report.SettingsInvalid:  SettingsInvalid,
+	report.TriggerFails:     TriggerFails,
+	report.RebootOverdue:    RebootOverdue,
+	report.RebootsPaused:    RebootsPaused,
+	report.RecordDamaged:    RecordDamaged,
+	report.MemberShared:     MemberShared,
+	report.AgentsOutdated:   AgentsOutdated,
+	report.RolloutFailed:    RolloutFailed,
+	report.RolloutStuck:     RolloutStuck,
+	report.RolloutPaused:    RolloutPaused,
+}
+
+func kindOf(code report.Code) Kind {
+	if kind, ok := kinds[code]; ok {
+		return kind
+	}
+	return MachineStuck
+}
+
 // Finding is something that needs a person. Its texts may be other people's.
 type Finding struct {
+	Code    string // as 'coordctl status' prints it, such as "machine_failed"
 	Kind    Kind
 	Group   string // "" for all groups
 	Subject string // a machine, a rollout or a key
@@ -108,8 +134,8 @@ func Read(ctx context.Context, c *clientv3.Client, prefix string, now time.Time)
 	return o, nil
 }
 
-func (o *Overview) add(kind Kind, group, subject, why string, advice ...report.Advice) {
-	f := Finding{Kind: kind, Group: group, Subject: subject, Why: why}
+func (o *Overview) add(code report.Code, group, subject, why string, advice ...report.Advice) {
+	f := Finding{Code: string(code), Kind: kindOf(code), Group: group, Subject: subject, Why: why}
 	for _, a := range advice {
 		f.Advice = append(f.Advice, Advice(a))
 	}

@@ -1,11 +1,13 @@
 package overview
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -40,6 +42,7 @@ func TestMachinesThatNeedAPerson(t *testing.T) {
 		"failed":              {plan.Machine{Standing: plan.Settled, Failed: true}, []Kind{MachineFailed}, "explain a"},
 		"recovering":          {plan.Machine{Standing: plan.Settled, Failed: true, Reasons: reason.List{{Code: reason.Stabilizing}}}, nil, ""},
 		"invalid settings":    {plan.Machine{Standing: plan.Kept, Since: now, Reasons: reason.List{{Code: reason.Settings}}}, []Kind{SettingsInvalid}, "locksmithd check"},
+		"invalid for long":    {plan.Machine{Standing: plan.Kept, State: "blocked", Reasons: reason.List{{Code: reason.Settings}}}, []Kind{SettingsInvalid}, "locksmithd check"},
 		"starting":            {plan.Machine{Standing: plan.Settled, Undecided: true, Since: now}, nil, ""},
 		"its trigger fails":   {plan.Machine{Standing: plan.Settled, Undecided: true, Since: now.Add(-time.Hour)}, []Kind{TriggerFails}, "locksmithd check"},
 		"waits for a day":     {plan.Machine{Standing: plan.Kept, WantedSince: now.Add(-24 * time.Hour)}, nil, ""},
@@ -71,5 +74,16 @@ func TestProblemOfARunningRolloutShows(t *testing.T) {
 	})
 	if !slices.Equal(kindsOf(o), []Kind{RolloutFailed}) || o.Findings[0].Why != "web-3: its drain has failed" {
 		t.Errorf("the findings are %+v", o.Findings)
+	}
+}
+
+// TestStatusKnowsTheCodes reads the page that is generated from the list of 'coordctl status'.
+func TestStatusKnowsTheCodes(t *testing.T) {
+	page, err := os.ReadFile("../../docs/reference/problems.md")
+	testenv.Must(t, err)
+	for code := range kinds {
+		if !strings.Contains(string(page), "### `"+string(code)+"`") {
+			t.Errorf("the status does not know the code %s", code)
+		}
 	}
 }

@@ -25,24 +25,24 @@ func stuckAfter(rollouts []*rollout.Rollout, group string) time.Duration {
 func (o *Overview) addRollout(r *report.Report) {
 	o.Rollouts = append(o.Rollouts, Rollout{ID: r.ID, Group: r.Group, State: string(r.State), Progress: r.Summary})
 	if r.State == report.Paused {
-		o.add(RolloutPaused, r.Group, r.ID, report.Decided("paused", r.Paused),
+		o.add(report.RolloutPaused, r.Group, r.ID, report.Decided("paused", r.Paused),
 			rolloutAdvice("to go on", "resume", r.ID), rolloutAdvice("to end it", "cancel", r.ID))
 	}
 	for _, p := range r.Problems {
-		kind := RolloutStuck
+		code := report.RolloutStuck
 		switch p.Kind {
 		case report.KindFailed:
-			kind = RolloutFailed
+			code = report.RolloutFailed
 		case report.KindPaused:
-			kind = RolloutPaused
+			code = report.RolloutPaused
 		}
-		o.add(kind, r.Group, r.ID, strings.TrimPrefix(p.Name()+": "+p.Why, ": "), p.Advice...)
+		o.add(code, r.Group, r.ID, strings.TrimPrefix(p.Name()+": "+p.Why, ": "), p.Advice...)
 	}
 }
 
 func (o *Overview) addDamagedRollout(r *rollout.Rollout, damage *slots.DamagedError) {
 	o.Rollouts = append(o.Rollouts, Rollout{ID: r.ID, Group: r.Group, State: string(report.Stuck), Progress: "unreadable"})
-	o.add(RolloutStuck, r.Group, r.ID, "its key "+damage.Key+" cannot be read: "+damage.Why, rolloutAdvice("then start another", "cancel", r.ID))
+	o.add(report.RolloutStuck, r.Group, r.ID, "its key "+damage.Key+" cannot be read: "+damage.Why, rolloutAdvice("then start another", "cancel", r.ID))
 }
 
 func rolloutAdvice(when, verb, id string) report.Advice {

@@ -50,8 +50,11 @@ func judgeRollouts(f *facts, found *findings) (State, string) {
 // addFindings adds the findings of locksmith that belong to an area.
 func addFindings(fleet *overview.Overview, area Area, found *findings) {
 	for _, finding := range fleet.Findings {
-		p := Problem{Subject: finding.Subject, Group: finding.Group, Cause: cmp.Or(finding.Why, "its agent gives no reason")}
-		if p.Code, p.Summary = describe(finding); kindOf(p.Code).Area != area {
+		p := Problem{
+			Code: Code(finding.Code), Subject: finding.Subject, Group: finding.Group,
+			Summary: summaryOf(finding), Cause: cmp.Or(finding.Why, "its agent gives no reason"),
+		}
+		if kindOf(p.Code).Area != area {
 			continue
 		}
 		for _, advice := range finding.Advice {
@@ -61,42 +64,43 @@ func addFindings(fleet *overview.Overview, area Area, found *findings) {
 	}
 }
 
-func describe(f overview.Finding) (code Code, summary string) {
-	machine, rollout := "Machine "+f.Subject+" of group "+f.Group, "Rollout "+f.Subject+" of group "+f.Group
-	switch f.Kind {
-	case overview.MachineFailed:
-		return MachineFailed, machine + " has failed."
-	case overview.MachineUnhealthy:
-		return MachineUnhealthy, machine + " is not healthy."
-	case overview.MachineStuck:
-		return MachineStuck, machine + " is stuck."
-	case overview.MachineMissing:
-		return MachineMissing, machine + " is missing."
-	case overview.MachineSilent:
-		return MachineSilent, machine + " does not respond."
-	case overview.SettingsInvalid:
-		return SettingsInvalid, machine + " does not reboot, because its settings are invalid."
-	case overview.TriggerFails:
-		return TriggerFails, machine + " cannot find out whether it needs a reboot."
-	case overview.RebootOverdue:
-		return RebootOverdue, machine + " has needed a reboot for more than " + input.FormatDuration(overview.OverdueAfter) + "."
-	case overview.RebootsPaused:
+func summaryOf(f overview.Finding) string {
+	machine := "Machine " + f.Subject + " of group " + f.Group
+	rollout := "Rollout " + f.Subject + " of group " + f.Group
+	switch Code(f.Code) {
+	case MachineFailed:
+		return machine + " has failed."
+	case MachineUnhealthy:
+		return machine + " is not healthy."
+	case MachineStuck:
+		return machine + " is stuck."
+	case MachineMissing:
+		return machine + " is missing."
+	case MachineSilent:
+		return machine + " does not respond."
+	case SettingsInvalid:
+		return machine + " does not reboot, because its settings are invalid."
+	case TriggerFails:
+		return machine + " cannot find out whether it needs a reboot."
+	case RebootOverdue:
+		return machine + " has needed a reboot for more than " + input.FormatDuration(overview.OverdueAfter) + "."
+	case RebootsPaused:
 		if f.Group == "" {
-			return RebootsPaused, "No machine of any group reboots."
+			return "No machine of any group reboots."
 		}
-		return RebootsPaused, "No machine of group " + f.Group + " reboots."
-	case overview.RecordDamaged:
-		return RecordDamaged, "The key " + f.Subject + " cannot be read."
-	case overview.MemberShared:
-		return MemberShared, "Several machines claim one member of the store."
-	case overview.AgentsOutdated:
-		return AgentsOutdated, "Some agents of group " + f.Group + " do not count unhealthy machines as down."
-	case overview.RolloutFailed:
-		return RolloutFailed, rollout + " has a failed machine."
-	case overview.RolloutStuck:
-		return RolloutStuck, rollout + " cannot finish without you."
-	case overview.RolloutPaused:
-		return RolloutPaused, rollout + " is held back by a pause."
+		return "No machine of group " + f.Group + " reboots."
+	case RecordDamaged:
+		return "The key " + f.Subject + " cannot be read."
+	case MemberShared:
+		return "Several machines claim one member of the store."
+	case AgentsOutdated:
+		return "Some agents of group " + f.Group + " do not count unhealthy machines as down."
+	case RolloutFailed:
+		return rollout + " has a failed machine."
+	case RolloutStuck:
+		return rollout + " cannot finish without you."
+	case RolloutPaused:
+		return rollout + " is held back by a pause."
 	}
-	panic(fmt.Sprintf("health: finding of the unknown kind %d", f.Kind))
+	panic("health: no summary for the code " + f.Code)
 }

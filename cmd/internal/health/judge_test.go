@@ -74,9 +74,9 @@ func alarm(kind pb.AlarmType, id uint64) func(*facts) {
 	}
 }
 
-func finding(kind overview.Kind) func(*facts) {
+func finding(code Code) func(*facts) {
 	return func(f *facts) {
-		f.fleet.value.Findings = []overview.Finding{{Kind: kind, Group: "web", Subject: "x", Advice: []overview.Advice{{When: "now", Command: "mend x"}}}}
+		f.fleet.value.Findings = []overview.Finding{{Code: string(code), Group: "web", Subject: "x", Advice: []overview.Advice{{When: "now", Command: "mend x"}}}}
 	}
 }
 
@@ -172,21 +172,21 @@ var troubles = []struct {
 	}, "web-2 while another machine leads"},
 	{ServiceNotConfined, func(f *facts) { f.services.value.items[0].Leader.Holder.Reason = "cron.service" }, "restart lock-leader@cron"},
 	{ServicePartFailed, func(f *facts) { f.services.value.items[0].Candidates[0].Report.FailedParts = "x is failed" }, "x is failed"},
-	{MachineFailed, finding(overview.MachineFailed), "mend x  # now"},
-	{MachineUnhealthy, finding(overview.MachineUnhealthy), "x of group web"},
-	{AgentsOutdated, finding(overview.AgentsOutdated), "agents of group web"},
-	{MachineStuck, finding(overview.MachineStuck), "x of group web"},
-	{MachineMissing, finding(overview.MachineMissing), "x of group web"},
-	{MachineSilent, finding(overview.MachineSilent), "x of group web"},
-	{SettingsInvalid, finding(overview.SettingsInvalid), "x of group web"},
-	{TriggerFails, finding(overview.TriggerFails), "x of group web"},
-	{RebootOverdue, finding(overview.RebootOverdue), "14 days"},
-	{RebootsPaused, finding(overview.RebootsPaused), "group web"},
-	{RecordDamaged, finding(overview.RecordDamaged), "key x"},
-	{MemberShared, finding(overview.MemberShared), "mend x"},
-	{RolloutFailed, finding(overview.RolloutFailed), "Rollout x"},
-	{RolloutStuck, finding(overview.RolloutStuck), "Rollout x"},
-	{RolloutPaused, finding(overview.RolloutPaused), "Rollout x"},
+	{MachineFailed, finding(MachineFailed), "mend x  # now"},
+	{MachineUnhealthy, finding(MachineUnhealthy), "x of group web"},
+	{AgentsOutdated, finding(AgentsOutdated), "agents of group web"},
+	{MachineStuck, finding(MachineStuck), "x of group web"},
+	{MachineMissing, finding(MachineMissing), "x of group web"},
+	{MachineSilent, finding(MachineSilent), "x of group web"},
+	{SettingsInvalid, finding(SettingsInvalid), "x of group web"},
+	{TriggerFails, finding(TriggerFails), "x of group web"},
+	{RebootOverdue, finding(RebootOverdue), "14 days"},
+	{RebootsPaused, finding(RebootsPaused), "group web"},
+	{RecordDamaged, finding(RecordDamaged), "key x"},
+	{MemberShared, finding(MemberShared), "mend x"},
+	{RolloutFailed, finding(RolloutFailed), "Rollout x"},
+	{RolloutStuck, finding(RolloutStuck), "Rollout x"},
+	{RolloutPaused, finding(RolloutPaused), "Rollout x"},
 }
 
 // keepYoung moves what else is at its threshold a second ahead.
@@ -301,7 +301,7 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 func TestWorstProblemComesFirst(t *testing.T) {
 	f := healthy()
 	f.silence(3)
-	finding(overview.MachineFailed)(f)
+	finding(MachineFailed)(f)
 	if r := judge(f); r.State != Critical || len(r.Problems) != 2 || r.Problems[0].Code != MachineFailed {
 		t.Errorf("the report is %+v", r)
 	}

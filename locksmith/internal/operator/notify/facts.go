@@ -67,8 +67,10 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 			f.scopes[machineScope(report.KindFailed, m.ID, m.Hostname)] = true
 		}
 		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn.Get(m.Identity())) < leaveTime
-		if problem := report.Diagnose(f.group, m, stuckAfter, f.now); problem != nil && !isLeaving {
-			f.addProblem(problem)
+		for _, problem := range report.Diagnose(f.group, m, stuckAfter, f.now) {
+			if problem.IsUrgent() && !isLeaving {
+				f.addProblem(&problem)
+			}
 		}
 	}
 	if pause := p.Standing.Pause; pause != nil && pause.IsBreaker() {

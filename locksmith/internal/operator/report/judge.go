@@ -248,7 +248,7 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	if seen != nil && seen.Holder != nil { // of a failed drain, the progress tells: the status may be of an earlier attempt
 		general = j.diagnoseDown(seen.Holder)
 	} else if seen != nil {
-		general = Diagnose(j.Group, seen, j.stuckAfter, j.Now)
+		general = diagnoseUrgent(j.Group, seen, j.stuckAfter, j.Now)
 	}
 	switch {
 	case m.State == rollout.Failed:
@@ -335,7 +335,7 @@ func (j *judge) diagnoseWait(m *Machine, progress *rollout.Progress, seen *plan.
 	case seen.Standing == plan.Silent && !j.monitored:
 		p.Kind = KindMissing
 		p.Because(reason.NoAgent, "its agent does not respond, nor does any other")
-	case seen.State == agentFailed && (IsRecovering(seen) || !j.Now.After(progress.Waiting.Add(j.stuckAfter))): // the latter after a retry
+	case seen.State == agentFailed && (isRecovering(seen) || !j.Now.After(progress.Waiting.Add(j.stuckAfter))): // the latter after a retry
 		return nil
 	case seen.State == agentFailed && j.Unit == "":
 		p.Because(reason.Unhealthy, "it is not healthy since an earlier reboot", seen.Reasons...)
@@ -396,7 +396,7 @@ func (j *judge) command(verb string, m *Machine) string {
 func (j *judge) diagnoseDown(r *slots.Record) *Problem {
 	switch {
 	case r.Phase == slots.Missing:
-		return Diagnose(r.Group, &plan.Machine{ID: r.ID, Hostname: r.Hostname, Standing: plan.Missing, Since: r.Since}, j.stuckAfter, j.Now)
+		return diagnoseUrgent(r.Group, &plan.Machine{ID: r.ID, Hostname: r.Hostname, Standing: plan.Missing, Since: r.Since}, j.stuckAfter, j.Now)
 	case r.Phase == slots.Silent:
 		return nil
 	case r.IsAbsent():
@@ -457,12 +457,12 @@ func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {
 	case m.IsAbsent():
 	case m.Unhealthy:
 		return diagnoseHealth(j.Group, m, j.stuckAfter, j.Now)
-	case m.Failed && !IsRecovering(m) && j.Now.After(limit):
-		p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Advice: []Advice{ExplainAdvice(j.Group, m.Name())}}
+	case m.Failed && !isRecovering(m) && j.Now.After(limit):
+		p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Advice: []Advice{explainAdvice(j.Group, m.Name())}}
 		p.Because(reason.Unhealthy, "later stages wait until it passes its health checks, or has their stage", m.Reasons...)
 		return p
 	}
-	return Diagnose(j.Group, m, j.stuckAfter, j.Now)
+	return diagnoseUrgent(j.Group, m, j.stuckAfter, j.Now)
 }
 
 // foresee runs the scenario, and returns the machines that get no slot.

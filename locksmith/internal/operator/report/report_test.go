@@ -352,11 +352,11 @@ func TestEnds(t *testing.T) {
 // TestAdviceIsSafeToPaste lets a shell read a command about a machine with an unusual name.
 func TestAdviceIsSafeToPaste(t *testing.T) {
 	for _, name := range []string{"web-1", "a b", "it's $HOME; `echo x`", "--force"} {
-		p := report.Diagnose("a group", &plan.Machine{ID: "1", Hostname: name, Standing: plan.Missing}, time.Minute, time.Now())
-		out, err := exec.Command("sh", "-c", `locksmithctl() { printf '%s|' "$@"; }; `+p.Advice[0].Command).Output()
+		p := report.Diagnose("a group", &plan.Machine{ID: "1", Hostname: name, Standing: plan.Missing}, time.Minute, time.Now())[0]
+		out, err := exec.Command("sh", "-c", `locksmithctl() { printf '%s|' "$@"; }; `+p.Advice[1].Command).Output()
 		want := "--group|a group|forget|" + strings.Replace(name, "--", "--|--", 1) + "|"
 		if err != nil || string(out) != want {
-			t.Errorf("%s has the arguments %s, %v; want %s", p.Advice[0].Command, out, err, want)
+			t.Errorf("%s has the arguments %s, %v; want %s", p.Advice[1].Command, out, err, want)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
-// UnhealthyEffect says what a machine that [plan.Machine.IsBroken] means for the others of its group.
-func UnhealthyEffect(m *plan.Machine) string {
+// unhealthyEffect says what a machine that [plan.Machine.IsBroken] means for the others of its group.
+func unhealthyEffect(m *plan.Machine) string {
 	switch {
 	case m.Forgotten:
 		return "no other machine waits for it"
@@ -19,8 +19,8 @@ func UnhealthyEffect(m *plan.Machine) string {
 	return "it does not count as down, so another machine may go down beside it"
 }
 
-// UnhealthyAdvice returns what helps with such a machine.
-func UnhealthyAdvice(group string, m *plan.Machine) []Advice {
+// unhealthyAdvice returns what helps with such a machine.
+func unhealthyAdvice(group string, m *plan.Machine) []Advice {
 	advice := lookAdvice(group, m.Name())
 	switch {
 	case m.Forgotten:
@@ -34,21 +34,24 @@ func UnhealthyAdvice(group string, m *plan.Machine) []Advice {
 // diagnoseHealth finds a machine without a slot whose checks have been failing for too long.
 func diagnoseHealth(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
 	limit := later(m.Since, m.UnhealthySince).Add(stuckAfter)
-	if !m.Unhealthy || m.Forgotten || IsRecovering(m) || !now.After(limit) {
+	if !m.Unhealthy || m.Forgotten || isRecovering(m) || !now.After(limit) {
 		return nil
 	}
 	effect := "any later stage waits until it has recovered and soaked again"
 	if m.Down {
-		effect = UnhealthyEffect(m)
+		effect = unhealthyEffect(m)
 	}
-	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: "soak", Advice: UnhealthyAdvice(group, m)}
+	p := &Problem{
+		Code: MachineStuck, Kind: KindStuck, ID: m.ID, Hostname: m.Hostname,
+		Since: limit, Step: "soak", Advice: unhealthyAdvice(group, m),
+	}
 	p.Because(reason.Unhealthy, "it has been unhealthy for more than "+Duration(stuckAfter)+", and "+effect, m.Reasons...)
 	return p
 }
 
 // diagnoseUnhealthy is diagnoseDown for a machine without a slot whose agent is alive. seen is nil if it is of another group.
 func (j *judge) diagnoseUnhealthy(seen *plan.Machine) *Problem {
-	if seen == nil || IsRecovering(seen) {
+	if seen == nil || isRecovering(seen) {
 		return nil
 	}
 	m := j.pending.Get(seen.Identity())
@@ -58,8 +61,8 @@ func (j *judge) diagnoseUnhealthy(seen *plan.Machine) *Problem {
 	if !seen.Failed && (m == nil || m.State != rollout.Failed) {
 		return diagnoseHealth(j.Group, seen, j.stuckAfter, j.Now)
 	}
-	p := &Problem{Kind: KindStuck, ID: seen.ID, Hostname: seen.Hostname, Since: seen.Since, Advice: UnhealthyAdvice(j.Group, seen)}
-	p.Because(reason.Unhealthy, UnhealthyEffect(seen), seen.Reasons...)
+	p := &Problem{Kind: KindStuck, ID: seen.ID, Hostname: seen.Hostname, Since: seen.Since, Advice: unhealthyAdvice(j.Group, seen)}
+	p.Because(reason.Unhealthy, unhealthyEffect(seen), seen.Reasons...)
 	return p
 }
 

@@ -90,6 +90,7 @@ func headOfQueue(p *plan.Plan) int {
 
 // isNotable reports whether a machine is out of service, is on hold, or needs a person.
 func isNotable(group string, m *plan.Machine, now time.Time) bool {
+	problems := report.Diagnose(group, m, rollout.DefaultStuckAfter, now)
 	return m.Holder != nil || m.State == "updating" || m.Hold != nil || m.Failed || m.Unhealthy || m.Undecided ||
-		report.Diagnose(group, m, rollout.DefaultStuckAfter, now) != nil
+		slices.ContainsFunc(problems, func(p report.Problem) bool { return p.IsUrgent() })
 }

@@ -1,0 +1,87 @@
+package report
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// Advice is a command that helps.
+type Advice struct {
+	When    string `json:"when"`    // such as "if it is gone for good"
+	Command string `json:"command"` // for a shell
+}
+
+// slotAdvice returns what helps a machine that keeps its slot. The commands that only look come first: the slot may be all that
+// keeps the next machine from the same fault.
+func slotAdvice(r *slots.Record) []Advice {
+	advice := []Advice{explainAdvice(cmp.Or(r.Home, r.Group), r.Name())}
+	switch unit := r.RestartedUnit(); {
+	case r.Phase == slots.Updating:
+		return append(advice, Advice{"if it is lost", UnlockCommand(r)})
+	case unit != "":
+		advice = append(advice, readLog(unit))
+	case r.TakenBy == slots.TakenByAgent:
+		advice = append(advice, readLog("locksmithd"))
+	}
+	return append(advice, Advice{"to risk the next one", UnlockCommand(r)})
+}
+
+// lookAdvice returns the commands that show what is wrong with a machine, and change nothing.
+func lookAdvice(group, name string) []Advice {
+	return []Advice{explainAdvice(group, name), readLog("locksmithd")}
+}
+
+func readLog(unit string) Advice { return Advice{"to see why, there", "journalctl -u " + word(unit)} }
+
+// explainAdvice returns the command that says why a machine waits.
+func explainAdvice(group, name string) Advice {
+	return Advice{"for details", command("--group "+word(group)+" explain", name)}
+}
+
+// forgetAdvice returns the command that takes a machine off the list.
+func forgetAdvice(group, name string) Advice {
+	return Advice{"if it is gone for good", ForgetCommand(group, name)}
+}
+
+// DamageAdvice returns the command that removes a key which cannot be read.
+func DamageAdvice(d *slots.DamagedError) Advice {
+	if d.ID != "" {
+		return Advice{"when you have checked the machine", command("--group "+word(d.Group)+" unlock --force --reason unreadable", d.ID)}
+	}
+	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + word(d.Key)}
+}
+
+// LimitAdvice returns the command that lets one machine of a group or, with "", of the cluster go down.
+func LimitAdvice(group string) Advice {
+	if group == "" {
+		return Advice{"to go on", "locksmithctl policy --cluster --max 1"}
+	}
+	return Advice{"to go on", "locksmithctl --group " + word(group) + " set-max 1"}
+}
+
+// ForgetCommand returns the command after which nobody waits for a machine.
+func ForgetCommand(group, name string) string { return command("--group "+word(group)+" forget", name) }
+
+// UnlockCommand returns the command that releases a slot.
+func UnlockCommand(r *slots.Record) string {
+	return command("--group "+word(r.Group)+" unlock", r.Name())
+}
+
+// command returns a command of locksmithctl about a machine. People paste it into a shell, and machines choose their names.
+func command(words, name string) string {
+	if strings.HasPrefix(name, "-") {
+		words += " --"
+	}
+	return "locksmithctl " + words + " " + word(name)
+}
+
+// word returns a text as one word for a shell.
+func word(text string) string { return input.ShellWord(line.Printable(text)) }
+
+func startAgent() Advice { return Advice{"there, if the machine runs", "systemctl restart locksmithd"} }
+
+func checkThere() Advice { return Advice{"there", "locksmithd check"} }
