@@ -40,9 +40,8 @@ type Status struct {
 	Distribution string `json:"distribution,omitempty"`
 	// Unhealthy says that the machine's checks fail while it has no slot. Later stages wait, and their soak begins again when it ends.
 	Unhealthy bool `json:"unhealthy,omitempty"`
-	// KeepsFailing says that the checks of an unhealthy or failed machine have been failing for a while, without a break.
-	KeepsFailing bool `json:"keeps_failing,omitempty"`
-	// Severity orders such machines: it is higher if more checks find a service down.
+	// Severity is above 0 if the checks of an unhealthy or failed machine have been failing for a while, without a break.
+	// It is higher if more checks find a service down.
 	Severity int `json:"severity,omitempty"`
 	// Forgotten is set by Report. It says that nobody waits for the machine although it is unhealthy: see [Group.Forget].
 	Forgotten bool `json:"forgotten,omitempty"`

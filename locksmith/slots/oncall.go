@@ -30,7 +30,7 @@ func (w *Waiter) Snooze(ctx context.Context, want Record, now time.Time) bool {
 	if w.CanSleep(now) || !w.IsOnCall() || !w.watchesAnchor() || w.hasOtherKernel(w.withKernel(want)) {
 		return w.CanSleep(now)
 	}
-	if w.reported != nil && w.reported.KeepsFailing { // a monitor of an earlier release does not know that it passes the queue
+	if w.reported != nil && w.reported.keepsFailing() { // a monitor of an earlier release does not know that it passes the queue
 		return false
 	}
 	own := w.lookAtQueue(ctx, want, now)

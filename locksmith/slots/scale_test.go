@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -98,7 +99,7 @@ func TestUnhealthyMachinesAreCheap(t *testing.T) {
 		setPolicy(t, g, Policy{Max: at(2), CountMissing: true})
 		var all []*fakeAgent
 		for i := range size {
-			all = append(all, boot(t, g, Status{ID: fmt.Sprint(i), Wanted: "a kernel", Unhealthy: i < broken, KeepsFailing: i < broken}))
+			all = append(all, boot(t, g, Status{ID: fmt.Sprint(i), Wanted: "a kernel", Unhealthy: i < broken, Severity: severity(i < broken)}))
 		}
 		for i, refusal := range refusals {
 			want := all[size-1-i].queue()
@@ -119,7 +120,7 @@ func TestExceptionsDecideLikeTheList(t *testing.T) {
 	for seed := range testenv.Rounds[uint64](6, 20) {
 		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
 		setPolicy(t, g, Policy{Max: at(1 + rng.IntN(2)), CountMissing: rng.IntN(2) == 0})
-		asking := Status{ID: "asks", Stage: 1, Wanted: "a kernel", Unhealthy: seed%3 == 0, KeepsFailing: seed%3 == 0}
+		asking := Status{ID: "asks", Stage: 1, Wanted: "a kernel", Unhealthy: seed%3 == 0, Severity: severity(seed%3 == 0)}
 		want, agents := boot(t, g, asking).queue(), map[string]*fakeAgent{}
 		want.Group = g.Name()
 		for step := range 20 {
@@ -162,4 +163,11 @@ func disturb(t *testing.T, g *Group, rng *rand.Rand, agents map[string]*fakeAgen
 		a.Wanted, a.Undecided, a.State = s.Wanted, event == 4, map[int]string{5: failedState, 6: verifyingState}[event]
 		a.report()
 	}
+}
+
+func severity(isDown bool) int {
+	if isDown {
+		return int(health.Down)
+	}
+	return 0
 }

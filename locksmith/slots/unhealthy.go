@@ -1,7 +1,6 @@
 package slots
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +31,8 @@ func (r *Record) isPassedBy(verdict health.Verdict) bool {
 
 func (s *Status) isUnhealthy() bool { return s.Unhealthy || s.State == failedState }
 
+func (s *Status) keepsFailing() bool { return s.Severity > 0 }
+
 // unhealthy returns the machines of a group that others wait for because they are not healthy, and that have no slot.
 func (c *census) unhealthy(group string) (found []Record) {
 	for i := range c.groups[group].Agents {
@@ -43,9 +44,9 @@ func (c *census) unhealthy(group string) (found []Record) {
 		r.Member = "" // the checks say nothing about the store; the rule for the quorum asks the member itself
 		r.Since, r.PhaseSince = a.Since, a.Since
 		r.Phase, r.Reason = unhealthyPhase, "it is not healthy"
-		if a.KeepsFailing {
+		if a.keepsFailing() {
 			r.Failed = "its health checks keep failing"
-			r.verdict = cmp.Or(health.Verdict(a.Severity), health.Down)
+			r.verdict = health.Verdict(a.Severity)
 		}
 		if !slices.ContainsFunc(c.holders, func(h Record) bool { return h.isSameMachine(&r) }) {
 			found = append(found, r)

@@ -9,7 +9,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/participant"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
-	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -32,7 +31,6 @@ func (a *Agent) status() slots.Status {
 	}
 	s.Undecided = !q.IsDecided && a.state != Failed || s.Unhealthy                     // earlier releases know only this reason to wait
 	if a.state.isWithoutSlot() || (a.state == Failed && a.why.Has(reason.Unhealthy)) { // otherwise no checks run
-		s.KeepsFailing = a.canary.Verdict() != health.MayServe
 		s.Severity = int(a.canary.Verdict())
 	}
 	if q.Wanted != "" {
