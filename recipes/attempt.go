@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -85,7 +86,7 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 func (s sighting) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
 	err = s.session.retry(ctx, func(ctx context.Context) error {
 		resp, _, err := s.commitRemoval(ctx, transaction{when: s.still, then: s.deletes()})
-		if errors.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.mirror != "" {
+		if storeerr.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.mirror != "" {
 			// A user without permissions for etcd's layout has left no key there.
 			resp, _, err = s.commitRemoval(ctx, transaction{when: s.still})
 		}

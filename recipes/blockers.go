@@ -2,13 +2,14 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // No key names the holder of a lock. A contender holds it if its wait queue has no older key, whoever wrote that key.
@@ -136,7 +137,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 		found := newOldestKeys(kvs)
 		return !slices.ContainsFunc(holders, func(p *Place) bool { return found.ahead(*p, p.etcdQueue()) == nil })
 	})
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return err
 	}
 	older := slices.DeleteFunc(slices.Clone(kvs), func(kv *mvccpb.KeyValue) bool { return kv.CreateRevision >= newestInBoth })

@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // EpochKey is the key of the store's epoch, a decimal number; without the key the epoch is 0. The epoch is part of
@@ -60,7 +61,7 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 			below = append(below, string(kv.Key))
 		}
 	}, clientv3.WithRange("\x00"), clientv3.WithKeysOnly(), clientv3.WithLimit(epochScanPage))
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return 0, fmt.Errorf("recipes: look for the epochs of namespaces: %w", err)
 	}
 	for _, key := range below {
@@ -114,7 +115,7 @@ type epoch struct {
 // readEpoch reads the epoch for the session. Locks in etcd's layout need no permission for it.
 func (s *Session) readEpoch(ctx context.Context) (err error) {
 	s.epoch, err = getEpoch(ctx, s.client, EpochKey)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		s.epoch.denied = fmt.Errorf("recipes: the user needs the permission to read %s: %w", EpochKey, err)
 		return nil
 	}
@@ -133,7 +134,7 @@ func (s *Session) beginEpoch(ctx context.Context) error {
 		Then(clientv3.OpPut(EpochKey, strconv.FormatInt(time.Now().UnixMicro(), 10))).
 		Commit()
 	switch {
-	case errors.Is(err, rpctypes.ErrPermissionDenied):
+	case storeerr.Is(err, rpctypes.ErrPermissionDenied):
 		return nil
 	case err != nil:
 		return err

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // AskToRelease asks the holder at a place to release what it holds. The holder sees the request by Hold.ReleaseAsked,
@@ -38,7 +38,7 @@ func askToRelease(ctx context.Context, send sender, p Place, by Holder) error {
 		when: []clientv3.Cmp{createdAt(p.Key, p.Revision)},
 		then: []clientv3.Op{clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))},
 	})
-	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !resp.Succeeded {
+	if storeerr.Is(err, rpctypes.ErrLeaseNotFound) || (err == nil && !resp.Succeeded) {
 		return ErrKeyDeleted
 	}
 	return err
@@ -64,7 +64,7 @@ func breakPlace(ctx context.Context, send sender, key string, revision int64, by
 	_, _, _, hears := splitKey(key)
 	if err == nil && hears && p.State == Holding {
 		err = askToRelease(ctx, send, p, by)
-		if errors.Is(err, rpctypes.ErrPermissionDenied) || coordv1.LacksSpace(err) {
+		if storeerr.Is(err, rpctypes.ErrPermissionDenied) || coordv1.LacksSpace(err) {
 			err = nil
 		}
 	}
@@ -114,7 +114,7 @@ func Evict(ctx context.Context, kv clientv3.KV, p Place) error { return evict(ct
 
 func evict(ctx context.Context, send sender, p Place) error {
 	held, err := removePlace(ctx, send, p, evicted)
-	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !held {
+	if storeerr.Is(err, rpctypes.ErrLeaseNotFound) || (err == nil && !held) {
 		err = ErrKeyDeleted
 	}
 	if err != nil {
@@ -149,11 +149,11 @@ func removePlace(ctx context.Context, send sender, p Place, tombstone string) (h
 	resp, repeated, err := send(coordv1.WithReserve(ctx), transaction{when: there, then: all})
 	if coordv1.LacksSpace(err) { // etcd may have applied the request nevertheless, so a place that is gone now has existed
 		_, _, err = send(ctx, transaction{when: there, then: deletes})
-		if !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		if !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 			return err == nil, err
 		}
 	}
-	if errors.Is(err, rpctypes.ErrPermissionDenied) && p.Holder.BothLayouts {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) && p.Holder.BothLayouts {
 		// The user may change only this layout and attach nothing to the lease. The holder deletes its other key.
 		resp, repeated, err = send(ctx, transaction{when: there, then: ops})
 	}

@@ -87,7 +87,7 @@ func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSe
 	if err != nil {
 		s.renewals.drop()
 	}
-	if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && reply.GetTTL() <= 0 {
+	if err = clientv3.ContextError(ctx, err); storeerr.Is(err, rpctypes.ErrLeaseNotFound) || (err == nil && reply.GetTTL() <= 0) {
 		return 0, ErrLeaseGone
 	}
 	return reply.GetTTL(), err
@@ -170,7 +170,7 @@ func (s *Session) checkLease() error {
 	ctx, cancel := context.WithTimeout(s.ctx, explainTimeout)
 	defer cancel()
 	resp, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
-	gone := resp.GetTTL() < 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) // 0 is less than a second
+	gone := resp.GetTTL() < 0 || storeerr.Is(err, rpctypes.ErrLeaseNotFound) // 0 is less than a second
 	if gone && s.confirmLeader(ctx, resp.GetHeader()) == nil {
 		s.end(ErrLeaseGone)
 	}

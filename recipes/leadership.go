@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Leadership is one term of a leader. It is safe for concurrent use.
@@ -109,7 +110,7 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 			clientv3.OpPut(to, string(candidate.Value), lease), clientv3.OpPut(to+aboutSuffix, string(about.Value), lease))...).
 		Else(clientv3.OpGet(to), clientv3.OpGet(e.key)).Commit()
 	switch {
-	case errors.Is(err, rpctypes.ErrLeaseNotFound):
+	case storeerr.Is(err, rpctypes.ErrLeaseNotFound):
 		return ErrNoCandidate // the candidate's lease has just ended
 	case err != nil || resp.Succeeded || keyOf(resp, 0) != nil: // the last: an earlier try did it meanwhile
 		return err

@@ -3,7 +3,6 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Listing lists the holders and waiters of one name.
@@ -79,7 +80,7 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 	for _, k := range kinds {
 		found, err := r.listKind(ctx, k, locks)
 		switch {
-		case errors.Is(err, rpctypes.ErrPermissionDenied):
+		case storeerr.Is(err, rpctypes.ErrPermissionDenied):
 			denied = err
 		case err != nil:
 			return nil, err
@@ -105,7 +106,7 @@ func (r *lister) listKind(ctx context.Context, k Kind, locks func() ([]Listing, 
 		return found, err
 	}
 	all, err := locks()
-	if isElection && errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if isElection && storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return found, nil
 	}
 	for _, l := range all {
@@ -169,7 +170,7 @@ const listPage = 1000
 func (r *lister) keysBelow(ctx context.Context, prefix string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
 	parts := []string{prefix + "/"}
 	kvs, revision, err = readPrefixes(ctx, r.kv, parts)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		permissions, rolesErr := r.permissions()
 		if rolesErr != nil {
 			return nil, 0, fmt.Errorf("recipes: list %s: read the user's roles: %w", prefix, rolesErr)
@@ -256,7 +257,7 @@ func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
 
 func (r *lister) listLocks(ctx context.Context, leases clientv3.Lease) ([]Listing, error) {
 	keys, err := etcdLockKeys(ctx, r.kv, leases)
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, fmt.Errorf("recipes: list the keys of leases: %w", err)
 	}
 	kvs, revision, err := r.keysBelow(ctx, DefaultLockPrefix)
@@ -289,7 +290,7 @@ func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys [
 			found, err := hedgeRead(ctx, h, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
 				return c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
 			})
-			if errors.Is(err, rpctypes.ErrPermissionDenied) {
+			if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 				return nil
 			}
 			if err != nil {

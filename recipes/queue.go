@@ -155,7 +155,7 @@ func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, 
 		}
 	}
 	switch {
-	case errors.Is(err, rpctypes.ErrCompacted), err == nil && len(resp.Kvs) == 0:
+	case storeerr.Is(err, rpctypes.ErrCompacted), err == nil && len(resp.Kvs) == 0:
 		return false, ErrInDoubt
 	case err != nil:
 		return false, err

@@ -51,8 +51,7 @@ func nextBackoff(last time.Duration, failed error) time.Duration {
 
 // isElection reports whether a member has answered that it has no leader, or a new one.
 func isElection(err error) bool {
-	err = rpctypes.Error(err)
-	return errors.Is(err, rpctypes.ErrNoLeader) || errors.Is(err, rpctypes.ErrLeaderChanged)
+	return storeerr.Is(err, rpctypes.ErrNoLeader) || storeerr.Is(err, rpctypes.ErrLeaderChanged)
 }
 
 // retry repeats a request until it is answered, refused permanently or finds ownership lost, or until ctx ends. op must be
@@ -68,7 +67,7 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 	var backoff time.Duration
 	for {
 		err := s.try(ctx, op)
-		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		if storeerr.Is(err, rpctypes.ErrLeaseNotFound) {
 			s.end(ErrLeaseGone)
 			return context.Cause(s.ctx)
 		}

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Bounds and defaults of SessionOptions.
@@ -414,7 +415,7 @@ func (s *Session) revoke(ctx context.Context, lease clientv3.LeaseID) error {
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = context.Cause(ctx) // such as the timeout of outlast
 	}
-	if err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrLeaseNotFound) {
 		return fmt.Errorf("recipes: revoke lease %016x: %w", int64(lease), err)
 	}
 	return nil

@@ -20,6 +20,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/locksmith/internal/store/pacing"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/connection"
 )
 
@@ -105,7 +106,7 @@ func (l *lateLogin) intercept(ctx context.Context, method string, req, reply any
 		return rpctypes.ErrGRPCUserEmpty
 	}
 	err := invoke(ctx, method, req, reply, conn, opts...)
-	if err == nil || errors.Is(rpctypes.Error(err), rpctypes.ErrAuthNotEnabled) {
+	if err == nil || storeerr.Is(err, rpctypes.ErrAuthNotEnabled) {
 		l.isDone.Store(true)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // decision finds out whether one machine gets a slot. Thousands may ask after each release, so it reads only as much as it
@@ -259,7 +260,7 @@ func (d *decision) readExceptions(t *operation, v *Snapshot, asking []Record) (*
 		} else if isAll && isOwn && needsKernels {
 			isAll, err = g.readKernels(t, list, stage, asking)
 		}
-		if errors.Is(err, rpctypes.ErrCompacted) {
+		if storeerr.Is(err, rpctypes.ErrCompacted) {
 			return nil, nil
 		}
 		if !isAll {

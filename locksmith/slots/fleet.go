@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // NewFleet returns all groups below a prefix together, which policies call the cluster.
@@ -112,7 +113,7 @@ func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
 func (t *operation) readParts(parts ...string) (*Snapshot, error) {
 	t = NewFleet(t.client, t.prefix).begin(t.ctx, t.what)
 	for {
-		if all, err := t.readPages(parts); !errors.Is(err, rpctypes.ErrCompacted) { // between two pages
+		if all, err := t.readPages(parts); !storeerr.Is(err, rpctypes.ErrCompacted) { // between two pages
 			return all, err
 		}
 	}

@@ -2,7 +2,6 @@ package slots
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -52,7 +52,7 @@ func (g *Group) doubtName(t *operation) (string, error) {
 		return "prefix " + err.Error(), nil
 	}
 	names, err := t.groupNames()
-	if errors.Is(err, rpctypes.ErrPermissionDenied) { // a user of only this group
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a user of only this group
 		return "", nil
 	}
 	if other := input.Similar(g.group, names); other != "" {

@@ -172,7 +172,7 @@ func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...
 	if t.continuity != nil {
 		t.continuity.Observe(sent, resp, err)
 	}
-	if errors.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" { // callers of Txn know their keys better
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" { // callers of Txn know their keys better
 		err = withNeededRole(err, t.prefix, ops)
 	}
 	return resp, copies.Load() > 1, err

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -44,7 +45,7 @@ func (w *Waiter) withLease(ctx context.Context, write func(clientv3.LeaseID) err
 			return err
 		}
 	}
-	if err = write(w.Session.Lease()); errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if err = write(w.Session.Lease()); storeerr.Is(err, rpctypes.ErrLeaseNotFound) {
 		w.wasCutOff = true
 		w.Detach()
 	}

@@ -34,10 +34,7 @@ func (g *Group) Watch(ctx context.Context) <-chan error {
 		for t := g.begin(ctx, "watch"); ctx.Err() == nil; {
 			if err := t.backOff(g.watchOnce(t, changed)); err != nil && ctx.Err() == nil {
 				notify(changed, err)
-				select {
-				case <-time.After(rewatchDelay):
-				case <-ctx.Done():
-				}
+				retry.Sleep(ctx, rewatchDelay)
 			}
 		}
 	}()

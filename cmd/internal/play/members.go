@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -236,7 +237,7 @@ func (n *node) in(list *clientv3.MemberListResponse) *pb.Member {
 // a few seconds.
 func whenHealthy[M, R any](ctx context.Context, change func(context.Context, M) (R, error), member M) error {
 	for end := time.Now().Add(unhealthyWait); ; retry.Sleep(ctx, pollInterval) {
-		if _, err := change(ctx, member); !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
+		if _, err := change(ctx, member); !storeerr.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package rollout
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Binds reports whether the rollout keeps its machines from all automatic reboots, and why. Only a person ends a pause: it
@@ -53,7 +53,7 @@ const headStart = 15 * time.Second
 // read rollouts gets none: agents of earlier releases did not need that permission.
 func (s *Store) Binding(ctx context.Context, self slots.Record, now time.Time) (reason.List, error) {
 	l, err := s.list(ctx, s.records(self.Group))
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, nil
 	}
 	if err != nil {

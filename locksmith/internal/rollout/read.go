@@ -3,7 +3,6 @@ package rollout
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -30,7 +30,7 @@ type listing struct {
 // list reads the records below a key prefix. It leaves out those that cannot be read: nobody acts for them.
 func (s *Store) list(ctx context.Context, prefix string) (*listing, error) {
 	resp, err := s.read(ctx, clientv3.OpGet(recipes.EpochKey), clientv3.OpGet(prefix, clientv3.WithPrefix()))
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, fmt.Errorf("%w: the user must be able to read %s and the keys below %s, as with the role %s or %s",
 			err, recipes.EpochKey, Prefix(s.prefix), reserved.RoleReboots, reserved.RoleOperator)
 	}

@@ -128,7 +128,7 @@ func (s *Store) commit(ctx context.Context, conditions []clientv3.Cmp, ops ...cl
 		return true, nil
 	}
 	resp, err := slots.Txn(ctx, s.client, "write rollout", conditions, ops...)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return false, fmt.Errorf("%w: to change rollouts, a user needs the permission to write the keys below %s and %s/, as with the role %s",
 			err, Prefix(s.prefix), s.prefix, reserved.RoleOperator)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/cmd/internal/secrets"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 var authCommand = cli.Command{
@@ -131,9 +132,9 @@ func timedView(r cli.Request) *coordv1.ObserveMembersResponse {
 // that, and logins fail before authentication is enabled.
 func enableAuth(r cli.Request) error {
 	resp, err := r.AuthEnable(r.Ctx)
-	if errors.Is(err, rpctypes.ErrRootRoleNotExist) {
+	if storeerr.Is(err, rpctypes.ErrRootRoleNotExist) {
 		resp, err = enableWithRootRole(r)
-	} else if errors.Is(err, rpctypes.ErrRootUserNotExist) && r.SecretFile != "" {
+	} else if storeerr.Is(err, rpctypes.ErrRootUserNotExist) && r.SecretFile != "" {
 		resp, err = EnableWithRoot(r)
 	}
 	if err := r.PrintUnless(output.Done((*pb.AuthEnableResponse)(resp), "Authentication Enabled"), err); err != nil {
@@ -150,7 +151,7 @@ func enableAuth(r cli.Request) error {
 // EnableWithRoot is for the holder of a secret. It first adds the user root, who then needs no password.
 func EnableWithRoot(r cli.Request) (*clientv3.AuthEnableResponse, error) {
 	_, err := r.UserAddWithOptions(r.Ctx, "root", "", &clientv3.UserAddOptions{NoPassword: true})
-	if err != nil && !errors.Is(err, rpctypes.ErrUserAlreadyExist) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrUserAlreadyExist) {
 		return nil, err
 	}
 	return enableWithRootRole(r)
@@ -158,7 +159,7 @@ func EnableWithRoot(r cli.Request) (*clientv3.AuthEnableResponse, error) {
 
 // enableWithRootRole first gives the user root the role root. The role may already exist without being granted.
 func enableWithRootRole(r cli.Request) (*clientv3.AuthEnableResponse, error) {
-	if _, err := r.RoleAdd(r.Ctx, "root"); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
+	if _, err := r.RoleAdd(r.Ctx, "root"); err != nil && !storeerr.Is(err, rpctypes.ErrRoleAlreadyExist) {
 		return nil, err
 	}
 	if _, err := r.UserGrantRole(r.Ctx, "root", "root"); err != nil {

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -87,7 +87,7 @@ func WritePermissions(r cli.Request) (users map[string][]Role, err error) {
 	roles := map[string][]permit{"root": nil}
 	for _, name := range names.Users {
 		user, err := cli.TimedCall(r, func(r cli.Request) (*clientv3.AuthUserGetResponse, error) { return r.UserGet(r.Ctx, name) })
-		if errors.Is(err, rpctypes.ErrUserNotFound) {
+		if storeerr.Is(err, rpctypes.ErrUserNotFound) {
 			continue // deleted meanwhile
 		}
 		if err != nil {

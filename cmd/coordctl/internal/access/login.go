@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // ErrNoLogins comes from a member of an earlier release.
@@ -33,7 +34,7 @@ var ErrTakesNoPassword = exit.WithAdvice(errors.New("the user was created withou
 // a password. While users are off, etcd and earlier releases cannot tell, and it succeeds.
 func TryNewPassword(r cli.Request, user, password string) error {
 	usersOn, err := TryPassword(r, user, password)
-	if !usersOn && errors.Is(err, rpctypes.ErrAuthFailed) {
+	if !usersOn && storeerr.Is(err, rpctypes.ErrAuthFailed) {
 		return ErrTakesNoPassword
 	}
 	return err
@@ -42,7 +43,7 @@ func TryNewPassword(r cli.Request, user, password string) error {
 // IsCurrentPassword reports whether the cluster accepts a password, or cannot check it.
 func IsCurrentPassword(r cli.Request, user, password string) (bool, error) {
 	_, err := TryPassword(r, user, password)
-	if errors.Is(err, rpctypes.ErrAuthFailed) {
+	if storeerr.Is(err, rpctypes.ErrAuthFailed) {
 		return false, nil
 	}
 	return err == nil, err
@@ -53,7 +54,7 @@ func TryPassword(r cli.Request, user, password string) (usersOn bool, err error)
 	switch _, err := r.Authenticate(r.Ctx, user, password); {
 	case isNoPasswordUser(err):
 		return true, ErrTakesNoPassword
-	case !errors.Is(err, rpctypes.ErrAuthNotEnabled):
+	case !storeerr.Is(err, rpctypes.ErrAuthNotEnabled):
 		return true, err
 	}
 	if _, err := AskLogin(r, user, password); !errors.Is(err, ErrNoLogins) {

@@ -2,7 +2,6 @@ package access
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/pflag"
@@ -14,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -66,7 +66,7 @@ var oneRole = cli.Exactly(1, "a role name")
 func getRole(r cli.Request, name string) (output.Result, error) {
 	everything := []*authpb.Permission{{PermType: authpb.Permission_READWRITE, RangeEnd: []byte(cli.OpenEnd)}}
 	resp, err := r.RoleGet(r.Ctx, name)
-	if name == "root" && errors.Is(err, rpctypes.ErrRoleNotFound) {
+	if name == "root" && storeerr.Is(err, rpctypes.ErrRoleNotFound) {
 		resp, err = &clientv3.AuthRoleGetResponse{Perm: everything}, nil
 	}
 	return output.Reply((*pb.AuthRoleGetResponse)(resp), func(t *output.Text) {

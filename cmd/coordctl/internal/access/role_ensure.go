@@ -1,7 +1,6 @@
 package access
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -58,7 +58,7 @@ func (o *Role) findMissing(r cli.Request) ([]permit, error) {
 		return nil, nil
 	}
 	found, err := r.RoleGet(r.Ctx, o.Name)
-	switch isNew := errors.Is(err, rpctypes.ErrRoleNotFound); {
+	switch isNew := storeerr.Is(err, rpctypes.ErrRoleNotFound); {
 	case isNew && len(o.permissions) == 0:
 		return nil, exit.WithAdvice(exit.BadArguments("there is no role %q", o.Name),
 			"give reboots, operator, lock-viewer, status-viewer, root (also for the backup), or one that `coordctl role list` shows")
@@ -84,7 +84,7 @@ func (o *Role) findMissing(r cli.Request) ([]permit, error) {
 
 // add creates the role without permissions, unless a concurrent command has done so.
 func (o *Role) add(r cli.Request) error {
-	if _, err := r.RoleAdd(r.Ctx, o.Name); !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
+	if _, err := r.RoleAdd(r.Ctx, o.Name); !storeerr.Is(err, rpctypes.ErrRoleAlreadyExist) {
 		return err
 	}
 	return nil
@@ -117,7 +117,7 @@ func findUserWithRole(r cli.Request, role string) (string, error) {
 	}
 	for _, name := range all.Users {
 		switch user, err := r.UserGet(r.Ctx, name); {
-		case errors.Is(err, rpctypes.ErrUserNotFound): // deleted meanwhile
+		case storeerr.Is(err, rpctypes.ErrUserNotFound): // deleted meanwhile
 		case err != nil:
 			return "", err
 		case slices.Contains(user.Roles, role):

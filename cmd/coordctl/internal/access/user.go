@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 var userCommand = cli.Command{
@@ -142,7 +143,7 @@ var errRootHasNoPassword error = exit.WithAdvice(errors.New("root has no passwor
 
 // explainKeptRoot explains why the user or the role root cannot be taken away.
 func explainKeptRoot(err error) error {
-	if errors.Is(err, rpctypes.ErrInvalidAuthMgmt) {
+	if storeerr.Is(err, rpctypes.ErrInvalidAuthMgmt) {
 		return exit.WithAdvice(err, "while users are on, the cluster needs the user root with the role root; "+
 			"`coordctl user revoke-role NAME root` takes the role from another user")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // AskOne calls ask with a client for one endpoint, within the command timeout.
@@ -25,7 +26,7 @@ func (r Request) AskOne(endpoint string, ask func(Request) error) error {
 		if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(r.Ctx)); ok && err != nil {
 			return refused
 		}
-		if r.LacksSecret(endpoint) && errors.Is(err, rpctypes.ErrUserEmpty) {
+		if r.LacksSecret(endpoint) && storeerr.Is(err, rpctypes.ErrUserEmpty) {
 			return exit.WithAdvice(err, anonymousAdvice)
 		}
 		if cfg, _ := r.Config(); err != nil && IsUnreachable(err) { // the client uses the same configuration

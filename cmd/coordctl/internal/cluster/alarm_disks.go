@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/internal/health"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // explainDiskAlarm says which disks are full, and what to do. The view may be nil.
@@ -29,7 +29,7 @@ The alarm ends by itself when a majority has room.`, strings.Join(voters, ""), a
 // adviseRoom returns the next step that gives room and deletes no key.
 func adviseRoom(r cli.Request, revision int64) string {
 	_, err := r.Get(r.Ctx, "\x00", clientv3.WithRev(revision-1), clientv3.WithSerializable(), clientv3.WithCountOnly())
-	if errors.Is(err, rpctypes.ErrCompacted) {
+	if storeerr.Is(err, rpctypes.ErrCompacted) {
 		return "The history is compacted already. If a disk has room for a copy of the data in use, release the free pages:\n  coordctl defrag --cluster"
 	}
 	return fmt.Sprintf("Or give up the history of all keys:\n  coordctl compaction --physical %d", revision)

@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/freshness"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 func endpointCommand(f *pflag.FlagSet) cli.Command {
@@ -175,11 +176,11 @@ func checkHealth(r cli.Request, endpoint string) endpointHealth {
 		// Any key works. Even a denied read needs a quorum.
 		_, err := r.Get(r.Ctx, "health")
 		health.Took = time.Since(start).String()
-		if r.LacksSecret(endpoint) && errors.Is(err, rpctypes.ErrUserEmpty) {
+		if r.LacksSecret(endpoint) && storeerr.Is(err, rpctypes.ErrUserEmpty) {
 			_, err := diagnose.Get(r.Ctx, endpoint, "/health", nil) // it checks the quorum and the alarms, and needs no user
 			return err
 		}
-		if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 			return err
 		}
 		alarms, err := r.AlarmList(r.Ctx)

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 var memberRetireCommand = cli.Command{
@@ -64,10 +65,7 @@ func retire(r cli.Request) error {
 			reported = progress.waits
 			r.Notef("Waiting: %s", reported)
 		}
-		select {
-		case <-time.After(retireInterval):
-		case <-r.Ctx.Done():
-		}
+		retry.Sleep(r.Ctx, retireInterval)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"net"
 	"regexp"
@@ -27,6 +26,7 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -128,7 +128,7 @@ func (i *issuer) check(r cli.Request) error {
 
 func (i *issuer) inspect(r cli.Request) error {
 	_, err := r.UserGet(r.Ctx, auth.Root) // only administrators may
-	if err != nil && !errors.Is(err, rpctypes.ErrUserNotFound) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrUserNotFound) {
 		return err
 	}
 	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(r.Ctx, &coordv1.ObserveMembersRequest{})
@@ -235,13 +235,13 @@ func (i *issuer) create(r cli.Request, roles []access.Role) error {
 // proves that. While users are off, no login can, and the unfinished folder must do.
 func (i *issuer) freeName(r cli.Request, earlier string) error {
 	name := i.folder.user
-	if _, err := r.UserGet(r.Ctx, name); errors.Is(err, rpctypes.ErrUserNotFound) {
+	if _, err := r.UserGet(r.Ctx, name); storeerr.Is(err, rpctypes.ErrUserNotFound) {
 		return nil
 	} else if err != nil {
 		return err
 	}
 	if earlier != "" {
-		if _, err := r.Authenticate(r.Ctx, name, earlier); err == nil || errors.Is(err, rpctypes.ErrAuthNotEnabled) {
+		if _, err := r.Authenticate(r.Ctx, name, earlier); err == nil || storeerr.Is(err, rpctypes.ErrAuthNotEnabled) {
 			return cli.ErrorOf(r.UserDelete(r.Ctx, name))
 		} else if cli.IsUnreachable(err) {
 			return err

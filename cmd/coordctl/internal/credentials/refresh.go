@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/cmd/internal/secrets"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -103,9 +104,9 @@ func (i *issuer) provePassword(r cli.Request) (string, error) {
 		doubt = "the folder has no CA of this cluster, so check whether it belongs to another; if not, "
 	}
 	switch {
-	case errors.Is(err, rpctypes.ErrUserNotFound):
+	case storeerr.Is(err, rpctypes.ErrUserNotFound):
 		return "", exit.WithAdvice(fmt.Errorf("the user %s does not exist", name), doubt+i.folder.createAdvice())
-	case errors.Is(err, rpctypes.ErrAuthFailed):
+	case storeerr.Is(err, rpctypes.ErrAuthFailed):
 		advice := fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", name)
 		return "", exit.WithAdvice(fmt.Errorf("the folder %s does not have the current password of %s", dir, name),
 			doubt+cmp.Or(credfile.PendingAdvice(dir), advice))

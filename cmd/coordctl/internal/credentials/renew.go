@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/credentials/credfile"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/credentials"
 )
 
@@ -46,7 +47,7 @@ func (i *issuer) checkRenewal(r cli.Request) error {
 	if err := f.checkOwner(); err != nil {
 		return err
 	}
-	if _, err := r.UserGet(r.Ctx, f.user); errors.Is(err, rpctypes.ErrUserNotFound) {
+	if _, err := r.UserGet(r.Ctx, f.user); storeerr.Is(err, rpctypes.ErrUserNotFound) {
 		return exit.WithAdvice(err, "`coordctl user list` shows the users; "+f.createAdvice())
 	} else if err != nil {
 		return err

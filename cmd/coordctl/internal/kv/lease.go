@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -251,7 +251,7 @@ func leaseRows(r cli.Request, leases []clientv3.LeaseStatus) ([][]any, error) {
 			d, err := r.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
 			if err == nil {
 				rows[i] = []any{rows[i][0], d.GrantedTTL, d.TTL, len(d.Keys)}
-			} else if !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			} else if !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 				return err
 			}
 			return nil

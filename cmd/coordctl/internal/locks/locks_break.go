@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -112,7 +113,7 @@ func (a *action) run(r cli.Request) error {
 			return err
 		}
 		changed, err := a.apply(r, found.Places)
-		if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 			err = exit.WithAdvice(err, a.grantAdvice(r.Username, found))
 		}
 		return errors.Join(r.Print(output.Result{JSON: map[string][]recipes.Place{a.verb: changed}, Text: func(t *output.Text) {

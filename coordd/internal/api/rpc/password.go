@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -159,10 +160,7 @@ func (p *Passwords) withPermit(ctx context.Context, user string, f func() (pause
 			pause, err = f()
 			return err
 		})
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		retry.Sleep(ctx, pause)
 		return err
 	})
 }

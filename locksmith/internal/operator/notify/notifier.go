@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/store/election"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -130,7 +131,7 @@ func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*
 	short, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	rollouts, err := n.reader.Store().List(short, "")
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, err
 	}
 	n.warn("cannot tell about rollouts", err)

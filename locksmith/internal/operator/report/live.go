@@ -2,7 +2,6 @@ package report
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -11,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/store/mirror"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -41,7 +41,7 @@ func (rd *Reader) Live() *Live {
 // Reader brings the copy up to date, and returns a reader of it. A user who may not follow all keys gets a reader of the store.
 func (l *Live) Reader(ctx context.Context, now time.Time) (*Reader, error) {
 	err := l.Sync(ctx, now)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return l.direct, nil
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 var errUnsupported = status.Error(codes.Unimplemented, "mirror: a copy serves only plain reads")
@@ -33,7 +34,7 @@ func (s server) Txn(ctx context.Context, request *pb.TxnRequest, _ ...grpc.CallO
 	for {
 		revision := s.mirror.revision
 		resp, err := s.readAll(ctx, request)
-		if !errors.Is(err, rpctypes.ErrCompacted) && !errors.Is(err, rpctypes.ErrFutureRev) {
+		if !storeerr.Is(err, rpctypes.ErrCompacted) && !storeerr.Is(err, rpctypes.ErrFutureRev) {
 			return resp, err
 		}
 		if err := s.mirror.verify(ctx); err != nil {
