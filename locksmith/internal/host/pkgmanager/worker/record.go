@@ -21,7 +21,7 @@ const (
 	recordFile          = "record.json" // in recordDir; it is written last
 
 	// checkTimeout limits the search for withdrawn versions, during which the machine may hold a slot.
-	checkTimeout = 2 * time.Minute
+	checkTimeout = 30 * time.Second
 )
 
 // record says what the recorded index has resolved to.

@@ -18,9 +18,9 @@ const (
 	lockPoll           = time.Second
 	prepareLockTimeout = time.Minute // then the status of the rollout shows the lock
 	busTimeout         = time.Minute
-	outputDelay        = 10 * time.Second // for output of processes that a program has left behind
-	errorLines         = 4                // the last lines of a program's errors say why it has failed
-	dnfLockedExitCode  = 200              // of dnf4 with exit_on_lock
+	outputDelay        = 5 * time.Second // for output of processes that a program has left behind
+	errorLines         = 4               // the last lines of a program's errors say why it has failed
+	dnfLockedExitCode  = 200             // of dnf4 with exit_on_lock
 )
 
 // runner runs the programs of a package manager. Unlike package command, it leaves alone the daemons that they start.
