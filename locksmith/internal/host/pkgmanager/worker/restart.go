@@ -4,7 +4,6 @@ import (
 	"context"
 	_ "embed" // for needrestart.conf
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -37,8 +36,8 @@ type restarts struct {
 // survive that: without a check for that service, the rollout would stop it on all machines.
 func (w *worker) restartServices(ctx context.Context) error {
 	stale, err := w.staleServices(ctx)
-	if errors.Is(err, exec.ErrNotFound) {
-		fmt.Fprintln(w.runner.log, "needrestart is not installed, so services may still run old code.")
+	if err != nil && !hasNeedrestart() {
+		fmt.Fprintln(w.runner.log, "needrestart or its configuration is missing, so services may still run old code.")
 		return nil
 	}
 	if err != nil {
@@ -70,6 +69,13 @@ func (w *worker) restartServices(ctx context.Context) error {
 		return fmt.Errorf("these services do not start after the update: %s", strings.Join(broken, ", "))
 	}
 	return nil
+}
+
+// hasNeedrestart reports whether the machine has needrestart and its configuration, without which it does not start.
+func hasNeedrestart() bool {
+	_, programErr := exec.LookPath("needrestart")
+	_, configErr := os.Stat("/etc/needrestart/needrestart.conf")
+	return programErr == nil && configErr == nil
 }
 
 // staleServices returns the services that use files which have been replaced.
