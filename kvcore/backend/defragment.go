@@ -155,10 +155,18 @@ func (d *defragmentation) write(changes []Change, bytes int) error {
 		return fmt.Errorf("%w: %d bytes are free, and %d must stay free", ErrNoRoom, free, d.reserve)
 	}
 	d.done += int64(bytes)
-	return d.copy.db.Update(func(tx *bbolt.Tx) error {
+	// bbolt syncs twice, so that a crash cannot tear a commit. A crash discards the copy, so one sync is enough.
+	db := d.copy.db
+	db.NoSync = true
+	defer func() { db.NoSync = false }()
+	err = db.Update(func(tx *bbolt.Tx) error {
 		// The digest covers the committed records, so the next open finds copied damage.
 		return errors.Join(write(tx, changes, nil), d.digest.save(tx))
 	})
+	if err != nil {
+		return err
+	}
+	return db.Sync()
 }
 
 // replace renames the copy over the file, unless that would enlarge the store.

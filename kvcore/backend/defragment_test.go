@@ -52,6 +52,9 @@ func TestDefragmentationFreesSpace(t *testing.T) {
 	if contentOf(b) != holds {
 		t.Error("Defragment changed the content")
 	}
+	if b.file.db.NoSync {
+		t.Error("commits after Defragment are not synced")
+	}
 }
 
 // TestDefragmentationNeverEnlarges: otherwise it could bring a store beyond its quota.

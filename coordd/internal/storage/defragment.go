@@ -55,17 +55,20 @@ func (s *Storage) DefragmentInBackground(ctx context.Context) error {
 }
 
 // defragment pauses after each step for as long as the step took, so that its load on disk and CPU does not raise the
-// latency of requests.
+// latency of requests. It does not pause while the store is idle.
 func (s *Storage) defragment(ctx context.Context, progress func(done, total int64)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	requests := activity{store: s.Store}
 	last := time.Now()
 	err := s.Store.Defragment(ctx, func(done, total int64) {
 		progress(done, total)
 		if s.defragmenter.overtaking.Load() > 0 {
 			cancel(errStoreReplaced)
 		}
-		retry.Sleep(ctx, time.Since(last))
+		if requests.isBusy(time.Now()) {
+			retry.Sleep(ctx, time.Since(last))
+		}
 		last = time.Now()
 	})
 	if err != nil && errors.Is(context.Cause(ctx), errStoreReplaced) {
