@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -157,7 +156,7 @@ func (d *decoder) value(name string, n *yaml.Node, v reflect.Value) {
 		err = errors.New(`it has no value; write [] for an empty list and "" for an empty text`)
 	case v.Kind() == reflect.Slice:
 		err = d.list(name, n, v)
-	case n.Kind == yaml.SequenceNode && patternSettings.MatchString(name):
+	case n.Kind == yaml.SequenceNode && patternSettings().MatchString(name):
 		err = alternatives(name, n, v)
 	default:
 		err = scalar(name, n, v)
@@ -205,7 +204,7 @@ func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) error {
 
 // list replaces the current list, unless a repeated flag appends to it.
 func (d *decoder) list(name string, n *yaml.Node, v reflect.Value) error {
-	if n.Kind == yaml.ScalarNode && wordLists.MatchString(name) && n.Value != "" && input.Hidden(n.Value) == nil {
+	if n.Kind == yaml.ScalarNode && wordLists().MatchString(name) && n.Value != "" && input.Hidden(n.Value) == nil {
 		n = listNode(splitList(name, n.Value), n.Line)
 	}
 	if n.Kind != yaml.SequenceNode {
@@ -233,14 +232,14 @@ func (d *decoder) forgetElements(list string) {
 }
 
 // wordLists matches the lists that may be written as one text in a file too.
-var wordLists = regexp.MustCompile(`^(store\.endpoints|health\.(units|tcp)|rollouts\.restart|silence\.matchers)$|\.days$`)
+var wordLists = lazyRegexp(`^(store\.endpoints|health\.(units|tcp)|rollouts\.restart|silence\.matchers)$|\.days$`)
 
 // splitList returns the items of a list that is written as one text.
 func splitList(name, text string) []string {
 	switch {
 	case strings.HasSuffix(name, ".days"), name == "kubernetes.blocking_pods", name == "silence.matchers": // an item has commas and spaces of its own
 		return []string{text}
-	case wordLists.MatchString(name):
+	case wordLists().MatchString(name):
 		return input.Words(text)
 	}
 	return input.List(text)
@@ -273,12 +272,12 @@ func alternatives(name string, list *yaml.Node, v reflect.Value) error {
 }
 
 // unitSettings matches the settings that name a unit.
-var unitSettings = regexp.MustCompile(`^(health\.units|rollouts\.restart)\[|^rollouts\.update$`)
+var unitSettings = lazyRegexp(`^(health\.units|rollouts\.restart)\[|^rollouts\.update$`)
 
 // scalar parses n into v, or leaves v as it is.
 func scalar(name string, n *yaml.Node, v reflect.Value) error {
 	text, hidden := cleanValue(name, n.Value)
-	if unitSettings.MatchString(name) {
+	if unitSettings().MatchString(name) {
 		text = unitname.Complete(text)
 	}
 	var err error
@@ -311,14 +310,14 @@ func scalar(name string, n *yaml.Node, v reflect.Value) error {
 }
 
 // freeText matches the settings that can have several lines: two texts, and the arguments of programs.
-var freeText = regexp.MustCompile(`^blockers\.users\.message$|\.contains$|(command|\])\[[1-9]\d*\]$`)
+var freeText = lazyRegexp(`^blockers\.users\.message$|\.contains$|(command|\])\[[1-9]\d*\]$`)
 
 // cleanValue returns what a person meant by a value, or an error that names a hidden character in it.
 func cleanValue(name, text string) (string, error) {
 	switch {
 	case name == "store.password":
 		return setting.Exact(text)
-	case freeText.MatchString(name):
+	case freeText().MatchString(name):
 		return strings.TrimFunc(text, func(r rune) bool { return r > unicode.MaxASCII && setting.Hidden(string(r)) != nil }), nil
 	}
 	return setting.Clean(text)

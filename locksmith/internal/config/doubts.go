@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"strings"
 
 	"github.com/coordd/coordd/recipes/input"
@@ -12,16 +11,16 @@ import (
 
 // The settings that take any text, so that a mistake in one would go unnoticed.
 var (
-	nameSettings    = regexp.MustCompile(`^machine\.(group|zone|id|hostname|store_member)$|^kubernetes\.node$`)
-	literalSettings = regexp.MustCompile(`_file$|^store\.(prefix|username|credentials)$|\.kubeconfig$`)
-	patternSettings = regexp.MustCompile(`\.(only|ignore)$`)
-	textSettings    = regexp.MustCompile(`\.(only|ignore|zone|hostname|store_member|node|message|reason)$`)
+	nameSettings    = lazyRegexp(`^machine\.(group|zone|id|hostname|store_member)$|^kubernetes\.node$`)
+	literalSettings = lazyRegexp(`_file$|^store\.(prefix|username|credentials)$|\.kubeconfig$`)
+	patternSettings = lazyRegexp(`\.(only|ignore)$`)
+	textSettings    = lazyRegexp(`\.(only|ignore|zone|hostname|store_member|node|message|reason)$`)
 )
 
 // Words that people write to turn a setting on or off.
 var (
-	switchWord = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|enabled?|disabled?)$`)
-	amountWord = regexp.MustCompile(`(?i)^(all|any|none|auto|0|1)$`)
+	switchWord = lazyRegexp(`(?i)^(true|false|yes|no|on|off|enabled?|disabled?)$`)
+	amountWord = lazyRegexp(`(?i)^(all|any|none|auto|0|1)$`)
 )
 
 // warnOfDoubts warns of valid texts that were probably meant otherwise. They keep their meaning: a machine that an upgrade
@@ -32,7 +31,7 @@ func (d *decoder) warnOfDoubts() {
 		var doubt error
 		switch text := values[i].String(); {
 		case d.Origins[name] == "":
-		case textSettings.MatchString(name) && switchWord.MatchString(text), patternSettings.MatchString(name) && amountWord.MatchString(text):
+		case textSettings().MatchString(name) && switchWord().MatchString(text), patternSettings().MatchString(name) && amountWord().MatchString(text):
 			doubt = fmt.Errorf("%q is read as a name or text, and turns nothing on or off", text)
 		case name == "rollouts.restart", name == "health.units":
 			doubt = checkItems(values[i].Interface().([]string), "units, such as [nginx.service]")
@@ -44,15 +43,15 @@ func (d *decoder) warnOfDoubts() {
 			doubt = checkURL(text)
 		case strings.HasSuffix(name, ".token_file") && !isMissing(text):
 			doubt = checkToken(text)
-		case nameSettings.MatchString(name):
+		case nameSettings().MatchString(name):
 			doubt = input.CheckName(text)
 		case name == "windows", name == "blackouts":
 			doubt = checkZones(values[i])
 		case name == "triggers.sentinel_file" && strings.ContainsAny(text, "*,"):
 			doubt = fmt.Errorf("%q is the name of one file, not a pattern or a list", text)
-		case literalSettings.MatchString(name):
+		case literalSettings().MatchString(name):
 			doubt = input.CheckLiteral(text)
-		case patternSettings.MatchString(name):
+		case patternSettings().MatchString(name):
 			doubt = input.CheckPattern(text)
 		case strings.HasSuffix(name, "command"):
 			doubt = checkProgram(values[i].Interface().([]string))
@@ -87,7 +86,7 @@ func checkZones(list reflect.Value) error {
 func checkItems(items []string, want string) error {
 	for _, item := range items {
 		switch word := strings.TrimSuffix(item, ".service"); {
-		case switchWord.MatchString(word), amountWord.MatchString(word):
+		case switchWord().MatchString(word), amountWord().MatchString(word):
 			return fmt.Errorf("%s is read as the name %q: list %s, or write [] for none", word, item, want)
 		case strings.HasSuffix(word, "@"):
 			return fmt.Errorf("%q is a template: list its instances", item)

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 )
 
@@ -60,43 +59,43 @@ func parseEnvFile(text string) (all []statement) {
 }
 
 // anyPrefix matches the prefixes of our variables, and what people write instead.
-var anyPrefix = regexp.MustCompile(`^LOCK_?(SMITH(_CTL|[A-Z]*)|RESTART)_`)
+var anyPrefix = lazyRegexp(`^LOCK_?(SMITH(_CTL|[A-Z]*)|RESTART)_`)
 
 // splitVariable returns the prefix of a name, or "", and the rest. Both are in capitals.
 func splitVariable(name string) (prefix, key string) {
 	name = strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-	prefix = anyPrefix.FindString(name)
+	prefix = anyPrefix().FindString(name)
 	return prefix, name[len(prefix):]
 }
 
 // The parts of a value, without the spaces around them.
 var (
-	quotedPart = regexp.MustCompile(`(?s)^[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)")`)
-	plainPart  = regexp.MustCompile(`(?s)^[ \t]*((?:[^\n\\]|\\.)*?)[ \t]*(?:(\n)|\\?$)`)
+	quotedPart = lazyRegexp(`(?s)^[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)")`)
+	plainPart  = lazyRegexp(`(?s)^[ \t]*((?:[^\n\\]|\\.)*?)[ \t]*(?:(\n)|\\?$)`)
 )
 
 // A backslash joins two lines. Otherwise it protects any character outside quotes, and only a few in double quotes.
 var (
-	plainEscape  = regexp.MustCompile(`\\(?:\n|(.))`)
-	quotedEscape = regexp.MustCompile("\\\\(?:\n|([\"\\\\`$]))")
+	plainEscape  = lazyRegexp(`\\(?:\n|(.))`)
+	quotedEscape = lazyRegexp("\\\\(?:\n|([\"\\\\`$]))")
 )
 
 // parseValue parses a value at the start of text and returns how many bytes of text it takes. As in systemd, a value is any
 // number of quoted parts and then a plain one, in which a quote is a normal character. An open quote ends with the text.
 func parseValue(text string) (value string, length int, openQuote byte) {
 	var b strings.Builder
-	for part := quotedPart.FindStringSubmatch(text); part != nil; part = quotedPart.FindStringSubmatch(text[length:]) {
-		b.WriteString(part[1] + quotedEscape.ReplaceAllString(part[2], "$1"))
+	for part := quotedPart().FindStringSubmatch(text); part != nil; part = quotedPart().FindStringSubmatch(text[length:]) {
+		b.WriteString(part[1] + quotedEscape().ReplaceAllString(part[2], "$1"))
 		length += len(part[0])
 	}
-	part := plainPart.FindStringSubmatch(text[length:]) // it matches every text
+	part := plainPart().FindStringSubmatch(text[length:]) // it matches every text
 	if strings.IndexAny(part[1], `"'`) == 0 {
 		quote := part[1][0]
 		_, rest, _ := strings.Cut(text[length:], string(quote))
 		if quote == '"' {
-			rest = quotedEscape.ReplaceAllString(rest, "$1")
+			rest = quotedEscape().ReplaceAllString(rest, "$1")
 		}
 		return b.String() + rest, len(text), quote
 	}
-	return b.String() + plainEscape.ReplaceAllString(part[1], "$1"), length + len(part[0]) - len(part[2]), 0
+	return b.String() + plainEscape().ReplaceAllString(part[1], "$1"), length + len(part[0]) - len(part[2]), 0
 }

@@ -21,9 +21,9 @@ type Matcher struct {
 type Matchers []Matcher
 
 var (
-	matcherHead  = regexp.MustCompile(`^([a-zA-Z_]\w*)\s*(=~|!~|!=|=)\s*`)
-	quotedValue  = regexp.MustCompile(`(?s)^"((?:[^"\\]|\\.)*)"`)
-	plainValue   = regexp.MustCompile(`^[^\s,"'=~][^\s,"']*`)
+	matcherHead  = lazyRegexp(`^([a-zA-Z_]\w*)\s*(=~|!~|!=|=)\s*`)
+	quotedValue  = lazyRegexp(`(?s)^"((?:[^"\\]|\\.)*)"`)
+	plainValue   = lazyRegexp(`^[^\s,"'=~][^\s,"']*`)
 	escapeValue  = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 	restoreValue = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\n`, "\n") // other backslashes stay, as in \.
 )
@@ -78,17 +78,17 @@ func parseMatchers(text string) (all Matchers, err error) {
 
 // cutMatcher reads the matcher at the beginning of a text.
 func cutMatcher(text string) (m Matcher, rest string, err error) {
-	head := matcherHead.FindStringSubmatch(text)
+	head := matcherHead().FindStringSubmatch(text)
 	if head == nil {
 		return m, "", fmt.Errorf("%.60q is not a matcher: write a label, one of = != =~ !~, and a value, such as %s", text, exampleMatcher)
 	}
 	m = Matcher{Name: head[1], IsEqual: head[2][0] == '=', IsRegex: strings.HasSuffix(head[2], "~")}
 	rest = text[len(head[0]):]
-	if quoted := quotedValue.FindStringSubmatch(rest); quoted != nil {
+	if quoted := quotedValue().FindStringSubmatch(rest); quoted != nil {
 		m.Value = restoreValue.Replace(quoted[1])
 		return m, rest[len(quoted[0]):], nil
 	}
-	plain := plainValue.FindString(rest)
+	plain := plainValue().FindString(rest)
 	if plain == "" {
 		return m, "", fmt.Errorf("%s%s must be followed by a value in double quotes", m.Name, head[2])
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -86,20 +85,20 @@ func (n *Notify) urlText() (first, rest string, err error) {
 }
 
 // comment matches a comment up to the end of its line.
-var comment = regexp.MustCompile(`(^|[\s\pZ])#.*`)
+var comment = lazyRegexp(`(^|[\s\pZ])#.*`)
 
 // URLWarnings says what is ignored in the text of the URL, or was probably meant otherwise. They do not contain it.
 func (n *Notify) URLWarnings() (warnings []string) {
 	first, rest, _ := n.urlText() // ReadURL reports the error
 	warn := func(text string) { warnings = append(warnings, n.URLSetting()+": "+text) }
-	if comment.MatchString(first) {
+	if comment().MatchString(first) {
 		warn("# and what follows are ignored as a comment: give the URL a line of its own")
 	}
-	address, _ := setting.Clean(comment.ReplaceAllString(first, "")) // likewise
+	address, _ := setting.Clean(comment().ReplaceAllString(first, "")) // likewise
 	if doubt := checkURL(address); doubt != nil {
 		warn(doubt.Error())
 	}
-	if strings.TrimSpace(comment.ReplaceAllString(rest, "")) != "" {
+	if strings.TrimSpace(comment().ReplaceAllString(rest, "")) != "" {
 		warn("only the first line of " + n.URLFile + " is used")
 	}
 	return warnings
@@ -122,7 +121,7 @@ func (n *Notify) ReadURL() (*url.URL, error) {
 }
 
 func parseSecretURL(text string) (*url.URL, error) {
-	text, err := setting.Clean(comment.ReplaceAllString(text, ""))
+	text, err := setting.Clean(comment().ReplaceAllString(text, ""))
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -104,18 +103,18 @@ func (d *decoder) restartVariables(root, unit string) []variable {
 
 var (
 	// controlName matches a variable of locksmithctl.
-	controlName = regexp.MustCompile(`^` + controlPrefix + `[\w-]+$`)
+	controlName = lazyRegexp(`^` + controlPrefix + `[\w-]+$`)
 	// innerAssignment finds one that has become part of another statement, but not of a comment there.
-	innerAssignment = regexp.MustCompile(`(` + controlPrefix + `\w+)[ \t]*=|(?:^|\s)#.*|\n\s*;.*`)
+	innerAssignment = lazyRegexp(`(` + controlPrefix + `\w+)[ \t]*=|(?:^|\s)#.*|\n\s*;.*`)
 	// firstWord divides a statement in any syntax into a name and a value.
-	firstWord = regexp.MustCompile(`(?s)^\W*(?:export\s+)?([\w-]*)[\s:=]*(.*)`)
+	firstWord = lazyRegexp(`(?s)^\W*(?:export\s+)?([\w-]*)[\s:=]*(.*)`)
 	// likeCheck finds misspellings of CHECK, and other words for it.
-	likeCheck = regexp.MustCompile(`C[HEAC]{1,4}K|CHEC|HECK|HEALTH|PROBE|TEST|VERIFY|EXEC|COMMAND|CMD`)
+	likeCheck = lazyRegexp(`C[HEAC]{1,4}K|CHEC|HECK|HEALTH|PROBE|TEST|VERIFY|EXEC|COMMAND|CMD`)
 )
 
 // controlKey returns the variable of locksmithctl that s sets, without its prefix, or "".
 func (s statement) controlKey() string {
-	if !s.assigns || !controlName.MatchString(s.name) {
+	if !s.assigns || !controlName().MatchString(s.name) {
 		return ""
 	}
 	_, key := splitVariable(s.name)
@@ -151,12 +150,12 @@ func (d *decoder) restartFile(path string) map[string]variable {
 // judgeName reports a statement that sets nothing of locksmithctl, but seems meant to. If its file has a check, names without a
 // prefix may be for that program.
 func (d *decoder) judgeName(origin string, s statement, hasCheck bool) {
-	words := firstWord.FindStringSubmatch(s.text) // it matches every text
+	words := firstWord().FindStringSubmatch(s.text) // it matches every text
 	name, value := words[1], strings.Trim(words[2], "\"' \t\n")
 	prefix, key := splitVariable(name)
 	_, notNumber := input.DurationIn(value, time.Second)
 	isOfAgent := settingsByVariable[name] != ""
-	mayBeCheck := likeCheck.MatchString(key) && value != "" && notNumber != nil && !isOfAgent
+	mayBeCheck := likeCheck().MatchString(key) && value != "" && notNumber != nil && !isOfAgent
 	isAssignment := s.assigns && s.name == name
 	switch {
 	case s.controlKey() == "CHECK":
@@ -178,7 +177,7 @@ func (d *decoder) judgeValue(origin string, s statement) {
 	if s.openQuote != 0 {
 		d.warn(origin, "the quote %c is not closed, so the value is the rest of the file", s.openQuote)
 	}
-	for _, inner := range innerAssignment.FindAllStringSubmatch(firstWord.FindStringSubmatch(s.text)[2], -1) {
+	for _, inner := range innerAssignment().FindAllStringSubmatch(firstWord().FindStringSubmatch(s.text)[2], -1) {
 		if lost := inner[1]; lost == controlPrefix+"CHECK" {
 			d.fail(origin, notSetHere, lost)
 		} else if lost != "" {

@@ -40,7 +40,7 @@ const (
 
 // placeholderLike matches names in braces, also in the forms of shells and templates. It matches the escapes of regular
 // expressions that look like them too, such as \p{Greek}.
-var placeholderLike = regexp.MustCompile(`(\\[pPx]|\$)?\{+\s*[a-zA-Z_.$][^{}]*\}+`)
+var placeholderLike = lazyRegexp(`(\\[pPx]|\$)?\{+\s*[a-zA-Z_.$][^{}]*\}+`)
 
 // IsSet reports whether the agent makes silences.
 func (s *Silence) IsSet() bool { return s.URL != "" }
@@ -67,7 +67,7 @@ func readMatchers(text, hostname string) (Matchers, error) {
 		return nil, err
 	}
 	for i, written := range all {
-		for _, name := range placeholderLike.FindAllString(written.Value, -1) {
+		for _, name := range placeholderLike().FindAllString(written.Value, -1) {
 			if name != hostnamePlaceholder && name != shortPlaceholder && name[0] != '\\' {
 				return nil, fmt.Errorf("%.60q is not a placeholder: write %s or %s", name, hostnamePlaceholder, shortPlaceholder)
 			}

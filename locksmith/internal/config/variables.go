@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -101,7 +100,7 @@ func (d *decoder) variables(in *Input) (layers [][]variable) {
 	return layers
 }
 
-var ofKubernetes = regexp.MustCompile(`^(LOCKSMITHD|REBOOT)_(PORT|SERVICE_)`)
+var ofKubernetes = lazyRegexp(`^(LOCKSMITHD|REBOOT)_(PORT|SERVICE_)`)
 
 // layer applies the variables of one file or of the environment. Two names of the same setting must agree. An unknown
 // variable is an error, because it may be misspelt.
@@ -112,7 +111,7 @@ func (d *decoder) layer(variables []variable) {
 		before, again := chosen[setting]
 		switch {
 		case v.value == "", slices.Contains([]string{variableConfig, "LOCKSMITHD_DEBUG", "LOCKSMITHD_VERSION"}, v.name):
-		case setting == "" && ofKubernetes.MatchString(v.name):
+		case setting == "" && ofKubernetes().MatchString(v.name):
 			d.Warnings = append(d.Warnings, v.origin+" is ignored: it looks like a service variable of Kubernetes")
 		case setting == "":
 			d.fail(v.origin, "there is no such setting")

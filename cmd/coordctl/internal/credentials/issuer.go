@@ -48,8 +48,6 @@ func (i *issuer) bind(f *pflag.FlagSet) {
 	i.certifier.bind(f)
 }
 
-var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$`)
-
 // setUser names the user and, unless --dir does, the folder. A shell completes the name of an existing folder with a slash.
 func (i *issuer) setUser(name string) {
 	if i.updates && name != "/" {
@@ -107,6 +105,7 @@ func (i *issuer) readKeptEndpoints(r cli.Request) error {
 }
 
 func (i *issuer) check(r cli.Request) error {
+	userName := regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$`)
 	switch {
 	case !userName.MatchString(i.folder.user):
 		return exit.BadArguments("%q cannot name a user and a folder: begin with a letter or digit, and use at most 128 of those and . _ @ -", i.folder.user)
