@@ -1,6 +1,6 @@
 # A target needs only Go and make, unless it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries nfpm modules released earlier-releases play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries nfpm modules released earlier-releases play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference prove-locks faults soak bench bench-programs pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -248,7 +248,10 @@ HOURS ?= 1
 soak: build disks ## faults drawn by one seed after the other, for HOURS (needs root)
 	$(GO) run ./e2e/faults -hours $(HOURS)
 
-bench: build peers bin/released/$(RELEASED) ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd (needs the git history)
+bench-programs: build peers bin/released/$(RELEASED) recipes/node/node_modules ## what the benchmarks run (needs the git history and npm)
+	cd recipes/node && node_modules/.bin/tsc --outDir '$(CURDIR)/bin/node'
+
+bench: bench-programs ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd (needs the git history, npm and Python)
 	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html -markdown bin/bench.md -chart bin/bench.svg
 
 pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes

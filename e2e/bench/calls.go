@@ -25,13 +25,16 @@ type caller func(t *experiment.T, client *clientv3.Client) (call func(i int))
 
 // drive calls without pauses for the system's duration.
 func (c calls) drive(t *experiment.T, s *system) result {
-	clients := c.connect(t, s)
+	return driveCalls(t, s, c.connect(t, s), s.duration)
+}
+
+func driveCalls(t *experiment.T, s *system, clients []func(i int), duration time.Duration) result {
 	during := func(d time.Duration) result {
 		end := time.Now().Add(d)
 		return runCalls(t, s, clients, func(i int) bool { return i < len(clients) || time.Now().Before(end) })
 	}
 	during(warmUp)
-	return during(s.duration)
+	return during(duration)
 }
 
 // atRate makes n calls, so many in a second. A server that falls behind still gets all: the result shows the lower rate.

@@ -24,6 +24,26 @@ func beside(puts load, other func(t *experiment.T, s *system)) measure {
 	}
 }
 
+// besideLists is beside for lists. It adds their rate, which shows whether the system has kept up.
+func besideLists(puts, lists load) measure {
+	return func(t *experiment.T, s *system) result {
+		var rate float64
+		r := beside(puts, func(t *experiment.T, s *system) { rate = lists.drive(t, s)[perSecond] })(t, s)
+		r[listed] = rate
+		return r
+	}
+}
+
+// whileIdle measures how long a task takes on the first member while no other client calls.
+func whileIdle(task func(t *experiment.T, s *system)) measure {
+	return func(t *experiment.T, s *system) result {
+		s.rest(t)
+		begin := time.Now()
+		task(t, s)
+		return result{took: time.Since(begin).Seconds()}
+	}
+}
+
 // comparedWith adds how much worse r is than the same load alone, and returns r.
 func (r result) comparedWith(quiet result) result {
 	r[slower], r[lost] = r[p99]/quiet[p99], 100*max(0, 1-r[perSecond]/quiet[perSecond])
@@ -31,7 +51,7 @@ func (r result) comparedWith(quiet result) result {
 }
 
 func defragment(t *experiment.T, s *system) {
-	must.Get(s.client(t).Defragment(t, s.Members[0].ClientURL))
+	must.Get(s.admin(t).Defragment(t, s.Members[0].ClientURL))
 }
 
 // compact removes all history, and returns when it is deleted from the store.
@@ -41,7 +61,7 @@ func compact(t *experiment.T, s *system) {
 }
 
 func snapshot(t *experiment.T, s *system) {
-	must.Get(io.Copy(io.Discard, must.Get(s.client(t).Snapshot(t))))
+	must.Get(io.Copy(io.Discard, must.Get(s.admin(t).Snapshot(t))))
 }
 
 // revision returns the store's current revision.

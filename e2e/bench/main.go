@@ -44,7 +44,7 @@ func run(t *experiment.T) {
 	b := &bench{etcd: system{name: "etcd"}, coordd: system{name: "coordd"}, only: *regexp.MustCompile("")}
 	b.etcd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd")
 	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure")
-	released := flag.String("released", "bin/released/coordd", "the last release, with which the rows \"disk\" compare the latency of syncs")
+	released := flag.String("released", "bin/released/coordd", "the last release, with which the rows \"disk\" and \"lock\" compare")
 	flag.BoolVar(&b.alone, "alone", false, "measure only coordd")
 	flag.IntVar(&b.pairs, "pairs", 3, "how often each side is measured")
 	flag.DurationVar(&b.coordd.duration, "duration", 10*time.Second, "length of one measurement; short ones miss flushes and garbage collections")
@@ -64,7 +64,10 @@ func run(t *experiment.T) {
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
 	flag.Parse()
 	b.etcd.duration = b.coordd.duration
-	setups := append([]setup{production(b.shrink), memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink)}, plainSetups(b.shrink)...)
+	setups := append([]setup{
+		production(b.shrink), lockClientSetup(*released), equalWorkSetup(b.shrink), memorySetup(b.shrink),
+		diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
+	}, plainSetups(b.shrink)...)
 	switch {
 	case *list:
 		for _, r := range slices.Concat(setups, lockSetups(), fanOutSetups(b.shrink), growthSetups(b.shrink)) {

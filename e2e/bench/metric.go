@@ -27,6 +27,8 @@ const (
 	received   metric = "received ÷ store, %"
 	clientCPU  metric = "client CPU/op, µs" // of this program
 	commits    metric = "commits/op"
+	twoPuts    metric = "p50 ÷ that of two puts"
+	listed     metric = "listed keys per second"
 	late       metric = "after the reply, ms" // 99th percentile
 	segments   metric = "TCP segments/s"      // of one observer
 	membersCPU metric = "members' CPU, cores" // that observers add
@@ -49,7 +51,7 @@ const (
 )
 
 // metrics defines the order of output.
-var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, slower, lost, received, peakMemory, resident, failed, clientCPU,
+var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
 	segments, membersCPU, deviceWrites, countedWrites, syncTime, syncRatio,
 	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
 

@@ -108,7 +108,8 @@ func TestReportEvaluates(t *testing.T) {
 // TestEveryTargetIsEvaluated finds two targets for one metric: the report has one line for it.
 func TestEveryTargetIsEvaluated(t *testing.T) {
 	b, targets := new(bench), 0
-	for _, r := range slices.Concat([]setup{production(1), memorySetup(1), observerSetup(1), overloadSetup(1)}, plainSetups(100), lockSetups(), fanOutSetups(1), growthSetups(1)) {
+	single := []setup{production(1), lockClientSetup(""), equalWorkSetup(1), memorySetup(1), observerSetup(1), overloadSetup(1)}
+	for _, r := range slices.Concat(single, plainSetups(100), lockSetups(), fanOutSetups(1), growthSetups(1)) {
 		for _, w := range r.workloads {
 			b.done, targets = append(b.done, w), targets+len(w.targets)
 		}

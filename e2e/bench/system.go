@@ -111,6 +111,13 @@ func (s *system) client(t *experiment.T) *clientv3.Client {
 	return client
 }
 
+// admin returns a client of the first member that may do maintenance. It ends with the experiment.
+func (s *system) admin(t *experiment.T) *clientv3.Client {
+	client := must.Get(clientv3.New(cluster.Config(s.Members[0].ClientURL)))
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
 // clients returns n clients that call the members in turn. Each has one member: a login on etcd is valid at other members
 // only later.
 func (s *system) clients(t *experiment.T, n int) []*clientv3.Client {

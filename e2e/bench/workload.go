@@ -1,10 +1,6 @@
 package main
 
-import (
-	"time"
-
-	"github.com/coordd/coordd/e2e/internal/experiment"
-)
+import "time"
 
 // production returns the workloads on clusters as operators run them. Those with etcd's client show what a program gets.
 // Those with the lean client of package wire, which leaves the CPUs to the servers, show their capacity.
@@ -26,6 +22,18 @@ func production(shrink int) setup {
 	}}
 }
 
+// equalWorkSetup returns workloads in which the faster system does no more than the other one.
+func equalWorkSetup(shrink int) setup {
+	keys := 300_000 / shrink
+	puts := paced(50, 100*time.Millisecond, putOf(keys))
+	lists := paced(6, 480*time.Millisecond, listOf(keys, 10_000/shrink)) // out of step with the puts
+	return setup{members: 3, keys: keys, secure: true, workloads: []*workload{
+		{Name: "equal work: snapshot of an idle member", measure: whileIdle(snapshot), targets: []target{atMost(took, 1)}},
+		{Name: "equal work: defragmentation of an idle member", measure: whileIdle(defragment), targets: []target{atMost(took, 1)}},
+		{Name: "equal work: 500 puts a second beside lists", measure: besideLists(puts, lists), targets: []target{atMost(p99, 1)}},
+	}}
+}
+
 // observerSetup returns the workload of idle observers. etcd has none.
 func observerSetup(shrink int) setup {
 	return setup{members: 3, keys: 100, secure: true, workloads: []*workload{
@@ -38,7 +46,6 @@ func plainSetups(shrink int) []setup {
 	million := 1_000_000 / shrink
 	puts, few := loop(1000, 100, putOf(million)), loop(8, 4, putOf(million))
 	lists := loop(8, 8, listOf(million, 10_000/min(shrink, 10)))
-	steady := paced(100, 100*time.Millisecond, putOf(million))
 	one := []*workload{
 		{Name: "put, 1,000 clients", measure: puts.drive, zookeeper: setData, targets: []target{atLeast(perSecond, 3), atMost(cpuPerOp, 0.25)}},
 		{Name: "put, 1 client", measure: loop(1, 1, putOf(million)).drive, targets: []target{atMost(p50, 0.7)}},
@@ -47,7 +54,6 @@ func plainSetups(shrink int) []setup {
 		{Name: "range of one key, serializable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, true)).drive, zookeeper: getData, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.25)}},
 		// Lists slow down with each key that the rows above overwrite: its value then lies apart from its neighbors in the file.
 		{Name: "keys in lists of 10,000, 8 clients", measure: lists.drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.4)}},
-		{Name: "1,000 puts a second beside these lists", measure: beside(steady, func(t *experiment.T, s *system) { lists.drive(t, s) }), targets: []target{alone(lost, 20)}},
 		{Name: "transaction: compare and put, 100 clients", measure: loop(100, 100, compareAndPutOf(million)).drive, targets: []target{atLeast(perSecond, 2.5)}},
 		{Name: "event, 1,000 streams × 1 watch", measure: events{1000, 1, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4), atMost(p99, 0.5)}},
 		{Name: "event, 100 streams × 100 watches", measure: events{100, 100, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4)}},

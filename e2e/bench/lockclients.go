@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/fence"
+)
+
+// lockName is the lock of the rows "lock:". The user may write its keys in both layouts.
+const lockName = "bench/lock"
+
+// lockClientSetup returns the workloads that take a lock as the README teaches, with default settings and all endpoints.
+// On etcd they use etcd's own library and command. released is the coordd of the last release.
+func lockClientSetup(released string) setup {
+	var all []*workload
+	for _, contenders := range []int{1, 4} {
+		suffix := fmt.Sprintf(", %d contenders", contenders)
+		var targets []target
+		if contenders == 1 {
+			suffix = ", alone"
+			targets = []target{alone(twoPuts, 2.2)}
+		}
+		all = append(all,
+			&workload{Name: "lock: Go" + suffix, measure: takeTurns(contenders, goClient), targets: targets},
+			&workload{Name: "lock: Python" + suffix, measure: inChildren(takeTurns(contenders, pythonClient)), etcd: never},
+			&workload{Name: "lock: Node" + suffix, measure: inChildren(takeTurns(contenders, nodeClient)), etcd: never},
+			&workload{Name: "lock: command" + suffix, measure: inChildren(takeTurns(contenders, commandClient))},
+		)
+	}
+	releasedClient := func(t *experiment.T, s *system) func(int) { return coordctlRun(t, s, filepath.Dir(released)) }
+	all = append(all, &workload{Name: "lock: command of the last release, alone", measure: inChildren(takeTurns(1, releasedClient)), etcd: never})
+	return setup{members: 3, secure: true, workloads: all}
+}
+
+// lockClient starts a contender, and returns the call that takes and releases the lock once.
+type lockClient func(t *experiment.T, s *system) (call func(int))
+
+// takeTurns measures contenders that take the lock without pauses. It compares a lone one with two puts of etcd's Go
+// client on the same store: no lock can need less than two commits.
+func takeTurns(contenders int, start lockClient) measure {
+	return func(t *experiment.T, s *system) result {
+		var clients []func(int)
+		for i := range contenders {
+			servers := s
+			if s.name == "etcd" && contenders > 1 { // a waiter's watch fails at a member that has not applied its login yet
+				servers = s.only(s.server(i))
+			}
+			clients = append(clients, start(t, servers))
+		}
+		r := driveCalls(t, s, clients, s.duration)
+		if contenders == 1 {
+			put := putting(1, valueBytes)(t, s.client(t))
+			putTwice := func(i int) {
+				put(i)
+				put(i)
+			}
+			r[twoPuts] = r[p50] / driveCalls(t, s, []func(int){putTwice}, s.duration/4)[p50]
+		}
+		return r
+	}
+}
+
+// inChildren drops the CPU time of this program from a measurement whose clients are other processes.
+func inChildren(m measure) measure {
+	return func(t *experiment.T, s *system) result {
+		r := m(t, s)
+		delete(r, clientCPU)
+		return r
+	}
+}
+
+// goClient calls recipes.WithLock, or on etcd the Mutex of etcd's library with a session that stays open.
+func goClient(t *experiment.T, s *system) func(int) {
+	if s.name == "etcd" {
+		mutex := concurrency.NewMutex(must.Get(concurrency.NewSession(s.client(t))), lockName)
+		return func(int) {
+			t.Check(mutex.Lock(t))
+			t.Check(mutex.Unlock(t))
+		}
+	}
+	config := must.Get(connection.Configure(s.Endpoints(), connection.Identity{User: user, Password: user}))
+	config.TLS = cluster.TLS()
+	client := must.Get(connection.New(config))
+	t.Cleanup(func() { client.Close() })
+	return func(int) {
+		t.Check(recipes.WithLock(t, client, lockName, func(context.Context, fence.Token) error { return nil }))
+	}
+}
+
+// commandClient runs true under 'coordctl run', or on etcd under 'etcdctl lock'. Each command is beside its server.
+func commandClient(t *experiment.T, s *system) func(int) {
+	dir := filepath.Dir(s.program)
+	if s.name != "etcd" {
+		return coordctlRun(t, s, dir)
+	}
+	variables := s.environ(t)
+	return func(int) { t.Command(variables, filepath.Join(dir, "etcdctl"), "lock", lockName, "true") }
+}
+
+func coordctlRun(t *experiment.T, s *system, dir string) func(int) {
+	variables := s.environ(t)
+	return func(int) {
+		t.Command(variables, filepath.Join(dir, "coordctl"), "run", "--lock", lockName, "--", "true")
+	}
+}
+
+func pythonClient(t *experiment.T, s *system) func(int) {
+	return startWorker(t, append(s.environ(t), "PYTHONPATH=recipes/python"), "python3", "e2e/bench/workers/lock.py")
+}
+
+func nodeClient(t *experiment.T, s *system) func(int) {
+	return startWorker(t, s.environ(t), "node", "e2e/bench/workers/lock.mjs")
+}
+
+// startWorker starts a script that takes and releases the lock for each line of its input, and then prints a line.
+func startWorker(t *experiment.T, variables []string, interpreter, script string) func(int) {
+	cmd := exec.CommandContext(t, interpreter, script, lockName)
+	cmd.Env = append(os.Environ(), variables...)
+	cmd.Stderr = os.Stderr
+	requests := must.Get(cmd.StdinPipe())
+	replies := bufio.NewReader(must.Get(cmd.StdoutPipe()))
+	t.Check(cmd.Start())
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Wait()
+	})
+	call := func(int) {
+		must.Get(fmt.Fprintln(requests))
+		must.Get(replies.ReadString('\n'))
+	}
+	call(0) // the interpreter's start must not use up the warm-up
+	return call
+}
+
+// environ returns the variables with which commands and workers call all members as the user of the workloads.
+func (s *system) environ(t *experiment.T) []string {
+	variables := must.Get(cluster.Environ(t.TempDir()))
+	return append(variables, "ETCDCTL_ENDPOINTS="+strings.Join(s.Endpoints(), ","), "ETCDCTL_USER="+user+":"+user)
+}

@@ -1,0 +1,17 @@
+"""Takes and releases a lock for each line of the input, and then prints a line."""
+
+import os
+import ssl
+import sys
+
+import coordd
+
+tls = ssl.create_default_context(cafile=os.environ["ETCDCTL_CACERT"])
+tls.load_cert_chain(os.environ["ETCDCTL_CERT"], os.environ["ETCDCTL_KEY"])
+user, password = os.environ["ETCDCTL_USER"].split(":")
+client = coordd.Client(endpoints=os.environ["ETCDCTL_ENDPOINTS"].split(","), user=user, password=password, tls=tls)
+
+for _ in sys.stdin:
+    with client.lock(sys.argv[1]):
+        pass
+    print(flush=True)
