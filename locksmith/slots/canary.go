@@ -51,8 +51,11 @@ type kernelInStage struct {
 // needsCanary reports whether an earlier stage must run the kernel of r first.
 func (r *Record) needsCanary() bool { return r.Stage > 0 && r.Kernel != "" && !r.isRestart() }
 
-// needsOtherCanary reports whether r may wait for a canary of its kernel while want does not.
+// needsOtherCanary reports whether r may wait for a canary while want does not.
 func (r *Record) needsOtherCanary(want *Record) bool {
+	if r.Stage > 0 && want.ForRollout && !r.ForRollout {
+		return true
+	}
 	return r.needsCanary() && (r.Kernel != want.Kernel || r.Distribution != want.Distribution || r.flavour() != want.flavour())
 }
 

@@ -32,8 +32,14 @@ const (
 
 // isAwaited reports whether later stages wait for the machine.
 func (s *Status) isAwaited() bool {
-	return !s.Forgotten && (s.asksForReboot() || s.Undecided || s.isUnhealthy() || s.State == verifyingState)
+	return !s.Forgotten && (s.asksForReboot() || s.isInDoubt())
 }
+
+// isInDoubt reports whether later stages wait for the machine even if it wants no reboot.
+func (s *Status) isInDoubt() bool { return s.Undecided || s.isUnhealthy() || s.State == verifyingState }
+
+// isPostponed reports whether later stages wait for the machine only because a scheduled rollout holds back its reboot.
+func (s *Status) isPostponed() bool { return s.Reasons.Has(reason.RolloutScheduled) && !s.isInDoubt() }
 
 // asksForReboot reports whether the machine has a request that it means to follow. With Policy.RolloutsOnly, an operator decides who goes.
 func (s *Status) asksForReboot() bool {

@@ -79,6 +79,9 @@ type Record struct {
 
 	// PassesCanaries lets a machine in the queue go before earlier stages. Later stages still wait for it.
 	PassesCanaries bool `json:"passes_canaries,omitempty" yaml:"-"`
+	// ForRollout says that a rollout asks for the reboot. The machine does not wait for a canary whose own reboot
+	// a scheduled rollout has postponed.
+	ForRollout bool `json:"for_rollout,omitempty" yaml:"-"`
 	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.
 	InARow int `json:"in_a_row,omitempty" yaml:"-"`
 

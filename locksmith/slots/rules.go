@@ -186,6 +186,7 @@ type Turns struct {
 	timing  *timing
 
 	earliest  map[stageScope]*Record // a machine of the earliest stage among those that are down, ahead or awaited
+	postponed map[stageScope]*Record // like earliest, of the machines whose reboots wait for a scheduled rollout
 	unhealthy map[string]*Record     // by group: a machine of the earliest stage among those that are not healthy
 	lost      map[groupStage]*Record // of the machines that do not respond, the one that has rebooted last, at PhaseSince
 	canaries  canaries               // of the queue's group
@@ -195,7 +196,8 @@ type Turns struct {
 func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 	t := &Turns{
 		rules: r, now: now, holders: newDownCounts(holders), then: newDownCounts(holders),
-		earliest: map[stageScope]*Record{}, unhealthy: map[string]*Record{}, lost: map[groupStage]*Record{},
+		earliest: map[stageScope]*Record{}, postponed: map[stageScope]*Record{},
+		unhealthy: map[string]*Record{}, lost: map[groupStage]*Record{},
 		known: map[slotKey]bool{}, timing: r.at(now),
 	}
 	for i := range holders {

@@ -30,6 +30,24 @@ func (t *Turns) Await(r *Record) {
 	}
 }
 
+// awaitPostponed makes later stages wait for a machine, unless they act for a rollout.
+func (t *Turns) awaitPostponed(r *Record) {
+	if e := t.postponed[r.stageScope()]; e == nil || r.Stage < e.Stage {
+		t.postponed[r.stageScope()] = r
+	}
+}
+
+// earlierThan returns an awaited machine of an earlier stage than that of want, or nil.
+func (t *Turns) earlierThan(want *Record) *Record {
+	if e := t.earliest[want.stageScope()]; e != nil && e.Stage < want.Stage {
+		return e
+	}
+	if e := t.postponed[want.stageScope()]; e != nil && e.Stage < want.Stage && !want.ForRollout {
+		return e
+	}
+	return nil
+}
+
 // awaitHealth makes the restarts of later stages wait for a machine.
 func (t *Turns) awaitHealth(r *Record) {
 	if e := t.unhealthy[r.Group]; e == nil || r.Stage < e.Stage {
@@ -45,6 +63,10 @@ func (t *Turns) awaitListed(c *census, group string) {
 		}
 		r := a.Record()
 		r.Note = strings.Join(a.Blocked, "; ")
+		if a.isPostponed() {
+			t.awaitPostponed(&r)
+			continue
+		}
 		if a.holdsOthers() {
 			r.Note = cmp.Or(r.Note, "it is not healthy")
 			t.awaitHealth(&r)
@@ -74,7 +96,7 @@ func (t *Turns) refusesStage(want *Record) error {
 	if want.Stage == 0 || want.PassesCanaries || t.holders.isRepair(want) {
 		return nil
 	}
-	if e := t.earliest[want.stageScope()]; e != nil && e.Stage < want.Stage {
+	if e := t.earlierThan(want); e != nil {
 		why := ""
 		if e.IsAbsent() {
 			why = silentRemedy
@@ -151,7 +173,7 @@ func (t *Turns) diedSoaking(want *Record) *Record {
 
 // awaitedBy returns the machine of an earlier stage that holds want back, or nil.
 func (t *Turns) awaitedBy(want *Record) *Record {
-	if e := t.earliest[want.stageScope()]; e != nil && e.Stage < want.Stage {
+	if e := t.earlierThan(want); e != nil {
 		return e
 	}
 	return t.diedSoaking(want)

@@ -250,6 +250,7 @@ func (a *Agent) current() *pipeline.Pipeline {
 	r := admission.Request{Record: a.Self, Way: rules.Trigger}
 	if a.requests.IsForRollout {
 		r.Way = rules.RolloutReboot
+		r.ForRollout = true
 	}
 	if a.participant.RequestsUpdate() {
 		r.Way = rules.RolloutUpdate

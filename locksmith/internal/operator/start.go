@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -85,7 +86,7 @@ func canaryWarning(v *rollout.View, g *slots.GroupView) string {
 		case participants.Get(a.Identity()) != nil:
 		case v.Update && a.Stage < v.FirstStage:
 			return "no canary tries the packages first: " + name + " is of an earlier stage, but not in the rollout"
-		case v.Unit == "" && a.Stage < v.LastStage && g.Policy.RolloutsOnly && a.NeedsReboot():
+		case v.Unit == "" && a.Stage < v.LastStage && a.NeedsReboot() && (g.Policy.RolloutsOnly || a.Reasons.Has(reason.RolloutScheduled)):
 			return name + " is of an earlier stage and needs a reboot, but is not in the rollout: it does not go first"
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -55,7 +56,7 @@ func (a *Actions) Unlock(ctx context.Context, q UnlockRequest) (*Unlocked, error
 	if after, err := plan.Read(ctx, a.Group); err == nil {
 		result.Warnings = stillAwaited(after, record.ID)
 	}
-	result.Warnings = append(result.Warnings, unfinishedUpdate(&record)...)
+	result.Warnings = append(result.Warnings, a.unfinishedUpdate(ctx, &record)...)
 	return result, nil
 }
 
@@ -108,7 +109,7 @@ func stillCounts(group string, m *plan.Machine) string {
 }
 
 // unfinishedUpdate warns that a released slot has covered an update which runs or has failed.
-func unfinishedUpdate(r *slots.Record) (warnings []string) {
+func (a *Actions) unfinishedUpdate(ctx context.Context, r *slots.Record) (warnings []string) {
 	if r.Phase == slots.Updating {
 		warnings = append(warnings, "this does not stop the update of "+r.Name()+
 			", so it may be out of service together with the next machine")
@@ -116,9 +117,22 @@ func unfinishedUpdate(r *slots.Record) (warnings []string) {
 	if plan.HasFailedUpdate(r) {
 		warnings = append(warnings, "the update of "+r.Name()+" has failed, so packages may be half installed. "+
 			"It goes back to work when its checks pass, and reboots if a trigger asks for that. "+
-			"Other machines of its stage may now get the same packages. To stop them, run: locksmithctl rollout pause")
+			"Other machines of its stage may now get the same packages. To stop them, run: "+a.pauseCommand(ctx))
 	}
 	return warnings
+}
+
+// pauseCommand returns the command that pauses the running update of the group. It has the ID if there is exactly one
+// such update, because other rollouts may be scheduled.
+func (a *Actions) pauseCommand(ctx context.Context) string {
+	const command = "locksmithctl rollout pause"
+	now := time.Now()
+	open, _ := a.Reports.InEffect(ctx, a.Group.Name(), now) // none without the permission or an answer
+	running := slices.DeleteFunc(open, func(r *rollout.Rollout) bool { return !r.Update || r.IsScheduled(now) })
+	if len(running) != 1 {
+		return command
+	}
+	return command + " " + running[0].ID
 }
 
 // Forget removes a missing machine from the list of the group, or makes others stop waiting for an unhealthy one.

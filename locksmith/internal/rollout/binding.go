@@ -16,7 +16,7 @@ import (
 )
 
 // Binds reports whether the rollout keeps its machines from all automatic reboots, and why. Only a person ends a pause: it
-// outlasts the expiry, and a restore of the store.
+// outlasts the expiry, and a restore of the store. A rollout that is only scheduled does not bind what other rollouts request.
 func (r *Rollout) Binds(now time.Time) (reason.Reason, bool) {
 	why, binds := r.bindsIfPending(now)
 	return why, binds && r.Pending > 0
@@ -30,7 +30,7 @@ func (r *Rollout) bindsIfPending(now time.Time) (reason.Reason, bool) {
 		return reason.Reason{Code: reason.RolloutExpired, Subject: r.ID}, true
 	case r.Paused != nil:
 		return reason.Reason{Code: reason.RolloutPaused, Subject: r.ID}, true
-	case now.Before(r.NotBefore):
+	case r.IsScheduled(now):
 		return reason.Reason{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore}, true
 	}
 	return reason.Reason{}, false

@@ -91,3 +91,15 @@ func TestEarlierPauseEndsWithTheExpiry(t *testing.T) {
 	s.bound(v.Targets[0].Target, noon, reason.RolloutPaused)
 	s.bound(v.Targets[0].Target, afterExpiry)
 }
+
+func TestScheduledRolloutRefusesOnlyItsTwin(t *testing.T) {
+	s := inMemory(t, 2)
+	saturday := Request{Update: true, NotBefore: noon.Add(72 * time.Hour)}
+	s.start(saturday)
+	_, err := s.try(saturday)
+	s.fails(err, ErrConflict, "is not over")
+	s.start(Request{NotBefore: saturday.NotBefore.Add(time.Hour)})
+	s.start(Request{Update: true, Names: []string{"id0"}})
+	_, err = s.Start(t.Context(), Request{Group: "web", Names: []string{"id1"}}, s.fleet, saturday.NotBefore)
+	s.fails(err, ErrConflict, "is not over")
+}

@@ -124,9 +124,15 @@ func (s *Store) Choose(ctx context.Context, group, id string) (*Rollout, error) 
 	chosen, now := all[len(all)-1], time.Now()
 	var active []string
 	for _, r := range all {
-		if r.IsInEffect(now) {
-			chosen, active = r, append(active, fmt.Sprintf("%s (%s, group %s)", r.ID, r.Action(), r.Group))
+		if !r.IsInEffect(now) {
+			continue
 		}
+		action := r.Action()
+		if r.IsScheduled(now) {
+			action = "scheduled " + action
+		}
+		chosen = r
+		active = append(active, fmt.Sprintf("%s (%s, group %s)", r.ID, action, r.Group))
 	}
 	if len(active) > 1 {
 		return nil, errorf(ErrConflict, "several rollouts are not over; give the ID of one: %s", strings.Join(active, ", "))

@@ -91,6 +91,9 @@ func (r *Rollout) Ended(now time.Time) string {
 	return ""
 }
 
+// IsScheduled reports whether the time of the rollout has yet to come.
+func (r *Rollout) IsScheduled(now time.Time) bool { return now.Before(r.NotBefore) }
+
 // IsActive reports whether a machine may still act for the rollout.
 func (r *Rollout) IsActive(now time.Time) bool { return r.Pending > 0 && r.Ended(now) == "" }
 

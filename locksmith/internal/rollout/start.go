@@ -32,7 +32,7 @@ func newID() string {
 func isID(id string) bool { return id != "" && strings.Trim(id, "0123456789abcdef") == "" }
 
 // Start selects machines from the fleet, and stores a rollout for them. The view names those that refuse it. Start returns
-// [ErrConflict] if one of them has yet to do the same for another rollout.
+// [ErrConflict] if one of them has yet to do the same for another rollout, which has begun or begins at the same time.
 func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now time.Time) (*View, error) {
 	if err := q.Check(now); err != nil {
 		return nil, err
@@ -76,7 +76,8 @@ func (s *Store) admit(ctx context.Context, v *View, now time.Time) (*listing, er
 		if active++; active >= maxActive {
 			return nil, errorf(ErrConflict, "group %s has %d rollouts that are not over: cancel one", v.Group, maxActive)
 		}
-		if other.Unit != v.Unit {
+		isForAnotherTime := other.IsScheduled(now) && !other.NotBefore.Equal(v.NotBefore)
+		if other.Unit != v.Unit || isForAnotherTime {
 			continue
 		}
 		if err := s.checkOverlap(ctx, v.Targets, other); err != nil {

@@ -46,10 +46,11 @@ func (p *Participant) whyStaggered(t *task, now time.Time) reason.List {
 }
 
 // Stagger adds the delays of rollouts to the rules for a reboot. They also apply to the machine's own triggers, which a scheduled
-// or paused rollout has held back on all its machines.
+// or paused rollout has held back on all its machines. A scheduled rollout does not delay the request of another rollout.
 func (p *Participant) Stagger(c *admission.Controller, now time.Time) {
 	for _, t := range p.Tasks {
-		if t.isReboot() {
+		yieldsToOther := t.Rollout.IsScheduled(now) && len(p.requested) > 0
+		if t.isReboot() && !yieldsToOther {
 			p.stagger(c, t, now)
 		}
 	}

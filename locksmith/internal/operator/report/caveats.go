@@ -156,7 +156,7 @@ func (rd *Reader) RolloutCaveats(ctx context.Context, v *rollout.View, fleet *sl
 	if v.Unit != "" {
 		return c
 	}
-	bound, err := rd.boundByOthers(ctx, v, &c, now)
+	bound, err := rd.boundByOthers(ctx, v, fleet.Groups[v.Group], &c, now)
 	c.Doubt(err)
 	if g := fleet.Groups[v.Group]; g != nil && !isHalted(fleet, v.Group) {
 		hasUsers, err := rd.store.HasUsers(ctx)
@@ -185,12 +185,13 @@ func willReboot(a slots.Status) bool {
 }
 
 // boundByOthers returns the machines that other rollouts than v bind. It warns of those for which v has to wait.
-func (rd *Reader) boundByOthers(ctx context.Context, v *rollout.View, c *Caveats, now time.Time) (machine.Index[bool], error) {
+func (rd *Reader) boundByOthers(ctx context.Context, v *rollout.View, g *slots.GroupView, c *Caveats, now time.Time) (machine.Index[bool], error) {
 	others, err := rd.InEffect(ctx, v.Group, now)
 	if err != nil {
 		return nil, err
 	}
 	own, bound := v.Participants(), machine.Index[bool]{}
+	earlier := agentsBoundBySchedules(g)
 	for _, r := range others {
 		why, binds := r.Binds(now)
 		if !binds || r.ID == v.ID {
@@ -200,21 +201,41 @@ func (rd *Reader) boundByOthers(ctx context.Context, v *rollout.View, c *Caveats
 		if err != nil {
 			return bound, err
 		}
+		isScheduled := why.Code == reason.RolloutScheduled
 		var shared []string
 		for _, m := range other.Targets {
 			if m.Skipped != nil {
 				continue
 			}
 			bound.Set(m.Identity(), true)
-			if own.Get(m.Identity()) != nil {
+			waits := !isScheduled || (earlier.Get(m.Identity()) && r.NotBefore.After(v.NotBefore))
+			if waits && own.Get(m.Identity()) != nil {
 				shared = append(shared, m.Name())
 			}
 		}
-		if len(shared) > 0 {
+		if isScheduled {
+			c.warn("these agents are of an earlier release, and wait until "+why.String()+":", shared,
+				"Upgrade them, or run: "+command("rollout cancel", r.ID))
+		} else if len(shared) > 0 {
 			c.Warnings = append(c.Warnings, line.Few(shared, ", ", maxWarnedNames)+" cannot reboot yet: "+why.String())
 		}
 	}
 	return bound, nil
+}
+
+// agentsBoundBySchedules returns the agents of a group that a scheduled rollout also keeps from other rollouts. The
+// release that ended that also began to count unhealthy machines. g may be nil.
+func agentsBoundBySchedules(g *slots.GroupView) machine.Index[bool] {
+	bound := machine.Index[bool]{}
+	if g == nil {
+		return bound
+	}
+	for _, a := range g.Agents {
+		if !a.CountsUnhealthy {
+			bound.Set(a.Identity(), true)
+		}
+	}
+	return bound
 }
 
 // addAgents adds the agents of a rollout's group that neither it nor another one keeps from rebooting.

@@ -36,6 +36,8 @@ type judge struct {
 	openings  machine.Index[time.Time] // see firstOpenings
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
 
+	waitForSchedules machine.Index[bool] // see agentsBoundBySchedules
+
 	scenario plan.Scenario
 	goesOn   bool     // some machine needs nobody
 	tooLate  []string // machines that cannot begin before the expiry
@@ -55,6 +57,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{}, pending: machine.Index[*Machine]{},
 	}
 	j.scenario = plan.Scenario{Group: SlotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual), Asking: make([]slots.Record, 0, v.Pending)}
+	j.waitForSchedules = agentsBoundBySchedules(fleet.Groups[v.Group])
 	j.openings = firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires)
 	if v.Unit != "" {
 		j.scenario.Home = v.Group
@@ -160,7 +163,8 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		m.because(reason.Canary, "the update has not proved itself on "+line.Few(j.relapsed, ", ", maxNames))
 		return
 	}
-	if !seen.AwaitsRollout() && (m.Why == "" || j.Unit == "" && seen.Standing != plan.Settled) {
+	isOutdated := seen.AwaitsRollout() || j.passesSchedule(m, seen)
+	if !isOutdated && (m.Why == "" || (j.Unit == "" && seen.Standing != plan.Settled)) {
 		m.waitsAs(seen)
 	}
 	if j.awaitsCancel(seen) {
@@ -184,7 +188,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 			m.because(reason.Window, "closed, on the machine or for the group")
 		}
 	}
-	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" {
+	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" && !j.passesSchedule(m, seen) {
 		r.PhaseSince = later(r.PhaseSince, seen.Opens)
 	}
 	if !r.PhaseSince.Before(j.Expires) {
@@ -193,6 +197,13 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	j.scenario.Asking = append(j.scenario.Asking, r)
+}
+
+// passesSchedule reports whether a machine's own request waits for another, scheduled rollout, while this rollout has yet
+// to ask. An agent of an earlier release goes on waiting then.
+func (j *judge) passesSchedule(m *Machine, seen *plan.Machine) bool {
+	isOfOther := func(r reason.Reason) bool { return r.Code == reason.RolloutScheduled && r.Subject != j.ID }
+	return slices.ContainsFunc(seen.Reasons, isOfOther) && !j.waitForSchedules.Get(m.Identity())
 }
 
 // isOutdated reports whether a machine's reason is a pause or an earlier stage of the rollout, and that is over.
@@ -448,7 +459,8 @@ func (j *judge) awaitOthers() (all []awaited) {
 func (j *judge) isAwaited(m *plan.Machine) bool {
 	soak := time.Duration(j.plan.Policy.SoakSeconds) * time.Second
 	diedSoaking := m.IsAbsent() && soak > 0 && later(m.Rebooted, m.Updated).Add(soak).After(j.Begins)
-	return m.Holder == nil && !m.Forgotten && (m.Unhealthy || m.Failed || diedSoaking || j.Unit == "" && m.Wanted != "" && !m.AwaitsRollout())
+	rebootsFirst := j.Unit == "" && m.Wanted != "" && !m.AwaitsRollout() && !m.Reasons.Has(reason.RolloutScheduled)
+	return m.Holder == nil && !m.Forgotten && (m.Unhealthy || m.Failed || diedSoaking || rebootsFirst)
 }
 
 func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {

@@ -214,7 +214,7 @@ func briefOf(r *rollout.Rollout, now time.Time) Brief {
 		b.State = Expired
 	case r.Paused != nil:
 		b.State = Paused
-	case now.Before(r.NotBefore):
+	case r.IsScheduled(now):
 		b.State = Scheduled
 	}
 	return b

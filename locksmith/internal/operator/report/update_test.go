@@ -86,3 +86,25 @@ func TestRolloutsOnly(t *testing.T) {
 		},
 	})
 }
+
+func TestRolloutBeforeAScheduledOne(t *testing.T) {
+	schedule := func(f *fleet) { f.start(rollout.Request{NotBefore: f.now.Add(72 * time.Hour)}) }
+	run(t, map[string]func(*fleet){
+		"only an earlier agent waits": func(f *fleet) {
+			schedule(f)
+			f.put("/agents/web/id-b", slots.Status{ID: "id-b", Hostname: "b"})
+			f.warnsAtStart(rollout.Request{Names: []string{"a"}}, f.rollout.ID, false)
+			f.warnsAtStart(rollout.Request{}, ": b. Upgrade them, or run: locksmithctl rollout cancel "+f.rollout.ID, true)
+		},
+		"sentinel files wait for the scheduled one": func(f *fleet) {
+			f.allowUpdates("canary")
+			schedule(f)
+			f.waits("canary", "closed", f.after(0).Binds)
+			f.waits("a", "closed", f.after(0).Binds)
+			q := rollout.Request{Names: []string{"a"}}
+			f.warnsAtStart(q, "canary is of an earlier stage and needs a reboot", true)
+			f.start(q)
+			f.wantEnd(f.after(0), usual)
+		},
+	})
+}

@@ -120,7 +120,8 @@ func (c *Controller) Brakes(ctx context.Context, r *Request, slot *slots.Slot, n
 	if c.Binding == nil || !obeyed.has(rules.Rollout) {
 		return nil, nil
 	}
-	return c.Binding(ctx, r.Record, now)
+	bindings, err := c.Binding(ctx, r.Record, now)
+	return r.boundBy(bindings), err
 }
 
 // awaitsRollout returns a reason if the policy of the machine's group lets it reboot only in a rollout.
@@ -149,7 +150,7 @@ func (c *check) findRepair(ctx context.Context) bool {
 // schedules checks rollouts and windows.
 func (c *check) schedules(ctx context.Context) reason.List {
 	c.readTerms(ctx)
-	binding := slices.Concat(c.terms.binding, c.Staggered)
+	binding := slices.Concat(c.request.boundBy(c.terms.binding), c.Staggered)
 	if len(binding) == 0 { // otherwise the machine has its rollout
 		binding = c.awaitsRollout(&c.terms.policy)
 	}

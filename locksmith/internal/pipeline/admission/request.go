@@ -32,6 +32,13 @@ func (r *Request) Treats(rule rules.Rule) rules.Treatment {
 	return usual
 }
 
+// boundBy returns those bindings of rollouts that hold for the request. A scheduled rollout delays no other rollout.
+func (r *Request) boundBy(bindings reason.List) reason.List {
+	return slices.DeleteFunc(slices.Clone(bindings), func(why reason.Reason) bool {
+		return r.ForRollout && why.Code == reason.RolloutScheduled
+	})
+}
+
 // ruleSet has some rules.
 type ruleSet []rules.Rule
 
