@@ -71,7 +71,10 @@ func newRolloutRetryCommand(s *session) *cobra.Command {
 		Short: "Let failed machines try again",
 		Long: `retry lets machines that have failed act once more; without a host, all of them. It also takes back a
 machine that was skipped. A failed drain or restart is repeated only after retry. A machine that is not healthy
-after its reboot is done as soon as it recovers; to reboot it again, 'unlock' it first.`,
+after its reboot is done as soon as it recovers; to reboot it again, 'unlock' it first.
+
+In an update, a retried machine records the versions that its repositories have now. If it is of the first
+stage, so do all machines that have yet to update.`,
 		Example:           `  locksmithctl rollout retry web-3`,
 		ValidArgsFunction: s.completeMachines(anyMachine),
 	}, "retrying", func(ctx context.Context, args []string) error {

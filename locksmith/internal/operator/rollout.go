@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -118,6 +119,7 @@ func (a *Actions) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 	c := changeOf(r, machines)
 	c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.servesRetry })
 	c.Warnings = slices.Concat(slotWarnings(c.Slots), failedPackages(v, machines), plan.Of(fleet, r.Group, time.Now()).HealthWarnings())
+	c.Warnings = append(c.Warnings, retriedWithoutCanary(v, machines)...)
 	if v.Pending == 0 {
 		c.Warnings = append(c.Warnings, "the rollout was done, and is open again")
 	}
@@ -159,15 +161,34 @@ func (a *Actions) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 }
 
 // failedPackages warns that the rest of a rollout may get the packages with which some of its machines have failed.
-// What a machine will install is not known before it does.
 func failedPackages(v *rollout.View, machines []rollout.Machine) (warnings []string) {
 	for _, m := range machines {
 		if u := m.Progress.Update; u.Result == rollout.UpdateFailed && u.Packages != nil && u.Packages.Count > 0 && v.Pending > len(machines) {
-			warnings = append(warnings, fmt.Sprintf("%s has failed with %s. The other machines will get what the repositories have, "+
+			warnings = append(warnings, fmt.Sprintf("%s has failed with %s. The other machines may get the same, "+
 				"whatever you have rolled back or held on %[1]s. To stop them, run: locksmithctl rollout pause %[3]s", m.Name(), u.Packages, v.ID))
 		}
 	}
 	return warnings
+}
+
+// retriedWithoutCanary warns that failed machines of later stages record new versions, while the canaries do not.
+func retriedWithoutCanary(v *rollout.View, machines []rollout.Machine) []string {
+	var names []string
+	for _, m := range machines {
+		if !v.Update || m.Progress.State != rollout.Failed {
+			continue
+		}
+		if v.IsCanary(&m.Target) {
+			return nil
+		}
+		names = append(names, m.Name())
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"no canary tries the versions that the repositories have now for " + line.Few(names, ", ", maxNames) +
+		". Other machines keep what they have recorded. To give all the current versions, canaries first, " +
+		"start a new rollout after: locksmithctl rollout cancel " + v.ID}
 }
 
 func changeOf(r *rollout.Rollout, machines []rollout.Machine) *Change {

@@ -37,7 +37,7 @@ type Inbox struct {
 // Inbox returns the inbox of a machine of a group.
 func (s *Store) Inbox(group string) *Inbox { return &Inbox{store: s, group: group} }
 
-const readsPerAssignment = 4
+const readsPerAssignment = 5
 
 // Read returns the machine's assignments, oldest first, and the revision of the store. It is linearizable. as returns the id and the
 // host name under which a rollout lists the machine, or nil if the caller needs no news about that rollout.
@@ -80,7 +80,7 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 	for _, a := range asked {
 		id, path := a.Rollout.ID, a.Target.path()
 		reads = append(reads, clientv3.OpGet(s.recordKey(&a.Rollout)), clientv3.OpGet(s.targets(id)+path), clientv3.OpGet(s.progress(id)+path),
-			s.firstPending(id))
+			s.firstPending(id), clientv3.OpGet(s.retries(id), clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	}
 	resp, err := s.read(ctx, reads...)
 	if err != nil {
@@ -95,6 +95,7 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 			continue
 		}
 		r.Pending = int(resp.Responses[at+3].GetResponseRange().GetCount())
+		r.Retries = int(resp.Responses[at+4].GetResponseRange().GetCount())
 		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, s.stageOf(r.ID, first(resp, at+3))
 		if report := first(resp, at+2); report != nil && decode(report, &a.Reported) != nil {
 			a.Reported = Progress{}
@@ -133,6 +134,9 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 	ops := []clientv3.Op{clientv3.OpPut(s.progress(id)+a.Target.path(), encode(p))}
 	if p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack {
 		ops = append(ops, s.putPending(id, &a.Target, &p)...)
+	}
+	if a.Reported.Attempt != p.Attempt {
+		ops = append(ops, s.putRetry(&a.Rollout, &a.Target)...)
 	}
 	if p.State == Done || p.State == Failed || p.HoldsBack { // what was begun can be finished, or stopped
 		ctx = coordv1.WithReserve(ctx)

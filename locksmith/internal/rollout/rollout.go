@@ -37,10 +37,6 @@ type Rollout struct {
 	// Front is the [SortKey] of the last machine that joins the queue at once, or "" if all do.
 	Front string `json:"front,omitempty"`
 
-	// Retries counts the retries of an update. Each retry makes all pending machines record their versions again.
-	// Earlier releases drop the field when they change the record.
-	Retries int `json:"retries,omitempty"`
-
 	Paused   *Decision `json:"paused,omitempty"`
 	Canceled *Decision `json:"canceled,omitempty"`
 	// PauseLasts says that Paused outlasts the end of the rollout. Earlier releases promised the opposite, so their pauses lack it.
@@ -52,6 +48,10 @@ type Rollout struct {
 	Pending  int   `json:"-"`                  // machines that are neither done nor skipped
 	Created  int64 `json:"-"`                  // create revision of the record; it orders rollouts
 	modified int64 // mod revision of the record
+
+	// Retries rises whenever all pending machines of an update must record their versions again: see versions.go.
+	// Only the reads of an [Inbox] set it.
+	Retries int `json:"retries,omitempty"`
 }
 
 // Epoch identifies one history of a store. A restore begins another.
