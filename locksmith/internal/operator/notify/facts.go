@@ -194,6 +194,9 @@ func result(r *report.Report) string {
 	if untried := r.Untried(); len(untried) > 0 {
 		text += "; no canary has run some of the packages on " + line.Few(untried, ", ", maxUntriedNames)
 	}
+	for _, leftover := range r.Leftovers() {
+		text += "; " + leftover
+	}
 	switch {
 	case r.Canceled != nil:
 		return text + "; " + report.Decided("canceled", r.Canceled)

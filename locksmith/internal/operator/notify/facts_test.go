@@ -1,9 +1,12 @@
 package notify
 
 import (
+	"strings"
+	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -69,4 +72,12 @@ func testPausedGroup(w *world) {
 	w.expect(n)
 	w.progress(v, "web-1", 1, rollout.Failed, "it has not booted")
 	w.expect(n, "machine_failed web-1", "rollout_failed")
+}
+
+func TestOutcomeNamesWhatUpdatesLeave(t *testing.T) {
+	left := rollout.Update{Findings: rollout.Findings{NewKernel: "6.12"}}
+	r := &report.Report{Targets: []report.Machine{{Name: "web-1", State: rollout.Done, Update: left}, {Name: "web-2"}}}
+	if got := result(r); !strings.HasSuffix(got, "; nothing boots the new kernel on web-1") {
+		t.Errorf("the message says %q", got)
+	}
 }

@@ -97,6 +97,10 @@ func Report(w io.Writer, r *report.Report, all, withBar bool) {
 		printCountedAsDown(w, r.Group, r.Unhealthy)
 	}
 	printUpdates(w, r, all)
+	if len(r.Notes) > 0 {
+		fmt.Fprintln(w)
+		Notes(w, r.Notes)
+	}
 	printKernels(w, r, all)
 	printLeftOut(w, r, all)
 }

@@ -70,6 +70,8 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 	case m.State == agentBackingOff:
 		p.markFailed()
 		p.Because(reason.ActionFailed, "its attempt to reboot has failed", m.Reasons...)
+	case m.Reasons.Has(reason.Preparing): // a large fleet spreads its downloads, and a preparation that hangs fails
+		return nil
 	case m.State == agentBlocked && now.After(limit):
 		p.Because(reason.Overdue, "it has been blocked for more than "+Duration(stuckAfter), m.Reasons...)
 		p.Since = limit

@@ -291,6 +291,8 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 		p.Because(reason.OnHold, withReasons("it is on hold until after the rollout expires", seen.Hold.Reason))
 		p.Since = seen.Hold.Since
 		p.Advice = []Advice{{"to end the hold", command("--group "+word(j.Group)+" unhold", m.Name)}}
+	case m.Preparation.Error != "" && !seen.IsAbsent():
+		return j.diagnosePreparation(m)
 	case general != nil && general.Kind == KindStuck && j.Unit == "" && seen.Standing != plan.Settled: // the reboot may mend an unhealthy one
 		return general
 	case seen.Holder == nil && j.openings.Get(m.Identity()).Equal(j.Expires):

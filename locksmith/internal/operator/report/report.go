@@ -68,6 +68,8 @@ type Report struct {
 	Kernels  []Kernel  `json:"kernels,omitempty"` // with an outcome
 	LeftOut  []LeftOut `json:"left_out,omitempty"`
 
+	Notes []string `json:"notes,omitempty"` // of an update: what the machines will install, and what their updates have left
+
 	Caveats // only at the start
 }
 
@@ -92,6 +94,8 @@ type Counts struct {
 
 	Stopped int `json:"stopped,omitempty"` // of those that are done: their unit was not running, and was not restarted
 	Standby int `json:"standby,omitempty"` // of those that are done: they do not lead the service, and started nothing
+
+	Unprepared int `json:"unprepared,omitempty"` // of those that wait: the preparation of their update fails
 }
 
 // Skipped is the state of a machine that an operator has taken out of the rollout.
@@ -120,7 +124,8 @@ type Machine struct {
 	Kernel       string `json:"kernel,omitempty"` // "" while it is down for its reboot
 	KernelBefore string `json:"kernel_before,omitempty"`
 
-	Update rollout.Update `json:"update,omitzero"` // from when it begins
+	Preparation rollout.Preparation `json:"preparation,omitzero"` // until the update begins
+	Update      rollout.Update      `json:"update,omitzero"`      // from when it begins
 
 	noticed time.Time // when its agent saw the attempt; zero if it has not
 }
@@ -189,6 +194,7 @@ func Of(v *rollout.View, fleet *slots.Snapshot, usual time.Duration, now time.Ti
 		r.Kernels = kernelsOf(r.Targets, v.LeftOut)
 	}
 	r.LeftOut = r.leftOut(v)
+	r.Notes = notesOf(r.Targets)
 	slices.SortStableFunc(r.Targets, func(a, b Machine) int {
 		return cmp.Or(cmp.Compare(a.Stage, b.Stage), r.beginning(&a).Compare(r.beginning(&b)))
 	})
@@ -241,6 +247,9 @@ func machinesOf(v *rollout.View) []Machine {
 			State: t.Progress.State, Why: t.Progress.Why, Reasons: reasonsOf(&t.Progress), Steps: stepsOf(&t.Progress),
 			Kernel: cmp.Or(t.Progress.Kernel, t.Kernel), KernelBefore: t.Kernel, Update: t.Progress.Update, noticed: t.Progress.Waiting,
 		}
+		if t.Skipped == nil {
+			m.Preparation = t.Progress.Preparation
+		}
 		if uses[strings.ToLower(m.Name)] > 1 {
 			m.Name = t.ID
 		}
@@ -289,6 +298,7 @@ func (r *Report) end() {
 	r.Ended = r.Started
 	for i := range r.Targets {
 		m := &r.Targets[i]
+		m.Preparation = rollout.Preparation{}
 		for _, s := range m.Steps {
 			r.Ended = later(r.Ended, s.At)
 		}
@@ -328,6 +338,9 @@ func (r *Report) count() {
 			c.Stuck++
 		case m.IsActive():
 			c.Active++
+		case m.Preparation.Error != "":
+			c.Waiting++
+			c.Unprepared++
 		default:
 			c.Waiting++
 		}
@@ -353,6 +366,9 @@ func (r *Report) count() {
 		if part.n > 0 {
 			r.Summary += fmt.Sprintf(", %d %s", part.n, part.what)
 		}
+	}
+	if c.Unprepared > 0 {
+		r.Summary += fmt.Sprintf(" (%d cannot prepare)", c.Unprepared)
 	}
 }
 

@@ -128,6 +128,7 @@ function summary(r) {
     el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && expectedEnd(r),
       r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Canceled", r.canceled),
       r.restored && r.state === "canceled" && "The store was restored since it began."),
+    r.notes?.map((note) => el("p", {}, el("bdi", {}, note))),
     untried && el("p", {class: "warn"}, `${many(untried.count, "machine")} got a version of a package that no canary has run: `, el("bdi", {}, few(untried))),
     el("div", {class: "facts note"}, el("code", {}, r.id), el("span", {}, "by ", el("bdi", {}, r.by)), el("span", {}, `from ${moment(r.begins)}`),
       el("span", {}, r.ended ? `until ${moment(r.ended)}` : `expires ${when(r.expires)}`)));
