@@ -73,6 +73,12 @@ const (
 	VersionsGone  Code = "versions-gone"  // the machine can no longer install the versions that it has recorded
 )
 
+// Warnings about how a machine is set up for updates. They stop nothing.
+const (
+	NoNeedrestart Code = "no-needrestart" // a warning: needrestart is not installed
+	OtherUpdater  Code = "other-updater"  // a warning: another program installs updates; the subject is its timer
+)
+
 // What plans and reports conclude about a machine. No agent reports these.
 const (
 	NoAgent  Code = "no-agent"  // the machine's agent does not respond

@@ -43,6 +43,9 @@ var sentences = map[Code]string{
 	PrepareFailed: "it cannot prepare its update, and tries again: {detail}",
 	VersionsGone:  "it cannot install the recorded versions: {detail}; to record the current ones, run: locksmithctl rollout retry --id {subject}",
 
+	NoNeedrestart: "needrestart is not installed, so services keep their old libraries after an update, and the checks do not try the new ones",
+	OtherUpdater:  "{detail} also installs updates, without a slot or a canary; to end that, run there: systemctl disable --now {subject}",
+
 	NotRequested:  "the reboot is no longer requested",
 	TriggerFailed: "cannot find out whether the reboot is still requested: {detail}",
 	NotDrained:    "the hooks before a reboot run only if locksmithd reboots the machine",

@@ -87,6 +87,9 @@ type Consent struct {
 	// KnowsUpdates is false if the agent is of a release without updates, and without Policy.RolloutsOnly.
 	KnowsUpdates bool `json:"knows_updates,omitempty"`
 
+	// UpdateWarnings says where an update of the machine may not do what its operator expects.
+	UpdateWarnings reason.List `json:"update_warnings,omitempty"`
+
 	// Schedule has the machine's own windows, blackouts and expected duration. Those without a zone are at UTCOffsetSeconds.
 	Schedule         *window.Config `json:"schedule,omitempty"`
 	UTCOffsetSeconds int            `json:"utc_offset_seconds,omitempty"`

@@ -67,6 +67,8 @@ type simulated struct {
 	calls     []string          // with an effect
 	variables map[string]string // of the last hooks
 	reboots   int               // calls of Reboot
+
+	updateWarnings reason.List
 }
 
 func (m *simulated) do(call string) {
@@ -99,6 +101,9 @@ func (m *simulated) Wanted(context.Context) (requests []host.Request, err error)
 }
 func (m *simulated) OtherShutdown(context.Context) (string, error) { return m.scheduled, nil }
 func (m *simulated) GoingDown(context.Context) (bool, error)       { return m.down, nil }
+func (m *simulated) UpdateWarnings(context.Context, string) reason.List {
+	return m.updateWarnings
+}
 func (m *simulated) Sessions(context.Context) ([]bus.Session, error) {
 	return m.sessions, nil
 }

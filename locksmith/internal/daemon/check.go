@@ -145,16 +145,26 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 		}
 	}
 	if unit := c.Rollouts.Update; unit != "" {
-		if err := update.Local(unit).Check(ctx); err != nil {
-			say("update", "%v", err)
-		} else {
-			say("update", "%s can start", unit)
-		}
+		p.checkUpdate(ctx, say, unit)
 	}
 	for _, missing := range missingPrograms(c) {
 		say("missing", "%s", missing)
 	}
 	p.checkStore(ctx, say, c)
+}
+
+func (p *agentSetup) checkUpdate(ctx context.Context, say func(what, format string, args ...any), unit string) {
+	if err := update.Local(unit).Check(ctx); err != nil {
+		say("update", "%v", err)
+	} else {
+		say("update", "%s can start", unit)
+	}
+	if canPrepare, err := p.host.PackageManager(unit).CanPrepare(ctx); err == nil && !canPrepare {
+		say("update", "the unit is your own or has additions, so it downloads after the drain, and may get newer versions than the canary")
+	}
+	for _, warning := range p.host.UpdateWarnings(ctx, unit) {
+		say("warning", "%s", warning)
+	}
 }
 
 func (p *agentSetup) checkStore(ctx context.Context, say func(what, format string, args ...any), c *config.Config) {

@@ -47,6 +47,9 @@ type Participant struct {
 	nextJob   time.Time       // no restart begins earlier
 	rechecks  rechecks
 
+	updateWarnings   reason.List // for Consent
+	updateWarningsAt time.Time   // when the machine was last asked for them
+
 	isStale   atomic.Bool // a rollout has changed since the last read
 	deferral  deferral
 	stopWatch func() // nil: there is no watch
@@ -73,6 +76,9 @@ func (p *Participant) wakeUp() {
 func (p *Participant) Consent(now time.Time) *slots.Consent {
 	allowed := &p.Settings.Rollouts
 	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, Update: allowed.Update, WithoutUsers: allowed.WithoutUsers, KnowsUpdates: true}
+	if allowed.Update != "" {
+		c.UpdateWarnings = p.updateWarnings
+	}
 	if allowed.Any() {
 		c.Schedule = new(p.Settings.Window)
 		_, c.UTCOffsetSeconds = now.Local().Zone()
@@ -87,6 +93,14 @@ func (p *Participant) Consent(now time.Time) *slots.Consent {
 		c.Obstacle = p.denied
 	}
 	return c
+}
+
+// refreshUpdateWarnings asks the machine once a minute, so that a warning ends soon after its cause.
+func (p *Participant) refreshUpdateWarnings(ctx context.Context, now time.Time) {
+	if unit := p.Settings.Rollouts.Update; unit != "" && now.Sub(p.updateWarningsAt).Abs() >= time.Minute {
+		p.updateWarnings = p.Machine.UpdateWarnings(ctx, unit)
+		p.updateWarningsAt = now
+	}
 }
 
 // HasOpenTasks reports whether a rollout still expects something of the machine.
@@ -105,6 +119,7 @@ func (p *Participant) Step(ctx context.Context, r Reboot, now time.Time) {
 	if !p.Follows() {
 		return
 	}
+	p.refreshUpdateWarnings(ctx, now)
 	p.checkStages(ctx, now)
 	if p.isStale.Load() {
 		p.OnChange()
