@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Reader reads the reports of the rollouts below one prefix.
@@ -137,7 +138,7 @@ func (rd *Reader) Plan(ctx context.Context, g *slots.Group) (*plan.Plan, error) 
 // PlanWith is [Reader.Plan] for a caller that has just read the fleet.
 func (rd *Reader) PlanWith(ctx context.Context, group string, fleet *slots.Snapshot, now time.Time) (*plan.Plan, error) {
 	open, err := rd.InEffect(ctx, group, now)
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, err
 	}
 	p := plan.Of(fleet, group, now)
