@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/store/mirror"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -118,7 +118,7 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 	}
 	due := slices.DeleteFunc(slices.Clone(p.subjects), func(s subject) bool { return !isFull && !s.isQuick() })
 	err := a.InStore(ctx, func(ctx context.Context) error { return p.ask(ctx, due, now) })
-	if errors.Is(err, rpctypes.ErrPermissionDenied) { // a machine that follows no rollouts needs only the keys of its slots
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a machine that follows no rollouts needs only the keys of its slots
 		p.subjects = p.subjects[:p.ofSlots]
 	}
 	if err != nil {

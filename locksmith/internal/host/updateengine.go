@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 const (
@@ -102,10 +103,7 @@ func parseStatus(body []any) status {
 func (h *Host) Listen(ctx context.Context) {
 	for h.Settings.Triggers.UpdateEngine && ctx.Err() == nil {
 		if err := h.engine.listen(ctx); err != nil {
-			select { // Wanted has the same error
-			case <-time.After(retryDelay):
-			case <-ctx.Done():
-			}
+			retry.Sleep(ctx, retryDelay) // Wanted has the same error
 		}
 		h.engine.notify()
 	}
@@ -213,9 +211,6 @@ func SendNeedReboot(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("trigger: send need-reboot: %w", err)
 	}
-	select { // stay on the bus, so that listeners can ask it for the sender's user
-	case <-time.After(time.Second):
-	case <-ctx.Done():
-	}
+	retry.Sleep(ctx, time.Second) // stay on the bus, so that listeners can ask it for the sender's user
 	return nil
 }

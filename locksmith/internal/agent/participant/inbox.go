@@ -3,7 +3,6 @@ package participant
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 func (p *Participant) openInbox() *rollout.Inbox {
@@ -103,7 +103,7 @@ func (p *Participant) reread(ctx context.Context, tasks []*task, now time.Time) 
 // inInbox runs a read of the inbox, and notes if the store denies it.
 func (p *Participant) inInbox(ctx context.Context, read func(context.Context) error) error {
 	err := p.InStore(ctx, read)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		p.denied, p.hasRead = "its agent cannot follow: "+err.Error(), false
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Placement says which members of the store run on one machine.
@@ -105,7 +106,7 @@ func (g *Guard) locate(ctx context.Context, e effect) (*Placement, error) {
 func (g *Guard) readRoster(ctx context.Context) (*Roster, error) {
 	if g.Prefix != "" {
 		r, err := readRoster(ctx, g.Store, slots.NewFleet(g.Store, g.Prefix), cmp.Or(g.Claims, new(slots.ClaimCache)))
-		if !errors.Is(err, rpctypes.ErrPermissionDenied) { // a machine that takes no slots needs no keys
+		if !storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a machine that takes no slots needs no keys
 			return r, err
 		}
 	}

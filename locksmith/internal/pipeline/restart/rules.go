@@ -2,7 +2,6 @@ package restart
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -13,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Resolve replaces an alias in c.Unit by the unit's own name, so that all names of a unit have the same rules. If systemd does
@@ -92,7 +92,7 @@ func (s *Site) AddFormer(ctx context.Context, c *Config, isPrefixGiven bool) err
 		return err
 	}
 	events, err := former.History(ctx, 1)
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil
 	}
 	if len(events) > 0 {

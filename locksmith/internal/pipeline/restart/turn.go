@@ -23,7 +23,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // lockInterval is how often lockMachine retries while another process holds the lock.
@@ -36,9 +38,7 @@ func (c *Config) lockMachine(ctx context.Context) (*os.File, error) {
 		if file, err := c.tryLockMachine(); !errors.Is(err, syscall.EWOULDBLOCK) {
 			return file, err
 		}
-		select {
-		case <-time.After(lockInterval):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, lockInterval) {
 			return nil, c.noSlot(ctx, "another restart of this group is running on this machine")
 		}
 	}
@@ -166,9 +166,7 @@ func (c *Config) awaitClearTurn(ctx context.Context, systemd Systemd) (*turn, er
 			reported = why.String()
 			c.waits(why...)
 		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, interval) {
 			return nil, c.noSlot(ctx, reported)
 		}
 	}
@@ -264,7 +262,7 @@ func (c *Config) poll(ctx context.Context, t *turn, w *slots.Waiter, reported *s
 	}
 	err := t.TakeInTurn(ctx, w, c.Want(), time.Now())
 	refused, isRefused := errors.AsType[*slots.RefusedError](err)
-	if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !storeerr.Is(err, rpctypes.ErrLeaseNotFound) {
 		return err == nil, err
 	}
 	if !isRefused {
