@@ -56,6 +56,10 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	a.notice.SetPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
 	if err == nil && next == Queued {
+		if failure := a.updater.WhyNoReboot(); len(failure) > 0 {
+			a.abort(now, Idle, failure...)
+			return false, 0, nil
+		}
 		if stopped, err := a.applyBrakes(ctx, clock); stopped {
 			return false, 0, err
 		}

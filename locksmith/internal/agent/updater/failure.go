@@ -40,6 +40,15 @@ func (u *Updater) whyFailed(record *journal.Update) reason.List {
 	return why
 }
 
+// WhyNoReboot returns the failure of the update, unless a retry is requested. If a retry ends before its unit has started,
+// the machine must not go on for its own triggers: its new kernel may be half installed.
+func (u *Updater) WhyNoReboot() reason.List {
+	if u.participant.RequestsUpdate() {
+		return nil
+	}
+	return u.WhyFailed()
+}
+
 // AcceptFailure lets the health checks put the machine back into service. The rollout still shows the failure.
 func (u *Updater) AcceptFailure() {
 	record := u.journal.Update
