@@ -131,6 +131,71 @@ func TestLaterStageGetsWhatTheCanaryGot(t *testing.T) {
 	})
 }
 
+func TestRetryOfTheCanaryReachesLaterStages(t *testing.T) {
+	withRepository(t, func(canary *world, repo *repository) {
+		w := canary.laterStage()
+		r := canary.startPrepared()
+		w.prepareAfter(0)
+		canary.endUpdate("site 2 is bad")
+		repo.version = 3
+		canary.retry(r)
+		canary.prepareAfter(0)
+		w.prepareAfter(0)
+		canary.endUpdate("")
+		repo.version = 4
+		w.prepareAfter(time.Hour)
+		w.installs(r, "site 3")
+	})
+}
+
+func TestRetryStopsADrainForTheOldVersions(t *testing.T) {
+	withRepository(t, func(canary *world, repo *repository) {
+		w := canary.peer("two", 0).allowUpdates()
+		w.manager().repository = repo
+		r := canary.startPrepared()
+		w.prepareAfter(0)
+		canary.endUpdate("site 2 is bad")
+		w.setPolicy(func(p *slots.Policy) { p.Max = new(2) })
+		w.stepUntil(Updating)
+		w.step() // only the brakes remain
+		repo.version = 3
+		canary.retry(r)
+		w.step()
+		w.prepareAfter(0)
+		w.called("before", undrained, "before", "update")
+		w.installs(r, "site 3")
+	})
+}
+
+func TestTwoDueUpdatesRunInTurn(t *testing.T) {
+	withRepository(t, func(w *world, repo *repository) {
+		scheduled := w.startRollout(rollout.Request{Update: true, NotBefore: w.now.Add(time.Hour)})
+		hotfix := w.awaitingSlot()
+		repo.version = 3
+		w.prepareAfter(time.Hour)
+		w.installs(hotfix, "site 2")
+		w.prepareAfter(0)
+		w.installs(scheduled, "site 3")
+	})
+}
+
+func TestRelapseBelongsToTheUpdateThatRanLast(t *testing.T) {
+	withRepository(t, func(w *world, repo *repository) {
+		w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+		w.laterStage()
+		scheduled := w.scheduleUpdate()
+		hotfix := w.startRollout(rollout.Request{Update: true, Names: []string{"one"}})
+		w.prepareAfter(0)
+		w.installs(hotfix, "site 2")
+		repo.version = 3
+		w.prepareAfter(untilSaturday)
+		w.installs(scheduled, "site 3")
+		w.machine.sick = "nginx is down"
+		w.later(time.Minute)
+		w.reported(scheduled, rollout.Checking, "nginx is down")
+	})
+}
+
 func TestLateMachineWarnsBeforeItInstalls(t *testing.T) {
 	withRepository(t, func(canary *world, repo *repository) {
 		w := canary.laterStage()
@@ -232,6 +297,7 @@ func TestUnpreparedRetryKeepsTheSlotOfTheFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withRepository(t, func(w *world, repo *repository) {
 				r := w.startPrepared()
+				w.machine.wanted = []string{"a half-installed kernel"}
 				w.endUpdate("status 100")
 				fence := w.agent.slot().Fence()
 				w.retry(r)

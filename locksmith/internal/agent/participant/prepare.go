@@ -14,7 +14,7 @@ import (
 // PendingUpdate is an update whose rollout has begun, and which the machine has yet to install.
 type PendingUpdate struct {
 	RolloutID string
-	RecordID  string // names the versions to install; each retry changes it
+	RecordID  string // names the versions to install; a retry of this machine or of a canary changes the ID
 	IsDue     bool   // no pause, earlier stage or stagger makes the machine wait
 
 	RecordDelay   time.Duration
@@ -29,7 +29,7 @@ func (p *Participant) NextUpdate(now time.Time) PendingUpdate {
 	}
 	return PendingUpdate{
 		RolloutID:     t.Rollout.ID,
-		RecordID:      fmt.Sprintf("%s-%d-%d", t.Rollout.ID, t.RetriesSeen, t.Progress.Attempt),
+		RecordID:      fmt.Sprintf("%s-%d-%d", t.Rollout.ID, t.Rollout.Retries, t.Progress.Attempt),
 		IsDue:         p.isDue(t, now),
 		RecordDelay:   t.RecordDelay(),
 		DownloadDelay: t.DownloadDelay(),

@@ -23,7 +23,6 @@ type task struct {
 	Ended              string           `json:"ended,omitempty"`        // why the rollout is over; a restored store may not know
 	NewPackages        []string         `json:"new_packages,omitempty"` // of an update, until they are compared with those of earlier stages
 	Relapse            relapse          `json:"relapse,omitzero"`
-	RetriesSeen        int              `json:"retries_seen,omitempty"` // unlike Rollout.Retries, the count never falls
 
 	isCurrent bool      // the last read has found the assignment, or did not need to
 	hasSoaked bool      // an update whose rollout was over when its machine became unhealthy
@@ -71,9 +70,6 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 	isFirstRead := t.stageAt.IsZero()                               // of this agent
 	hasPaused := t.Rollout.Paused != nil || a.Rollout.Paused != nil // in a pause, the delay tells who must hear of its end at once
 	isReleased := isFirstRead || hasPaused || t.Target.Attempt != a.Target.Attempt
-	if a.Rollout.Retries != 0 && a.Rollout.Retries != t.Rollout.Retries {
-		t.RetriesSeen++
-	}
 	t.Assignment, t.isCurrent, t.stageAt = *a, true, now
 	switch {
 	case t.Progress.Attempt >= a.Target.Attempt:
