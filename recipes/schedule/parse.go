@@ -20,26 +20,33 @@ var shorthands = map[string]string{
 	"@hourly": "*:00", "@daily": "00:00", "@midnight": "00:00", "@weekly": "sun", "@monthly": "*-01", "@yearly": "01-01", "@annually": "01-01",
 }
 
+// parser reads the expressions of one schedule.
+type parser struct {
+	local         *time.Location
+	usesLocalZone bool // some expression names no zone
+	warnings      []string
+}
+
 // parseExpression parses the words of one expression. A line of cron can need two events.
-func parseExpression(words []string, local *time.Location) ([]event, error) {
+func (p *parser) parseExpression(words []string) ([]event, error) {
 	if len(words) == 0 {
 		return nil, errors.New("an empty text is no schedule: give one such as '02:00 Europe/Berlin', 'mon-fri 6:30' or hourly")
 	}
 	text := strings.Join(words, " ")
-	words, z, err := cutZone(words, local)
+	if seconds, err := strconv.ParseUint(strings.TrimPrefix(text, "@"), 10, 33); err == nil && text[0] == '@' {
+		words = strings.Fields(time.Unix(int64(seconds), 0).UTC().Format(time.DateTime) + " UTC")
+	}
+	words, z, err := p.cutZone(words)
 	if err != nil {
 		return nil, err
 	}
 	if isCron(words) {
-		return parseCron(words, z)
+		return p.parseCron(words, z)
 	}
 	if long, ok := shorthands[strings.ToLower(strings.Join(words, " "))]; ok {
 		words = []string{long}
 	}
-	if seconds, err := strconv.ParseUint(strings.TrimPrefix(text, "@"), 10, 33); err == nil && text[0] == '@' {
-		words, z = strings.Fields(time.Unix(int64(seconds), 0).UTC().Format(time.DateTime)), zoneOf(time.UTC)
-	}
-	e, err := parseEvent(words, z)
+	e, err := p.parseEvent(words, z)
 	if err != nil {
 		return nil, fmt.Errorf("%.80q is not a schedule such as '02:00 Europe/Berlin', 'mon-fri 6:30' or '*:00/15': %w", text, err)
 	}
@@ -47,10 +54,11 @@ func parseExpression(words []string, local *time.Location) ([]event, error) {
 }
 
 // parseEvent parses days, a time, or both. The defaults are every day, and midnight.
-func parseEvent(words []string, z zone) (e event, err error) {
+func (p *parser) parseEvent(words []string, z zone) (e event, err error) {
 	e = event{days: everyDay(), hours: 1, minutes: 1, seconds: 1, zone: z}
 	words, clock := cutClock(words)
 	if clock != "" {
+		p.checkClock(clock)
 		if err := e.setClock(clock); err != nil {
 			return event{}, err
 		}

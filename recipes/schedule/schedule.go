@@ -20,7 +20,10 @@ import (
 )
 
 // Schedule is a set of due times. It may be used concurrently.
-type Schedule struct{ events []event }
+type Schedule struct {
+	events   []event
+	warnings []string
+}
 
 // maxBytes limits the text of a schedule, because it is stored with each run.
 const maxBytes = 1024
@@ -32,8 +35,9 @@ func Parse(text string, local *time.Location) (*Schedule, error) {
 		return nil, fmt.Errorf("the schedule has %d bytes, at most %d", len(text), maxBytes)
 	}
 	s := new(Schedule)
+	p := parser{local: local}
 	for part := range strings.SplitSeq(text, ";") {
-		events, err := parseExpression(strings.Fields(part), local)
+		events, err := p.parseExpression(strings.Fields(part))
 		if err != nil {
 			return nil, err
 		}
@@ -42,6 +46,8 @@ func Parse(text string, local *time.Location) (*Schedule, error) {
 	if size := len(s.String()); size > maxBytes {
 		return nil, fmt.Errorf("the schedule has %d bytes in its normal form, at most %d", size, maxBytes)
 	}
+	p.checkZones(s.events)
+	s.warnings = p.warnings
 	return s, nil
 }
 
@@ -66,11 +72,17 @@ const (
 // differ, so a start shortly before a due time belongs to that one. It may be early by one minute, but at most by a tenth of the
 // time since the due time before.
 func (s *Schedule) Due(now time.Time) time.Time {
-	latest, next := s.nearest(now.Truncate(time.Second), backward), s.Next(now)
+	latest := s.Latest(now)
+	next := s.Next(now)
 	if !next.IsZero() && next.Sub(now) <= min(maxEarly, next.Sub(latest)/earlyDivisor) {
 		return next
 	}
 	return latest
+}
+
+// Latest returns the last due time that is not after now, or the zero time if there is none.
+func (s *Schedule) Latest(now time.Time) time.Time {
+	return s.nearest(now.Truncate(time.Second), backward)
 }
 
 // Next returns the first due time after a time, or the zero time if there is none.

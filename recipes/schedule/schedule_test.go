@@ -46,6 +46,11 @@ var normalForms = map[string]string{
 	"*/15 * * * * UTC":             "*-*-* *:00/15:00 UTC",
 	"0 0 * jan,jul 5-7 UTC":        "Fri..Sun *-01,07-* 00:00:00 UTC",
 	"0 0 13 * fri UTC":             "*-*-13 00:00:00 UTC; Fri *-*-* 00:00:00 UTC",
+	"*/60 */24 * * * UTC":          "*-*-* 00:00:00 UTC",
+	"*/90 5,22-2 * */13 * UTC":     "*-01-* 05:00:00 UTC",
+	"5/20 0 * * 1..5 UTC":          "Mon..Fri *-*-* 00:05/20:00 UTC",
+	"0~5 0 * * 1#2,3 UTC":          "Mon *-*-* 00:00:00 UTC",
+	"0 0 30 2 mon UTC":             "Mon *-02-* 00:00:00 UTC",
 	"@weekly UTC":                  "Sun *-*-* 00:00:00 UTC",
 	"14:00 UTC;2:00 UTC; 2:00 UTC": "*-*-* 02:00:00 UTC; *-*-* 14:00:00 UTC",
 	"12:00 CEST":                   "*-*-* 12:00:00 Etc/GMT-2",
@@ -76,10 +81,37 @@ func TestInvalidSchedules(t *testing.T) {
 		"02-30 02:00":        "never occurs",
 		"0 0 30 2 *":         "never occurs",
 		"60 * * * *":         "crontab",
+		"*/0 * * * *":        "crontab",
+		"0 22-2 * * *":       "write 22-23,0-2",
 		"@reboot":            "not a schedule",
 	} {
 		if _, err := Parse(text, time.UTC); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestWarnings(t *testing.T) {
+	now := at(t, "2027-07-01 00:00:00")
+	for text, want := range map[string]string{
+		"02:00,14:00 UTC":            "write '02:00; 14:00'. The next due times are 2027-07-01 02:00:00 UTC, 2027-07-01 02:14:00 UTC, 2027-07-02",
+		"mon 9:00..17:00":            "range of minutes",
+		"0 2 * * * EST":              "America/New_York",
+		"02:00 CEST":                 "all year",
+		"02:00; 14:00 UTC":           "UTC applies only",
+		"*/90 * * * *":               "means only 0",
+		"0 5,22-2 * * *":             "descending",
+		"0 0 * * 1#2":                `up to the "#"`,
+		"*/60 */24 * * *":            "",
+		"02,14:00":                   "",
+		"02:00,14":                   "",
+		"02:00,30:00":                "",
+		"02:00; 14:00 Europe/Berlin": "",
+		"@1798761600":                "",
+	} {
+		got := parse(t, text).Warning(now)
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s has the warning %q, want %q", text, got, want)
 		}
 	}
 }

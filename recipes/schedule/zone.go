@@ -23,17 +23,23 @@ var (
 )
 
 // cutZone splits the words of an expression into its zone, by default local, and the rest.
-func cutZone(words []string, local *time.Location) (rest []string, _ zone, err error) {
+func (p *parser) cutZone(words []string) (rest []string, _ zone, err error) {
 	rest, name := words[:len(words)-1], words[len(words)-1]
 	if len(rest) == 0 || !zonePattern.MatchString(name) {
-		return words, zoneOf(local), nil
+		return words, p.localZone(), nil
 	}
 	named, err := input.Zone(name)
 	if err == nil {
+		if ambiguous := input.CheckZone(name); ambiguous != nil {
+			p.warnf("%s has no summer time; %v", name, ambiguous)
+		}
 		return rest, zoneOf(named), nil
 	}
-	for _, t := range seasons(local) { // systemd also knows the local abbreviations, such as CEST
+	for _, t := range seasons(p.local) { // systemd also knows the local abbreviations, such as CEST
 		if abbreviation, offset := t.Zone(); abbreviation == name {
+			if !hasSameOffsets(p.local, time.FixedZone("", offset)) {
+				p.warnf("%s has the same offset all year: to follow the clocks, write a zone such as Europe/Berlin", name)
+			}
 			return rest, zoneOf(time.FixedZone("", offset)), nil
 		}
 	}
@@ -41,7 +47,12 @@ func cutZone(words []string, local *time.Location) (rest []string, _ zone, err e
 	if regionPattern.MatchString(name) || strings.Contains(rest[len(rest)-1], ":") && notClock != nil {
 		return nil, zone{}, err
 	}
-	return words, zoneOf(local), nil
+	return words, p.localZone(), nil
+}
+
+func (p *parser) localZone() zone {
+	p.usesLocalZone = true
+	return zoneOf(p.local)
 }
 
 // zoneOf finds the name of a zone. It takes the first one that stands for the same offsets.
