@@ -35,17 +35,19 @@ func (c *Claim) FinishRunAs(ctx context.Context, scheduled time.Time, result Run
 		return err
 	}
 	record, err := e.readJobRecord(ctx, e.read)
-	if err != nil || !scheduled.After(record.last) {
+	if err != nil {
 		return err
 	}
-	if string(record.begun.GetValue()) != timeText(scheduled) {
+	history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
+	switch {
+	case history.isRunning() && history.newest().Due.Equal(scheduled) && !record.last.After(scheduled): // also after CancelJob
+		return e.finishRun(ctx, scheduled, e.putHistory(history.ended(result, nil)))
+	case !scheduled.After(record.last):
+		return nil
+	case string(record.begun.GetValue()) != timeText(scheduled):
 		return fmt.Errorf("%w: no run of %s has begun for %s", ErrWrongToken, e.path, timeText(scheduled))
 	}
-	history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
-	if !history.isRunning() { // a member of an earlier release has begun the run
-		return e.finishRun(ctx, scheduled)
-	}
-	return e.finishRun(ctx, scheduled, e.putHistory(history.ended(result, nil)))
+	return e.finishRun(ctx, scheduled) // a member of an earlier release has begun the run
 }
 
 // lockEntry returns the entry of the exclusive lock that the token holds, and its holder.

@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -21,9 +20,11 @@ const (
 	RunFinished    RunResult = "finished"    // with an unknown result: an earlier release has recorded it, or the store was full
 	RunInterrupted RunResult = "interrupted" // it was told to stop
 	RunLost        RunResult = "lost"        // its hold ended first, as when its host dies
+	RunCancelled   RunResult = "cancelled"   // see CancelJob
+	RunRefused     RunResult = "refused"     // see RefuseJob
 )
 
-// counts reports whether a run with this result settles its due time.
+// counts reports whether a run with this result has come to its own end.
 func (r RunResult) counts() bool { return r == RunSucceeded || r == RunFailed || r == RunFinished }
 
 func resultOf(err error) RunResult {
@@ -42,6 +43,8 @@ type JobRun struct {
 	Result RunResult `json:"result"`
 	// ExitCode is that of a failed run whose error has a method ExitCode, as *exec.ExitError has.
 	ExitCode int `json:"exit_code,omitempty"`
+	// Manual marks a run of Hold.RunManually. Its Due is its Start, like that of a refusal.
+	Manual bool `json:"manual,omitempty"`
 }
 
 // maxRuns is how many runs of a job are kept.
@@ -53,14 +56,23 @@ type jobHistory struct {
 	Attempt  string   `json:"attempt,omitempty"`  // that held the lock for Runs[0]
 	Runs     []JobRun `json:"runs"`               // the newest first
 
-	First time.Time `json:"first,omitzero"` // the due time of ExpectJob; it counts until there is a run
+	First time.Time     `json:"first,omitzero"`  // the first due time of a schedule that was stored without a run
+	Delay time.Duration `json:"delay,omitempty"` // see JobStart.Delay
 }
 
 func (e *entry) putHistory(h jobHistory) clientv3.Op {
 	return clientv3.OpPut(e.path+historyKey, toJSON(h))
 }
 
-func (h jobHistory) isRunning() bool { return len(h.Runs) > 0 && h.Runs[0].Result == RunRunning }
+// newest returns the zero JobRun if there is no run.
+func (h jobHistory) newest() JobRun {
+	if len(h.Runs) == 0 {
+		return JobRun{}
+	}
+	return h.Runs[0]
+}
+
+func (h jobHistory) isRunning() bool { return h.newest().Result == RunRunning }
 
 // with returns the history with a newer run.
 func (h jobHistory) with(run JobRun) jobHistory {
@@ -73,20 +85,30 @@ func (h jobHistory) begun(r runRequest, attempt string) jobHistory {
 	if h.isRunning() { // the attempt repeats its request
 		h.Runs = h.Runs[1:]
 	}
-	h.Schedule, h.Attempt = cmp.Or(r.schedule, h.Schedule), attempt
+	if r.schedule != "" {
+		h.Schedule = r.schedule
+		h.Delay = r.delay
+	}
+	h.Attempt = attempt
+	h.First = time.Time{}
 	return h.with(JobRun{Due: r.due.UTC(), Host: r.host, Start: runClock(), Result: RunRunning})
 }
 
 // ended returns the history in which the newest run ends now, with the job's error.
 func (h jobHistory) ended(result RunResult, err error) jobHistory {
 	h.Runs = slices.Clone(h.Runs)
-	run := &h.Runs[0]
-	run.End, run.Result = runClock(), result
+	h.Runs[0] = h.Runs[0].ended(result, err)
+	return h
+}
+
+func (r JobRun) ended(result RunResult, err error) JobRun {
+	r.End = runClock()
+	r.Result = result
 	var exit interface{ ExitCode() int }
 	if errors.As(err, &exit) {
-		run.ExitCode = exit.ExitCode()
+		r.ExitCode = exit.ExitCode()
 	}
-	return h
+	return r
 }
 
 func runClock() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }
@@ -109,7 +131,12 @@ func (r jobRecord) settledHistory(holds func(attempt string) bool) jobHistory {
 			run.Result = RunLost
 		}
 	}
-	isLast := func(run JobRun) bool { return run.Result.counts() && run.Due.Equal(r.last) }
+	if len(h.Runs) > 0 {
+		r.applyCancellation(&h.Runs[0])
+	}
+	isLast := func(run JobRun) bool {
+		return (run.Result.counts() || run.Result == RunCancelled) && run.Due.Equal(r.last)
+	}
 	if r.isNewerThanHistory() && !slices.ContainsFunc(h.Runs, isLast) {
 		return h.with(JobRun{Due: r.last.UTC(), Result: RunFinished})
 	}

@@ -23,20 +23,52 @@ type Job struct {
 	Name     string `json:"name"`
 	Path     string `json:"-"`                  // what its keys begin with, without the slash
 	Schedule string `json:"schedule,omitempty"` // as Hold.RunScheduled or ExpectJob has last stored it
-	// Next is the first due time for which the job has not run and is not running. If it has passed, the job is overdue. It
-	// is zero without a schedule, after the schedule's end, and if the newest run did not follow the schedule.
-	Next time.Time `json:"next,omitzero"`
-	Runs []JobRun  `json:"runs"` // the last ten, the newest first
+	// Next is the first due time for which the job has not run and is not running. It is zero without a schedule, after the
+	// schedule's end, and if the newest run did not follow the schedule.
+	Next         time.Time `json:"next,omitzero"`
+	DelaySeconds int64     `json:"delay_seconds,omitempty"` // see JobStart.Delay
+	Runs         []JobRun  `json:"runs"`                    // the last ten, the newest first
 }
 
-// Failed reports whether the last run that has come to its own end has failed.
+// IsDue reports whether Next has come.
+func (j Job) IsDue(now time.Time) bool { return !j.Next.IsZero() && !j.Next.After(now) }
+
+// Overdue returns for how long the run for Next should have begun, or 0.
+func (j Job) Overdue(now time.Time) time.Duration {
+	if !j.IsDue(now) {
+		return 0
+	}
+	return max(now.Sub(j.Next)-time.Duration(j.DelaySeconds)*time.Second, 0)
+}
+
+// Failed reports whether the job has a Failure.
 func (j Job) Failed() bool {
+	_, failed := j.Failure()
+	return failed
+}
+
+// Failure returns the last run that has come to its own end if it has failed, or a refusal after it. A run by hand counts only
+// if it has succeeded: a person has seen it fail.
+func (j Job) Failure() (_ JobRun, ok bool) {
 	for _, run := range j.Runs {
-		if run.Result.counts() {
-			return run.Result == RunFailed
+		switch {
+		case run.Result == RunRefused, run.Result == RunFailed && !run.Manual:
+			return run, true
+		case run.Result == RunSucceeded, run.Result == RunFinished:
+			return JobRun{}, false
 		}
 	}
-	return false
+	return JobRun{}, false
+}
+
+// LastScheduled returns the newest run that belongs to a due time, or the zero JobRun.
+func (j Job) LastScheduled() JobRun {
+	for _, run := range j.Runs {
+		if !run.Manual && run.Result != RunRefused {
+			return run
+		}
+	}
+	return JobRun{}
 }
 
 // ListJobs returns the jobs below DefaultLockPrefix, sorted by name and at one revision. Like List, it reads the keys of all
@@ -51,19 +83,14 @@ func ListJobs(ctx context.Context, kv clientv3.KV) ([]Job, error) {
 
 // ReadJob returns one job, or ErrNoJob.
 func ReadJob(ctx context.Context, kv clientv3.KV, name string) (Job, error) {
-	path, err := pathOf(DefaultLockPrefix, name)
+	stored, err := readStoredJob(ctx, kv, name)
 	if err != nil {
 		return Job{}, err
 	}
-	kvs, _, err := readPrefixes(ctx, newHedgedReads(kv), []string{path + "/"})
-	if err != nil {
-		return Job{}, fmt.Errorf("recipes: read the job %q: %w", name, err)
-	}
-	jobs := jobsOf(kvs)
-	if len(jobs) == 0 {
+	if !stored.record.exists() {
 		return Job{}, fmt.Errorf("%w: %q", ErrNoJob, name)
 	}
-	return jobs[0], nil
+	return stored.job(), nil
 }
 
 // ExpectJob stores the schedule of a job that has never run, so that it is overdue if it misses its first due time after now. It
@@ -102,9 +129,9 @@ func ForgetJob(ctx context.Context, kv clientv3.KV, name string) error {
 
 // jobsOf finds the jobs in keys below DefaultLockPrefix.
 func jobsOf(kvs []*mvccpb.KeyValue) []Job {
-	byKey, paths := map[string]*mvccpb.KeyValue{}, map[string]bool{}
+	keys := indexByKey(kvs)
+	paths := map[string]bool{}
 	for _, kv := range kvs {
-		byKey[string(kv.Key)] = kv
 		escaped, below, _ := strings.Cut(string(kv.Key[len(DefaultLockPrefix)+1:]), "/")
 		if strings.HasPrefix("/"+below, ranKey) {
 			paths[DefaultLockPrefix+"/"+escaped] = true
@@ -112,12 +139,7 @@ func jobsOf(kvs []*mvccpb.KeyValue) []Job {
 	}
 	jobs := []Job{}
 	for path := range paths {
-		// One damaged record must not hide the other jobs. Its own callers get the error.
-		record, _ := newJobRecord(path, byKey[path+ranKey], byKey[path+begunKey], byKey[path+unfinishedKey], byKey[path+historyKey])
-		h := record.settledHistory(func(attempt string) bool { return byKey[path+writersDir+attempt] != nil })
-		jobs = append(jobs, Job{
-			Name: lockName(path), Path: path, Schedule: h.Schedule, Next: h.next(record.last), Runs: append([]JobRun{}, h.Runs...),
-		})
+		jobs = append(jobs, newStoredJob(path, keys).job())
 	}
 	slices.SortFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Name, b.Name) })
 	return jobs
@@ -129,7 +151,7 @@ func (h jobHistory) next(last time.Time) time.Time {
 	if err != nil {
 		return time.Time{}
 	}
-	if len(h.Runs) == 0 {
+	if len(h.Runs) == 0 || h.First.After(h.newest().Due) {
 		return h.First
 	}
 	switch newest := h.Runs[0].Due; {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -29,7 +30,8 @@ import (
 // entryValue is the value of an entry in the store.
 type entryValue struct {
 	Holder
-	Mirrored bool `json:"mirrored,omitempty"`
+	Mirrored bool      `json:"mirrored,omitempty"`
+	Due      time.Time `json:"due,omitzero"` // of a JobStart
 }
 
 // parseEntryValue returns the zero entryValue for a value that this package has not written.

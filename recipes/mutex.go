@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
@@ -73,6 +74,8 @@ type lock struct {
 	hasReaders     bool   // of an RWMutex
 	mirrorPath     string // path of the lock in the other layout, "" if it is in one alone
 	outlivesMirror bool   // see mirror.go
+
+	due time.Time // see JobStart.Lock
 }
 
 func newLock(s *Session, name string, o *MutexOptions) lock {
@@ -190,7 +193,7 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 
 // entryValue returns the value for an entry that begins now.
 func (l *lock) entryValue() string {
-	value := entryValue{Holder: l.session.holder(l.reason), Mirrored: l.outlivesMirror}
+	value := entryValue{Holder: l.session.holder(l.reason), Mirrored: l.outlivesMirror, Due: l.due}
 	value.BothLayouts = l.mirrorPath != "" && !l.outlivesMirror
 	return toJSON(value)
 }

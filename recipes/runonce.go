@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +22,16 @@ const (
 	ranKey        = "/ran" // below a lock's path: the scheduled time for which the job last ran
 	begunKey      = ranKey + "/begun"
 	unfinishedKey = ranKey + "/unfinished"
-	// Earlier releases leave this key alone: their lists omit what begins with ranKey, and they delete only what is below it.
-	historyKey = ranKey + "-history"
+	// Earlier releases leave these keys alone: their lists omit what begins with ranKey, and they delete only what is below it.
+	historyKey   = ranKey + "-history"
+	extraKey     = ranKey + "-extra"     // see extraRun
+	cancelledKey = ranKey + "-cancelled" // the due time of the run that CancelJob has last cancelled
 )
+
+// recordKeys returns all keys of the record of the job at a path.
+func recordKeys(path string) []string {
+	return []string{path + ranKey, path + begunKey, path + unfinishedKey, path + historyKey, path + extraKey, path + cancelledKey}
+}
 
 // maxAhead is how far the time of the last run may be in the future of this host. Clocks differ, and a program may run a
 // job a little early.
@@ -83,8 +91,8 @@ func (h *Hold) RunOnce(
 	return h.runIfDue(ctx, runRequest{due: scheduled, tolerance: tolerance}, f)
 }
 
-// RunScheduled is RunOnce for a due time of a schedule. Get that time from s.Due before you wait for the lock. The schedule is
-// stored with the run, so ListJobs can tell when the job is overdue.
+// RunScheduled is RunOnce for a due time of a schedule. The schedule is stored with the run, so ListJobs can tell when the job
+// is overdue. [JobStart] also chooses the due time.
 func (h *Hold) RunScheduled(ctx context.Context, s *schedule.Schedule, due time.Time, f func(context.Context) error) (ran bool, err error) {
 	return h.runIfDue(ctx, runRequest{due: due, schedule: s.String()}, f)
 }
@@ -93,14 +101,19 @@ func (h *Hold) RunScheduled(ctx context.Context, s *schedule.Schedule, due time.
 type runRequest struct {
 	due       time.Time
 	tolerance time.Duration
-	schedule  string // "" if the caller has not given one
+	schedule  string        // "" if the caller has not given one
+	delay     time.Duration // see JobStart.Delay
 	host      string
 	recordBy  time.Time // when to give up recording a finished run; zero if only closing limits that
 }
 
+func (h *Hold) canRunJobs() bool {
+	return !h.entry.inEtcdLayout() && h.mode == fence.Exclusive && h.slots == nil
+}
+
 func (h *Hold) runIfDue(ctx context.Context, r runRequest, f func(context.Context) error) (ran bool, err error) {
 	e := h.entry
-	if e.inEtcdLayout() || h.mode != fence.Exclusive || h.slots != nil {
+	if !h.canRunJobs() {
 		return false, errNoRunOnce
 	}
 	held, stop := join(ctx, e.ctx)
@@ -110,11 +123,10 @@ func (h *Hold) runIfDue(ctx context.Context, r runRequest, f func(context.Contex
 	if begun == nil {
 		return false, err
 	}
-	err = f(held)
-	// held ends a moment after its reasons, which f may have seen already.
-	if why := errors.Join(context.Cause(ctx), h.Valid()); why != nil {
+	result, interrupted := h.runCancellably(ctx, r.due, f)
+	if interrupted != nil {
 		e.noteInterruption(ctx, begun.ended(RunInterrupted, nil))
-		return true, errors.Join(err, fmt.Errorf("recipes: the run of %s was %w: %w", e.path, ErrInterrupted, why))
+		return true, errors.Join(result, interrupted)
 	}
 	finishing, cancel := closing(held)
 	defer cancel()
@@ -122,7 +134,7 @@ func (h *Hold) runIfDue(ctx context.Context, r runRequest, f func(context.Contex
 		finishing, cancel = context.WithDeadline(finishing, r.recordBy)
 		defer cancel()
 	}
-	return true, errors.Join(err, e.finishRun(finishing, r.due, e.putHistory(begun.ended(resultOf(err), err))))
+	return true, errors.Join(result, e.finishRun(finishing, r.due, e.putHistory(begun.ended(resultOf(result), result))))
 }
 
 // noteTimeout limits how long the note of an interruption delays a program that was told to stop.
@@ -140,22 +152,35 @@ func (e *entry) noteInterruption(ctx context.Context, h jobHistory) {
 
 // beginIfDue begins a run, and returns the history with it. That is nil if the job has run for the due time, or on an error.
 func (e *entry) beginIfDue(ctx context.Context, r runRequest) (*jobHistory, error) {
-	record, err := e.readJobRecord(ctx, e.read)
-	if err != nil {
-		return nil, err
+	var begun jobHistory
+	for {
+		record, err := e.readJobRecord(ctx, e.read)
+		if err != nil {
+			return nil, err
+		}
+		if begun.isRunning() && string(record.history.GetValue()) == toJSON(begun) { // a copy of the last try was applied
+			return &begun, nil
+		}
+		history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
+		if r.schedule != "" && history.Schedule != "" && r.schedule != history.Schedule {
+			e.session.warnOnce(fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), history.Schedule, r.schedule))
+		}
+		tolerance := r.tolerance
+		if history.isReopened(record.last) {
+			tolerance = 0
+		}
+		if due, err := record.isDue(r.due, tolerance); !due {
+			return nil, err
+		}
+		begun = history.begun(r, e.attempt())
+		applied, err := e.beginRun(ctx, record, r.due, begun)
+		if err != nil {
+			return nil, fmt.Errorf("recipes: begin the run of %s: %w", e.path, err)
+		}
+		if applied {
+			return &begun, nil
+		}
 	}
-	history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
-	if r.schedule != "" && history.Schedule != "" && r.schedule != history.Schedule {
-		e.session.warnOnce(fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), history.Schedule, r.schedule))
-	}
-	if due, err := record.isDue(r.due, r.tolerance); !due {
-		return nil, err
-	}
-	history = history.begun(r, e.attempt())
-	if err := e.beginRun(ctx, record, r.due, history); err != nil {
-		return nil, fmt.Errorf("recipes: begin the run of %s: %w", e.path, err)
-	}
-	return &history, nil
 }
 
 // jobRecord is the record of a job.
@@ -163,24 +188,41 @@ type jobRecord struct {
 	path string
 	last time.Time // for which the job has last run to its end
 
-	ran, begun, unfinished, history *mvccpb.KeyValue // nil if the key does not exist
+	ran, begun, unfinished, history, extra, cancelled *mvccpb.KeyValue // nil if the key does not exist
 }
 
+func (r jobRecord) exists() bool { return cmp.Or(r.ran, r.begun, r.history, r.extra) != nil }
+
 func (o *object) readJobRecord(ctx context.Context, read reader) (jobRecord, error) {
-	get := func(key string) clientv3.Op { return clientv3.OpGet(o.path + key) }
-	resp, err := read(ctx, get(ranKey), get(begunKey), get(unfinishedKey), get(historyKey))
+	var gets []clientv3.Op
+	for _, key := range recordKeys(o.path) {
+		gets = append(gets, clientv3.OpGet(key))
+	}
+	resp, err := read(ctx, gets...)
 	if err != nil {
 		return jobRecord{}, fmt.Errorf("recipes: last run of %s: %w", o.path, err)
 	}
-	return newJobRecord(o.path, keyOf(resp, 0), keyOf(resp, 1), keyOf(resp, 2), keyOf(resp, 3))
+	var kvs []*mvccpb.KeyValue
+	for _, answer := range resp.Responses {
+		kvs = append(kvs, answer.GetResponseRange().GetKvs()...)
+	}
+	return newJobRecord(o.path, indexByKey(kvs))
 }
 
 // newJobRecord reads the keys of a job. With an error, the record only lacks the time of the last run.
-func newJobRecord(path string, ran, begun, unfinished, history *mvccpb.KeyValue) (jobRecord, error) {
-	r := jobRecord{path: path, ran: ran, begun: begun, unfinished: unfinished, history: history}
-	newest := ran
-	if unfinished == nil && begun.GetModRevision() >= ran.GetModRevision() {
-		newest = begun
+func newJobRecord(path string, keys map[string]*mvccpb.KeyValue) (jobRecord, error) {
+	r := jobRecord{
+		path:       path,
+		ran:        keys[path+ranKey],
+		begun:      keys[path+begunKey],
+		unfinished: keys[path+unfinishedKey],
+		history:    keys[path+historyKey],
+		extra:      keys[path+extraKey],
+		cancelled:  keys[path+cancelledKey],
+	}
+	newest := r.ran
+	if r.unfinished == nil && r.begun.GetModRevision() >= r.ran.GetModRevision() {
+		newest = r.begun
 	}
 	if newest != nil && r.last.UnmarshalText(newest.Value) != nil {
 		return r, fmt.Errorf("recipes: the value of %s is %.40q, not a time", newest.Key, newest.Value)
@@ -196,19 +238,16 @@ func (r jobRecord) isDue(scheduled time.Time, tolerance time.Duration) (bool, er
 	return scheduled.After(r.last.Add(tolerance)), nil
 }
 
-// beginRun writes the time of a run as unfinished. It compares the record, so that a late try changes nothing.
-func (e *entry) beginRun(ctx context.Context, r jobRecord, scheduled time.Time, h jobHistory) error {
+// beginRun writes the time of a run as unfinished. It compares the record, so that neither a late try nor one that
+// races with CancelJob changes anything.
+func (e *entry) beginRun(ctx context.Context, r jobRecord, scheduled time.Time, h jobHistory) (applied bool, err error) {
 	ran, begun := e.path+ranKey, e.path+begunKey
 	puts := []clientv3.Op{clientv3.OpPut(begun, timeText(scheduled)), clientv3.OpPut(e.path+unfinishedKey, ""), e.putHistory(h)}
 	if r.begun != nil && !r.last.IsZero() { // that key may be the only record of the last run
 		puts = append(puts, clientv3.OpPut(ran, timeText(r.last)))
 	}
 	when := []clientv3.Cmp{e.guard(), modifiedAt(ran, r.ran.GetModRevision()), modifiedAt(begun, r.begun.GetModRevision())}
-	applied, err := e.session.applyHedged(ctx, when, puts...)
-	if err == nil && !applied { // while the lock is held, an earlier try has changed the record
-		_, err = e.read(ctx)
-	}
-	return err
+	return e.session.applyHedged(ctx, when, puts...)
 }
 
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
@@ -234,9 +273,14 @@ func (e *entry) finishRun(ctx context.Context, scheduled time.Time, ifSpace ...c
 	return nil
 }
 
+// settleUpTo returns the operations after which the job at a path runs only for later times than last.
+func settleUpTo(path string, last time.Time) []clientv3.Op {
+	return append(deletePrefixes(path+ranKey+"/"), clientv3.OpPut(path+ranKey, timeText(last)))
+}
+
 func (e *entry) recordRun(ctx context.Context, scheduled time.Time, ifSpace []clientv3.Op) error {
 	text := timeText(scheduled)
-	move := append(deletePrefixes(e.path+ranKey+"/"), clientv3.OpPut(e.path+ranKey, text))
+	move := settleUpTo(e.path, scheduled)
 	stored, refusal := e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, append(move, ifSpace...)...)
 	if refusal == nil && !stored {
 		return e.lost()

@@ -83,7 +83,7 @@ var locks = []mutant{
 		edit{"recipes/entry.go", `!storeerr.MayHaveApplied(err) || coordv1.LacksSpace(err) {`, `!storeerr.MayHaveApplied(err) {`}),
 	mutate("locks/unfinished-run-counts", "a run counts from its beginning",
 		test{unitTest, "./recipes", "TestInterruptedJobIsRunAgain"},
-		edit{"recipes/runonce.go", `if unfinished == nil && `, `if `}),
+		edit{"recipes/runonce.go", `if r.unfinished == nil && `, `if `}),
 	mutate("locks/not-hedged", "renewals and releases wait for a member that hangs", everyRecipe,
 		edit{"recipes/hedge.go", `if !s.hasSeveralEndpoints() {`, `if true {`}),
 	mutate("locks/watch-stays-behind", "watches stay with a member that applies nothing", everyRecipe,

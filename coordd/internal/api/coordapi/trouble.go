@@ -87,8 +87,8 @@ func (c *troubleCollector) search(trouble) (found trouble, next time.Time, err e
 		if job.Failed() {
 			found.failed[job.Name] = 1
 		}
-		if !job.Next.IsZero() && job.Next.Before(begun) {
-			found.overdueSeconds[job.Name] = begun.Sub(job.Next).Seconds()
+		if overdue := job.Overdue(begun); overdue > 0 {
+			found.overdueSeconds[job.Name] = overdue.Seconds()
 		}
 	}
 	return found, time.Now().Add(max(troubleInterval, restFactor*time.Since(begun))), errors.Join(servicesErr, jobsErr)
