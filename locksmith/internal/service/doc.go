@@ -17,6 +17,6 @@
 //	holder.go     what both holders do: claim the unit, and connect to the store
 //	candidate.go  lock-leader@: the election; lead.go for the winner, monitor.go when it hands over
 //	withdraw.go   its answers to reboots; status.go those to people; survey.go its report to the store
-//	job.go        lock-timer@: the runs of a job; timer.go for its schedule
+//	job.go        lock-timer@: the starts of a job; jobrun.go for one run, timer.go for the schedule, jobcheck.go for warnings
 //	move.go       moves a service on purpose
 package service

@@ -309,7 +309,9 @@ func (h *host) fire(byHand bool) {
 			h.timerState = "waiting"
 		}
 	})
-	if err := (&Job{Holder: h.holder, Zone: time.UTC}).Run(h.t.Context()); err != nil {
+	job := &Job{Holder: h.holder, Zone: time.UTC}
+	job.Ready = func() { h.with(h.startService) }
+	if err := job.Run(h.t.Context()); err != nil {
 		h.t.Error(err)
 	}
 }

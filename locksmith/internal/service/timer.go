@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -18,6 +19,22 @@ type timers struct {
 	isRunning    bool               // one has queued the start of the service
 	isPersistent bool               // one makes up for a start that was missed
 	fired        uint64             // changes when one fires
+	delay        time.Duration      // the most by which one fires after a due time
+}
+
+func (t timers) startAt(now time.Time) recipes.JobStart {
+	return recipes.JobStart{Schedule: t.times, Delay: t.delay, Time: now}
+}
+
+// refreshTimers reads the timers again, because an operator may have changed them.
+func (j *Job) refreshTimers(ctx context.Context, s *bus.Component) error {
+	t, err := j.readTimers(ctx, s)
+	if err != nil {
+		return err
+	}
+	j.timers = t
+	j.armWakeUp(ctx)
+	return nil
 }
 
 func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err error) {
@@ -36,14 +53,21 @@ func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err
 		case len(t.Calendar) == 0:
 			return all, fmt.Errorf("%w %s: %s has no OnCalendar=, so the machines share no due times", ErrUnfit, j.Unit.Name, name)
 		default:
-			events, all.fired = append(events, t.Calendar...), all.fired+t.Fired
-			all.isRunning, all.isPersistent = all.isRunning || t.Sub == "running", all.isPersistent || t.IsPersistent
+			events = append(events, t.Calendar...)
+			all.fired += t.Fired
+			all.isRunning = all.isRunning || t.Sub == "running"
+			all.isPersistent = all.isPersistent || t.IsPersistent
+			all.delay = max(all.delay, t.Delay)
 		}
 	}
-	if len(events) > 0 {
-		all.times, err = schedule.Parse(strings.Join(events, ";"), j.Zone)
+	if len(events) == 0 {
+		return all, nil
 	}
-	return all, err
+	all.times, err = schedule.Parse(strings.Join(events, ";"), j.Zone)
+	if err != nil {
+		return all, fmt.Errorf("%w %s: OnCalendar=: %w", ErrUnfit, j.Unit.Name, err)
+	}
+	return all, nil
 }
 
 // owe reports whether the job must run for its latest due time without a start by the timers. All machines that ran it or waited
@@ -51,9 +75,19 @@ func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err
 func (t timers) owe(job *recipes.Job, now time.Time) bool {
 	due := t.times.Due(now)
 	unfinished := []recipes.RunResult{recipes.RunRunning, recipes.RunInterrupted, recipes.RunLost}
-	isBegun := len(job.Runs) > 0 && job.Runs[0].Due.Equal(due) && slices.Contains(unfinished, job.Runs[0].Result)
-	isOverdue := !job.Next.IsZero() && !job.Next.After(due) && !due.After(now)
-	return isBegun || isOverdue && t.isPersistent || mayBeSkipped(due)
+	last := job.LastScheduled()
+	isBegun := last.Due.Equal(due) && slices.Contains(unfinished, last.Result)
+	isMissed := job.IsDue(due) && !due.After(now)
+	return isBegun || mayBeSkipped(due) || (isMissed && (t.isPersistent || isRepeated(due)))
+}
+
+// isRepeated reports whether the clocks show a due time twice. systemd fires a timer for only one of the two.
+func isRepeated(due time.Time) bool {
+	_, offset := due.Zone()
+	wall := due.UTC().Add(time.Duration(offset) * time.Second)
+	first, _ := input.AtWall(wall, due.Location(), false)
+	last, _ := input.AtWall(wall, due.Location(), true)
+	return !first.Equal(last)
 }
 
 // mayBeSkipped reports whether the clocks go forward at a due time. It may then stand for a time that they skip, and systemd does
@@ -64,19 +98,38 @@ func mayBeSkipped(due time.Time) bool {
 	return after > before
 }
 
-// coverClockChange makes systemd start lock-timer@ itself if the timer may skip the next due time: see catchUp.
-func (j *Job) coverClockChange(ctx context.Context, times *schedule.Schedule) {
-	after := time.Now()
-	if due := times.Due(after); due.After(after) { // this start is early
-		after = due
+// wakeUpMargin is how long after its latest time a timer counts as not having fired.
+const wakeUpMargin = 30 * time.Second
+
+// nextWakeUp returns when lock-timer@ must start if the timers do not fire for their next due time, or the zero time.
+func (t timers) nextWakeUp(now time.Time) time.Time {
+	if t.times == nil {
+		return time.Time{}
 	}
-	next := times.Next(after)
-	if !mayBeSkipped(next) {
+	next := t.times.Next(now)
+	if next.IsZero() || mayBeSkipped(next) || isRepeated(next) {
+		return next
+	}
+	return next.Add(t.delay + wakeUpMargin)
+}
+
+// armWakeUp makes systemd start lock-timer@ if the timers do not: the clocks have changed, or OnCalendar= has, and a daemon-reload
+// tells nobody. See catchUp. Each start of the job postpones the wake-up, so it rarely happens.
+func (j *Job) armWakeUp(ctx context.Context) {
+	at := j.timers.nextWakeUp(time.Now())
+	if at.IsZero() || at.Equal(j.wakeAt) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := j.Systemd.StartAt(ctx, "lock-clock-change-"+j.short(), timerTemplate+"@"+j.Unit.Name, next); err != nil {
-		j.report(fmt.Sprintf("Warning: the clocks may skip the next due time, and there is no timer for %s: %v", clockTime(next), err))
+	var err error
+	poll(ctx, func() bool {
+		err = j.Systemd.StartAt(ctx, "lock-wake-"+strings.ReplaceAll(j.short(), "@", `\x40`), j.self(), at)
+		return !bus.IsAway(err) && !bus.IsRefused(err, bus.UnitExists)
+	})
+	if err != nil {
+		j.report(fmt.Sprintf("Warning: nothing starts this unit if the timer has not fired by %s: %v", clockTime(at), err))
+		return
 	}
+	j.wakeAt = at
 }

@@ -62,7 +62,7 @@ func (m Manager) AllSessions(ctx context.Context) ([]bus.Session, error) {
 // The files in the directory of a unit. The generator names the first three, and one that is named after the holder's template.
 const (
 	permitFile    = "leading"
-	tokenFile     = "token"
+	tokenFile     = standby.TokenFile
 	succeededFile = "succeeded" // exists if the last run of the service in this term has ended without a failure
 	leaseFile     = "lease"
 	expiryFile    = "expiry" // the uptime in nanoseconds until which the lease lasts at least

@@ -41,6 +41,12 @@ func IsRefused(err error, names ...string) bool {
 	return ok && slices.Contains(names, refused.Name)
 }
 
+// IsAway reports whether a call has failed because its service is not on the bus, or has left it without a reply.
+func IsAway(err error) bool {
+	const notActivated = "org.freedesktop.DBus.Error.Spawn.ChildExited"
+	return IsRefused(err, NoOwner, NoService, NoReply, notActivated) || errors.Is(err, ErrEnded)
+}
+
 // Call calls a method and stores its reply in results; godbus converts the values.
 // Without results it accepts any reply. An error reply, from the service or from the bus
 // if there is no service, is a [dbus.Error]. After any other error, the call may or may

@@ -80,6 +80,7 @@ type Timer struct {
 	Calendar     []string // the values of OnCalendar=
 	Fired        uint64   // differs after each time that it has fired
 	IsPersistent bool
+	Delay        time.Duration // the most by which it fires late: RandomizedDelaySec= and AccuracySec=
 }
 
 // Timer reads the state of a timer.
@@ -88,7 +89,13 @@ func (Systemd) Timer(ctx context.Context, name string) (t Timer, err error) {
 		Base, Event string
 		Next        uint64
 	}
-	t.Unit, err = readUnit(ctx, name, map[string]any{"TimersCalendar": &events, "LastTriggerUSecMonotonic": &t.Fired, "Persistent": &t.IsPersistent})
+	var randomMicros, accuracyMicros uint64
+	t.Unit, err = readUnit(ctx, name, map[string]any{
+		"TimersCalendar": &events, "LastTriggerUSecMonotonic": &t.Fired, "Persistent": &t.IsPersistent,
+		"RandomizedDelayUSec": &randomMicros, "AccuracyUSec": &accuracyMicros,
+	})
+	const maxMicros = uint64(366 * 24 * time.Hour / time.Microsecond) // each may be "infinity"
+	t.Delay = time.Duration(min(randomMicros, maxMicros)+min(accuracyMicros, maxMicros)) * time.Microsecond
 	for _, e := range events {
 		t.Calendar = append(t.Calendar, e.Event)
 	}
@@ -122,22 +129,29 @@ func (m Systemd) Start(ctx context.Context, unit string) error {
 	return manager.call(ctx, "StartUnit", []any{unit, "replace"})
 }
 
-// StartAt makes a transient timer and its service, which start a unit once. name has no type. A timer of that name stays as it is.
-func (Systemd) StartAt(ctx context.Context, name, unit string, at time.Time) error {
-	description := systemd.PropDescription("Start of " + unit + " at a time that its timer skips")
+// UnitExists is the name of systemd's error for a transient unit whose name is in use.
+const UnitExists = systemd1 + ".UnitExists"
+
+// StartAt makes a transient timer and its service, which start a unit once if it is still enabled. name has no type. StartAt stops
+// an earlier timer of that name, and fails with [UnitExists] until systemd has unloaded it.
+func (m Systemd) StartAt(ctx context.Context, name, unit string, at time.Time) error {
+	if err := m.Stop(ctx, name+".timer"); err != nil {
+		return err
+	}
+	description := systemd.PropDescription("Start of " + unit + " if its timer does not fire")
 	timer := []systemd.Property{
 		description,
 		{Name: "OnCalendar", Value: dbus.MakeVariant(at.UTC().Format(time.DateTime) + " UTC")},
+		{Name: "AccuracyUSec", Value: dbus.MakeVariant(uint64(time.Second.Microseconds()))},
 		{Name: "RemainAfterElapse", Value: dbus.MakeVariant(false)},
 	}
-	service := systemd.PropertyCollection{
-		Name: name + ".service", Properties: []systemd.Property{description, systemd.PropWants(unit), systemd.PropExecStart([]string{"/bin/true"}, true)},
-	}
-	err := manager.call(ctx, "StartTransientUnit", []any{name + ".timer", "fail", timer, []systemd.PropertyCollection{service}})
-	if IsRefused(err, systemd1+".UnitExists") {
-		return nil
-	}
-	return err
+	const script = `if systemctl --quiet is-enabled "$0"; then systemctl --no-block start "$0"; fi`
+	service := systemd.PropertyCollection{Name: name + ".service", Properties: []systemd.Property{
+		description,
+		systemd.PropExecStart([]string{"/bin/sh", "-c", script, unit}, true),
+		{Name: "CollectMode", Value: dbus.MakeVariant("inactive-or-failed")},
+	}}
+	return manager.call(ctx, "StartTransientUnit", []any{name + ".timer", "fail", timer, []systemd.PropertyCollection{service}})
 }
 
 // Stop queues a job that stops a unit, and does not wait for it.

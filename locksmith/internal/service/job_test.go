@@ -1,0 +1,165 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/coordtest"
+)
+
+// wake starts lock-timer@ without a start of its service.
+func (h *host) wake() error { return (&Job{Holder: h.holder, Zone: time.UTC}).Run(h.t.Context()) }
+
+func (f *fleet) job() recipes.Job { return must.Get(recipes.ReadJob(f.Context(), f.client, "app")) }
+
+// wantRuns checks the due times and the results of the job, the newest first.
+func (f *fleet) wantRuns(want string) {
+	f.Helper()
+	var runs []string
+	for _, run := range f.job().Runs {
+		due := run.Due.Format("15:04")
+		if run.Manual {
+			due = "manual"
+		}
+		runs = append(runs, due+" "+string(run.Result))
+	}
+	if got := strings.Join(runs, ", "); got != want {
+		f.Errorf("the runs are %q, want %q", got, want)
+	}
+}
+
+func TestHungRunIsCancelledAndOnlyTheLatestTimeFollows(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		var firing sync.WaitGroup
+		for range 3 {
+			h := f.newHost()
+			h.stopTime = time.Minute
+			firing.Go(func() { h.fire(false) })
+			time.Sleep(11 * time.Minute)
+			h.with(func() { h.runTime = time.Second })
+		}
+		session := must.Get(recipes.NewSession(f.Context(), f.client, nil))
+		defer session.Close()
+		must.Get(recipes.CancelJob(f.Context(), session, "app"))
+		time.Sleep(30 * time.Second)
+		f.wantRuns("00:00 running")
+		firing.Wait()
+		f.wantRuns("00:30 succeeded, 00:00 cancelled")
+	})
+}
+
+func TestStartByHandTakesOnlyAnOpenDueTime(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = time.Second
+		h.isBroken = true
+		h.fire(false)
+		h.isBroken = false
+		h.fire(true)
+		must.Get(recipes.RetryJob(f.Context(), f.client, "app"))
+		h.fire(true)
+		f.wantRuns("00:00 succeeded, manual succeeded, 00:00 failed")
+	})
+}
+
+func TestChangedCalendarTakesEffectWithoutARun(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = time.Second
+		h.isPersistent = true
+		h.fire(false)
+		h.calendar = "00:05"
+		time.Sleep(time.Until(h.startsAt))
+		must.Succeed(h.wake())
+		f.wantRuns("00:00 succeeded")
+		if next := f.job().Next; !next.Equal(time.Date(2000, 1, 2, 0, 5, 0, 0, time.UTC)) {
+			f.Errorf("the job is due at %v, want tomorrow at 00:05", next)
+		}
+	})
+}
+
+func TestCalendarChangesDuringARun(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = 15 * time.Minute
+		time.AfterFunc(time.Minute, func() { h.with(func() { h.calendar = "12:00" }) })
+		h.fire(false)
+		f.wantRuns("00:00 succeeded")
+		if next := f.job().Next; next.Hour() != 12 {
+			f.Errorf("the job is due at %v, want noon", next)
+		}
+	})
+}
+
+func TestRepeatedHourKeepsThePace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2000, 10, 29, 0, 30, 0, 0, time.UTC))) // Berlin's first 02:30
+		server := coordtest.Start(t)
+		f := &fleet{T: t, server: server, client: server.NewClient(t).Client}
+		h := f.newHost()
+		h.runTime = time.Second
+		h.calendar = "*:00/30 Europe/Berlin"
+		h.fire(false)
+		for range 2 {
+			time.Sleep(time.Until(h.startsAt))
+			must.Succeed(h.wake())
+		}
+		f.wantRuns("01:30 succeeded, 01:00 succeeded, 00:30 succeeded")
+	})
+}
+
+func TestRefusalShowsUntilTheUnitIsFit(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.service.PAMName = "login"
+		if err := h.wake(); !errors.Is(err, ErrUnfit) || !f.job().Failed() {
+			f.Errorf("the error is %v, and the job %+v", err, f.job())
+		}
+		h.service.PAMName = ""
+		must.Succeed(h.wake())
+		f.wantRuns("")
+	})
+}
+
+// reexecuting is a systemd that is off the bus for two of three seconds.
+type reexecuting struct{ Systemd }
+
+func (reexecuting) call() error {
+	time.Sleep(300 * time.Millisecond)
+	if time.Now().Unix()%3 != 2 {
+		return dbus.Error{Name: bus.NoReply}
+	}
+	return nil
+}
+
+func (s reexecuting) Component(ctx context.Context, name string) (bus.Component, error) {
+	if isGuard(name) {
+		return s.Systemd.Component(ctx, name)
+	}
+	if err := s.call(); err != nil {
+		return bus.Component{}, err
+	}
+	return s.Systemd.Component(ctx, name)
+}
+
+func (s reexecuting) State(context.Context) (string, error) { return "running", s.call() }
+
+func TestReexecFailsNoRun(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = time.Second
+		h.holder.Systemd = reexecuting{h.fakeSystemd}
+		h.fire(false)
+		f.wantRuns("00:00 succeeded")
+	})
+}

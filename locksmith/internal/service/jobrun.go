@@ -1,0 +1,165 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// errNotRun says that a run does not count, so that another machine repeats it.
+var errNotRun = errors.New("this run does not count")
+
+// unitFailedError is the result of a service that has failed.
+type unitFailedError struct{ *bus.Component }
+
+func (e unitFailedError) Error() string { return fmt.Sprintf("%s is %s", e.ID, e.Unit) }
+
+// ExitCode is recorded with the run. It is 0 if a signal has ended the service.
+func (e unitFailedError) ExitCode() int {
+	if e.Signal != 0 {
+		return 0
+	}
+	return int(e.ExitStatus)
+}
+
+// runByHand runs the service for no due time. Nobody repeats such a run.
+func (j *Job) runByHand(ctx context.Context, hold *recipes.Hold) error {
+	j.report("running " + j.Unit.Name + " under the lock; this start by hand belongs to no due time")
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	err := hold.RunManually(ctx, func(ctx context.Context) error {
+		result, interrupted := j.runUnit(ctx, hold)
+		if interrupted != nil {
+			j.report("the run by hand was interrupted: " + interrupted.Error())
+			interrupt(interrupted)
+		}
+		return result
+	})
+	switch {
+	case ctx.Err() != nil:
+		return errNotRun
+	case err != nil:
+		j.report("the run by hand has failed: " + err.Error())
+	default:
+		j.report("the run by hand has succeeded")
+	}
+	return nil
+}
+
+// runIfDue runs the service, unless the start's due time is settled. A service that fails has run.
+func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, start recipes.JobStart) error {
+	running, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	var result, interrupted error
+	due, ran, err := start.Run(running, hold, func(ctx context.Context, due time.Time) error {
+		if j.succeeded.Equal(due) { // only the record was lost
+			return nil
+		}
+		j.report(fmt.Sprintf("running %s for %s", j.Unit.Name, clockTime(due)))
+		result, interrupted = j.runUnit(ctx, hold, "COORDD_DUE="+due.Format(time.RFC3339))
+		if interrupted != nil {
+			interrupt()
+		} else if result == nil {
+			j.succeeded = due
+		}
+		return result
+	})
+	if due.After(j.servedUntil) {
+		j.servedUntil = due
+	}
+	run := "the run of " + clockTime(due)
+	name := input.ShellWord(j.Name)
+	switch {
+	case errors.Is(err, recipes.ErrCancelled), errors.Is(interrupted, recipes.ErrCancelled):
+		j.resetAllFailed(ctx)
+		j.report(run + " was cancelled")
+	case interrupted != nil:
+		j.report(fmt.Sprintf("%s was interrupted, so the next machine repeats it: %v. To prevent that: coordctl jobs cancel %s", run, interrupted, name))
+		return interrupted
+	case err != nil && (!ran || result == nil):
+		return err
+	case !ran:
+		j.report(fmt.Sprintf("skipped: %s has run for %s already; see 'coordctl jobs %s'. "+
+			"To repeat a failed or cancelled run: coordctl jobs retry %[3]s", j.Name, clockTime(due), name))
+	case result != nil:
+		j.report(fmt.Sprintf("%s has failed: %v. To repeat it: coordctl jobs retry %s", run, result, name))
+	default:
+		j.report(run + " has succeeded")
+	}
+	return nil
+}
+
+// runUnit returns when the service has run and has no process. If it has not come to its own end, there is no result.
+func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...string) (result, interrupted error) {
+	before, err := j.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !j.isReady && !before.HasJob {
+		return nil, fmt.Errorf("%w: the start of %s was canceled", errNotRun, j.Unit.Name)
+	}
+	variables = append(variables, "COORDD_LOCK="+j.Name)
+	t, err := j.beginTerm(ctx, hold, j.TTL, variables...)
+	if err != nil { // a daemon-reexec can outlast the watchdog of a guard that was not fed yet
+		t, err = j.beginTerm(ctx, hold, j.TTL, variables...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer t.dismissGuard()
+	defer t.end() //nolint:errcheck // a kill has ended the wait below
+	ctx, cancel := t.whileSafe(ctx)
+	defer cancel()
+	if err := j.startOnce(ctx, &before); err != nil {
+		return nil, err
+	}
+	var s *set
+	if !poll(ctx, func() bool {
+		s, err = t.look(ctx)
+		return err == nil && (s.main.IsDown() || s.main.Sub == "exited") // the second with RemainAfterExit=
+	}) {
+		return nil, context.Cause(ctx)
+	}
+	if err := t.feed(); err != nil { // the guard may have ended it
+		return nil, err
+	}
+	return j.outcome(ctx, &before, s.main)
+}
+
+// startOnce starts the service, which has the permit. If a start is queued, a second one would run the units that the service
+// pulls in again.
+func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
+	if !j.isReady {
+		j.resetFailed(ctx, before) // skipped starts count for StartLimitBurst=
+		j.ready()
+		return nil
+	}
+	now, err := j.read(ctx)
+	if err != nil || now.HasJob || now.Starts != before.Starts {
+		return err
+	}
+	return j.start(ctx)
+}
+
+// outcome is that of runUnit for a service that is down again.
+func (j *Job) outcome(ctx context.Context, before, s *bus.Component) (result, interrupted error) {
+	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
+	switch {
+	case s.Starts == before.Starts, s.Result == "exec-condition":
+		return nil, fmt.Errorf("%w: systemd has not started %s; see its conditions and dependencies", errNotRun, j.Unit.Name)
+	case slices.Contains(asksToEnd, s.Signal) && (s.Result == "success" || s.Result == "signal"): // and no timeout, for example
+		return nil, fmt.Errorf("%w: %s was %v", errNotRun, j.Unit.Name, s.Signal)
+	case j.isShuttingDown(ctx):
+		return nil, fmt.Errorf("%w: %v", errNotRun, errShutdown)
+	case s.Result != "success":
+		return unitFailedError{s}, nil
+	}
+	return nil, nil
+}

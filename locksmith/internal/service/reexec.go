@@ -1,0 +1,37 @@
+package service
+
+import (
+	"context"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+// retryingSystemd repeats the calls on which the run of a job depends. systemd leaves the bus during a daemon-reexec, which
+// upgrades of packages cause at any time.
+type retryingSystemd struct{ Systemd }
+
+// untilAnswered repeats a call for as long as systemd is away and ctx lasts.
+func untilAnswered[T any](ctx context.Context, call func() (T, error)) (result T, err error) {
+	poll(ctx, func() bool {
+		result, err = call()
+		return !bus.IsAway(err)
+	})
+	return result, err
+}
+
+func (s retryingSystemd) Component(ctx context.Context, name string) (bus.Component, error) {
+	return untilAnswered(ctx, func() (bus.Component, error) { return s.Systemd.Component(ctx, name) })
+}
+
+func (s retryingSystemd) Timer(ctx context.Context, name string) (bus.Timer, error) {
+	return untilAnswered(ctx, func() (bus.Timer, error) { return s.Systemd.Timer(ctx, name) })
+}
+
+func (s retryingSystemd) State(ctx context.Context) (string, error) {
+	return untilAnswered(ctx, func() (string, error) { return s.Systemd.State(ctx) })
+}
+
+func (s retryingSystemd) Start(ctx context.Context, unit string) error {
+	_, err := untilAnswered(ctx, func() (struct{}, error) { return struct{}{}, s.Systemd.Start(ctx, unit) })
+	return err
+}
