@@ -46,6 +46,9 @@ const (
 	NotLeading    Code = "not-leading"    // the machine stands by, so a restart has started nothing
 )
 
+// JobRunning is a label of locksmithd_blocked too.
+const JobRunning Code = "job-running" // the unit in the subject runs under lock-timer@, and the machine waits for its end
+
 // Rollouts. The subject is the ID of the rollout.
 const (
 	RolloutScheduled Code = "rollout-scheduled" // the rollout has not begun

@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -67,6 +68,7 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 	case err != nil:
 		return Blocked, reason.List{reason.Of(err, reason.TriggerFailed)}, nil
 	case a.requests.Wanted == "":
+		a.journal.SetJobWait(handover.JobWait{})
 		return Idle, reason.List{{Code: reason.NotRequested}}, nil
 	}
 	why = slices.Concat(a.requests.Refusal(), a.notice.Cancellation(now))
@@ -79,6 +81,9 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 	if len(why) == 0 {
 		why = a.updater.ResetUnit(checkCtx)
 	}
+	if len(why) == 0 {
+		why = a.awaitJobs(now)
+	}
 	a.Metrics.isBlockedBy(why)
 	if _, isScheduled := admission.Opens(why); isScheduled {
 		return Closed, why, ctx.Err()
@@ -87,6 +92,18 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 		return Blocked, why, ctx.Err()
 	}
 	return Queued, nil, ctx.Err()
+}
+
+// awaitJobs returns the jobs of lock-timer@ for which the machine waits before it takes a slot. A job that begins later undoes
+// no drain: another machine repeats it.
+func (a *Agent) awaitJobs(now time.Time) reason.List {
+	if !slices.Contains([]State{Idle, Closed, Blocked, Queued}, a.State()) {
+		return nil
+	}
+	wait := a.journal.JobWait
+	why := wait.Check(a.Candidates, now)
+	a.journal.SetJobWait(wait)
+	return why
 }
 
 // termsPoll is how often a machine that waits reads schedules and rollouts, unless a poll finds a change.

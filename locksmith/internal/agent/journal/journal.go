@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -45,6 +46,8 @@ type State struct {
 	Upgrade     Upgrade       `json:"upgrade,omitzero"`      // from the request for a reboot until the machine is back and healthy
 	Unhealthy   reason.Reason `json:"unhealthy,omitzero"`    // why a canary holds back later stages
 	GapEnd      time.Time     `json:"gap_end,omitzero"`      // when the store was last away, full or restored
+
+	JobWait handover.JobWait `json:"job_wait,omitzero"` // of the current request
 
 	Need    Need      `json:"need,omitzero"`
 	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks
@@ -103,7 +106,16 @@ func (j *Journal) Load() {
 	}
 	if !slices.Contains(j.Boots, j.BootID) {
 		j.IsFirst = true
+		j.JobWait = handover.JobWait{}
 		j.Boots = append(j.Boots, j.BootID)
+		j.Save()
+	}
+}
+
+// SetJobWait saves how long the current request has waited for jobs.
+func (j *Journal) SetJobWait(w handover.JobWait) {
+	if w != j.JobWait {
+		j.JobWait = w
 		j.Save()
 	}
 }

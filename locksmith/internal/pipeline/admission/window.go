@@ -64,6 +64,7 @@ func Opens(why reason.List) (at time.Time, isScheduled bool) {
 	for _, r := range why {
 		switch r.Code {
 		case reason.Window, reason.GroupWindow, reason.NoCommonWindow, reason.OnHold, reason.RolloutScheduled, reason.RolloutStaggered:
+		case reason.JobRunning: // like a window, that wait ends by itself
 		default:
 			return time.Time{}, false
 		}

@@ -1,0 +1,50 @@
+package handover
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// maxJobWait is how long jobs may delay one request in total. A job may hang, and another machine repeats an interrupted one.
+const maxJobWait = time.Hour
+
+// JobWait is how long one request to go down has waited for the jobs that run under lock-timer@.service.
+type JobWait struct {
+	Earlier time.Duration `json:"earlier,omitempty"` // the sum of the waits that are over
+	Since   time.Time     `json:"since,omitzero"`    // when the current wait began; zero if there is none
+}
+
+// Check returns the running jobs for which the request still waits. Call it only if nothing else holds the request back.
+func (w *JobWait) Check(c Candidates, now time.Time) (why reason.List) {
+	if c.dir == nil {
+		return nil
+	}
+	units := c.dir.RunningJobs()
+	if len(units) == 0 {
+		w.pause(now)
+		return nil
+	}
+	if w.Since.IsZero() || w.Since.After(now) { // the clock may have been ahead
+		w.Since = now
+	}
+	until := w.Since.Add(maxJobWait - w.Earlier).UTC()
+	if !now.Before(until) {
+		return nil
+	}
+	for _, unit := range units {
+		text := fmt.Sprintf("the job %s is running; the machine waits for it until %s at the latest", unit, until.Format(time.RFC3339))
+		running := about(unit, reason.JobRunning, text)
+		running.Until = until
+		why = append(why, running)
+	}
+	return why
+}
+
+// pause ends the current wait.
+func (w *JobWait) pause(now time.Time) {
+	if !w.Since.IsZero() {
+		*w = JobWait{Earlier: w.Earlier + max(now.Sub(w.Since), 0)}
+	}
+}
