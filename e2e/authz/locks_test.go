@@ -41,7 +41,7 @@ func TestLockCredentials(t *testing.T) {
 // recipeCommands succeed in this order, if the user may use the name.
 var recipeCommands = []string{
 	"lock NAME true", "run --lock NAME true", "run --lock NAME --shared true", "run --lock NAME --once-per 1h true",
-	"jobs NAME", "jobs forget NAME", "run --lock NAME --schedule daily true",
+	"jobs NAME", "jobs retry NAME", "jobs cancel NAME", "jobs forget NAME", "run --lock NAME --schedule daily true",
 	"semaphore limit NAME 2", "semaphore acquire NAME true", "semaphore status NAME", "locks NAME",
 	"barrier hold NAME", "barrier release NAME", "barrier wait NAME", "barrier enter NAME --parties 1",
 	"latch set NAME 1", "latch count-down NAME a", "latch count NAME", "latch wait NAME", "latch delete NAME",

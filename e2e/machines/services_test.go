@@ -246,8 +246,8 @@ func (s *services) skipTime() {
 	s.a.WriteFile("/etc/systemd/system/spring.service", "[Service]\nType=oneshot\nExecStart=/bin/true\n")
 	s.a.WriteFile("/etc/systemd/system/spring.timer", "[Timer]\nOnCalendar=Sun *-03-25..31 02:30 Europe/Berlin\n")
 	s.sh(s.a, "systemctl enable lock-timer@spring; systemctl start spring.timer")
-	s.await(s.a, "systemctl list-timers 'lock-*' | grep -E '^Sun [0-9]+-03-[0-9]+ 01:00:00 UTC .* lock-clock-change-spring'")
-	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer lock-clock-change-spring.timer")
+	s.await(s.a, "systemctl list-timers 'lock-*' | grep -E '^Sun [0-9]+-03-[0-9]+ 01:00:00 UTC .* lock-wake-spring'")
+	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer lock-wake-spring.timer")
 }
 
 // cleanUpAfterACrash has units whose work is outside their cgroup. Only their own command for the stop ends it.

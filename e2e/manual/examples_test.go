@@ -34,6 +34,7 @@ var elsewhere = map[string]string{
 
 	"kubernetes Credentials for an application": "e2e/kubernetes TestKubernetes",
 
+	"jobs With cron":                     "e2e/machines TestSecondDayOfACronJob",
 	"jobs An existing systemd timer":     "e2e/machines TestServiceAndTimerRunOnce",
 	"first-service":                      "e2e/machines TestServiceAndTimerRunOnce",
 	"floating-address Set it up":         "e2e/machines TestFloatingAddress",

@@ -33,6 +33,8 @@ var startsGoroutines = []string{
 	"cmd/coordctl/internal/kv/make_mirror.go",
 	"cmd/coordctl/internal/kv/watch.go",
 	"cmd/coordd/main.go",
+	"recipes/jobcontrol.go",
+	"recipes/jobstart.go",
 	"coordd/local/proxy.go",
 	"coordd/local/server.go",
 	"locksmith/internal/daemon/services.go",

@@ -21,14 +21,14 @@ func judgeJobs(f *facts, found *findings) (State, string) {
 	}
 	var running, failed, due int
 	for _, job := range jobs.items {
-		if isRunning(job) {
+		if _, isRunning := runInProgress(job); isRunning {
 			running++
 		}
-		if job.Failed() {
+		if run, ok := job.Failure(); ok {
 			failed++
-			found.add(failedJob(job, f.now))
+			found.add(failedJob(job, run, f.now))
 		}
-		if !job.Next.IsZero() && job.Next.Before(f.now) {
+		if job.IsDue(f.now) {
 			due++
 		}
 		if isOverdue(job, f.now) {
@@ -38,20 +38,26 @@ func judgeJobs(f *facts, found *findings) (State, string) {
 	return unlessPartial(jobs.isPartial, OK, list(count(len(jobs.items), "job"), some(running, "running"), some(failed, "failed"), some(due, "due")))
 }
 
-func isRunning(job recipes.Job) bool {
-	return len(job.Runs) > 0 && job.Runs[0].Result == recipes.RunRunning
+func runInProgress(job recipes.Job) (_ recipes.JobRun, ok bool) {
+	for _, run := range job.Runs {
+		if run.Result == recipes.RunRunning {
+			return run, true
+		}
+	}
+	return recipes.JobRun{}, false
 }
 
-// isOverdue allows for timers that start a job late on purpose. None does so by more than two due times.
+// isOverdue allows for starts that are late by more than the job has announced. None is late by more than two due times.
 func isOverdue(job recipes.Job, now time.Time) bool {
-	if job.Next.IsZero() {
+	overdue := job.Overdue(now)
+	if overdue == 0 {
 		return false
 	}
-	if now.Sub(job.Next) > jobMaxDelay {
+	if overdue > jobMaxDelay {
 		return true
 	}
 	s, err := schedule.Parse(job.Schedule, time.UTC)
-	if err != nil || isRunning(job) {
+	if _, isRunning := runInProgress(job); err != nil || isRunning {
 		return false
 	}
 	third := job.Next
@@ -60,29 +66,42 @@ func isOverdue(job recipes.Job, now time.Time) bool {
 			return false
 		}
 	}
-	return third.Before(now)
+	return third.Sub(job.Next) < overdue
 }
 
-func failedJob(job recipes.Job, now time.Time) Problem {
-	run := job.Runs[slices.IndexFunc(job.Runs, func(r recipes.JobRun) bool { return r.Result == recipes.RunFailed })]
-	cause := "its run on " + run.Host + " ended " + Age(now.Sub(run.End)) + " ago"
-	if run.ExitCode != 0 {
-		cause += fmt.Sprintf(" with exit code %d", run.ExitCode)
+func failedJob(job recipes.Job, run recipes.JobRun, now time.Time) Problem {
+	p := Problem{Code: JobFailed, Subject: job.Name, Summary: "The job " + job.Name + " has failed.", Commands: []string{showRuns(job)}}
+	if run.Result == recipes.RunRefused {
+		p.Summary = "The job " + job.Name + " cannot run on " + run.Host + "."
+		p.Cause = "lock-timer@ refused its timer or its service " + Age(now.Sub(run.End)) + " ago"
+		p.Remedy = "Correct what the log names, and restart the timer. If no host uses lock-timer@ for it any more, 'coordctl jobs forget' ends this problem."
+		p.Commands = append(p.Commands, commented("journalctl --unit 'lock-timer@*' --lines 20", "on "+run.Host))
+		return p
 	}
-	return Problem{Code: JobFailed, Subject: job.Name, Summary: "The job " + job.Name + " has failed.", Cause: cause, Commands: []string{showRuns(job)}}
+	p.Cause = "its run on " + run.Host + " ended " + Age(now.Sub(run.End)) + " ago"
+	if run.ExitCode != 0 {
+		p.Cause += fmt.Sprintf(" with exit code %d", run.ExitCode)
+	}
+	if current, isRunning := runInProgress(job); isRunning {
+		p.Remedy = "The job is running again, on " + current.Host + ". If that run succeeds, this problem ends."
+	}
+	return p
 }
 
 func overdueJob(job recipes.Job, now time.Time) Problem {
-	p := Problem{Code: JobOverdue, Subject: job.Name, Summary: "The job " + job.Name + " is overdue by " + Age(now.Sub(job.Next)) + "."}
-	if isRunning(job) {
-		p.Cause = "an earlier run on " + job.Runs[0].Host + " has been running for " + Age(now.Sub(job.Runs[0].Start))
-		p.Remedy = "If that run hangs, end it on its host."
+	p := Problem{Code: JobOverdue, Subject: job.Name, Summary: "The job " + job.Name + " is overdue by " + Age(job.Overdue(now)) + "."}
+	if run, isRunning := runInProgress(job); isRunning {
+		p.Cause = "an earlier run on " + run.Host + " has been running for " + Age(now.Sub(run.Start))
+		p.Remedy = "If that run hangs, end it with: coordctl jobs cancel " + operand(job.Name)
 		p.Commands = []string{commented("coordctl locks "+operand(job.Name), "shows its process")}
 		return p
 	}
 	p.Cause = "no host has started it; its schedule is " + job.Schedule
-	if len(job.Runs) > 0 {
-		p.Cause += ", and it last ran on " + job.Runs[0].Host
+	switch last := job.LastScheduled(); {
+	case last.Due.Equal(job.Next):
+		p.Cause = "its run is recorded as " + string(last.Result) + ", and no host has started it again"
+	case last.Host != "":
+		p.Cause += ", and it last ran on " + last.Host
 	}
 	p.Commands = []string{showRuns(job), commented("systemctl list-timers --all", "on its hosts")}
 	return p

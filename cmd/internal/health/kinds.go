@@ -244,10 +244,12 @@ func recipeKinds() []Kind {
 			"Give the lock another name. It stays blocked while any other key is below its present name.", nil,
 		}, {
 			JobFailed, Jobs, Warning, "The last finished run of a job has failed.",
-			"Read the job's log on its host. The next run that succeeds ends this problem. 'coordctl jobs forget' is for a job that is retired.", []string{"CoorddJobFailed"},
+			"Read the job's log on its host, and repair it. To repeat the run, use 'coordctl jobs retry' and start the job again. " +
+				"Any run that succeeds ends this problem. 'coordctl jobs forget' is for a job that is retired.", []string{"CoorddJobFailed"},
 		}, {
 			JobOverdue, Jobs, Warning, "A job was due 15 minutes ago, or has missed two further due times, and no host has run it.",
-			"Check that a timer or cron starts it on some host. A start now makes up for the missed run. 'coordctl jobs forget' is for a job that is retired.", []string{"CoorddJobOverdue"},
+			"Check that a timer or cron starts it on some host. A start now makes up for the missed run, " +
+				"and 'coordctl jobs cancel' gives it up. 'coordctl jobs forget' is for a job that is retired.", []string{"CoorddJobOverdue"},
 		}, {
 			ServiceWithoutLeader, Services, Critical, "A service has candidates, but none of them leads.",
 			"Repair a candidate, and start its unit lock-leader@.", []string{"CoorddServiceWithoutLeader"},

@@ -67,6 +67,9 @@ help 'coordctl run * -- report*' | has 'ran report'
 help 'coordctl jobs' | has succeeded
 help 'coordctl jobs report *' | has Europe/Berlin
 help 'coordctl jobs forget *' | has Forgot
+coordctl run --lock report --schedule 2020-01-01 -- false || true
+help 'coordctl jobs retry *' | has 'open again'
+help 'coordctl jobs cancel *' | has Cancelled
 hold report lock report --ttl 600
 key=$(coordctl get --prefix /coordd/locks/report/q/w/ --keys-only)
 help 'coordctl locks break /coordd/*' 0123456789abcdef0123456789abcdef=${key##*/}

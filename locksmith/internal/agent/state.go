@@ -48,7 +48,7 @@ var states = [...]struct {
 	},
 	Closed: {
 		name:  "closed",
-		means: "a reboot is requested; the window is closed, the jitter is not over, or a rollout begins later",
+		means: "a reboot is requested; the window is closed, the jitter is not over, a rollout begins later, or a job is running",
 		next:  []State{Idle, Blocked, Queued, Holding, Verifying},
 	},
 	Blocked: {

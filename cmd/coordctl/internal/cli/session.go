@@ -36,6 +36,7 @@ type Session struct {
 	SecretFile     string        // --secret-file, or the secret of the local member
 	Format         string        // --write-out
 	Hex            bool          // --hex
+	WaitsQuietly   bool          // SayWhyWaiting prints nothing
 
 	spec          clientv3.Config // only timeouts and size limits
 	secure        clientv3.SecureConfig

@@ -71,6 +71,9 @@ func (r Request) warnIfUnreachable() {
 
 // SayWhyWaiting prints why the cluster does not answer, unless that is what it printed last.
 func (r Request) SayWhyWaiting(why string) {
+	if r.WaitsQuietly {
+		return
+	}
 	if last := r.lastWaitReason.Swap(&why); last == nil || *last != why {
 		r.Notef("Warning: still waiting for an answer: %s", why)
 	}

@@ -24,7 +24,7 @@ func (o *runOptions) withHold(r request, f func(request, *recipes.Hold) error) e
 		}
 		return o.awaitRenewal(r.Ctx, hold)
 	}
-	w := wait{ttlSeconds: o.ttlSeconds, timeout: o.timeout, late: o.lock + " was not free", until: acquire}
+	w := wait{ttlSeconds: o.ttlSeconds, timeout: o.timeout, late: o.lock + " was not free", until: acquire, giveUp: o.giveUpIfStale}
 	return r.holdingAfter(w, func(r request) error { return f(r, hold) })
 }
 
@@ -67,6 +67,8 @@ func (o *runOptions) takeLock(r request, layout recipes.Layout) (*recipes.Hold, 
 		return shared.RLock(r.Ctx)
 	case o.timeout == 0:
 		return lock.TryLock(r.Ctx)
+	case o.isScheduled():
+		return o.start.Lock(r.Ctx, lock)
 	}
 	return lock.Lock(r.Ctx)
 }

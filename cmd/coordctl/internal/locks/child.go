@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -21,12 +22,13 @@ import (
 // child is a command that runs while coordctl holds a lock or another hold.
 type child struct {
 	supervisor.Command
-	Err     error       // why the program was not found
-	options *runOptions // of the hold
-	stderr  io.Writer
+	Err       error       // why the program was not found
+	options   *runOptions // of the hold
+	stderr    io.Writer
+	cancelled <-chan struct{} // is closed when its run is cancelled; nil if it is no job
 
 	started  bool
-	yielded  bool // it got TERM because another client asked for the release
+	yielded  bool // it got TERM because another client asked for the release, or cancelled the run
 	finished bool // it ran to its own end, with or without success
 }
 
@@ -119,6 +121,10 @@ func (c *child) supervise(hold *recipes.Hold) (result supervisor.Result, err err
 	}
 	stop, waiting, ended := make(chan struct{}), make(chan []supervisor.Process, 1), make(chan struct{})
 	c.Stop, c.Waiting = stop, waiting
+	yield := sync.OnceFunc(func() {
+		c.yielded = true
+		close(stop)
+	})
 	go func() {
 		defer close(ended)
 		result, err = supervisor.Run(c.Command)
@@ -129,9 +135,11 @@ func (c *child) supervise(hold *recipes.Hold) (result supervisor.Result, err err
 			asked = nil
 			printReleaseRequest(c.stderr, hold.Asker())
 			if c.options.yield {
-				c.yielded = true
-				close(stop)
+				yield()
 			}
+		case <-c.cancelled:
+			c.cancelled = nil
+			yield()
 		case processes := <-waiting:
 			fmt.Fprintf(c.stderr, "coordctl: waiting for the processes that %s has left: %s; interrupt coordctl to signal them\n",
 				c.Args[0], listProcesses(processes))

@@ -24,17 +24,21 @@ due time.
 
   running      a host runs it now
   succeeded    it has ended with exit code 0, or without an error
-  failed       it has ended otherwise; no host repeats it
+  failed       it has ended otherwise; no host repeats it before coordctl jobs retry
   finished     it has ended, and an earlier release or a full store has not kept the result
   interrupted  it was told to stop; the next host repeats it
   lost         its host died or lost the lock; the next host repeats it
+  cancelled    coordctl jobs cancel has ended it; no host repeats it
+  refused      lock-timer@ cannot run the job on that host; its log says why
+
+A run by hand has no due time, and is never repeated.
 
 Times are in the time zone of this machine. The list omits what the user may not read: credentials with --lock-prefix see
 their own jobs, and those with --role lock-viewer see all.`,
 	Example: `  coordctl jobs
   coordctl jobs report -w json
   coordctl jobs forget report`,
-	Sub:     []cli.Command{jobsForgetCommand},
+	Sub:     []cli.Command{jobsRetryCommand, jobsCancelCommand, jobsForgetCommand},
 	Formats: "json, simple, table",
 	Args:    cli.OptionalNonEmpty("at most one name"),
 	Ask: func(r cli.Request) (output.Result, error) {
@@ -90,7 +94,7 @@ func writeJobs(t *output.Text, jobs []recipes.Job, now time.Time) {
 		if len(job.Runs) > 0 {
 			last = job.Runs[0]
 		}
-		writeRowAndColumns(t, t.Cell([]byte(job.Name)), clockText(last.Due), t.Cell([]byte(last.Host)), tookText(last, now), resultText(t, last), nextText(job, now))
+		writeRowAndColumns(t, t.Cell([]byte(job.Name)), dueText(last), t.Cell([]byte(last.Host)), tookText(last, now), resultText(t, last), nextText(job, now))
 	}
 	t.Align(0)
 }
@@ -102,7 +106,7 @@ func writeRuns(t *output.Text, job recipes.Job, now time.Time) {
 	t.Linef("Next:     %s\n", cmp.Or(nextText(job, now), unknownCell))
 	t.Line("DUE\tHOST\tSTARTED\tTOOK\tRESULT")
 	for _, run := range job.Runs {
-		writeRowAndColumns(t, clockText(run.Due), t.Cell([]byte(run.Host)), clockText(run.Start), tookText(run, now), resultText(t, run))
+		writeRowAndColumns(t, dueText(run), t.Cell([]byte(run.Host)), clockText(run.Start), tookText(run, now), resultText(t, run))
 	}
 	t.Align(0)
 }
@@ -122,6 +126,16 @@ func writeRowAndColumns(t *output.Text, cells ...string) {
 	t.Line(line)
 }
 
+func dueText(run recipes.JobRun) string {
+	switch {
+	case run.Manual:
+		return "by hand"
+	case run.Result == recipes.RunRefused:
+		return ""
+	}
+	return clockText(run.Due)
+}
+
 func clockText(moment time.Time) string {
 	if moment.IsZero() {
 		return ""
@@ -133,8 +147,10 @@ func nextText(job recipes.Job, now time.Time) string {
 	switch {
 	case job.Next.IsZero():
 		return ""
-	case job.Next.Before(now):
-		return clockText(job.Next) + ", overdue by " + health.Age(now.Sub(job.Next))
+	case job.Overdue(now) > 0:
+		return clockText(job.Next) + ", overdue by " + health.Age(job.Overdue(now))
+	case job.IsDue(now):
+		return clockText(job.Next) + ", within the delay of its timer"
 	}
 	return clockText(job.Next) + ", in " + health.Age(job.Next.Sub(now))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/schedule"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // runOptions configure the lock or semaphore under which a command runs.
@@ -27,11 +27,12 @@ type runOptions struct {
 	etcdLayout bool
 	reason     string
 	ttlSeconds int64
-	killAfter  time.Duration      // between TERM and KILL if the hold is in danger; 0: no TERM
-	timeout    time.Duration      // or noTimeout
-	oncePer    time.Duration      // above 0: skip the command if it already ran for the same scheduled time
-	schedule   *schedule.Schedule // if set: skip the command if it already ran for the due time
-	yield      bool               // release, or send TERM to the command, when another client asks for the release
+	killAfter  time.Duration    // between TERM and KILL if the hold is in danger; 0: no TERM
+	timeout    time.Duration    // or noTimeout
+	oncePer    time.Duration    // above 0: skip the command if it already ran for the same scheduled time
+	start      recipes.JobStart // with a schedule: skip the command if it already ran for the due time
+	quiet      bool             // say nothing of a skip or a wait
+	yield      bool             // release, or send TERM to the command, when another client asks for the release
 }
 
 func runCommand(f *pflag.FlagSet) cli.Command {
@@ -42,6 +43,7 @@ func runCommand(f *pflag.FlagSet) cli.Command {
 	f.BoolVar(&o.etcdLayout, "etcd-layout", false, "the command gets the key and the token of etcd's layout")
 	f.DurationVar(&o.oncePer, "once-per", 0, "time between two runs of a schedule; only one of the hosts that start the command runs it")
 	f.String("schedule", "", "when the job is due, as in '02:00 Europe/Berlin', systemd's OnCalendar= or a crontab; one host runs it")
+	f.BoolVar(&o.quiet, "quiet", false, "with --schedule or --once-per: print nothing for a skip or a wait, so that cron sends no mail")
 	return cli.Command{
 		Use:   "run --lock NAME [flags] -- command [arg...]",
 		Short: "Run a command under a lock or in a slot of a semaphore",
@@ -81,7 +83,11 @@ latest due time, or to the next one if that is at most a minute away, and at mos
 job runs once for each due time. The other hosts wait while it runs, say that they skip it, and exit with 0, even if the job
 has failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or
 one of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no space to record it.
-coordctl jobs shows the last runs.
+coordctl jobs shows the last runs, and has the commands retry and cancel. Without --schedule, a command under the lock of
+a job is recorded as a run by hand.
+
+A start that has waited takes the latest due time when it gets the lock. Once the next due time has passed, it skips if a
+newer start waits too, and fails if the cluster is away.
 
 --once-per does the same without a schedule. A job does not run if another has begun within half of that duration, by the
 hosts' clocks, so a host that starts late can cancel the next run. It records when a job has begun, while --schedule and the
@@ -98,7 +104,7 @@ Exit codes:
   125  the lock was in danger or lost, so coordctl ended the command
   126  the command cannot be run
   127  the command is not found
-  1    the cluster refused, was still away at the end of --timeout, or did not record the run of a job
+  1    the cluster refused, was still away at the end of --timeout or at the next due time, or did not record the run of a job
   2    the same, for the login
   128  wrong arguments`,
 		Example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
@@ -140,6 +146,8 @@ func (o *runOptions) checkRun(r cli.Request) error {
 		if err := o.checkJob(r); err != nil {
 			return err
 		}
+	case o.quiet:
+		return exit.BadArguments("--quiet needs --schedule or --once-per")
 	case slots:
 		o.weight = 1
 		if err := cli.CheckRange("-n", o.limit, 1, recipes.MaxLimit); err != nil {
@@ -179,18 +187,22 @@ func (o *runOptions) runChild(r request, c *child) error {
 		return runExitCode(c.Err) // before anyone waits for the lock
 	}
 	o.reason = cmp.Or(o.reason, c.Args[0])
-	due, isDue := o.dueAt(r.Request, time.Now())
-	if !isDue {
+	if !o.beginStart(r.Request) {
 		return nil
 	}
-	return o.withHold(r, func(r request, hold *recipes.Hold) error {
+	err := o.withHold(r, func(r request, hold *recipes.Hold) error {
 		c.Env = append(os.Environ(), tokenVariables(hold)...)
 		c.Env = append(c.Env, "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(), fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
-		if o.oncePer > 0 || o.schedule != nil {
-			return o.runJob(r.Request, c, hold, due)
+		if o.oncePer > 0 || o.isScheduled() {
+			return o.runJob(r.Request, c, hold)
 		}
-		return runExitCode(c.run(hold))
+		return runByHand(r.Request, c, hold)
 	})
+	if errors.Is(err, recipes.ErrSuperseded) {
+		o.saySkip(r.Request, " for %s: a start for a later due time waits too", input.FormatTime(o.start.Due(o.start.Time)))
+		return nil
+	}
+	return err
 }
 
 // tokenVariables returns the part of a command's environment that fences its writes.

@@ -21,6 +21,7 @@ func (o *runOptions) checkJob(r cli.Request) (err error) {
 	if r.Changed("once-per") {
 		flag = "once-per"
 	}
+	r.WaitsQuietly = o.quiet
 	switch {
 	case r.Changed("once-per") && r.Changed("schedule"):
 		return exit.BadArguments("--schedule excludes --once-per")
@@ -31,50 +32,103 @@ func (o *runOptions) checkJob(r cli.Request) (err error) {
 	case r.Changed("once-per"):
 		return nil
 	}
-	if o.schedule, err = schedule.Parse(r.Cmd.Flag(flag).Value.String(), time.Local); err != nil {
+	if o.start.Schedule, err = schedule.Parse(r.Cmd.Flag(flag).Value.String(), time.Local); err != nil {
 		return exit.BadArguments("--schedule: %w", err)
 	}
 	return nil
 }
 
-// dueAt returns the due time to which a start belongs. Without a schedule, that is the start itself. Before the schedule's
-// first due time, dueAt says that the job is skipped.
-func (o *runOptions) dueAt(r cli.Request, start time.Time) (due time.Time, isDue bool) {
-	if o.schedule == nil {
-		return start, true
+func (o *runOptions) isScheduled() bool { return o.start.Schedule != nil }
+
+// beginStart notes the time of this start. It reports false, and says why, before the schedule's first due time.
+func (o *runOptions) beginStart(r cli.Request) (goesOn bool) {
+	now := time.Now()
+	o.start.Time = now
+	if !o.isScheduled() {
+		return true
 	}
-	if due = o.schedule.Due(start); due.IsZero() {
-		r.Notef("coordctl: skipping %s: it is first due at %s", o.lock, input.FormatTime(o.schedule.Next(start)))
+	if warning := o.start.Schedule.Warning(now); warning != "" {
+		r.Notef("Warning: --schedule: %s", warning)
 	}
-	return due, !due.IsZero()
+	if o.start.Due(now).IsZero() {
+		o.saySkip(r, ": it is first due at %s", input.FormatTime(o.start.Schedule.Next(now)))
+		return false
+	}
+	return true
+}
+
+// saySkip says that the job is skipped. The format continues after the job's name.
+func (o *runOptions) saySkip(r cli.Request, format string, args ...any) {
+	if !o.quiet {
+		r.Notef("coordctl: skipping %s%s", o.lock, fmt.Sprintf(format, args...))
+	}
+}
+
+// giveUpIfStale is wait.giveUp.
+func (o *runOptions) giveUpIfStale(outage error) error {
+	if !o.isScheduled() || !o.start.IsStale(time.Now()) {
+		return nil
+	}
+	return fmt.Errorf("%s is due again, and the cluster is away, so the start for %s gives up: %w",
+		o.lock, input.FormatTime(o.start.Due(o.start.Time)), outage)
+}
+
+// recordedRun is a child whose run the store records.
+type recordedRun struct {
+	child     *child
+	hold      *recipes.Hold
+	interrupt context.CancelFunc // ends the context of the record, so that the run does not count
+	outcome   error              // of child.run
+}
+
+// run runs the child. Of the reasons for which ctx ends, the child's supervisor sees all but a cancellation itself.
+func (j *recordedRun) run(ctx context.Context) error {
+	cancelled := make(chan struct{})
+	j.child.cancelled = cancelled
+	stop := context.AfterFunc(ctx, func() {
+		if errors.Is(context.Cause(ctx), recipes.ErrCancelled) {
+			close(cancelled)
+		}
+	})
+	defer stop()
+	j.outcome = j.child.run(j.hold)
+	if !j.child.finished {
+		j.interrupt()
+		return nil
+	}
+	return j.outcome
+}
+
+// runByHand runs the child for no due time. If the lock is that of a job, the job's history shows the run.
+func runByHand(r cli.Request, c *child, hold *recipes.Hold) error {
+	ctx, interrupt := context.WithCancel(r.Ctx)
+	defer interrupt()
+	job := recordedRun{child: c, hold: hold, interrupt: interrupt}
+	_ = hold.RunManually(ctx, job.run) // the outcome tells more
+	return runExitCode(job.outcome)
 }
 
 // runJob runs the child, unless it has run for the due time.
-func (o *runOptions) runJob(r cli.Request, c *child, hold *recipes.Hold, due time.Time) error {
+func (o *runOptions) runJob(r cli.Request, c *child, hold *recipes.Hold) (err error) {
 	defer r.UntilInterrupted()()
 	ctx, interrupt := context.WithCancel(r.Ctx)
 	defer interrupt()
-	var outcome error
-	job := func(context.Context) error {
-		if outcome = c.run(hold); c.finished {
-			return outcome
-		}
-		interrupt()
-		return nil
-	}
+	job := recordedRun{child: c, hold: hold, interrupt: interrupt}
+	due := o.start.Time
 	var ran bool
-	var err error
-	if o.schedule != nil {
-		c.Env = append(c.Env, "COORDD_DUE="+due.Format(time.RFC3339))
-		ran, err = hold.RunScheduled(ctx, o.schedule, due, job)
+	if o.isScheduled() {
+		due, ran, err = o.start.Run(ctx, hold, func(ctx context.Context, due time.Time) error {
+			c.Env = append(c.Env, "COORDD_DUE="+due.Format(time.RFC3339))
+			return job.run(ctx)
+		})
 	} else {
 		o.warnIfOffSchedule(r, hold, due)
-		ran, err = hold.RunOnce(ctx, due, o.oncePer/2, job)
+		ran, err = hold.RunOnce(ctx, due, o.oncePer/2, job.run)
 	}
 	if !ran {
 		return o.explainSkip(r, due, err)
 	}
-	return explainRun(r, c, outcome, withoutPart(err, outcome))
+	return explainRun(r, c, job.outcome, withoutPart(err, job.outcome))
 }
 
 // withoutPart returns a result of errors.Join without one of its parts.
@@ -89,8 +143,11 @@ func withoutPart(err, part error) error {
 func explainRun(r cli.Request, c *child, outcome, unrecorded error) error {
 	switch {
 	case unrecorded == nil, !c.started:
+	case errors.Is(unrecorded, recipes.ErrCancelled):
+		r.Notef("coordctl: this run of %s was cancelled, so no host repeats it", c.Args[0])
 	case errors.Is(unrecorded, recipes.ErrInterrupted):
-		r.Notef("coordctl: %s was interrupted, so this run does not count: the next host runs it", c.Args[0])
+		r.Notef("coordctl: %s was interrupted, so this run does not count: the next host runs it; to prevent that: coordctl jobs cancel %s",
+			c.Args[0], input.ShellWord(c.options.lock))
 	case outcome == nil:
 		return fmt.Errorf("%s has run, but another host may run it again: %w", c.Args[0], unrecorded)
 	default:
@@ -108,10 +165,10 @@ func (o *runOptions) explainSkip(r cli.Request, due time.Time, err error) error 
 		return exit.WithCode(exit.NotAcquired, errInterrupted)
 	case err != nil:
 		return err
-	case o.schedule != nil:
-		r.Notef("coordctl: skipping %s for %s: %s", o.lock, input.FormatTime(due), o.lastRunText(r, due))
+	case o.isScheduled():
+		o.saySkip(r, " for %s: %s", input.FormatTime(due), o.lastRunText(r, due))
 	default:
-		r.Notef("coordctl: skipping %s, which runs once per %s: %s", o.lock, input.FormatDuration(o.oncePer), o.lastRunText(r, due))
+		o.saySkip(r, ", which runs once per %s: %s", input.FormatDuration(o.oncePer), o.lastRunText(r, due))
 	}
 	return nil
 }
@@ -119,10 +176,11 @@ func (o *runOptions) explainSkip(r cli.Request, due time.Time, err error) error 
 // lastRunText tells of the run that has made a start needless.
 func (o *runOptions) lastRunText(r cli.Request, due time.Time) string {
 	job, _ := cli.TimedCall(r, func(r cli.Request) (recipes.Job, error) { return recipes.ReadJob(r.Ctx, r.Client, o.lock) })
-	if len(job.Runs) == 0 || job.Runs[0].Host == "" && job.Runs[0].Due.Equal(due) { // the skip is right without the details
+	run := job.LastScheduled()
+	if run.Due.IsZero() || (run.Result == recipes.RunFinished && run.Host == "" && run.Due.Equal(due)) { // the skip is right without the details
 		return "it has run"
 	}
-	run, t := job.Runs[0], new(output.Text)
+	t := new(output.Text)
 	said := "its run"
 	if !run.Due.Equal(due) {
 		said += " for " + input.FormatTime(run.Due.Truncate(time.Second).In(due.Location()))
@@ -130,7 +188,11 @@ func (o *runOptions) lastRunText(r cli.Request, due time.Time) string {
 	if run.Host != "" {
 		said += " on " + t.Cell([]byte(run.Host))
 	}
-	return said + " is recorded as " + resultText(t, run)
+	said += " is recorded as " + resultText(t, run)
+	if run.Result == recipes.RunFailed || run.Result == recipes.RunCancelled {
+		said += "; to repeat it: coordctl jobs retry " + input.ShellWord(o.lock)
+	}
+	return said
 }
 
 // warnIfOffSchedule warns if the last run of --once-per belongs neither to this start of the timer nor to an earlier one. Then

@@ -34,6 +34,8 @@ type wait struct {
 	// until waits with the request's owner. After an outage it is called again with another owner, unless its error has an
 	// exit code.
 	until func(request) error
+	// giveUp returns an error if the command must no longer wait through an outage. It may be nil.
+	giveUp func(outage error) error
 }
 
 // holdingAfter is holding for a command that waits first. It waits through outages, each time with a new client and
@@ -73,6 +75,11 @@ func (r request) holdingAfter(w wait, f func(request) error) error {
 		}
 		if !again {
 			return err
+		}
+		if w.giveUp != nil {
+			if err := w.giveUp(err); err != nil {
+				return err
+			}
 		}
 	}
 }

@@ -9,4 +9,17 @@ hostname host1
 has T02:00:00+0 <due
 example jobs 'coordctl jobs
 '
+run_report() { coordctl run --lock report --schedule '02:00 Europe/Berlin' -- "$@" || true; }
+coordctl jobs forget report
+run_report false
+example jobs 'coordctl jobs retry'
+coordctl jobs forget report
+hostname web1
+mkfifo report-begun
+run_report sh -c 'echo >report-begun; exec sleep 600' &
+hung=$!
+cat report-begun
+hostname host1
+example jobs 'coordctl jobs cancel'
+wait $hung
 example jobs 'coordctl jobs forget'
