@@ -160,4 +160,5 @@ func (j jobs) changeCalendar() {
 	j.setTimer("OnCalendar=2199-01-01 UTC\nRandomizedDelaySec=1h")
 	j.awaitJob("2199-01-01")
 	j.expect(j.sh(j.a, "coordctl jobs -w json"), `"delay_seconds":3601`)
+	j.await(j.a, "systemctl list-timers | grep -c lock-wake-report | grep -x 1")
 }

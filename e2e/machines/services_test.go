@@ -247,7 +247,7 @@ func (s *services) skipTime() {
 	s.a.WriteFile("/etc/systemd/system/spring.timer", "[Timer]\nOnCalendar=Sun *-03-25..31 02:30 Europe/Berlin\n")
 	s.sh(s.a, "systemctl enable lock-timer@spring; systemctl start spring.timer")
 	s.await(s.a, "systemctl list-timers 'lock-*' | grep -E '^Sun [0-9]+-03-[0-9]+ 01:00:00 UTC .* lock-wake-spring'")
-	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer lock-wake-spring.timer")
+	s.sh(s.a, "systemctl disable lock-timer@spring; systemctl stop spring.timer 'lock-wake-spring-*.timer'")
 }
 
 // cleanUpAfterACrash has units whose work is outside their cgroup. Only their own command for the stop ends it.

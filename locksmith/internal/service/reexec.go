@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 )
@@ -33,5 +34,10 @@ func (s retryingSystemd) State(ctx context.Context) (string, error) {
 
 func (s retryingSystemd) Start(ctx context.Context, unit string) error {
 	_, err := untilAnswered(ctx, func() (struct{}, error) { return struct{}{}, s.Systemd.Start(ctx, unit) })
+	return err
+}
+
+func (s retryingSystemd) StartAt(ctx context.Context, name, unit string, at time.Time) error {
+	_, err := untilAnswered(ctx, func() (struct{}, error) { return struct{}{}, s.Systemd.StartAt(ctx, name, unit, at) })
 	return err
 }

@@ -122,12 +122,7 @@ func (j *Job) armWakeUp(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	var err error
-	poll(ctx, func() bool {
-		err = j.Systemd.StartAt(ctx, "lock-wake-"+strings.ReplaceAll(j.short(), "@", `\x40`), j.self(), at)
-		return !bus.IsAway(err) && !bus.IsRefused(err, bus.UnitExists)
-	})
-	if err != nil {
+	if err := j.Systemd.StartAt(ctx, "lock-wake-"+j.short(), j.self(), at); err != nil {
 		j.report(fmt.Sprintf("Warning: nothing starts this unit if the timer has not fired by %s: %v", clockTime(at), err))
 		return
 	}

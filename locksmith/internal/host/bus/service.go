@@ -2,6 +2,7 @@ package bus
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -129,29 +130,49 @@ func (m Systemd) Start(ctx context.Context, unit string) error {
 	return manager.call(ctx, "StartUnit", []any{unit, "replace"})
 }
 
-// UnitExists is the name of systemd's error for a transient unit whose name is in use.
-const UnitExists = systemd1 + ".UnitExists"
-
-// StartAt makes a transient timer and its service, which start a unit once if it is still enabled. name has no type. StartAt stops
-// an earlier timer of that name, and fails with [UnitExists] until systemd has unloaded it.
+// StartAt makes a transient timer and its service, which start a unit once if it is still enabled. It replaces the timer of an earlier
+// call with the same name, which has no type.
 func (m Systemd) StartAt(ctx context.Context, name, unit string, at time.Time) error {
-	if err := m.Stop(ctx, name+".timer"); err != nil {
+	// systemd logs an error if the name of a transient unit returns after a reload, so each name ends with its time.
+	const digits = 10
+	unique := fmt.Sprintf("%s-%0*d", name, digits, at.Unix())
+	pattern := name + "-" + strings.Repeat("[0-9]", digits) + ".timer"
+	var timers []systemd.UnitStatus
+	if err := manager.call(ctx, "ListUnitsByPatterns", []any{[]string{}, []string{pattern}}, &timers); err != nil {
 		return err
 	}
+	for _, earlier := range timers {
+		if earlier.Name == unique+".timer" {
+			continue
+		}
+		if err := m.Stop(ctx, earlier.Name); err != nil {
+			return err
+		}
+	}
+	return startTransientTimer(ctx, unique, unit, at)
+}
+
+// startTransientTimer leaves a timer of that name as it is.
+func startTransientTimer(ctx context.Context, name, unit string, at time.Time) error {
 	description := systemd.PropDescription("Start of " + unit + " if its timer does not fire")
+	calendar := []struct{ Base, Event string }{{"OnCalendar", at.UTC().Format(time.DateTime) + " UTC"}}
 	timer := []systemd.Property{
 		description,
-		{Name: "OnCalendar", Value: dbus.MakeVariant(at.UTC().Format(time.DateTime) + " UTC")},
+		{Name: "TimersCalendar", Value: dbus.MakeVariant(calendar)},
 		{Name: "AccuracyUSec", Value: dbus.MakeVariant(uint64(time.Second.Microseconds()))},
 		{Name: "RemainAfterElapse", Value: dbus.MakeVariant(false)},
 	}
-	const script = `if systemctl --quiet is-enabled "$0"; then systemctl --no-block start "$0"; fi`
+	isEnabled := systemd.PropExecStart([]string{"/bin/systemctl", "--quiet", "is-enabled", unit}, false)
 	service := systemd.PropertyCollection{Name: name + ".service", Properties: []systemd.Property{
 		description,
-		systemd.PropExecStart([]string{"/bin/sh", "-c", script, unit}, true),
-		{Name: "CollectMode", Value: dbus.MakeVariant("inactive-or-failed")},
+		{Name: "ExecCondition", Value: isEnabled.Value},
+		systemd.PropExecStart([]string{"/bin/systemctl", "--no-block", "start", unit}, true),
 	}}
-	return manager.call(ctx, "StartTransientUnit", []any{name + ".timer", "fail", timer, []systemd.PropertyCollection{service}})
+	err := manager.call(ctx, "StartTransientUnit", []any{name + ".timer", "fail", timer, []systemd.PropertyCollection{service}})
+	if IsRefused(err, systemd1+".UnitExists") {
+		return nil
+	}
+	return err
 }
 
 // Stop queues a job that stops a unit, and does not wait for it.
