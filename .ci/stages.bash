@@ -24,7 +24,7 @@ declare -A directories=(
 # What a stage needs: Debian's packages, conda:NAME of install_conda, and make:TARGET.
 programs='make:build make:peers'
 booting='make:build make:nfpm systemd systemd-container dbus iproute2 e2fsprogs mount'
-guests='curl dnf dnf-plugins-core iputils-arping needrestart nginx prometheus-alertmanager rpm'
+guests='cron curl dnf dnf-plugins-core iputils-arping needrestart nginx prometheus-alertmanager rpm'
 libraries='make:recipes/node/node_modules flit python3-pip'
 host_tools='dbus needrestart prometheus prometheus-alertmanager systemd'
 declare -A needs=(

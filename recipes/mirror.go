@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -86,7 +87,7 @@ func removeMirror(ctx context.Context, send sender, path, attempt string, lease 
 			clientv3.OpDelete(etcdKey(mirrorPath, lease, attempt, fence.Shared)),
 		},
 	})
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return fmt.Errorf("recipes: remove a key below %s: %w", mirrorPath, err)
 	}
 	return nil
@@ -97,7 +98,7 @@ func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValu
 	var live []*mvccpb.KeyValue
 	for _, kv := range contenders {
 		leftover, err := s.isLeftoverMirror(ctx, kv)
-		if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) { // a candidate may not read the lock's keys
+		if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a candidate may not read the lock's keys
 			return nil, err
 		}
 		if !leftover {
@@ -132,7 +133,7 @@ func (s *Session) isLeftoverMirror(ctx context.Context, kv *mvccpb.KeyValue) (bo
 	}
 	history := transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision))}}
 	then, _, err := s.sendUntilAnswered(ctx, history) // read would repeat the request after ErrCompacted
-	if errors.Is(err, rpctypes.ErrCompacted) {
+	if storeerr.Is(err, rpctypes.ErrCompacted) {
 		return false, nil
 	}
 	if err != nil {
