@@ -9,7 +9,9 @@ from __future__ import annotations
 import inspect
 import itertools
 import threading
+import weakref
 from collections.abc import Callable
+from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass
 from types import CodeType, FrameType
 from typing import Generic, TypeVar
@@ -37,11 +39,20 @@ def _statement_frame(caller: FrameType) -> _FrameID | None:
     return None
 
 
+def _exit_stack(caller: FrameType) -> weakref.ref[object] | None:
+    """Return the ExitStack of which the caller is a method, if any."""
+    if caller.f_globals.get("__name__") != "contextlib":
+        return None
+    owner = caller.f_locals.get("self")
+    return weakref.ref(owner) if isinstance(owner, ExitStack | AsyncExitStack) else None
+
+
 class CallSite:
     """The code that has called a method of a context manager."""
 
     def __init__(self, caller: FrameType) -> None:
         self.frame = _statement_frame(caller)
+        self.exit_stack = _exit_stack(caller)
         self.actor = current_actor()
         self.begins_statement = enters_with_statement(caller)
 
@@ -50,7 +61,7 @@ class Blocks(Generic[T]):
     """Keeps a value for each block that was entered and not left.
 
     A with statement is known by its frame, because a generator can enter it on one thread and leave it on another.
-    If other code has entered a block, and a different function leaves it, the thread or task decides.
+    An ExitStack leaves what it has entered, wherever it is closed. Otherwise the thread or task decides.
     """
 
     def __init__(self, holds: Holds) -> None:
@@ -64,9 +75,13 @@ class Blocks(Generic[T]):
         """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
         entries = list(self._open.copy())
         by_hand = [entry for entry in entries if not entry.begins_statement]
-        own = [entry for entry in entries if entry.frame == site.frame]
+        if site.exit_stack:  # An ExitStack never ends a with statement of the lock itself.
+            entries = by_hand
+        own = [entry for entry in entries if site.exit_stack and entry.exit_stack == site.exit_stack]
         if not own:
-            own = [entry for entry in by_hand if entry.actor is site.actor]
+            own = [entry for entry in entries if entry.frame == site.frame]
+        if not own:
+            own = [entry for entry in entries if entry.actor is site.actor]
         if own:
             return self._open.pop(own[-1])
         if not by_hand or self._holds.acquired_by(site.actor):

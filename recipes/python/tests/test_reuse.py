@@ -4,7 +4,7 @@ import asyncio
 import unittest
 from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from typing import TypeVar
 from unittest import mock
 
@@ -112,6 +112,21 @@ class ThreadsTest(unittest.TestCase):
             self.assertTrue(self.client.verify(hold.token, self.id()))
         self.assertFalse(hold.valid)
 
+    def test_decorated_exit_ends_its_statement(self) -> None:
+        spy = mock.patch.object(coordd.Lock, "__exit__", autospec=True, side_effect=coordd.Lock.__exit__)
+        with spy, self.lock as hold:
+            pass
+        self.assertFalse(hold.valid)
+
+    def test_exit_stack_leaves_its_own_block_on_any_thread(self) -> None:
+        first = ExitStack()
+        second = ExitStack()
+        holds = [first.enter_context(self.readers), second.enter_context(self.readers)]
+        self.on_other_thread(first.close)
+        self.assertEqual([hold.valid for hold in holds], [False, True])
+        second.pop_all().close()
+        self.assertFalse(holds[1].valid)
+
     def test_job_does_not_release_for_an_earlier_job_of_its_thread(self) -> None:
         hold = self.on_other_thread(self.lock.acquire)
         self.assertIsNone(self.on_other_thread(self.lock.try_acquire))
@@ -192,6 +207,10 @@ class TasksTest(AsyncTest):
         for _ in range(2):
             hold = await asyncio.create_task(lock.__aenter__())
             await asyncio.shield(lock.__aexit__(None, None, None))
+            self.assertFalse(hold.valid)
+            stack = AsyncExitStack()
+            hold = await asyncio.create_task(stack.enter_async_context(lock))
+            await asyncio.shield(stack.aclose())
             self.assertFalse(hold.valid)
 
     async def test_doubtful_release_warns(self) -> None:
