@@ -23,6 +23,7 @@ type simulatedManager struct {
 	repository    *repository // nil: the unit is the operator's own
 	installed     int
 	isInterrupted bool
+	oldCode       []string
 	unanswered    error // of systemd
 
 	recordID     string
@@ -57,7 +58,7 @@ func (m *simulatedManager) Preparation(context.Context) (pkgmanager.Report, erro
 	if m.repository.hangs {
 		return pkgmanager.Report{Outcome: pkgmanager.Running}, nil
 	}
-	report := pkgmanager.Report{Request: m.running, Interrupted: m.isInterrupted, KeptBack: []string{"held"}}
+	report := pkgmanager.Report{Request: m.running, Interrupted: m.isInterrupted, KeptBack: []string{"held"}, OldCode: m.oldCode}
 	m.running = pkgmanager.Request{}
 	if report.Step == pkgmanager.Record {
 		report.Outcome, report.Error = m.record(report.ID)

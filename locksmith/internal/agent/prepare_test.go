@@ -196,6 +196,52 @@ func TestRelapseBelongsToTheUpdateThatRanLast(t *testing.T) {
 	})
 }
 
+func TestLaterStageFollowsALateCanary(t *testing.T) {
+	for name, delay := range map[string]func(*world, *repository){
+		"it was off": func(canary *world, _ *repository) { canary.now = canary.now.Add(time.Hour) },
+		"its mirror was down": func(canary *world, repo *repository) {
+			repo.isDown = true
+			canary.prepareAfter(0)
+			repo.isDown = false
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRepository(t, func(canary *world, repo *repository) {
+				w := canary.laterStage()
+				r := canary.startRollout(rollout.Request{Update: true})
+				w.prepareAfter(0)
+				delay(canary, repo)
+				repo.version = 3
+				canary.prepareAfter(5 * time.Second)
+				for range 3 { // no watch wakes the machine
+					w.now = w.now.Add(time.Second)
+					w.step()
+				}
+				repo.version = 4
+				canary.installs(r, "site 3")
+				w.prepareAfter(time.Hour)
+				w.installs(r, "site 3")
+			})
+		})
+	}
+}
+
+func TestLaterStageKeepsTheVersionsOfADoneCanary(t *testing.T) {
+	withRepository(t, func(canary *world, repo *repository) {
+		late := canary.peer("late", 0).allowUpdates()
+		late.manager().repository = repo
+		w := canary.laterStage()
+		r := canary.startPrepared()
+		w.prepareAfter(0)
+		canary.installs(r, "site 2")
+		repo.version = 3
+		late.prepareAfter(time.Hour)
+		late.installs(r, "site 3")
+		w.prepareAfter(time.Hour)
+		w.installs(r, "site 2")
+	})
+}
+
 func TestLateMachineWarnsBeforeItInstalls(t *testing.T) {
 	withRepository(t, func(canary *world, repo *repository) {
 		w := canary.laterStage()
@@ -322,6 +368,8 @@ func TestUnpreparedRetryKeepsTheSlotOfTheFailure(t *testing.T) {
 
 func TestUpToDateMachineIsNotDrained(t *testing.T) {
 	withRepository(t, func(canary *world, _ *repository) {
+		canary.manager().oldCode = []string{"dbus.service"} // no update restarts it
+		canary.manager().installation.OldCode = canary.manager().oldCode
 		canary.installs(canary.startPrepared(), "site 2")
 		canary.machine.calls = nil
 		w := canary.laterStage()
@@ -344,6 +392,7 @@ func TestNothingToInstallIsNotEnough(t *testing.T) {
 		"a trigger fails":      func(w *world) { w.machine.wantErr = errors.New("dnf hangs") },
 		"a check fails":        func(w *world) { w.machine.sick = "nginx is down" },
 		"dpkg was interrupted": func(w *world) { w.manager().isInterrupted = true },
+		"nginx runs old code":  func(w *world) { w.manager().oldCode = []string{"nginx.service"} },
 		"a failure was unlocked": func(w *world) {
 			w.manager().repository.version = 2
 			r := w.startPrepared()

@@ -37,7 +37,7 @@ type Inbox struct {
 // Inbox returns the inbox of a machine of a group.
 func (s *Store) Inbox(group string) *Inbox { return &Inbox{store: s, group: group} }
 
-const readsPerAssignment = 5
+const readsPerAssignment = 6
 
 // Read returns the machine's assignments, oldest first, and the revision of the store. It is linearizable. as returns the id and the
 // host name under which a rollout lists the machine, or nil if the caller needs no news about that rollout.
@@ -80,7 +80,8 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 	for _, a := range asked {
 		id, path := a.Rollout.ID, a.Target.path()
 		reads = append(reads, clientv3.OpGet(s.recordKey(&a.Rollout)), clientv3.OpGet(s.targets(id)+path), clientv3.OpGet(s.progress(id)+path),
-			s.firstPending(id), clientv3.OpGet(s.retries(id), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+			s.firstPending(id))
+		reads = append(reads, s.readRetries(id)...)
 	}
 	resp, err := s.read(ctx, reads...)
 	if err != nil {
@@ -95,7 +96,7 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 			continue
 		}
 		r.Pending = int(resp.Responses[at+3].GetResponseRange().GetCount())
-		r.Retries = int(resp.Responses[at+4].GetResponseRange().GetCount())
+		r.Retries = retriesOf(r, &a.Target, resp, at+4)
 		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, s.stageOf(r.ID, first(resp, at+3))
 		if report := first(resp, at+2); report != nil && decode(report, &a.Reported) != nil {
 			a.Reported = Progress{}
@@ -105,13 +106,19 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 	return own, resp.Header.Revision, nil
 }
 
-// Stage reads only the field Stage of an assignment.
-func (in *Inbox) Stage(ctx context.Context, id string) (int, error) {
-	resp, err := in.store.read(ctx, in.store.firstPending(id))
-	if err != nil {
-		return 0, err
+// HasAdvanced reports whether other machines have changed Stage or Rollout.Retries of an assignment. Watch reports neither.
+func (in *Inbox) HasAdvanced(ctx context.Context, a *Assignment) (bool, error) {
+	s := in.store
+	reads := []clientv3.Op{s.firstPending(a.Rollout.ID)}
+	if a.Rollout.Update {
+		reads = append(reads, s.readRetries(a.Rollout.ID)...)
 	}
-	return in.store.stageOf(id, first(resp, 0)), nil
+	resp, err := s.read(ctx, reads...)
+	if err != nil {
+		return false, err
+	}
+	mustRecord := a.Rollout.Update && retriesOf(&a.Rollout, &a.Target, resp, 1) != a.Rollout.Retries
+	return mustRecord || s.stageOf(a.Rollout.ID, first(resp, 0)) != a.Stage, nil
 }
 
 func (s *Store) firstPending(id string) clientv3.Op {
@@ -135,6 +142,7 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 	if p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack {
 		ops = append(ops, s.putPending(id, &a.Target, &p)...)
 	}
+	ops = append(ops, s.putLateRecord(a, &p)...)
 	if a.Reported.Attempt != p.Attempt {
 		ops = append(ops, s.putRetry(&a.Rollout, &a.Target)...)
 	}

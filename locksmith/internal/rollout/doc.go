@@ -11,6 +11,7 @@
 //	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done or skipped; in a relapse its stage is -1
 //	<prefix>/rollouts/<id>/packages/<stage>                  what the machines of a stage run: see [Inbox.AddTried]
 //	<prefix>/rollouts/<id>/retries/<machine id>/<host>/<attempt>   makes all machines record their versions again
+//	<prefix>/rollouts/<id>/late-record                       each write makes the later stages record again
 //
 // Operators write the first four kinds of key, and agents only read them. So an agent cannot make another one act. It can forge
 // progress, and so let a later stage begin early, as it can release the slots of others.

@@ -40,6 +40,9 @@ type Preparation struct {
 	Planned *Packages `json:"planned,omitempty"` // the recorded versions that the machine will install; nil: unknown
 	Untried Packages  `json:"untried,omitzero"`  // as in [Update]; known when the earlier stages are done
 
+	// RecordedLate is the time of a record that has failed at first, or was made after [Rollout.RecordedBy].
+	RecordedLate time.Time `json:"recorded_late,omitzero"`
+
 	Error        string    `json:"error,omitempty"` // of the package manager; the machine tries again
 	FailingSince time.Time `json:"failing_since,omitzero"`
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
-// PackageList is a file in the state directory with a version of a package on each line.
+// PackageList is a file in the state directory with a version of a package, or a service, on each line.
 type PackageList string
 
 // The lists.
 const (
 	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
 	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
+	NotRestarted PackageList = "old-code"     // the services that it has left with old code
 )
 
 // Update is the last update of a machine that is out of service for it.

@@ -149,19 +149,20 @@ func (p *Participant) readUsers(ctx context.Context, assignments []rollout.Assig
 	return err
 }
 
-// checkStages finds out whether an earlier stage is done. No watch reports that: each machine of it would wake all others.
+// checkStages finds out whether an earlier stage is done, or has recorded other versions. No watch reports that:
+// each machine of the stage would wake all others.
 func (p *Participant) checkStages(ctx context.Context, now time.Time) {
 	for _, t := range p.Tasks {
 		if !p.hasRead || !t.awaitsStage() || now.Sub(t.stageAt).Abs() < p.stageInterval(t) {
 			continue
 		}
 		t.stageAt = now
-		var stage int
+		var hasAdvanced bool
 		err := p.InStore(ctx, func(ctx context.Context) (err error) {
-			stage, err = p.openInbox().Stage(ctx, t.Rollout.ID)
+			hasAdvanced, err = p.openInbox().HasAdvanced(ctx, &t.Assignment)
 			return err
 		})
-		if err != nil || stage != t.Stage { // the read reports the error
+		if err != nil || hasAdvanced { // the read reports the error
 			p.nextRead = now
 			return
 		}

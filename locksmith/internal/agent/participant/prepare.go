@@ -51,10 +51,8 @@ func (p *Participant) precedes(a, b *task, now time.Time) bool {
 	if p.isDue(a, now) != p.isDue(b, now) {
 		return p.isDue(a, now)
 	}
-	return a.beginsAt().Before(b.beginsAt())
+	return a.Rollout.BeginsAt().Before(b.Rollout.BeginsAt())
 }
-
-func (t *task) beginsAt() time.Time { return cmp.Or(t.Rollout.NotBefore, t.Rollout.Started) }
 
 // isPending reports whether a task is a [PendingUpdate].
 func (p *Participant) isPending(t *task, now time.Time) bool {
@@ -63,6 +61,14 @@ func (p *Participant) isPending(t *task, now time.Time) bool {
 	}
 	_, why := p.whyNot(t, now)
 	return !why.Has(reason.RolloutEnded, reason.RolloutRefused)
+}
+
+// ReportRecord notes that the machine has just recorded its versions. Call it before ReportPrepareError ends a failure.
+func (p *Participant) ReportRecord(rolloutID string, now time.Time) {
+	t := p.find(rolloutID)
+	if t.Progress.Preparation.Error != "" || now.After(t.Rollout.RecordedBy()) {
+		t.Progress.Preparation.RecordedLate = now.UTC()
+	}
 }
 
 // ReportPlan reports the versions that a pending update will install.
@@ -85,7 +91,7 @@ func (p *Participant) ReportPrepareError(rolloutID, failure string, now time.Tim
 	}
 }
 
-// ForgetPreparation takes back ReportPlan and ReportPrepareError, if the machine still knows the rollout.
+// ForgetPreparation takes back the reports about a pending update, if the machine still knows the rollout.
 func (p *Participant) ForgetPreparation(rolloutID string) {
 	if t := p.find(rolloutID); t != nil {
 		t.forgetPreparation()

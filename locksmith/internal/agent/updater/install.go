@@ -173,6 +173,7 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	record.Installed = rollout.PackagesOf(installed).String()
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
+		u.journal.SetPackages(journal.NotRestarted, report.OldCode)
 		u.participant.ReportFindings(findingsOf(&report))
 	}
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)

@@ -3,6 +3,7 @@ package updater
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
@@ -171,6 +172,9 @@ func (u *Updater) takeReport(report *pkgmanager.Report, next participant.Pending
 func (u *Updater) finishStep(report *pkgmanager.Report, next participant.PendingUpdate, now time.Time) {
 	p := &u.preparation
 	u.Log.Info("a step of the update's preparation has succeeded", "step", report.Step, "packages", len(report.Packages))
+	if p.phase == recording {
+		u.participant.ReportRecord(p.rolloutID, now)
+	}
 	p.failure = ""
 	p.retryDelay = 0
 	u.participant.ReportPrepareError(p.rolloutID, "", now)
@@ -251,13 +255,21 @@ func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	if !installsNothing || hasFailed || !u.participant.NextUpdate(now).IsDue {
 		return
 	}
-	if u.mayNeedReboot(ctx) || u.journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
+	if u.needsRestarts() || u.mayNeedReboot(ctx) || u.journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
 		return
 	}
 	u.notePackages(ctx)
 	u.journal.SetPackages(journal.ByUpdate, nil)
 	u.journal.FinishEmptyUpdate(p.unit, now)
 	u.participant.FinishUpToDate(p.rolloutID, p.unit, findingsOf(&p.plan), now)
+}
+
+// needsRestarts reports whether a service runs old code, as after an upgrade by hand. Services that the last update could
+// not restart do not count: the next update would leave them too.
+func (u *Updater) needsRestarts() bool {
+	notRestarted := u.journal.Packages(journal.NotRestarted)
+	isNew := func(service string) bool { return !slices.Contains(notRestarted, service) }
+	return slices.ContainsFunc(u.preparation.plan.OldCode, isNew)
 }
 
 // mayNeedReboot reports whether a trigger asks for a reboot, or gives no answer.
