@@ -238,7 +238,7 @@ func publishKernel(t *testing.T, m *machines.Machine, release string) {
 	publishDeb(t, m, deb{name: "linux-image", version: version, control: "Depends: linux-image-" + release + "\n"})
 }
 
-func TestAptUpgradeUnitRemovesKernels(t *testing.T) {
+func TestSecondDayOfAptUpgradeUnitRemovesKernels(t *testing.T) {
 	u := newAptUnit(t)
 	createSmallBoot(t, u.m)
 	running := u.sh("uname -r")
@@ -297,9 +297,10 @@ func TestAptUpgradeUnitRestartsServices(t *testing.T) {
 	u := newAptUnit(t)
 	u.sh("dpkg --install " + publishLibrary(t, u.m, "1", false) + "; cp /bin/sleep /opt/coordctl")
 	const sleeps = "ExecStart=/bin/sleep infinity\n"
+	u.m.WriteFile("/etc/systemd/system/db.service", usesLibrary+sleeps)
 	for name, settings := range map[string]string{
 		"site":            "ExecStartPre=/bin/true\n" + sleeps,
-		"backup":          "Type=oneshot\n" + sleeps,
+		"backup":          "Type=oneshot\n" + sleeps + "[Unit]\nRequires=db.service\n",
 		"coordd":          sleeps,
 		"lock-guard@site": sleeps,
 		"locksmithd":      sleeps,
@@ -309,12 +310,14 @@ func TestAptUpgradeUnitRestartsServices(t *testing.T) {
 		u.sh("systemctl start --no-block " + name)
 		await(t, u.m, "grep /opt/site /proc/$(systemctl show --value -p MainPID "+name+")/maps")
 	}
-	spared := []string{"backup.service", "coordd.service", "lock-guard@site.service", "locksmithd.service", "scheduled.service"}
+	spared := []string{"backup.service", "coordd.service", "db.service", "lock-guard@site.service", "locksmithd.service", "scheduled.service"}
 	all := slices.Concat(spared, []string{"site.service"})
 
 	// Nothing restarts in a run by hand, for which the machine is not drained, or against the operator's mode.
 	publishLibrary(t, u.m, "2", false)
 	u.sh("systemctl start " + aptUpgrade)
+	u.step("record", "empty", "succeeded")
+	u.wantList(u.step("download", "empty", "succeeded").OldCode, all...)
 	u.m.WriteFile("/etc/needrestart/conf.d/mode.conf", "$nrconf{restart} = 'l';\n")
 	u.wantList(u.step("install", "", "succeeded").OldCode, all...)
 	u.sh("rm /etc/needrestart/conf.d/mode.conf")
@@ -327,4 +330,25 @@ func TestAptUpgradeUnitRestartsServices(t *testing.T) {
 	publishLibrary(t, u.m, "4", false)
 	u.wantList(u.step("install", "", "succeeded").OldCode, spared...)
 	u.sh("systemctl is-active site")
+}
+
+// The script of a package restarts its service and ignores the result, as Debian's do. The service ends a moment later.
+func TestSecondDayOfAptUpgradeUnitRemembersABrokenService(t *testing.T) {
+	u := newAptUnit(t)
+	publish := func(version, script string) string {
+		return publishDeb(t, u.m, deb{"app", version, "", map[string]string{
+			"opt/app":         "#!/bin/sh\n" + script + "\n",
+			"DEBIAN/postinst": "#!/bin/sh\nsystemctl try-restart app || true\n",
+		}})
+	}
+	u.m.WriteFile("/etc/systemd/system/app.service", "[Service]\nExecStart=/opt/app\n[Install]\nWantedBy=multi-user.target\n")
+	u.sh("dpkg --install " + publish("1", "exec sleep infinity") + "; systemctl enable --now app")
+	publish("2", "sleep 1; exit 1")
+	u.step("install", "", "failed", "app.service")
+	u.cutPower()
+	await(t, u.m, "systemctl is-failed app")
+	u.step("install", "", "failed", "app.service")
+	publish("3", "exec sleep infinity")
+	u.step("install", "", "succeeded")
+	u.sh("systemctl is-active app")
 }

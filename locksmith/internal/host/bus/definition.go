@@ -13,6 +13,7 @@ type Definition struct {
 	Environment      []string   // KEY=value
 	EnvironmentFiles []EnvironmentFile
 	Dependencies     []string // the units that start with it
+	Dependents       []string // the units that restart with it
 	HasOwnView       bool     // it has a network, mounts or credentials that other services lack
 	IsTransient      bool     // made at run time, as by systemd-run
 }
@@ -49,6 +50,10 @@ func (Systemd) Definition(ctx context.Context, name string) (Definition, error) 
 	for _, key := range []string{"Requires", "Wants", "BindsTo"} {
 		units, _ := all[key].Value().([]string)
 		d.Dependencies = append(d.Dependencies, units...)
+	}
+	for _, key := range []string{"RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf"} {
+		units, _ := all[key].Value().([]string)
+		d.Dependents = append(d.Dependents, units...)
 	}
 	network, _ := all["NetworkNamespacePath"].Value().(string)
 	d.HasOwnView = network != ""

@@ -130,6 +130,16 @@ func (Systemd) Failed(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
+// RunningServices returns the names of the services that have started, and whose processes run.
+func (Systemd) RunningServices(ctx context.Context) (names []string, err error) {
+	var units []systemd.UnitStatus
+	err = manager.call(ctx, "ListUnitsByPatterns", []any{[]string{"running"}, []string{"*.service"}}, &units)
+	for _, u := range units {
+		names = append(names, u.Name)
+	}
+	return names, err
+}
+
 // SoftReboots returns the number of soft reboots since the boot. It is -1 if there is no
 // service manager, or one that does not count them: systemd before 256.
 func (Systemd) SoftReboots(ctx context.Context) (int64, error) {

@@ -57,10 +57,12 @@ type Report struct {
 	NewKernel   string   `json:"new_kernel,omitempty"`  // the newest installed kernel, if the machine runs another
 	Warnings    []string `json:"warnings,omitempty"`
 
+	// OldCode lists the services that use replaced files: after Install, and after a Download with no packages.
+	OldCode []string `json:"old_code,omitempty"`
+
 	// Only Install sets the other fields.
 
 	KeptConfigs    []string `json:"kept_configs,omitempty"` // edited files whose new version was put beside them
-	OldCode        []string `json:"old_code,omitempty"`     // services that still use replaced files
 	RemovedKernels []string `json:"removed_kernels,omitempty"`
 }
 

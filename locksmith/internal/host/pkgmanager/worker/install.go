@@ -11,6 +11,7 @@ import (
 )
 
 func (w *worker) install(ctx context.Context) error {
+	watch := w.watchServices(ctx)
 	before := offeredConfigs("/etc")
 	err := w.changePackages(ctx)
 	w.report.KeptConfigs = keptConfigs(before, offeredConfigs("/etc"))
@@ -21,7 +22,10 @@ func (w *worker) install(ctx context.Context) error {
 	if w.report.ID != "" {
 		w.warn("cannot remove the downloads", removeRecord())
 	}
-	return w.restartServices(ctx)
+	if err := w.restartServices(ctx); err != nil {
+		return err
+	}
+	return w.checkServices(ctx, watch)
 }
 
 func (w *worker) changePackages(ctx context.Context) error {

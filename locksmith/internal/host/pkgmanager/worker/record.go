@@ -146,8 +146,12 @@ func (w *worker) resolveRecord(ctx context.Context) ([]pkg, error) {
 // stays valid when a newer one replaces it. A version that has vanished without a successor was withdrawn.
 func (w *worker) download(ctx context.Context) error {
 	needed, err := w.resolveRecord(ctx)
-	if err != nil || len(needed) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(needed) == 0 {
+		w.reportOldCode(ctx) // somebody may have installed the updates by hand
+		return nil
 	}
 	downloadErr := w.manager.download(ctx, recordedIndex)
 	available, err := w.availableNow(ctx, names(needed))

@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	_ "embed" // for needrestart.conf
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,20 +19,11 @@ import (
 var needrestartConfig string
 
 const (
-	runDir       host.StateDir = pkgmanager.RunDir
-	restartsFile               = "needrestart.json"
-	configFile                 = "needrestart.conf"
+	runDir     host.StateDir = pkgmanager.RunDir
+	configFile               = "needrestart.conf"
 )
 
-// restarts is what the last update has done to services. needrestart sees only services that run, so without this
-// nothing would start a service again when the next update has mended its library.
-type restarts struct {
-	Stale  []string `json:"stale"`  // ran old code, and may have been restarted
-	Broken []string `json:"broken"` // had failed when the update ended
-}
-
-// restartServices makes services run the new code, so that the health checks judge it. It fails if a service does not
-// survive that: without a check for that service, the rollout would stop it on all machines.
+// restartServices makes services run the new code, so that the health checks judge it.
 func (w *worker) restartServices(ctx context.Context) error {
 	stale, err := w.staleServices(ctx)
 	if err != nil && !hasNeedrestart() {
@@ -46,29 +36,20 @@ func (w *worker) restartServices(ctx context.Context) error {
 	if err := os.MkdirAll(string(runDir), 0o755); err != nil {
 		return err
 	}
-	var last restarts
-	_, err = runDir.ReadJSON(restartsFile, &last)
-	w.warn("cannot tell which services the last update has restarted", err)
-
-	jobs := w.selectServices(ctx, stale, isJob)
-	stale = without(stale, slices.Concat(jobs, w.selectServices(ctx, stale, hasFailed)))
-	if err := w.needrestart(ctx, jobs); err != nil {
+	if err := w.needrestart(ctx, w.selectServices(ctx, stale, interruptsJob)); err != nil {
 		return err
 	}
-	for _, service := range w.selectServices(ctx, slices.Concat(last.Stale, last.Broken), hasFailed) {
-		w.warn("cannot start "+service+" again", w.startAgain(ctx, service))
-	}
-	broken := w.selectServices(ctx, slices.Concat(stale, last.Broken), hasFailed)
-	text, _ := json.Marshal(restarts{Stale: stale, Broken: broken}) // strings can always be encoded
-	w.warn("cannot note the restarted services", runDir.Write(restartsFile, string(text)))
-
-	w.report.OldCode, err = w.staleServices(ctx)
-	w.warn("cannot tell what still runs old code", err)
-	w.logList("Still running old code", w.report.OldCode)
-	if len(broken) > 0 {
-		return fmt.Errorf("these services do not start after the update: %s", strings.Join(broken, ", "))
-	}
+	w.reportOldCode(ctx)
 	return nil
+}
+
+func (w *worker) reportOldCode(ctx context.Context) {
+	stale, err := w.staleServices(ctx)
+	if hasNeedrestart() {
+		w.warn("cannot tell what still runs old code", err)
+	}
+	w.report.OldCode = stale
+	w.logList("Still running old code", stale)
 }
 
 // hasNeedrestart reports whether the machine has needrestart and its configuration, without which it does not start.
@@ -111,14 +92,6 @@ func (w *worker) needrestart(ctx context.Context, jobs []string) error {
 	return nil
 }
 
-func (w *worker) startAgain(ctx context.Context, service string) error {
-	if _, err := w.runner.query(ctx, "systemctl", "reset-failed", "--", service); err != nil {
-		return err
-	}
-	_, err := w.runner.query(ctx, "systemctl", "restart", "--", service)
-	return err
-}
-
 // selectServices returns the services that meet a condition, and those about which systemd does not answer.
 func (w *worker) selectServices(ctx context.Context, names []string, condition func(context.Context, string) (bool, error)) []string {
 	ctx, cancel := context.WithTimeout(ctx, busTimeout)
@@ -137,10 +110,35 @@ func (w *worker) selectServices(ctx context.Context, names []string, condition f
 	return selected
 }
 
-func hasFailed(ctx context.Context, name string) (bool, error) {
-	unit, err := bus.Systemd{}.Unit(ctx, name)
-	isCrashing := unit.Sub == "auto-restart" && unit.Result != "success"
-	return unit.Load == "loaded" && (unit.Active == "failed" || isCrashing), err
+// interruptsJob reports whether the restart of a service would interrupt a running job or a member of the store.
+// systemd also restarts the units that require the service, and those that require them.
+func interruptsJob(ctx context.Context, name string) (bool, error) {
+	var systemd bus.Systemd
+	restarted := []string{name}
+	for i := 0; i < len(restarted); i++ {
+		unit := restarted[i]
+		state, err := systemd.Service(ctx, unit)
+		if err != nil {
+			return false, err
+		}
+		if state.IsDown() {
+			continue
+		}
+		if strings.HasSuffix(unit, ".service") && state.Sub != "exited" {
+			if hasAnyPrefix(unit, "coordd", "etcd") {
+				return true, nil
+			}
+			if found, err := isJob(ctx, unit); err != nil || found {
+				return found, err
+			}
+		}
+		definition, err := systemd.Definition(ctx, unit)
+		if err != nil {
+			return false, err
+		}
+		restarted = append(restarted, without(definition.Dependents, restarted)...)
+	}
+	return false, nil
 }
 
 // isJob reports whether a restart would cut off work that ends by itself, or that runs under a lock.

@@ -1,0 +1,148 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+// A service that ran before an update must survive it, whether needrestart or the script of a package restarts it.
+// Otherwise the rollout would stop a service without a health check on all machines.
+
+const (
+	stateDir     host.StateDir = "/var/lib/locksmith-upgrade"
+	servicesFile               = "services.json"
+
+	settleTime   = 5 * time.Second // for which a service must keep running
+	settleRounds = 6               // for a service that systemd starts again, as after the restart of its database
+)
+
+// serviceNotes is what an update tells the next one, which may mend a service and must then start it.
+type serviceNotes struct {
+	MustRun   []string `json:"must_run"`  // ran before an update, and have not been seen to survive it
+	Restarted []string `json:"restarted"` // may have failed after the update
+}
+
+// serviceWatch is the state of the services before an update.
+type serviceWatch struct {
+	last    serviceNotes
+	mustRun map[string]bus.Service
+}
+
+// watchServices precedes all changes.
+func (w *worker) watchServices(ctx context.Context) serviceWatch {
+	var watch serviceWatch
+	_, err := stateDir.ReadJSON(servicesFile, &watch.last)
+	w.warn("cannot read what the last update has done to services", err)
+
+	listCtx, cancel := context.WithTimeout(ctx, busTimeout)
+	defer cancel()
+	running, err := bus.Systemd{}.RunningServices(listCtx)
+	w.warn("cannot list the running services", err)
+	daemons := without(running, w.selectServices(ctx, running, isJob))
+	mustRun := slices.Concat(watch.last.MustRun, without(daemons, watch.last.MustRun))
+	watch.mustRun, err = readServices(ctx, mustRun)
+	w.warn("cannot read the state of the services", err)
+	w.saveNotes(serviceNotes{MustRun: mustRun, Restarted: watch.last.Restarted})
+	return watch
+}
+
+// checkServices starts what the last update has broken, and fails if a watched service does not keep running.
+func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
+	earlier, err := readServices(ctx, slices.Concat(watch.last.MustRun, watch.last.Restarted))
+	if err != nil {
+		return err
+	}
+	for name, state := range earlier {
+		if hasFailed(&state) {
+			w.warn("cannot start "+name+" again", w.startAgain(ctx, name))
+		}
+	}
+	suspects, err := disturbedSince(ctx, watch.mustRun)
+	if err != nil {
+		return err
+	}
+	restarted := slices.Sorted(maps.Keys(suspects))
+	for round := 0; round < settleRounds && mayRecover(suspects); round++ {
+		time.Sleep(settleTime)
+		if suspects, err = disturbedSince(ctx, suspects); err != nil {
+			return err
+		}
+	}
+	broken := slices.Sorted(maps.Keys(suspects))
+	w.saveNotes(serviceNotes{MustRun: broken, Restarted: restarted})
+	if len(broken) > 0 {
+		return fmt.Errorf("these services do not start after the update: %s", strings.Join(broken, ", "))
+	}
+	return nil
+}
+
+// disturbedSince returns the current state of the services that have failed, or have been started again.
+func disturbedSince(ctx context.Context, before map[string]bus.Service) (map[string]bus.Service, error) {
+	now, err := readServices(ctx, slices.Collect(maps.Keys(before)))
+	maps.DeleteFunc(now, func(name string, state bus.Service) bool {
+		isRestarted := !state.IsDown() && state.Invocation != before[name].Invocation
+		return !isRestarted && !hasFailed(&state)
+	})
+	return now, err
+}
+
+func mayRecover(services map[string]bus.Service) bool {
+	for _, state := range services {
+		if !state.IsDown() {
+			return true
+		}
+	}
+	return false
+}
+
+func hasFailed(s *bus.Service) bool {
+	isCrashing := s.Sub == "auto-restart" && s.Result != "success"
+	return s.Load == "loaded" && (s.Active == "failed" || isCrashing)
+}
+
+// readServices returns an entry for each name, also after an error. It tries again while systemd executes itself anew.
+func readServices(ctx context.Context, names []string) (map[string]bus.Service, error) {
+	ctx, cancel := context.WithTimeout(ctx, busTimeout)
+	defer cancel()
+	var systemd bus.Systemd
+	var failure error
+	services := map[string]bus.Service{}
+	for _, name := range names {
+		state, err := systemd.Service(ctx, name)
+		for err != nil && ctx.Err() == nil {
+			time.Sleep(time.Second)
+			state, err = systemd.Service(ctx, name)
+		}
+		if err != nil {
+			failure = fmt.Errorf("state of %s: %w", name, err)
+		}
+		services[name] = state
+	}
+	return services, failure
+}
+
+func (w *worker) startAgain(ctx context.Context, service string) error {
+	if _, err := w.runner.query(ctx, "systemctl", "reset-failed", "--", service); err != nil {
+		return err
+	}
+	_, err := w.runner.query(ctx, "systemctl", "restart", "--", service)
+	return err
+}
+
+func (w *worker) saveNotes(notes serviceNotes) {
+	text, _ := json.Marshal(notes) // strings can always be encoded
+	err := os.MkdirAll(string(stateDir), 0o755)
+	if err == nil {
+		err = stateDir.Write(servicesFile, string(text))
+	}
+	w.warn("cannot note the services for the next update", err)
+}
