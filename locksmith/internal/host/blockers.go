@@ -26,7 +26,7 @@ func (h *Host) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
 	c := &h.Settings.Blockers
 	var all probes
 	add := func(code reason.Code, ask func(context.Context) ([]string, error)) {
-		if slices.Contains(asked, rules.Of(code)) {
+		if rule := rules.Of(code); rule == "" || slices.Contains(asked, rule) { // no way may pass a blocker without a rule
 			all.add(string(code), ask)
 		}
 	}

@@ -187,8 +187,8 @@ func retriedWithoutCanary(v *rollout.View, machines []rollout.Machine) []string 
 		return nil
 	}
 	return []string{"no canary tries the versions that the repositories have now for " + line.Few(names, ", ", maxNames) +
-		". Other machines keep what they have recorded. To give all the current versions, canaries first, " +
-		"start a new rollout after: locksmithctl rollout cancel " + v.ID}
+		". Other machines keep what they have recorded. A new rollout gives the current versions first to machines that keep a slot, " +
+		"then to the canaries, and then to the rest. Start it after: locksmithctl rollout cancel " + v.ID}
 }
 
 func changeOf(r *rollout.Rollout, machines []rollout.Machine) *Change {
