@@ -172,5 +172,7 @@ func testUpdate(t *testing.T, member string, store *clientv3.Client) {
 	p.fill("reason", "it hangs")
 	p.confirm("Unlock")
 	p.sees("Warning: this does not stop the update of api-3")
+	p.press("Close")
+	p.await(`!document.querySelector("#notice p")`)
 	p.seesInRow("api-3", "updating")
 }

@@ -108,17 +108,17 @@ export const remarksOf = ({notes = [], warnings = []} = {}) => [...notes, ...war
 async function tell(news, answer) {
   if (typeof news === "string") return say(news);
   const unread = "That is done, but the state after it cannot be read now.";
-  const told = news(answer).catch(() => unread).then((text) => say([text, ...remarksOf(answer)].join(" ")));
+  const told = news(answer).catch(() => unread).then((text) => say([text, ...remarksOf(answer)].join(" "), answer?.warnings?.length));
   await Promise.race([told, new Promise((resolve) => setTimeout(resolve, newsMillis))]);
 }
 
 let timer;
 
-// say shows short news at the edge of the screen.
-export function say(text) {
-  render(document.getElementById("notice"), el("p", {}, text));
+// say shows short news at the edge of the screen. A warning stays.
+export function say(text, warns) {
+  render(document.getElementById("notice"), el("p", {}, text, warns ? [" ", button("Close", unsay)] : ""));
   clearTimeout(timer);
-  timer = setTimeout(unsay, 6000 + 40 * text.length);
+  if (!warns) timer = setTimeout(unsay, 6000 + 40 * text.length);
 }
 
 // unsay removes the news, which must not pass for that of the next change.
