@@ -31,20 +31,25 @@ _SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENER
 _FrameID = FrameType | tuple[int, CodeType]
 
 
+def _is_intermediate(frame: FrameType) -> bool:
+    """Report whether a frame only passes on the call of a context manager, as a wrapper or an ExitStack does."""
+    return frame.f_globals.get("__name__") == "contextlib" or frame.f_code.co_name in _CONTEXT_METHODS
+
+
 def _statement_frame(caller: FrameType) -> _FrameID | None:
-    """Identify the frame of the with statement that is entered or left, also through a wrapper or an ExitStack."""
-    for frame in stack(caller):
-        if frame.f_globals.get("__name__") != "contextlib" and frame.f_code.co_name not in _CONTEXT_METHODS:
-            return (id(frame), frame.f_code) if frame.f_code.co_flags & _SUSPENDS else frame
+    """Identify the frame of the with statement that is entered or left."""
+    for frame in itertools.dropwhile(_is_intermediate, stack(caller)):
+        return (id(frame), frame.f_code) if frame.f_code.co_flags & _SUSPENDS else frame
     return None
 
 
-def _exit_stack(caller: FrameType) -> weakref.ref[object] | None:
-    """Return the ExitStack of which the caller is a method, if any."""
-    if caller.f_globals.get("__name__") != "contextlib":
-        return None
-    owner = caller.f_locals.get("self")
-    return weakref.ref(owner) if isinstance(owner, ExitStack | AsyncExitStack) else None
+def _find_exit_stack(caller: FrameType) -> weakref.ref[object] | None:
+    """Identify the ExitStack that makes the call, if any. Its queue of callbacks stays the same through pop_all."""
+    for frame in itertools.takewhile(_is_intermediate, stack(caller)):
+        owner = frame.f_locals.get("self")
+        if isinstance(owner, ExitStack | AsyncExitStack):
+            return weakref.ref(getattr(owner, "_exit_callbacks", owner))
+    return None
 
 
 class CallSite:
@@ -52,9 +57,14 @@ class CallSite:
 
     def __init__(self, caller: FrameType) -> None:
         self.frame = _statement_frame(caller)
-        self.exit_stack = _exit_stack(caller)
         self.actor = current_actor()
         self.begins_statement = enters_with_statement(caller)
+        self._exit_stack = _find_exit_stack(caller)
+
+    @property
+    def exit_stack(self) -> object:
+        """The identity of the ExitStack that has made the call, or None if there is none or it is gone."""
+        return self._exit_stack() if self._exit_stack else None
 
 
 class Blocks(Generic[T]):
@@ -74,16 +84,17 @@ class Blocks(Generic[T]):
     def leave(self, site: CallSite) -> T | None:
         """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
         entries = list(self._open.copy())
-        by_hand = [entry for entry in entries if not entry.begins_statement]
-        if site.exit_stack:  # An ExitStack never ends a with statement of the lock itself.
-            entries = by_hand
-        own = [entry for entry in entries if site.exit_stack and entry.exit_stack == site.exit_stack]
+        own: list[CallSite] = []
+        if site.exit_stack is not None:  # An ExitStack ends no block of a statement or of another ExitStack.
+            own = [entry for entry in entries if entry.exit_stack is site.exit_stack]
+            entries = [entry for entry in entries if entry.exit_stack is None and not entry.begins_statement]
         if not own:
             own = [entry for entry in entries if entry.frame == site.frame]
         if not own:
             own = [entry for entry in entries if entry.actor is site.actor]
         if own:
             return self._open.pop(own[-1])
+        by_hand = [entry for entry in entries if not entry.begins_statement]
         if not by_hand or self._holds.acquired_by(site.actor):
             return None
         self._holds.check_handover()

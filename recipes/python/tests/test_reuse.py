@@ -127,6 +127,25 @@ class ThreadsTest(unittest.TestCase):
         second.pop_all().close()
         self.assertFalse(holds[1].valid)
 
+    def test_exit_stack_is_known_through_a_wrapper_and_pop_all(self) -> None:
+        readers = self.readers
+
+        class Wrapper:
+            def __enter__(self) -> coordd.Hold:
+                return readers.__enter__()
+
+            def __exit__(self, *_: object) -> None:
+                readers.__exit__(None)
+
+        stack = ExitStack()
+        first = stack.enter_context(Wrapper())
+        popped = stack.pop_all()
+        second = stack.enter_context(Wrapper())
+        popped.close()
+        self.assertEqual((first.valid, second.valid), (False, True))
+        self.on_other_thread(stack.pop_all().close)
+        self.assertFalse(second.valid)
+
     def test_job_does_not_release_for_an_earlier_job_of_its_thread(self) -> None:
         hold = self.on_other_thread(self.lock.acquire)
         self.assertIsNone(self.on_other_thread(self.lock.try_acquire))
