@@ -15,6 +15,7 @@ func TestSecondDayHazardsOfServices(t *testing.T) {
 	s.reportMissingInstance()
 	s.reportDependencies()
 	s.reportEscapedDaemons()
+	s.reportUntracedDaemon()
 }
 
 // runRemedies runs the quoted commands of coordctl status that have a beginning.
@@ -64,7 +65,7 @@ func (s *services) reportDependencies() {
 	s.await(s.b, "! systemctl is-active queue")
 }
 
-// reportEscapedDaemons also has the daemon of an unrelated unit, which is no problem.
+// reportEscapedDaemons also has the daemon of an unrelated unit, which is no problem because it says so.
 func (s *services) reportEscapedDaemons() {
 	const (
 		part  = "[Unit]\nPartOf=db.service\n"
@@ -75,15 +76,24 @@ func (s *services) reportEscapedDaemons() {
 		"stoppable.service": part + stateOnly + start + "ExecStop=/bin/true\n",
 		"script.service":    part + stateOnly + start,
 		"task.service":      part + "[Service]\nType=oneshot\n" + start,
-		"unrelated.service": stateOnly + start,
+		"unrelated.service": stateOnly + start + "Environment=XDG_SESSION_DESKTOP=other\n",
 	})
 	s.sh(s.a, "systemctl daemon-reload; systemctl start unrelated stoppable script task")
-	const threeAreReported = "test $(coordctl status -w json | grep -o 'escaped to [^ ]*' | sort -u | wc -l) = 3"
+	const threeAreReported = "test $(coordctl status -w json | grep -o 'session-[^ ]*scope' | sort -u | wc -l) = 3"
 	s.await(s.c, threeAreReported)
 	s.sh(s.a, "systemctl restart lock-leader@db")
 	s.awaitRunning("db", s.b)
 	s.awaitReady("db", s.a)
 	s.await(s.c, threeAreReported)
+	s.runRemedies("systemctl stop session-", s.a)
+	s.await(s.c, servicesAreOK)
+	s.sh(s.a, "test $(pgrep --count --full --exact 'sleep 2d') = 1")
+}
+
+// reportUntracedDaemon has a daemon on the standby whose session has no label, like one from before the election.
+func (s *services) reportUntracedDaemon() {
+	s.sh(s.a, "systemd-run --wait env -i /usr/local/bin/start-daemon")
+	s.awaitProblem("service_not_confined", "su has left a daemon")
 	s.runRemedies("systemctl stop session-", s.a)
 	s.await(s.c, servicesAreOK)
 	s.sh(s.a, "test $(pgrep --count --full --exact 'sleep 2d') = 1")

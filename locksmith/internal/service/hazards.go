@@ -32,9 +32,16 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 	if !slices.ContainsFunc(u.instances(s), s.starts) && u.standsForInstances(ctx, s) {
 		hazards = append(hazards, fmt.Sprintf("%s starts no instance, so the election does not decide where one runs. %s", u.Name, u.instanceRemedy()))
 	}
-	for _, scope := range u.escapedScopes(ctx) {
-		hazards = append(hazards, fmt.Sprintf("processes of the service have escaped to %s, where they outlive the lease. "+
-			"Use User= or setpriv instead of su, and Type=forking for a daemon. Then run 'systemctl stop %[1]s'", scope))
+	own, untraced := u.escapedScopes(ctx)
+	if len(own) > 0 {
+		hazards = append(hazards, fmt.Sprintf("processes of the service have escaped to a login session, where they outlive the lease. "+
+			"Use User= or setpriv instead of su, and Type=forking for a daemon. Then run 'systemctl stop %s' and restart the service",
+			strings.Join(own, " ")))
+	}
+	if len(untraced) > 0 {
+		hazards = append(hazards, fmt.Sprintf("su has left a daemon in %s. If it belongs to this service, use User= instead of su, "+
+			"and run 'systemctl stop %[1]s'. Otherwise start it again with XDG_SESSION_DESKTOP=other in the environment of su",
+			untraced[0])) // each needs a decision of its own
 	}
 	if u.isUnstoppable(ctx, s) {
 		hazards = append(hazards, fmt.Sprintf("nothing stops what %s has started: it has no process and no stop command. "+
@@ -59,22 +66,35 @@ func (u *Unit) sessionLabel() string {
 	return leaderTemplate + "@" + strings.ReplaceAll(u.short(), `\`, "%") // logind refuses a backslash
 }
 
-// escapedScopes returns the scopes of the sessions that the service has opened in any term, and that still have a process.
-// A session counts only after one surveyInterval, so that a short command raises no alarm.
-func (u *Unit) escapedScopes(ctx context.Context) (scopes []string) {
+// isUntraced reports whether su or a similar program has opened a session without a label, and has exited. The service may have
+// done that before its election, or with an emptied environment. The su of a person stays in the session of the login.
+func isUntraced(session bus.Session) bool {
+	switchesUser := slices.Contains([]string{"su", "su-l", "runuser", "runuser-l", "sudo", "sudo-i"}, session.Service)
+	return switchesUser && session.Desktop == "" && session.State == "closing"
+}
+
+// escapedScopes returns the scopes of sessions that still have a process: those that the service has opened in any term, and those
+// that it may have opened. A session counts only after one surveyInterval, so that a short command raises no alarm.
+func (u *Unit) escapedScopes(ctx context.Context) (own, untraced []string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	hasProcesses := func(scope string) bool {
+		processes, err := u.processesOf(ctx, scope)
+		return err != nil || len(processes) > 0
+	}
 	sessions, _ := u.Systemd.AllSessions(ctx) // the next survey asks again
 	for _, session := range sessions {
-		if session.Desktop != u.sessionLabel() || time.Since(session.Since).Abs() < surveyInterval {
-			continue
-		}
-		if processes, err := u.processesOf(ctx, session.Scope); err != nil || len(processes) > 0 {
-			scopes = append(scopes, session.Scope)
+		switch {
+		case time.Since(session.Since).Abs() < surveyInterval:
+		case session.Desktop == u.sessionLabel() && hasProcesses(session.Scope):
+			own = append(own, session.Scope)
+		case isUntraced(session) && hasProcesses(session.Scope):
+			untraced = append(untraced, session.Scope)
 		}
 	}
-	slices.Sort(scopes)
-	return scopes
+	slices.Sort(own)
+	slices.Sort(untraced)
+	return own, untraced
 }
 
 // hasLeftCgroup reports whether the main process of a unit, or a child of one of its processes, is in another cgroup.

@@ -57,6 +57,7 @@ type Session struct {
 	Since      time.Time // of the login
 	Desktop    string    // XDG_SESSION_DESKTOP of the process that has opened the session
 	Scope      string    // the unit that has its processes
+	Service    string    // of PAM, such as sshd or su-l
 }
 
 // isUser reports whether the session may belong to a person who would notice a reboot: it is not closing, and systemd
@@ -95,7 +96,7 @@ func (Logind) AllSessions(ctx context.Context) (sessions []Session, err error) {
 		var since uint64 // µs since 1970
 		_, err := allProperties(ctx, login1, one.Path, map[string]any{
 			"TTY": &s.TTY, "RemoteHost": &s.RemoteHost, "Class": &s.Class, "State": &s.State, "Timestamp": &since,
-			"Desktop": &s.Desktop, "Scope": &s.Scope,
+			"Desktop": &s.Desktop, "Scope": &s.Scope, "Service": &s.Service,
 		})
 		if IsRefused(err, UnknownObject) {
 			continue // it has ended since it was listed

@@ -216,7 +216,7 @@ func (v service) GetAll(m dbus.Message, _ string) (map[string]any, *dbus.Error) 
 		if s.ID == filepath.Base(string(at)) && s.ID != v.l.State().Ended {
 			return map[string]any{
 				"TTY": s.TTY, "RemoteHost": s.RemoteHost, "Class": s.Class, "State": s.State, "Timestamp": uint64(s.Since.UnixMicro()),
-				"Desktop": s.Desktop, "Scope": s.Scope,
+				"Desktop": s.Desktop, "Scope": s.Scope, "Service": s.Service,
 			}, nil
 		}
 	}
