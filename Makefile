@@ -318,6 +318,7 @@ install-locksmith:
 	$(call place,deploy/systemd/lock-restart@.service,$(systemd)/system/lock-restart@.service)
 	$(call place,deploy/systemd/lock-leader@.service,$(systemd)/system/lock-leader@.service)
 	$(call place,deploy/systemd/lock-timer@.service,$(systemd)/system/lock-timer@.service)
+	$(call place,deploy/systemd/lock-run@.target,$(systemd)/system/lock-run@.target)
 	$(call place,deploy/systemd/lock-guard@.service,$(systemd)/system/lock-guard@.service)
 	$(call place,deploy/systemd/locksmith-update@.service,$(systemd)/system/locksmith-update@.service)
 	$(call place,deploy/systemd/locksmith-apt-upgrade.service,$(systemd)/system/locksmith-apt-upgrade.service)

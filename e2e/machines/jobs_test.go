@@ -13,8 +13,9 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// moodyReport hangs or fails while a shared file says so.
+// moodyReport hangs or fails while a shared file says so. Its exit code does not show a stop.
 const moodyReport = `#!/bin/sh
+trap 'exit 0' TERM
 echo "${COORDD_DUE:-by-hand} $(hostname)" >> /srv/shared/runs
 while [ -e /srv/shared/hangs ]; do sleep 0.2; done
 [ ! -e /srv/shared/broken ] || exit 3
@@ -118,7 +119,7 @@ func (j jobs) fireAndCancel() {
 	j.sh(j.a, "coordctl jobs cancel report")
 	j.awaitJob("cancelled")
 	for _, m := range j.Machines {
-		j.await(m, "systemctl is-active report lock-timer@report | grep -cx inactive | grep -x 2")
+		j.await(m, "systemctl is-active report lock-timer@report lock-run@report.target | grep -cx inactive | grep -x 3")
 		j.expect(j.sh(m, "test $(wc -l < /run/dumps) = 1; journalctl --unit lock-timer@report"), "pulls in dump.service, which")
 	}
 	j.awaitRun(2)

@@ -117,6 +117,7 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	defer t.end() //nolint:errcheck // a kill has ended the wait below
 	ctx, cancel := t.whileSafe(ctx)
 	defer cancel()
+	j.startRunTarget(ctx)
 	if err := j.startOnce(ctx, &before); err != nil {
 		return nil, err
 	}
@@ -156,10 +157,29 @@ func (j *Job) outcome(ctx context.Context, before, s *bus.Component) (result, in
 		return nil, fmt.Errorf("%w: systemd has not started %s; see its conditions and dependencies", errNotRun, j.Unit.Name)
 	case slices.Contains(asksToEnd, s.Signal) && (s.Result == "success" || s.Result == "signal"): // and no timeout, for example
 		return nil, fmt.Errorf("%w: %s was %v", errNotRun, j.Unit.Name, s.Signal)
+	case j.wasStopped(ctx, s):
+		return nil, fmt.Errorf("%w: %s was stopped", errNotRun, j.Unit.Name)
 	case j.isShuttingDown(ctx):
 		return nil, fmt.Errorf("%w: %v", errNotRun, errShutdown)
 	case s.Result != "success":
 		return unitFailedError{s}, nil
 	}
 	return nil, nil
+}
+
+// runTarget returns the unit that stops when somebody stops the service.
+func (j *Job) runTarget() string { return "lock-run@" + j.short() + ".target" }
+
+func (j *Job) startRunTarget(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := j.Systemd.Start(ctx, j.runTarget()); err != nil {
+		j.report(fmt.Sprintf("Warning: a stop of %s may count as the end of its run: %v", j.Unit.Name, err))
+	}
+}
+
+// wasStopped reports whether a stop came before the end of the main process. A later one, as by Conflicts=, has interrupted nothing.
+func (j *Job) wasStopped(ctx context.Context, s *bus.Component) bool {
+	target, err := j.readOf(ctx, j.runTarget())
+	return err == nil && target.IsDown() && s.Starts < target.Deactivated && target.Deactivated < s.MainExited
 }

@@ -156,6 +156,9 @@ func (f *fakeSystemd) Component(_ context.Context, name string) (s bus.Component
 
 func (f *fakeSystemd) Start(_ context.Context, name string) error {
 	f.call(func() {
+		if isTarget(name) {
+			return
+		}
 		if !isGuard(name) {
 			f.startService()
 			return

@@ -30,6 +30,9 @@ type Component struct {
 	// IsStateOnly says that the service is active without a main process, or was so before its stop. Its commands set up
 	// something like a mount or an address, and take it down.
 	IsStateOnly bool
+
+	// When the unit last stopped being active, and when its main process ended, by the clock of Starts.
+	Deactivated, MainExited uint64
 }
 
 // Command is a line such as ExecStart=, and its last run. The fields are in the order of D-Bus.
@@ -45,25 +48,25 @@ type Command struct {
 
 // Component reads the state of a unit.
 func (Systemd) Component(ctx context.Context, name string) (c Component, err error) {
-	var activated, deactivated, mainExited uint64
+	var activated uint64
 	var lastMainPID uint32
 	var documentation []string
 	values := map[string]any{
 		"DropInPaths": &c.DropIns, "PartOf": &c.PartOf, "ConsistsOf": &c.ConsistsOf, "Wants": &c.Wants, "Requires": &c.Requires,
-		"Before": &c.Before, "ActiveEnterTimestampMonotonic": &activated, "ActiveExitTimestampMonotonic": &deactivated,
+		"Before": &c.Before, "ActiveEnterTimestampMonotonic": &activated, "ActiveExitTimestampMonotonic": &c.Deactivated,
 		"BindsTo": &c.BindsTo, "BoundBy": &c.BoundBy, "Triggers": &c.Activates, "Documentation": &documentation,
 	}
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
 			"ControlPID": &c.ControlPID, "PIDFile": &c.PIDFile, "Type": &c.Type, "RemainAfterExit": &c.RemainsAfterExit,
 			"ExecStart": &c.ExecStart, "ExecStop": &c.ExecStop, "ExecStopPost": &c.ExecStopPost,
-			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &mainExited,
+			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &c.MainExited,
 		})
 	}
 	c.Service, err = readService(ctx, name, values)
 	c.IsSpecial = slices.Contains(documentation, "man:systemd.special(7)")
 	c.WasActive = activated != 0 && activated >= c.Starts
-	hasOutlivedMain := c.MainPID == 0 && c.ExitStatus == 0 && (deactivated < activated || mainExited < deactivated)
+	hasOutlivedMain := c.MainPID == 0 && c.ExitStatus == 0 && (c.Deactivated < activated || c.MainExited < c.Deactivated)
 	c.IsStateOnly = c.RemainsAfterExit && (c.OneShot || lastMainPID == 0 || hasOutlivedMain)
 	return c, err
 }
