@@ -62,7 +62,7 @@ func newServiceTimerCommand(s *session) *cobra.Command {
 		Short: "Run the service of a timer once for each due time; lock-timer@.service runs this",
 		Long: `timer holds back a start of the service UNIT until this machine has the lock. It skips the start if any machine has
 run the job for the latest due time of the timer's OnCalendar=. The rules are those of 'coordctl run --schedule', and
-'coordctl jobs' shows the runs. A start by hand waits for the lock, and always runs. It counts for the latest due time
+'coordctl jobs' shows the runs. A start by hand waits for the lock, and then runs. It counts for the latest due time
 if that is still open, as after 'coordctl jobs retry'.`,
 		Example: `  systemctl enable --now lock-timer@report`,
 	}, func(ctx context.Context) error { return s.machine.RunTimer(ctx, &q) })

@@ -45,6 +45,16 @@ func (j *Job) self() string { return timerTemplate + "@" + j.Unit.Name }
 // Without a queued start, as at a boot, it repeats a run that was interrupted.
 func (j *Job) Run(ctx context.Context) error {
 	j.Systemd = retryingSystemd{j.Systemd}
+	for {
+		err := j.claimAndServe(ctx)
+		if j.isReady || !isUnanswered(err) || !retry.Sleep(ctx, outagePause) {
+			return err
+		}
+		j.report("waiting for systemd: " + err.Error())
+	}
+}
+
+func (j *Job) claimAndServe(ctx context.Context) error {
 	release, err := j.claim(ctx, timerTemplate)
 	if err != nil {
 		return err
@@ -76,6 +86,11 @@ func (j *Job) serve(ctx context.Context) error {
 		return err
 	}
 	j.warn(ctx, &s, j.timers)
+	if !s.HasJob {
+		if err := j.checkAccess(ctx); err != nil {
+			return err
+		}
+	}
 	s, err = j.read(ctx) // a timer may have fired meanwhile
 	switch {
 	case err != nil:

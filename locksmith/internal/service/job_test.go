@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/godbus/dbus/v5"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
@@ -128,6 +130,34 @@ func TestRefusalShowsUntilTheUnitIsFit(t *testing.T) {
 		h.service.PAMName = ""
 		must.Succeed(h.wake())
 		f.wantRuns("")
+	})
+}
+
+func TestRunThatEndsJustBeforeTheHolderCounts(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.runTime = time.Minute
+		h.service.HasJob = true
+		h.timerState = "running"
+		ctx, stop := context.WithCancel(f.Context())
+		defer stop()
+		h.holder.Ready = func() {
+			h.with(h.startService)
+			time.AfterFunc(h.runTime+time.Microsecond, stop)
+		}
+		must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(ctx))
+		f.wantRuns("00:00 succeeded")
+	})
+}
+
+func TestEnablingFailsWithoutAccess(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		h := f.newHost()
+		h.holder.Connect = func() (*clientv3.Client, error) { return nil, rpctypes.ErrAuthFailed }
+		h.holder.Ready = func() { f.Error("systemctl reports a success") }
+		if h.wake() == nil {
+			f.Error("the unit does not fail")
+		}
 	})
 }
 

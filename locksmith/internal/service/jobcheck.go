@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -24,6 +26,20 @@ func (j *Job) refuse(ctx context.Context, why error) error {
 		j.report("Warning: 'coordctl status' cannot show the following error: " + j.Explain(err))
 	}
 	return fmt.Errorf("%w. The job does not run on this machine until you correct that, or disable %s@%s", why, timerTemplate, j.short())
+}
+
+// checkAccess fails if the store refuses this machine. Only an error before the Job is ready reaches the person who enables it.
+func (j *Job) checkAccess(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	err := j.inSession(ctx, func(client *clientv3.Client, _ *recipes.Session) error {
+		_, err := recipes.ReadJob(ctx, client, j.Name)
+		return err
+	})
+	if err == nil || errors.Is(err, recipes.ErrNoJob) || ctx.Err() != nil || recipes.IsOutage(err) || coordv1.LacksSpace(err) {
+		return nil
+	}
+	return errors.New(j.Explain(err))
 }
 
 // warn reports what will probably not work as the operator expects.

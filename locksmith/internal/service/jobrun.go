@@ -55,15 +55,19 @@ func (j *Job) runByHand(ctx context.Context, hold *recipes.Hold) error {
 
 // runIfDue runs the service, unless the start's due time is settled. A service that fails has run.
 func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, start recipes.JobStart) error {
-	running, interrupt := context.WithCancel(ctx)
+	// A run that has come to its end is recorded even if this process is told to stop right then.
+	running, interrupt := context.WithCancel(context.WithoutCancel(ctx))
 	defer interrupt()
 	var result, interrupted error
-	due, ran, err := start.Run(running, hold, func(ctx context.Context, due time.Time) error {
+	due, ran, err := start.Run(running, hold, func(held context.Context, due time.Time) error {
+		held, stop := context.WithCancel(held)
+		defer stop()
+		defer context.AfterFunc(ctx, stop)()
 		if j.succeeded.Equal(due) { // only the record was lost
 			return nil
 		}
 		j.report(fmt.Sprintf("running %s for %s", j.Unit.Name, clockTime(due)))
-		result, interrupted = j.runUnit(ctx, hold, "COORDD_DUE="+due.Format(time.RFC3339))
+		result, interrupted = j.runUnit(held, hold, "COORDD_DUE="+due.Format(time.RFC3339))
 		if interrupted != nil {
 			interrupt()
 		} else if result == nil {
@@ -98,18 +102,14 @@ func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, start recipes.Jo
 
 // runUnit returns when the service has run and has no process. If it has not come to its own end, there is no result.
 func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...string) (result, interrupted error) {
-	before, err := j.read(ctx)
+	before, err := j.awaitUnit(ctx, j.Unit.Name)
 	if err != nil {
 		return nil, err
 	}
 	if !j.isReady && !before.HasJob {
 		return nil, fmt.Errorf("%w: the start of %s was canceled", errNotRun, j.Unit.Name)
 	}
-	variables = append(variables, "COORDD_LOCK="+j.Name)
-	t, err := j.beginTerm(ctx, hold, j.TTL, variables...)
-	if err != nil { // a daemon-reexec can outlast the watchdog of a guard that was not fed yet
-		t, err = j.beginTerm(ctx, hold, j.TTL, variables...)
-	}
+	t, err := j.beginRunTerm(ctx, hold, append(variables, "COORDD_LOCK="+j.Name))
 	if err != nil {
 		return nil, err
 	}
@@ -122,16 +122,32 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 		return nil, err
 	}
 	var s *set
-	if !poll(ctx, func() bool {
-		s, err = t.look(ctx)
+	hasEnded := func() bool {
+		s, err = t.look(t.safe)                                          // not ctx, for one more look after its end
 		return err == nil && (s.main.IsDown() || s.main.Sub == "exited") // the second with RemainAfterExit=
-	}) {
+	}
+	if !poll(ctx, hasEnded) && !hasEnded() {
 		return nil, context.Cause(ctx)
 	}
 	if err := t.feed(); err != nil { // the guard may have ended it
 		return nil, err
 	}
-	return j.outcome(ctx, &before, s.main)
+	judging, stop := context.WithTimeout(context.WithoutCancel(ctx), reloadTimeout)
+	defer stop()
+	return j.outcome(judging, &before, s.main)
+}
+
+// maxGuardStarts allows for a daemon-reexec, which can outlast the watchdog of a guard that was not fed yet.
+const maxGuardStarts = 5
+
+func (j *Job) beginRunTerm(ctx context.Context, hold *recipes.Hold, variables []string) (t *term, err error) {
+	for range maxGuardStarts {
+		t, err = j.beginTerm(ctx, hold, j.TTL, variables...)
+		if err == nil {
+			break
+		}
+	}
+	return t, err
 }
 
 // startOnce starts the service, which has the permit. If a start is queued, a second one would run the units that the service
@@ -152,14 +168,19 @@ func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
 // outcome is that of runUnit for a service that is down again.
 func (j *Job) outcome(ctx context.Context, before, s *bus.Component) (result, interrupted error) {
 	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
+	target, err := j.awaitUnit(ctx, j.runTarget())
+	// A stop after the end of the main process, as by Conflicts=, has interrupted nothing.
+	wasStopped := target.IsDown() && s.Starts < target.Deactivated && target.Deactivated < s.MainExited
+	wasWatched := err == nil && (target.IsActive() || target.Deactivated > s.Starts)
+	isComplete := wasWatched && s.MainExited > s.Starts && s.Result == "success"
 	switch {
 	case s.Starts == before.Starts, s.Result == "exec-condition":
 		return nil, fmt.Errorf("%w: systemd has not started %s; see its conditions and dependencies", errNotRun, j.Unit.Name)
 	case slices.Contains(asksToEnd, s.Signal) && (s.Result == "success" || s.Result == "signal"): // and no timeout, for example
 		return nil, fmt.Errorf("%w: %s was %v", errNotRun, j.Unit.Name, s.Signal)
-	case j.wasStopped(ctx, s):
+	case wasStopped:
 		return nil, fmt.Errorf("%w: %s was stopped", errNotRun, j.Unit.Name)
-	case j.isShuttingDown(ctx):
+	case !isComplete && j.isShuttingDown(ctx):
 		return nil, fmt.Errorf("%w: %v", errNotRun, errShutdown)
 	case s.Result != "success":
 		return unitFailedError{s}, nil
@@ -176,10 +197,4 @@ func (j *Job) startRunTarget(ctx context.Context) {
 	if err := j.Systemd.Start(ctx, j.runTarget()); err != nil {
 		j.report(fmt.Sprintf("Warning: a stop of %s may count as the end of its run: %v", j.Unit.Name, err))
 	}
-}
-
-// wasStopped reports whether a stop came before the end of the main process. A later one, as by Conflicts=, has interrupted nothing.
-func (j *Job) wasStopped(ctx context.Context, s *bus.Component) bool {
-	target, err := j.readOf(ctx, j.runTarget())
-	return err == nil && target.IsDown() && s.Starts < target.Deactivated && target.Deactivated < s.MainExited
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
@@ -10,6 +11,18 @@ import (
 // retryingSystemd repeats the calls on which the run of a job depends. systemd leaves the bus during a daemon-reexec, which
 // upgrades of packages cause at any time.
 type retryingSystemd struct{ Systemd }
+
+// isUnanswered reports whether systemd was away for longer than one call waits.
+func isUnanswered(err error) bool { return bus.IsAway(err) || errors.Is(err, context.DeadlineExceeded) }
+
+// awaitUnit reads the state of a unit, however long systemd is away.
+func (j *Job) awaitUnit(ctx context.Context, name string) (c bus.Component, err error) {
+	poll(ctx, func() bool {
+		c, err = j.readOf(ctx, name)
+		return !isUnanswered(err)
+	})
+	return c, err
+}
 
 // untilAnswered repeats a call for as long as systemd is away and ctx lasts.
 func untilAnswered[T any](ctx context.Context, call func() (T, error)) (result T, err error) {
