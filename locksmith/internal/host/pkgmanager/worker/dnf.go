@@ -19,7 +19,7 @@ import (
 // RPM does not remember an interrupted transaction. The file beforeFile does, with the packages from before it.
 const (
 	dnfState   host.StateDir = "/var/lib/locksmith-dnf-upgrade"
-	beforeFile               = "before"
+	beforeFile string        = "before"
 )
 
 // dnf is the manager of Fedora and its derivatives.
