@@ -476,3 +476,42 @@ func TestFailedUpdateShowsThePackageManagersError(t *testing.T) {
 		w.history(slots.Failed, "No space left on device")
 	})
 }
+
+func TestRestartedServiceMustSurviveTheSoak(t *testing.T) {
+	withRepository(t, func(canary *world, _ *repository) {
+		canary.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+		w := canary.laterStage()
+		r := canary.startPrepared()
+		canary.manager().installation.Restarted = []string{web}
+		canary.installs(r, "site 2")
+		canary.restart()
+		canary.machine.update.failedService = web
+		canary.later(time.Minute)
+		canary.later(canary.health.Deadline)
+		canary.reported(r, rollout.Failed, web+" has failed")
+		w.prepareAfter(2 * time.Hour)
+		w.reported(r, rollout.Waiting, "has relapsed")
+
+		canary.machine.update.failedService = ""
+		canary.later(time.Minute)
+		canary.reported(r, rollout.Done, "")
+		canary.later(time.Hour)
+		canary.machine.update.failedService = web
+		canary.later(time.Minute)
+		canary.reported(r, rollout.Done, "") // the soak is over
+	})
+}
+
+func TestUnlockAcceptsAFailedService(t *testing.T) {
+	withRepository(t, func(w *world, _ *repository) {
+		r := w.startPrepared()
+		w.manager().installation.Restarted = []string{web}
+		w.machine.update.failedService = web
+		w.endUpdate("")
+		w.later(2 * w.health.Deadline)
+		w.reported(r, rollout.Failed, web+" has failed")
+		w.unlock()
+		w.settle()
+		w.called("before", "update", undrained)
+	})
+}

@@ -20,11 +20,12 @@ const upgradeUnit = "upgrade.service"
 
 // simulatedUpdate is the unit of an update, and the packages that it installs.
 type simulatedUpdate struct {
-	unfit    error
-	result   *update.Result // nil: there is none
-	packages []string
-	starts   int
-	manager  simulatedManager
+	unfit         error
+	result        *update.Result // nil: there is none
+	packages      []string
+	starts        int
+	failedService string
+	manager       simulatedManager
 }
 
 // interrupt is what a power cut does.
@@ -59,6 +60,10 @@ func (m *simulated) UpdateResult(context.Context, string) (update.Result, error)
 
 func (m *simulated) Packages(context.Context) ([]string, error) {
 	return slices.Sorted(slices.Values(append(m.update.packages, "base 1"))), nil
+}
+
+func (m *simulated) HasFailed(_ context.Context, service string) (bool, error) {
+	return service == m.update.failedService, nil
 }
 
 // inUpdates runs a test with an idle machine that allows updates.

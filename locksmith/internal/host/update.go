@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 )
@@ -39,3 +40,9 @@ type PackageManager interface {
 
 // PackageManager is [pkgmanager.Local].
 func (h *Host) PackageManager(unit string) PackageManager { return pkgmanager.Local(unit) }
+
+// HasFailed is [bus.Unit.HasFailed] for a service of this machine.
+func (h *Host) HasFailed(ctx context.Context, service string) (bool, error) {
+	unit, err := bus.Systemd{}.Unit(ctx, service)
+	return unit.HasFailed(), err
+}

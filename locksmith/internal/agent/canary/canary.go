@@ -19,6 +19,8 @@ const soakPoll = 15 * time.Second
 type Watch struct {
 	*setup.Setup
 	Journal *journal.Journal
+	// CheckUpdate is one more health check. It runs when those of the settings pass.
+	CheckUpdate func(ctx context.Context, now time.Time) error
 
 	Soak time.Duration // of the group, as last read; 0: none
 
@@ -76,6 +78,9 @@ func (w *Watch) readPolicy(ctx context.Context) error {
 // Run runs the checks now. Their result counts for [Watch.Verdict].
 func (w *Watch) Run(ctx context.Context, now time.Time) (instances string, failed error) {
 	instances, failed = w.CheckHealth(ctx)
+	if failed == nil {
+		failed = w.CheckUpdate(ctx, now)
+	}
 	w.failures.Observe(now, failed, w.Settings.Health.StableFor, w.Settings.Poll+setup.CheckTimeout)
 	return instances, failed
 }

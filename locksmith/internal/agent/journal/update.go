@@ -17,6 +17,7 @@ type PackageList string
 const (
 	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
 	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
+	Restarted    PackageList = "restarted"    // the services that it has restarted, in all its attempts
 	NotRestarted PackageList = "old-code"     // the services that it has left with old code
 )
 

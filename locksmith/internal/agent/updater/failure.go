@@ -2,6 +2,7 @@ package updater
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
@@ -109,6 +110,35 @@ func (u *Updater) findRollback(ctx context.Context) string {
 		return "somebody has replaced " + rollout.PackagesOf(missing).String() + " before it had proved itself"
 	}
 	return ""
+}
+
+// CheckRestarted is a health check that lasts until the update has proved itself. It fails if a service that the update has
+// restarted has failed. Otherwise a service without a check of its own could die on all machines.
+func (u *Updater) CheckRestarted(ctx context.Context, now time.Time) error {
+	if !u.isOnTrial(now) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for _, service := range u.journal.Packages(journal.Restarted) {
+		hasFailed, err := u.Machine.HasFailed(ctx, service)
+		if err != nil {
+			return fmt.Errorf("unit %s: %w", service, err)
+		}
+		if hasFailed {
+			return fmt.Errorf("%s has failed since the update restarted it", service)
+		}
+	}
+	return nil
+}
+
+// isOnTrial reports whether the last update is being verified, soaks or has relapsed. An update that has failed is
+// the operator's to judge.
+func (u *Updater) isOnTrial(now time.Time) bool {
+	if u.IsUnverified() {
+		return !u.journal.Update.HasFailed
+	}
+	return u.participant.HasRelapsed() || now.Sub(u.participant.SoakingSince()) < u.canary.Soak
 }
 
 // rollbackPoll is how often a machine lists its packages in its soak.

@@ -227,3 +227,9 @@ func unlessUnloaded(err error) error {
 	}
 	return err
 }
+
+// HasFailed reports whether the unit has failed, or waits for its restart after a crash.
+func (u *Unit) HasFailed() bool {
+	isCrashing := u.Sub == "auto-restart" && u.Result != "success"
+	return u.Load == "loaded" && (u.Active == "failed" || isCrashing)
+}

@@ -63,6 +63,7 @@ type Report struct {
 	// Only Install sets the other fields.
 
 	KeptConfigs    []string `json:"kept_configs,omitempty"` // edited files whose new version was put beside them
+	Restarted      []string `json:"restarted,omitempty"`    // services that the update has restarted
 	RemovedKernels []string `json:"removed_kernels,omitempty"`
 }
 

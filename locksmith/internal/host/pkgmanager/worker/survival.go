@@ -62,7 +62,7 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 		return err
 	}
 	for name, state := range earlier {
-		if hasFailed(&state) {
+		if state.HasFailed() {
 			w.warn("cannot start "+name+" again", w.startAgain(ctx, name))
 		}
 	}
@@ -71,6 +71,7 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 		return err
 	}
 	restarted := slices.Sorted(maps.Keys(suspects))
+	w.report.Restarted = restarted
 	for round := 0; round < settleRounds && mayRecover(suspects); round++ {
 		time.Sleep(settleTime)
 		if suspects, err = disturbedSince(ctx, suspects); err != nil {
@@ -90,7 +91,7 @@ func disturbedSince(ctx context.Context, before map[string]bus.Service) (map[str
 	now, err := readServices(ctx, slices.Collect(maps.Keys(before)))
 	maps.DeleteFunc(now, func(name string, state bus.Service) bool {
 		isRestarted := !state.IsDown() && state.Invocation != before[name].Invocation
-		return !isRestarted && !hasFailed(&state)
+		return !isRestarted && !state.HasFailed()
 	})
 	return now, err
 }
@@ -102,11 +103,6 @@ func mayRecover(services map[string]bus.Service) bool {
 		}
 	}
 	return false
-}
-
-func hasFailed(s *bus.Service) bool {
-	isCrashing := s.Sub == "auto-restart" && s.Result != "success"
-	return s.Load == "loaded" && (s.Active == "failed" || isCrashing)
 }
 
 // readServices returns an entry for each name, also after an error. It tries again while systemd executes itself anew.
