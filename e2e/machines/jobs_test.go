@@ -89,6 +89,9 @@ func TestSecondDayOfATimer(t *testing.T) {
 	j.setTimer("OnBootSec=100d")
 	j.onAll("systemctl enable lock-timer@report; systemctl enable --now report.timer")
 	j.awaitProblem("job_failed", "cannot run on")
+	for _, m := range j.Machines {
+		j.await(m, "systemctl is-failed lock-timer@report")
+	}
 
 	j.fireAndCancel()
 	j.failAndRepair()
@@ -115,14 +118,15 @@ func (j jobs) fireAndCancel() {
 	first := j.awaitRun(1)
 	j.await(j.a, "coordctl locks report | grep -c '^  waiting' | grep -x 2")
 	j.sh(first, "systemctl stop report; systemctl reset-failed")
-	j.awaitRun(2)
+	j.sh(j.awaitRun(2), "systemctl restart --no-block report")
+	j.awaitRun(3)
 	j.sh(j.a, "coordctl jobs cancel report")
 	j.awaitJob("cancelled")
 	for _, m := range j.Machines {
 		j.await(m, "systemctl is-active report lock-timer@report lock-run@report.target | grep -cx inactive | grep -x 3")
 		j.expect(j.sh(m, "test $(wc -l < /run/dumps) = 1; journalctl --unit lock-timer@report"), "pulls in dump.service, which")
 	}
-	j.awaitRun(2)
+	j.awaitRun(3)
 	j.awaitNoProblem()
 }
 
@@ -142,7 +146,7 @@ func (j jobs) meetRollout() {
 		"systemctl enable --now locksmithd")
 	j.await(j.a, "locksmithctl plan --all | grep -c ' idle ' | grep -x 3")
 	j.sh(j.a, "touch /srv/shared/hangs; coordctl jobs retry report; systemctl start --no-block report")
-	j.awaitRun(5)
+	j.awaitRun(6)
 	j.sh(j.a, "locksmithctl --secret-file "+secretFile+" rollout start --group default")
 	for _, m := range j.others(j.a) {
 		m.WaitBoots(harness.WithTimeout(j.T, rolloutTime), 2)
@@ -151,7 +155,7 @@ func (j jobs) meetRollout() {
 	j.sh(j.a, "rm /srv/shared/hangs")
 	j.a.WaitBoots(harness.WithTimeout(j.T, rolloutTime), 2)
 	j.awaitJob(":[0-9]+ +a .* succeeded")
-	j.awaitRun(5)
+	j.awaitRun(6)
 	j.awaitNoProblem()
 }
 

@@ -170,7 +170,8 @@ func (j *Job) outcome(ctx context.Context, before, s *bus.Component) (result, in
 	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
 	target, err := j.awaitUnit(ctx, j.runTarget())
 	// A stop after the end of the main process, as by Conflicts=, has interrupted nothing.
-	wasStopped := target.IsDown() && s.Starts < target.Deactivated && target.Deactivated < s.MainExited
+	// The target is active again after a restart: by Restart=, or by a person, whose start the gate may have skipped.
+	wasStopped := (target.IsDown() || s.Restarts == 0) && s.Starts < target.Deactivated && target.Deactivated < s.MainExited
 	wasWatched := err == nil && (target.IsActive() || target.Deactivated > s.Starts)
 	isComplete := wasWatched && s.MainExited > s.Starts && s.Result == "success"
 	switch {
