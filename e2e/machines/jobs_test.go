@@ -61,7 +61,7 @@ func TestSecondDayOfACronJob(t *testing.T) {
 	j := newJobs(t)
 	j.onAll("mkdir -p /etc/cron.d /var/spool/cron/crontabs; rm -f /usr/sbin/sendmail; cp -r /srv/shared/folders/report /etc/report-credentials")
 	j.writeOnAll("/usr/sbin/sendmail", "#!/bin/sh\ncat >> /srv/shared/mail\n")
-	j.writeOnAll("/etc/cron.d/report", strings.ReplaceAll(doccode.Find(t, "jobs", "COORDD_CREDENTIALS="), "0 2 * * *", "* * * * *"))
+	j.writeOnAll("/etc/cron.d/report", strings.ReplaceAll(doccode.Find(t, "jobs", "PATH="), "0 2 * * *", "* * * * *"))
 	j.onAll("touch /srv/shared/hangs; chmod 755 /usr/sbin/sendmail; chmod 644 /etc/cron.d/report; systemctl start cron")
 	runner := j.awaitRun(1)
 
@@ -83,9 +83,10 @@ func TestSecondDayOfACronJob(t *testing.T) {
 // TestSecondDayOfATimer takes one due time through all that an operator does with it.
 func TestSecondDayOfATimer(t *testing.T) {
 	j := newJobs(t)
+	j.writeOnAll("/etc/systemd/system/db.service", "[Service]\nExecStart=/bin/sleep infinity\n")
 	j.writeOnAll("/etc/systemd/system/dump.service", "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo >> /run/dumps'\n")
 	j.writeOnAll("/etc/systemd/system/report.service",
-		"[Unit]\nRequires=dump.service\nAfter=dump.service\n[Service]\nType=oneshot\nExecStart=/usr/local/bin/report\n")
+		"[Unit]\nRequires=db.service dump.service\nAfter=db.service dump.service\n[Service]\nType=oneshot\nExecStart=/usr/local/bin/report\n")
 	j.setTimer("OnBootSec=100d")
 	j.onAll("systemctl enable lock-timer@report; systemctl enable --now report.timer")
 	j.awaitProblem("job_failed", "cannot run on")
@@ -118,13 +119,15 @@ func (j jobs) fireAndCancel() {
 	first := j.awaitRun(1)
 	j.await(j.a, "coordctl locks report | grep -c '^  waiting' | grep -x 2")
 	j.sh(first, "systemctl stop report; systemctl reset-failed")
-	j.sh(j.awaitRun(2), "systemctl restart --no-block report")
+	second := j.awaitRun(2)
+	j.onAll("test $(wc -l < /run/dumps) = 1")
+	j.sh(second, "systemctl restart --no-block db")
 	j.awaitRun(3)
 	j.sh(j.a, "coordctl jobs cancel report")
 	j.awaitJob("cancelled")
 	for _, m := range j.Machines {
 		j.await(m, "systemctl is-active report lock-timer@report lock-run@report.target | grep -cx inactive | grep -x 3")
-		j.expect(j.sh(m, "test $(wc -l < /run/dumps) = 1; journalctl --unit lock-timer@report"), "pulls in dump.service, which")
+		j.expect(j.sh(m, "journalctl --unit lock-timer@report"), "pulls in dump.service, which")
 	}
 	j.awaitRun(3)
 	j.awaitNoProblem()
