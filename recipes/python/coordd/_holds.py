@@ -10,7 +10,7 @@ import inspect
 import itertools
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass
 from types import CodeType, FrameType
@@ -43,13 +43,15 @@ def _statement_frame(caller: FrameType) -> _FrameID | None:
     return None
 
 
-def _find_exit_stack(caller: FrameType) -> weakref.ref[object] | None:
-    """Identify the ExitStack that makes the call, if any. Its queue of callbacks stays the same through pop_all."""
-    for frame in itertools.takewhile(_is_intermediate, stack(caller)):
-        owner = frame.f_locals.get("self")
+def _find_exit_stacks(frames: Iterable[FrameType]) -> Iterator[weakref.ref[object]]:
+    """Identify the ExitStacks whose methods run in the frames. A stack's queue of callbacks survives pop_all."""
+    for frame in frames:
+        module = str(frame.f_globals.get("__name__"))
+        if module.startswith("asyncio."):  # All tasks share the callers of the event loop.
+            return
+        owner = frame.f_locals.get("self") if module == "contextlib" else None
         if isinstance(owner, ExitStack | AsyncExitStack):
-            return weakref.ref(getattr(owner, "_exit_callbacks", owner))
-    return None
+            yield weakref.ref(getattr(owner, "_exit_callbacks", owner))
 
 
 class CallSite:
@@ -59,12 +61,16 @@ class CallSite:
         self.frame = _statement_frame(caller)
         self.actor = current_actor()
         self.begins_statement = enters_with_statement(caller)
-        self._exit_stack = _find_exit_stack(caller)
+        self.is_exit_stack = any(_find_exit_stacks(itertools.takewhile(_is_intermediate, stack(caller))))
+        self._exit_stacks = list(_find_exit_stacks(stack(caller)))
 
-    @property
-    def exit_stack(self) -> object:
-        """The identity of the ExitStack that has made the call, or None if there is none or it is gone."""
-        return self._exit_stack() if self._exit_stack else None
+    def exit_stacks(self) -> list[int]:
+        """Identify the ExitStacks that have led to the call and still exist, the innermost first."""
+        return [id(queue) for reference in self._exit_stacks if (queue := reference()) is not None]
+
+    def is_managed(self) -> bool:
+        """Report whether a with statement or an ExitStack will leave the block that this call has entered."""
+        return self.begins_statement or (self.is_exit_stack and bool(self.exit_stacks()))
 
 
 class Blocks(Generic[T]):
@@ -84,12 +90,12 @@ class Blocks(Generic[T]):
     def leave(self, site: CallSite) -> T | None:
         """Return the value of the block that ends, or None if the caller has entered none, as with ExitStack.push."""
         entries = list(self._open.copy())
-        own: list[CallSite] = []
-        if site.exit_stack is not None:  # An ExitStack ends no block of a statement or of another ExitStack.
-            own = [entry for entry in entries if entry.exit_stack is site.exit_stack]
-            entries = [entry for entry in entries if entry.exit_stack is None and not entry.begins_statement]
-        if not own:
-            own = [entry for entry in entries if entry.frame == site.frame]
+        own = [] if site.is_exit_stack else [entry for entry in entries if entry.frame == site.frame]
+        for exit_stack in site.exit_stacks():
+            own = own or [entry for entry in entries if exit_stack in entry.exit_stacks()]
+        if site.is_exit_stack:  # An ExitStack ends no block of a statement or of another ExitStack.
+            entries = [entry for entry in entries if not entry.is_managed()]
+            own = own or [entry for entry in entries if entry.frame == site.frame]
         if not own:
             own = [entry for entry in entries if entry.actor is site.actor]
         if own:

@@ -135,6 +135,9 @@ class ThreadsTest(unittest.TestCase):
                 return readers.__enter__()
 
             def __exit__(self, *_: object) -> None:
+                self.close()
+
+            def close(self) -> None:
                 readers.__exit__(None)
 
         stack = ExitStack()
@@ -145,6 +148,23 @@ class ThreadsTest(unittest.TestCase):
         self.assertEqual((first.valid, second.valid), (False, True))
         self.on_other_thread(stack.pop_all().close)
         self.assertFalse(second.valid)
+
+    def test_wrapper_cleans_up_with_an_inner_exit_stack(self) -> None:
+        lock = self.lock
+
+        class Failing:
+            def __enter__(self) -> None:
+                lock.__enter__()
+                with ExitStack() as cleanup:
+                    cleanup.push(lock)
+                    raise ValueError
+
+            def __exit__(self, *_: object) -> None:
+                lock.__exit__(None)
+
+        with ExitStack() as stack:
+            self.assertRaises(ValueError, stack.enter_context, Failing())
+        self.client.lock(self.id(), wait=0).acquire().release()
 
     def test_job_does_not_release_for_an_earlier_job_of_its_thread(self) -> None:
         hold = self.on_other_thread(self.lock.acquire)
