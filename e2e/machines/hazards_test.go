@@ -15,7 +15,8 @@ func TestSecondDayHazardsOfServices(t *testing.T) {
 	s.reportMissingInstance()
 	s.reportDependencies()
 	s.reportEscapedDaemons()
-	s.reportUntracedDaemon()
+	s.reportUntracedDaemon("/usr/local/bin/start-daemon")
+	s.reportUntracedDaemon(`sh -c 'su - daemon -s /bin/sh -c "sleep 2d" &'`)
 }
 
 // runRemedies runs the quoted commands of coordctl status that have a beginning.
@@ -91,8 +92,8 @@ func (s *services) reportEscapedDaemons() {
 }
 
 // reportUntracedDaemon has a daemon on the standby whose session has no label, like one from before the election.
-func (s *services) reportUntracedDaemon() {
-	s.sh(s.a, "systemd-run --wait env -i /usr/local/bin/start-daemon")
+func (s *services) reportUntracedDaemon(start string) {
+	s.sh(s.a, "systemd-run --remain-after-exit env -i "+start)
 	s.awaitProblem("service_not_confined", "su has left a daemon")
 	s.runRemedies("systemctl stop session-", s.a)
 	s.await(s.c, servicesAreOK)

@@ -40,7 +40,7 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 	}
 	if len(untraced) > 0 {
 		hazards = append(hazards, fmt.Sprintf("su has left a daemon in %s. If it belongs to this service, use User= instead of su, "+
-			"and run 'systemctl stop %[1]s'. Otherwise start it again with XDG_SESSION_DESKTOP=other in the environment of su",
+			"run 'systemctl stop %[1]s' and restart the service. Otherwise start it again with XDG_SESSION_DESKTOP=other in the environment of su",
 			untraced[0])) // each needs a decision of its own
 	}
 	if u.isUnstoppable(ctx, s) {
@@ -66,11 +66,17 @@ func (u *Unit) sessionLabel() string {
 	return leaderTemplate + "@" + strings.ReplaceAll(u.short(), `\`, "%") // logind refuses a backslash
 }
 
-// isUntraced reports whether su or a similar program has opened a session without a label, and has exited. The service may have
-// done that before its election, or with an emptied environment. The su of a person stays in the session of the login.
-func isUntraced(session bus.Session) bool {
+// isUntraced reports whether su or a similar program has opened a session without a label, and left a daemon there: su has exited,
+// or runs in the background. The service may have done that before its election, or with an emptied environment.
+// The su of a person stays in the session of the login, and that of a cron job has a parent that waits for it.
+func (u *Unit) isUntraced(session bus.Session) bool {
+	const initPID = 1
 	switchesUser := slices.Contains([]string{"su", "su-l", "runuser", "runuser-l", "sudo", "sudo-i"}, session.Service)
-	return switchesUser && session.Desktop == "" && session.State == "closing"
+	if !switchesUser || session.Desktop != "" {
+		return false
+	}
+	isOfSession := func(cgroup string) bool { return filepath.Base(cgroup) == session.Scope }
+	return session.State == "closing" || slices.ContainsFunc(u.Systemd.CgroupsOfChildren(initPID), isOfSession)
 }
 
 // escapedScopes returns the scopes of sessions that still have a process: those that the service has opened in any term, and those
@@ -88,7 +94,7 @@ func (u *Unit) escapedScopes(ctx context.Context) (own, untraced []string) {
 		case time.Since(session.Since).Abs() < surveyInterval:
 		case session.Desktop == u.sessionLabel() && hasProcesses(session.Scope):
 			own = append(own, session.Scope)
-		case isUntraced(session) && hasProcesses(session.Scope):
+		case u.isUntraced(session) && hasProcesses(session.Scope):
 			untraced = append(untraced, session.Scope)
 		}
 	}
