@@ -348,7 +348,9 @@ func TestSecondDayOfAptUpgradeUnitRemembersABrokenService(t *testing.T) {
 	u.cutPower()
 	await(t, u.m, "systemctl is-failed app")
 	u.step("install", "", "failed", "app.service")
-	publish("3", "exec sleep infinity")
+	publish("3", "sleep 1") // systemd sees no failure
+	u.step("install", "", "failed", "app.service")
+	publish("4", "exec sleep infinity")
 	u.step("install", "", "succeeded")
 	u.sh("systemctl is-active app")
 }

@@ -41,8 +41,8 @@ type PackageManager interface {
 // PackageManager is [pkgmanager.Local].
 func (h *Host) PackageManager(unit string) PackageManager { return pkgmanager.Local(unit) }
 
-// HasFailed is [bus.Unit.HasFailed] for a service of this machine.
+// HasFailed is [bus.Service.HasDied] for a service of this machine.
 func (h *Host) HasFailed(ctx context.Context, service string) (bool, error) {
-	unit, err := bus.Systemd{}.Unit(ctx, service)
-	return unit.HasFailed(), err
+	state, err := bus.Systemd{}.Service(ctx, service)
+	return state.HasDied(), err
 }

@@ -233,3 +233,15 @@ func (u *Unit) HasFailed() bool {
 	isCrashing := u.Sub == "auto-restart" && u.Result != "success"
 	return u.Load == "loaded" && (u.Active == "failed" || isCrashing)
 }
+
+// HasEnded reports whether a daemon is down, and neither a trigger nor a condition explains that.
+func (s *Service) HasEnded() bool {
+	return s.Load == "loaded" && s.IsDown() && !s.OneShot && len(s.Triggers) == 0 && len(s.Needs) == 0
+}
+
+// HasDied reports whether a service has failed, or has ended although another unit wants it. systemd sees no failure
+// if a daemon exits with 0, or has no main process.
+func (s *Service) HasDied() bool {
+	isWanted := len(s.WantedBy) > 0 || len(s.RequiredBy) > 0
+	return s.HasFailed() || (isWanted && s.HasEnded())
+}

@@ -62,11 +62,13 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 		return err
 	}
 	for name, state := range earlier {
-		if state.HasFailed() {
+		// A service that has survived the last update may have been stopped on purpose since.
+		if state.HasFailed() || (state.HasDied() && slices.Contains(watch.last.MustRun, name)) {
+			watch.mustRun[name] = state
 			w.warn("cannot start "+name+" again", w.startAgain(ctx, name))
 		}
 	}
-	suspects, err := disturbedSince(ctx, watch.mustRun)
+	suspects, err := disturbedSince(ctx, watch.mustRun, (*bus.Service).HasDied)
 	if err != nil {
 		return err
 	}
@@ -74,7 +76,7 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 	w.report.Restarted = restarted
 	for round := 0; round < settleRounds && mayRecover(suspects); round++ {
 		time.Sleep(settleTime)
-		if suspects, err = disturbedSince(ctx, suspects); err != nil {
+		if suspects, err = disturbedSince(ctx, suspects, hasNotLasted); err != nil {
 			return err
 		}
 	}
@@ -86,15 +88,18 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 	return nil
 }
 
-// disturbedSince returns the current state of the services that have failed, or have been started again.
-func disturbedSince(ctx context.Context, before map[string]bus.Service) (map[string]bus.Service, error) {
+// disturbedSince returns the current state of the services that are dead, or have been started again.
+func disturbedSince(ctx context.Context, before map[string]bus.Service, isDead func(*bus.Service) bool) (map[string]bus.Service, error) {
 	now, err := readServices(ctx, slices.Collect(maps.Keys(before)))
 	maps.DeleteFunc(now, func(name string, state bus.Service) bool {
 		isRestarted := !state.IsDown() && state.Invocation != before[name].Invocation
-		return !isRestarted && !state.HasFailed()
+		return !isRestarted && !isDead(&state)
 	})
 	return now, err
 }
+
+// hasNotLasted judges a service that has just been restarted, and so must run even if no unit wants it.
+func hasNotLasted(s *bus.Service) bool { return s.HasFailed() || s.HasEnded() }
 
 func mayRecover(services map[string]bus.Service) bool {
 	for _, state := range services {
