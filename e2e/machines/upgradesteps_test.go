@@ -354,3 +354,12 @@ func TestSecondDayOfAptUpgradeUnitRemembersABrokenService(t *testing.T) {
 	u.step("install", "", "succeeded")
 	u.sh("systemctl is-active app")
 }
+
+func TestSecondDayOfAptUpgradeUnitAcceptsAPollingWorker(t *testing.T) {
+	u := newAptUnit(t)
+	u.m.WriteFile("/etc/systemd/system/worker.service", "[Service]\nExecStart=/bin/sleep 3\nRestart=always\nRestartSec=500ms\n")
+	u.sh("dpkg --install " + publishDeb(t, u.m, deb{name: "app", version: "1"}) + "; systemctl start worker")
+	publishDeb(t, u.m, deb{"app", "2", "", map[string]string{"DEBIAN/postinst": "#!/bin/sh\nsystemctl restart worker\n"}})
+	await(t, u.m, "test $(systemctl show --value -p NRestarts worker) -gt 0")
+	u.step("install", "", "succeeded")
+}

@@ -21,8 +21,9 @@ const (
 	stateDir     host.StateDir = "/var/lib/locksmith-upgrade"
 	servicesFile               = "services.json"
 
-	settleTime   = 5 * time.Second // for which a service must keep running
-	settleRounds = 6               // for a service that systemd starts again, as after the restart of its database
+	settleTime   = 5 * time.Second       // for which a service must keep running
+	settlePoll   = 50 * time.Millisecond // half of the default of RestartSec=
+	settleRounds = 6                     // for a service that systemd starts again, as after the restart of its database
 )
 
 // serviceNotes is what an update tells the next one, which may mend a service and must then start it.
@@ -75,7 +76,7 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 	restarted := slices.Sorted(maps.Keys(suspects))
 	w.report.Restarted = restarted
 	for round := 0; round < settleRounds && mayRecover(suspects); round++ {
-		time.Sleep(settleTime)
+		watch.settle(ctx, suspects)
 		if suspects, err = disturbedSince(ctx, suspects, hasNotLasted); err != nil {
 			return err
 		}
@@ -86,6 +87,22 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 		return fmt.Errorf("these services do not start after the update: %s", strings.Join(broken, ", "))
 	}
 	return nil
+}
+
+// settle waits for settleTime. It deletes from suspects the workers that exit and start again by design: systemd has
+// restarted them before the update too, and they are seen to exit cleanly.
+func (watch serviceWatch) settle(ctx context.Context, suspects map[string]bus.Service) {
+	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	defer cancel()
+	for ; ctx.Err() == nil; time.Sleep(settlePoll) {
+		maps.DeleteFunc(suspects, func(name string, _ bus.Service) bool {
+			if watch.mustRun[name].Restarts == 0 {
+				return false
+			}
+			state, err := bus.Systemd{}.Unit(ctx, name)
+			return err == nil && state.Sub == "auto-restart" && state.Result == "success"
+		})
+	}
 }
 
 // disturbedSince returns the current state of the services that are dead, or have been started again.
