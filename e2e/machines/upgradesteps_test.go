@@ -216,6 +216,12 @@ func TestAptUpgradeUnitReportsWhatItKeeps(t *testing.T) {
 	u.wantList(report.KeptConfigs, "/etc/app.conf")
 	u.wantOutput("12111", "dpkg-query", "--show", "--showformat=${Version}")
 	u.wantList(u.step("install", "", "succeeded").KeptConfigs)
+
+	u.sh("! systemd-run --wait --unit=dead false")
+	u.step("record", "empty", "succeeded")
+	for _, step := range []string{"download", "install"} {
+		u.wantList(u.step(step, "empty", "succeeded").Warnings, "failed services have not tried the update: dead.service")
+	}
 }
 
 // createSmallBoot gives a machine apt's rule for kernels, and a /boot with room for four kernels of [publishKernel].

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -86,7 +87,23 @@ func (w *worker) checkServices(ctx context.Context, watch serviceWatch) error {
 	if len(broken) > 0 {
 		return fmt.Errorf("these services do not start after the update: %s", strings.Join(broken, ", "))
 	}
+	w.warnOfFailedServices(ctx)
 	return nil
+}
+
+// warnOfFailedServices names the services that were dead before the update, perhaps from an upgrade by hand.
+func (w *worker) warnOfFailedServices(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, busTimeout)
+	defer cancel()
+	failed, err := bus.Systemd{}.Failed(ctx)
+	w.warn("cannot list the failed services", err)
+	failed = slices.DeleteFunc(failed, func(unit string) bool {
+		return !strings.HasSuffix(unit, ".service") || strings.HasPrefix(unit, "locksmith-")
+	})
+	if len(failed) > 0 {
+		slices.Sort(failed)
+		w.warn("failed services have not tried the update", errors.New(strings.Join(failed, ", ")))
+	}
 }
 
 // settle waits for settleTime. It deletes from suspects the workers that exit and start again by design: systemd has
