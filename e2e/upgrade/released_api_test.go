@@ -18,6 +18,8 @@ var harmless = regexp.MustCompile(strings.Join([]string{
 	`old is comparable, new is not`,      // a struct of options gets a func field; programs do not compare options
 	`^kvcore\.Format: value changed`,     // it counts the formats
 	`^proto/\w+\.\w+Client\.\w+: added$`, // a service gets a method; only generated code implements its client
+
+	`^- package github\.com/coordd/coordd: removed$`, // the root had only tests, so nobody could import it
 }, "|"))
 
 // TestReleasedGoAPI checks that programs for the importable packages of the last release still compile.
