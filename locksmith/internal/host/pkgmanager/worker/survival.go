@@ -20,7 +20,7 @@ import (
 
 const (
 	stateDir     host.StateDir = "/var/lib/locksmith-upgrade"
-	servicesFile               = "services.json"
+	servicesFile string        = "services.json"
 
 	settleTime   = 5 * time.Second       // for which a service must keep running
 	settlePoll   = 50 * time.Millisecond // half of the default of RestartSec=
