@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/locksmith/internal/agent/presence"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
@@ -596,12 +598,12 @@ func reportsStatus(w *world) {
 	if s := status(); s.State != "blocked" || len(s.Blocked) != 1 || s.Blocked[0] != "inhibitor: apt (pid 4) blocks shutdown" || !s.Since.Equal(w.now) {
 		w.Errorf("the status with a blocker is %+v", s)
 	}
-	revision := func() int64 {
-		s, err := w.group.State(w.Context())
-		if err != nil {
-			w.Fatal(err)
+	revision := func() int64 { // not that of the store, which also rises when the lease of another test expires
+		last, err := w.client.Get(w.Context(), "test/"+w.Name(), clientv3.WithLastRev()...)
+		if err != nil || len(last.Kvs) == 0 {
+			w.Fatalf("cannot read the group's last write: %v", err)
 		}
-		return s.Revision
+		return last.Kvs[0].ModRevision
 	}
 	was := revision()
 	w.steps(Blocked)
