@@ -51,6 +51,8 @@ type ServiceReport struct {
 	IsMasked bool   `json:"masked,omitempty"` // an operator keeps the machine out of the election
 	// Failure says why the service does not work on this machine, or did not at the last try. It lasts until any machine runs it.
 	Failure string `json:"failure,omitempty"`
+	// IsStable says of a leader that the service has run for a minute, and has not crashed in the last one.
+	IsStable bool `json:"stable,omitempty"`
 	// FailedParts names the parts that have failed on a leader whose service goes on.
 	FailedParts string `json:"failed_parts,omitempty"`
 	// FailedCleanup says what a stop may have left on the machine, such as a mount or an address.

@@ -137,8 +137,8 @@ func hazardOf(s recipes.Service, c recipes.ServiceCandidate) string {
 	}
 	for _, p := range places {
 		if instance, isUnit := strings.CutSuffix(p.Holder.Reason, ".service"); isUnit && p.Lease == c.Lease && c.Report.Unit == "" {
-			return "lock-leader@ still runs an earlier release, which knows neither parts nor failed stops. Upgrade locksmith, " +
-				"and run on the standbys and then on the leader, which hands over: systemctl restart " + input.ShellWord("lock-leader@"+instance)
+			return "lock-leader@ still runs an earlier release, which knows neither parts nor failed stops, and does not try new versions. " +
+				"Upgrade locksmith, and run on the standbys and then on the leader, which hands over: systemctl restart " + input.ShellWord("lock-leader@"+instance)
 		}
 	}
 	return c.Report.Hazard

@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -100,6 +101,24 @@ func TestSecondServiceRefuses(t *testing.T) {
 				t.Errorf("the agent has called %q, want no hooks", w.machine.calls)
 			}
 		})
+	}
+}
+
+func TestFailureOnASuccessorFailsTheUpdate(t *testing.T) {
+	w := newLeader(t)
+	w.follows()
+	w.allowUpdates()
+	w.candidate.Set(func(s *standbytest.State) { s.Refusal, s.HasFailedElsewhere = "it has failed on b", true })
+	r := w.startRollout(rollout.Request{Update: true})
+	w.settle()
+	w.reported(r, rollout.Failed, "it has failed on b")
+	w.hasNotFailed()
+
+	w.candidate.Set(func(s *standbytest.State) { s.Refusal = "" })
+	w.now = w.now.Add(2 * time.Hour)
+	w.settle()
+	if len(w.machine.calls) > 0 {
+		t.Errorf("the agent has called %q without a retry", w.machine.calls)
 	}
 }
 

@@ -154,6 +154,11 @@ func (a *Agent) obeyHandover(ctx context.Context, clock func() time.Time, verdic
 	if ctx.Err() != nil {
 		return false
 	}
+	if verdict.FailsUpdate {
+		a.participant.Fail(verdict.Refusals[0], clock())
+		a.abort(clock(), Idle, verdict.Refusals...)
+		return false
+	}
 	if len(verdict.Refusals) > 0 {
 		a.abortBlocked(clock(), verdict.Refusals)
 		return false

@@ -21,7 +21,7 @@ const leaderTemplate = "lock-leader"
 // Why a turn ends without a failure.
 var (
 	errStopping  = errors.New("lock-leader@ was stopped")
-	errWithdrawn = errors.New("withdrawn for a reboot")
+	errWithdrawn = errors.New("withdrawn for a reboot or an update")
 )
 
 // Candidate runs a unit while this machine leads its election. In each session, it takes one turn after the other:
@@ -51,6 +51,7 @@ type Candidate struct {
 	endTurn   context.CancelCauseFunc // nil between two turns
 	withdrawn withdrawals
 	refusal   refusal
+	failedAt  time.Time // when the service has last failed here; zero once it has been stable here
 	parts     []string
 	report    recipes.ServiceReport
 }

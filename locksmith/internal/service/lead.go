@@ -109,18 +109,27 @@ func (l *leader) run(inSession, turn context.Context) {
 
 // leave tells the others not to count on this machine while it stops. The stop must not wait for the store.
 func (l *leader) leave(why error, ran time.Duration) {
+	if isFailure(why) {
+		l.noteFailure(why, ran)
+	}
 	l.leaving.Go(func() {
+		if isFailure(why) { // whoever finds the machine not ready must find the failure too
+			l.publish(context.Background())
+		}
 		_ = l.store.Leave(context.Background(), reportText(why.Error())) // the end of the session says the same
 	})
-	if !isFailure(why) {
-		return
-	}
+}
+
+func (l *leader) noteFailure(why error, ran time.Duration) {
 	if ran >= healthyTime {
 		l.backOff = 0
 	}
 	l.backOff = min(max(2*l.backOff, minBackOff), maxBackOff)
 	l.lastFailure = why
 	l.setFailure(why.Error())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failedAt = time.Now()
 }
 
 // stopCleanly returns nil if another machine may start the service.
@@ -223,6 +232,7 @@ func (l *leader) watch(ctx context.Context) error {
 	}
 	started := time.Now()
 	m := l.newMonitor()
+	defer l.setStable(false)
 	asked := l.term.hold.ReleaseAsked()
 	isReported := false
 	for {
@@ -247,6 +257,7 @@ func (l *leader) watch(ctx context.Context) error {
 			}
 			return l.blame(ctx, err)
 		}
+		l.setStable(m.isStable && isReported)
 		switch why, remedy := l.whyNothingRuns(ctx, s); {
 		case why != "":
 			l.setStatus(standby.Leading, "leading since %s, but %s", clockTime(l.began), why)

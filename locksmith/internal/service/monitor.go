@@ -46,6 +46,8 @@ type monitor struct {
 	waitsSince   time.Time     // since when its start may have waited for units outside the set
 	activeSince  time.Time     // zero unless it works
 	isRunning    bool          // this invocation has settled, and has passed its check
+	firstRunning time.Time     // when isRunning first held
+	isStable     bool          // it has run for stableTime, and has no crash that is not forgiven
 	nextCheck    time.Time
 	failedChecks int
 }
@@ -57,6 +59,7 @@ func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time
 	isIdle := main.IsDown() && main.Active == "inactive" && hasSucceeded && (isTask(main) || isListening(s))
 	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.Sub == "start")
 	m.observe(s, works, hasSucceeded, now)
+	defer m.updateStability(now) // after the check
 	switch part := failedVitalPart(s); {
 	case hasFailed(main):
 		return failure{fmt.Errorf("%s is %s", m.unit, main.Unit)}
@@ -104,6 +107,19 @@ func (m *monitor) observe(s *set, works, hasSucceeded bool, now time.Time) {
 	}
 	m.invocation = main.Invocation
 	m.restarts = main.Restarts
+}
+
+// updateStability keeps a service stable between two batches, and during a restart by hand.
+func (m *monitor) updateStability(now time.Time) {
+	if m.isRunning && m.firstRunning.IsZero() {
+		m.firstRunning = now
+	}
+	switch {
+	case m.crashes > 0 || m.failedChecks > 0:
+		m.isStable = false
+	case m.isRunning && now.Sub(m.firstRunning) >= stableTime:
+		m.isStable = true
+	}
 }
 
 // stableTimeOf is shorter than stableTime for a service that RuntimeMaxSec= ends before then, which systemd counts as a failure.

@@ -156,4 +156,17 @@ func (c *Candidate) setFailure(why string) {
 	c.changeReport(func(r *recipes.ServiceReport) { r.Failure = reportText(why) })
 }
 
+// setStable reports whether the service is stable here.
+func (c *Candidate) setStable(is bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if is {
+		c.failedAt = time.Time{}
+	}
+	if is != c.report.IsStable {
+		c.report.IsStable = is
+		c.wakeSurveyor()
+	}
+}
+
 func reportText(text string) string { return line.Of(text, recipes.MaxReasonBytes) }

@@ -128,6 +128,14 @@ func WhyNotReady(c recipes.ServiceCandidate) string {
 
 // Withdraw implements [standby.Candidate]. It returns when another machine runs the service.
 func (c *Candidate) Withdraw(ctx context.Context, purpose standby.Purpose) (standby.Status, func(atOnce bool), error) {
+	if purpose == standby.ForUpdate {
+		return c.withdrawForUpdate(ctx)
+	}
+	return c.withdraw(ctx, c.awaitSuccessor)
+}
+
+// withdraw leaves the election, and returns to it if the status of await has Needed.
+func (c *Candidate) withdraw(ctx context.Context, await func(context.Context) standby.Status) (standby.Status, func(bool), error) {
 	status, err := c.beginWithdrawal(ctx)
 	if err != nil || status.Needed != "" {
 		return status, nil, err
@@ -136,56 +144,32 @@ func (c *Candidate) Withdraw(ctx context.Context, purpose standby.Purpose) (stan
 		return status, func(bool) {}, nil
 	}
 	hasLed := status.State == standby.Leading
-	isBroken := status.State == standby.BackingOff || (hasLed && status.IsDown) // it has no working version to keep
-	var service *recipes.Service
-	poll(ctx, func() bool {
-		status, service = c.readStatus(ctx)
-		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || status.State == standby.Withdrawn && isRunning(service)
-	})
-	triesSuccessor := purpose == standby.ForUpdate && !isBroken && (hasLed || !hasStableLeader(service))
-	if triesSuccessor && status.Needed == "" {
-		status = c.awaitStableSuccessor(ctx)
-	}
-	// A leader whose stop has failed has refused already.
-	if hasLed && status.Needed != "" && status.State != standby.Leading {
+	status = await(ctx)
+	// A leader whose stop has failed has refused already, and only an operator repeats an update that has failed.
+	if hasLed && status.Needed != "" && status.State != standby.Leading && !status.HasFailedElsewhere {
 		c.setRefusal(refusal{status.Needed, time.Now().Add(refusalTime)})
 	}
 	if ctx.Err() != nil || status.Needed != "" {
 		c.endWithdrawal(true)
 		return status, nil, ctx.Err()
 	}
+	c.setRefusal(refusal{})
 	return status, c.endWithdrawal, nil
 }
 
-// hasStableLeader reports whether a machine has run the service for stableTime. s may be nil.
-func hasStableLeader(s *recipes.Service) bool {
-	return s != nil && isRunning(s) && s.Leading() != nil && time.Since(s.Leading().RunningSince) >= stableTime
-}
-
-// awaitStableSuccessor returns when one other machine has run the service for stableTime, or with Needed if it fails there.
-// Standbys install a new version without running it, so this machine may have the last one that works.
-func (c *Candidate) awaitStableSuccessor(ctx context.Context) (status standby.Status) {
-	var successor recipes.ServiceCandidate
-	since := time.Now()
+// awaitSuccessor returns when another machine runs the service, or if that is not worth waiting for.
+func (c *Candidate) awaitSuccessor(ctx context.Context) (status standby.Status) {
 	poll(ctx, func() bool {
 		var service *recipes.Service
-		if status, service = c.readStatus(ctx); service == nil { // a short outage of the store is no failure
-			return time.Since(since) >= 2*stableTime
-		}
-		for _, other := range service.Candidates {
-			if other.Lease == successor.Lease && other.Report.Failure != "" {
-				status.Needed = line.Of("it has failed on "+other.Host+": "+other.Report.Failure, maxStatusBytes) +
-					". If its new version is at fault, first cancel the rollout and start one with a fixed package"
-			}
-		}
-		if leading := service.Leading(); status.IsDown {
-			since = time.Now()
-		} else if leading != nil && leading.Lease != successor.Lease && leading.Report.Failure == "" {
-			successor, since = *leading, time.Now()
-		}
-		return status.Needed != "" || status.IsSole || time.Since(since) >= stableTime
+		status, service = c.readStatus(ctx)
+		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || hasMoved(status, service)
 	})
 	return status
+}
+
+// hasMoved reports whether a machine that withdraws has ended its turn, and another one runs the service.
+func hasMoved(status standby.Status, s *recipes.Service) bool {
+	return status.State == standby.Withdrawn && isRunning(s)
 }
 
 // beginWithdrawal opens a withdrawal, unless it fails or the status has Needed or IsSole.

@@ -31,6 +31,8 @@ func In(dir standby.Dir) Candidates { return Candidates{&dir} }
 type Verdict struct {
 	Refusals reason.List // why the machine must stay up
 	Warnings reason.List // the services that are down while it is
+	// FailsUpdate says that the service has failed on a successor. Another attempt would only interrupt it again.
+	FailsUpdate bool
 }
 
 // Check asks whether the services can spare the machine. It changes nothing.
@@ -53,7 +55,9 @@ func (c Candidates) each(request func(unit string) (standby.Status, error)) (v V
 		case err != nil:
 			return refusal(unit, fmt.Sprintf("%s may need this machine: %v", unit, err))
 		case status.Needed != "":
-			return refusal(unit, fmt.Sprintf("%s needs this machine: %s", unit, status.Needed))
+			v = refusal(unit, fmt.Sprintf("%s needs this machine: %s", unit, status.Needed))
+			v.FailsUpdate = status.HasFailedElsewhere
+			return v
 		case status.IsSole:
 			v.Warnings = append(v.Warnings, about(unit, reason.SoleCandidate, unit+" has no other candidate, and is down while this machine is"))
 		}

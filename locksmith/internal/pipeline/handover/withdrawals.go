@@ -3,13 +3,12 @@ package handover
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 )
 
 // Timeout limits [Withdrawals.Renew]. A service that needs longer to stop goes on stopping, and a later attempt finds it moved.
-const Timeout = 5 * time.Minute
+const Timeout = standby.WithdrawTimeout
 
 // Withdrawals keep a machine out of the elections of its services. Only one goroutine may use them.
 type Withdrawals struct {

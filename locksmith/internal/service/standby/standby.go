@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // Dir has a directory for each service, named like the instance of lock-leader@. The zero Dir is that of the shipped units.
@@ -55,6 +56,8 @@ type Status struct {
 	Text  string `json:"text"` // for operators, as in systemctl status
 	// Needed says why the machine must not go down: it leads or is ready, and none of the other candidates is known to be.
 	Needed string `json:"needed,omitempty"`
+	// HasFailedElsewhere comes with Needed: the machine has withdrawn for an update, and the service has then failed on another one.
+	HasFailedElsewhere bool `json:"failed_elsewhere,omitempty"`
 	// IsSole says that no other machine is a candidate. So the service is down while this one is.
 	IsSole bool `json:"sole,omitempty"`
 	// IsDown says that no machine runs the service.
@@ -145,6 +148,9 @@ func (d Dir) Ask(ctx context.Context, unit string) (Status, error) {
 	defer c.Close()
 	return c.call(ctx, request{Do: ask})
 }
+
+// WithdrawTimeout is how long callers wait for [Dir.Withdraw]. The candidate goes on after that.
+const WithdrawTimeout = 5 * time.Minute
 
 // Withdrawal keeps a machine from being a candidate. It lasts until Resume, or for a minute after Close or the end of this
 // process. So it outlasts a command that has asked for a reboot, and a restart of the agent.

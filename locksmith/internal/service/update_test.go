@@ -1,0 +1,171 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// crash ends the service, and restarts it as Restart= does.
+func (h *host) crash() {
+	h.with(func() {
+		h.service.Restarts++
+		h.service.Invocation += "r"
+	})
+}
+
+// crashEvery gives machines a version that crashes whenever it has run for a time, until repair is called.
+func (f *fleet) crashEvery(life time.Duration, hosts ...*host) (repair func()) {
+	ctx, cancel := context.WithCancel(f.Context())
+	var crashing sync.WaitGroup
+	for _, h := range hosts {
+		crashing.Go(func() {
+			for retry.Until(ctx, time.Second, h.isActive) && retry.Sleep(ctx, life) {
+				h.crash()
+			}
+		})
+	}
+	f.Cleanup(crashing.Wait)
+	return cancel
+}
+
+// askToUpdate also makes the machine a candidate again.
+func (f *fleet) askToUpdate(h *host) (status standby.Status, isGranted bool) {
+	status, end, err := h.candidate.Withdraw(f.Context(), standby.ForUpdate)
+	must.Succeed(err)
+	if end != nil {
+		end(true)
+	}
+	return status, end != nil
+}
+
+func TestUpdateKeepsTheLastVersionThatWorks(t *testing.T) {
+	for _, size := range []int{2, 4} {
+		for _, life := range []time.Duration{5 * time.Second, 25 * time.Second, 55 * time.Second} {
+			t.Run(fmt.Sprint(size, " machines, ", life), func(t *testing.T) {
+				inFleet(t, func(f *fleet) {
+					all := f.candidates(size)
+					repair := f.crashEvery(life, all[1:]...)
+					if status, isGranted := f.askToUpdate(all[0]); isGranted || !status.HasFailedElsewhere {
+						f.Fatalf("the service crashes on the standbys, and the leader answers %+v", status)
+					}
+					if status, isGranted := f.askToUpdate(all[0]); isGranted {
+						f.Fatalf("a retry is granted: %+v", status)
+					}
+					f.wantLeader(10*time.Minute, all[0])
+					repair()
+					if status, isGranted := f.askToUpdate(all[0]); !isGranted {
+						f.Errorf("after the repair, the leader answers %+v", status)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestUpdateFailsIfTheSuccessorCannotStart(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		inFleet(t, func(f *fleet) {
+			all := f.candidates(size)
+			all[1].with(func() { all[1].isBroken = true })
+			if status, _ := f.askToUpdate(all[0]); !status.HasFailedElsewhere || !strings.Contains(status.Needed, "is failed") {
+				f.Errorf("the leader of %d machines answers %+v", size, status)
+			}
+		})
+	}
+}
+
+func TestOneCrashOnlyDelaysAnUpdate(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(2)
+		time.Sleep(stableTime)
+		began := time.Now()
+		time.AfterFunc(stableTime/2, all[1].crash)
+		if status, isGranted := f.askToUpdate(all[0]); !isGranted || time.Since(began) < stableTime*3/2 {
+			f.Errorf("after %v, the leader answers %+v", time.Since(began), status)
+		}
+	})
+}
+
+func TestServiceThatCrashesEverywhereCanBeRepaired(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(3)
+		f.crashEvery(25*time.Second, all...)
+		for _, state := range []standby.State{standby.Leading, standby.Ready} {
+			if got := all[0].candidate.Status(f.Context()); got.State != state {
+				f.Fatalf("the machine is %+v, want %s", got, state)
+			}
+			if status, isGranted := f.askToUpdate(all[0]); !isGranted {
+				f.Errorf("in the state %s, the machine refuses its repair: %+v", state, status)
+			}
+			time.Sleep(2 * minBackOff)
+		}
+	})
+}
+
+func TestFailureThatNobodyHearsIsNotRepeatedAtOnce(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(2)
+		all[0].with(func() { all[0].stopTime = standby.WithdrawTimeout })
+		f.crashEvery(5*time.Second, all[1])
+		f.askToUpdate(all[0])
+		f.wantLeader(2*stableTime, all[0])
+		if status := all[0].candidate.Status(f.Context()); !strings.Contains(status.Needed, "last handover has failed") {
+			f.Errorf("the leader would interrupt its service again: %+v", status)
+		}
+	})
+}
+
+func TestRestartedAgentStillWaitsForAStableSuccessor(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		leader := f.candidates(3)[0]
+		time.Sleep(stableTime)
+		began := time.Now()
+		interrupted, cancel := context.WithTimeout(f.Context(), stableTime/2)
+		defer cancel()
+		if _, _, err := leader.candidate.Withdraw(interrupted, standby.ForUpdate); err == nil {
+			f.Fatal("the interrupted withdrawal succeeds")
+		}
+		if status, isGranted := f.askToUpdate(leader); !isGranted || time.Since(began) < stableTime {
+			f.Errorf("%v after the handover, the machine answers %+v", time.Since(began), status)
+		}
+	})
+}
+
+func TestOnlyTheUpdateOfALeaderWaitsForAStableSuccessor(t *testing.T) {
+	for _, test := range []struct {
+		machine int
+		purpose standby.Purpose
+		waits   bool
+	}{{0, standby.ForUpdate, true}, {0, standby.ForReboot, false}, {1, standby.ForUpdate, false}} {
+		inFleet(t, func(f *fleet) {
+			all := f.candidates(2)
+			time.Sleep(stableTime)
+			began := time.Now()
+			status, end, err := all[test.machine].candidate.Withdraw(f.Context(), test.purpose)
+			if took := time.Since(began); end == nil || (took >= stableTime) != test.waits {
+				f.Errorf("%+v: the withdrawal returns %+v, %v after %v", test, status, err, took)
+			}
+		})
+	}
+}
+
+func TestUpdateAfterAMoveWaitsForAStableSuccessor(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		uninvolved := f.candidates(3)[2].candidate // it knows as little as one that was restarted
+		time.Sleep(stableTime)
+		began := time.Now()
+		must.Succeed(f.move())
+		status, end, err := uninvolved.Withdraw(f.Context(), standby.ForUpdate)
+		if took := time.Since(began); end == nil || took < stableTime {
+			f.Errorf("the withdrawal returns %+v, %v after %v", status, err, took)
+		}
+	})
+}
