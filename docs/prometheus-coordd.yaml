@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: Run systemctl status coordd there. If the machine waits for a decision, that says what to do. Otherwise start it, or replace the member.
+      - alert: CoorddMemberLost
+        # That is longer than a reboot takes.
+        expr: up{job="coordd"} == 0
+        for: 20m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has not answered for 20 minutes, and the cluster may not survive another loss"
+          action: coordctl status says how many more members may fail. Start the member, or replace it and take it out of the targets.
       - alert: CoorddClusterDown
         # The other alerts that page need a member that reports.
         expr: count by (job) (up{job="coordd"}) unless on (job) etcd_server_has_leader

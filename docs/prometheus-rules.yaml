@@ -38,6 +38,21 @@ groups:
         annotations:
           summary: A machine of group {{ $labels.group }} is missing, and not for a reboot
           action: locksmithctl --group {{ $labels.group }} plan shows which. Repair it, or remove it with 'locksmithctl forget'.
+      - alert: RebootMachineLost
+        expr: max by (group) (locksmith_machines_missing) > 0
+        for: 20m
+        labels: {severity: page}
+        annotations:
+          summary: A machine of group {{ $labels.group }} has been missing for 20 minutes, and not for a reboot
+          action: locksmithctl --group {{ $labels.group }} plan shows which. Repair it, or remove it with 'locksmithctl forget'.
+      - alert: RebootMachineNotBack
+        # A machine with a slot is not missing, and without its agent nothing records a failure.
+        expr: up == 0 and on (job, instance) last_over_time(locksmithd_slot_held_seconds[1d]) > 0
+        for: 20m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has not returned from its update or reboot for 20 minutes"
+          action: Look at its console. It keeps its slot, so that no other machine follows it into the same fault.
       - alert: RebootBlockedByService
         # The series is absent for a moment during each check.
         expr: max_over_time(locksmithd_blocked{blocker="standby"}[2m]) > 0
@@ -45,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot hand over an elected service, so it neither updates nor reboots"
-          action: locksmithctl plan on the machine says why. After a patch night, it may have the last version of the service that works.
+          action: locksmithctl plan on the machine says why.
       - alert: RebootsPaused
         expr: max by (group) (locksmith_slots_paused) == 1
         for: 1h

@@ -255,6 +255,20 @@ tests:
             exp_annotations:
               summary: No member answers, so locks and elected services may have stopped
               action: Run coordctl status on a member. If the cluster serves, read the error of the targets in Prometheus, which needs a new CA after a change of the secret.
+  # Member a reboots for 15 minutes, and member b never returns.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="coordd", instance="a"}', values: '0x15 1x10'}
+      - {series: 'up{job="coordd", instance="b"}', values: '0x25'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: CoorddMemberLost}
+      - eval_time: 21m
+        alertname: CoorddMemberLost
+        exp_alerts:
+          - exp_labels: {severity: page, job: coordd, instance: b}
+            exp_annotations:
+              summary: b has not answered for 20 minutes, and the cluster may not survive another loss
+              action: coordctl status says how many more members may fail. Start the member, or replace it and take it out of the targets.
   # Member a loses its connection to b at minute 5. Member c is down, and o is an observer.
   - interval: 1m
     input_series:

@@ -58,6 +58,33 @@ tests:
             exp_annotations:
               summary: A machine of group crashed is missing, and not for a reboot
               action: locksmithctl --group crashed plan shows which. Repair it, or remove it with 'locksmithctl forget'.
+      - {alertname: RebootMachineLost, eval_time: 20m}
+      - alertname: RebootMachineLost
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {group: crashed, severity: page}
+            exp_annotations:
+              summary: A machine of group crashed has been missing for 20 minutes, and not for a reboot
+              action: locksmithctl --group crashed plan shows which. Repair it, or remove it with 'locksmithctl forget'.
+
+  - name: reboots that take long
+    interval: 5m
+    input_series:
+      - {series: 'up{instance="slow"}', values: 1 0 0 0 1x10}
+      - {series: 'locksmithd_slot_held_seconds{instance="slow"}', values: 30 _x3 0x10}
+      - {series: 'up{instance="dead"}', values: 1 0x13}
+      - {series: 'locksmithd_slot_held_seconds{instance="dead"}', values: 30 stale}
+      - {series: 'up{instance="no slot"}', values: 1 0x13}
+      - {series: 'locksmithd_slot_held_seconds{instance="no slot"}', values: 0 stale}
+    alert_rule_test:
+      - {alertname: RebootMachineNotBack, eval_time: 15m}
+      - alertname: RebootMachineNotBack
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {instance: dead, severity: page}
+            exp_annotations:
+              summary: dead has not returned from its update or reboot for 20 minutes
+              action: Look at its console. It keeps its slot, so that no other machine follows it into the same fault.
 
   - name: a queue
     interval: 5m
@@ -185,7 +212,7 @@ tests:
           - exp_labels: {severity: warning, instance: ill, blocker: standby}
             exp_annotations:
               summary: ill cannot hand over an elected service, so it neither updates nor reboots
-              action: locksmithctl plan on the machine says why. After a patch night, it may have the last version of the service that works.
+              action: locksmithctl plan on the machine says why.
   # A machine dies at minute 2, and is taken out of the targets at minute 30.
   - interval: 1m
     input_series:
