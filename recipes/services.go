@@ -53,6 +53,8 @@ type ServiceReport struct {
 	Failure string `json:"failure,omitempty"`
 	// IsStable says of a leader that the service has run for a minute, and has not crashed in the last one.
 	IsStable bool `json:"stable,omitempty"`
+	// HasRestarted says of a leader that systemd has restarted the service or a part in the last minute, even after a success.
+	HasRestarted bool `json:"restarted,omitempty"`
 	// FailedParts names the parts that have failed on a leader whose service goes on.
 	FailedParts string `json:"failed_parts,omitempty"`
 	// FailedCleanup says what a stop may have left on the machine, such as a mount or an address.

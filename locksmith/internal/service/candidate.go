@@ -43,6 +43,9 @@ type Candidate struct {
 	controlling   sync.Mutex
 	reportChanged chan struct{} // wakes the surveyor; holds one signal
 
+	// updating is held during a withdrawal for an update, which goes on if its caller leaves.
+	updating sync.Mutex
+
 	// enrolling is held while the machine becomes ready or withdraws, so that one of the two comes first.
 	enrolling sync.Mutex
 	mu        sync.Mutex // guards the rest
@@ -51,7 +54,7 @@ type Candidate struct {
 	endTurn   context.CancelCauseFunc // nil between two turns
 	withdrawn withdrawals
 	refusal   refusal
-	failedAt  time.Time // when the service has last failed here; zero once it has been stable here
+	brokenAt  time.Time // when the service has last failed here before it was stable; zero once it is
 	parts     []string
 	report    recipes.ServiceReport
 }

@@ -35,12 +35,13 @@ var errShutdown = errors.New("the machine shuts down")
 //	  └────────────────────────────────────────────────────────────────┘
 type leader struct {
 	*Candidate
-	store    *store
-	term     *term
-	began    time.Time
-	answered recipes.Holder // the last request for a handover
-	active   []string       // the parts that were active at the last look
-	leaving  sync.WaitGroup // for the write that makes the machine not ready
+	store     *store
+	term      *term
+	began     time.Time
+	answered  recipes.Holder // the last request for a handover
+	active    []string       // the parts that were active at the last look
+	wasStable bool           // the service, at any time in this term
+	leaving   sync.WaitGroup // for the write that makes the machine not ready
 }
 
 // lead runs the service until turn ends or the machine must hand over, and then resigns. An error ends the session.
@@ -127,9 +128,11 @@ func (l *leader) noteFailure(why error, ran time.Duration) {
 	l.backOff = min(max(2*l.backOff, minBackOff), maxBackOff)
 	l.lastFailure = why
 	l.setFailure(why.Error())
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.failedAt = time.Now()
+	if !l.wasStable {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.brokenAt = time.Now()
+	}
 }
 
 // stopCleanly returns nil if another machine may start the service.
@@ -232,7 +235,7 @@ func (l *leader) watch(ctx context.Context) error {
 	}
 	started := time.Now()
 	m := l.newMonitor()
-	defer l.setStable(false)
+	defer l.setStability(false, false)
 	asked := l.term.hold.ReleaseAsked()
 	isReported := false
 	for {
@@ -257,7 +260,7 @@ func (l *leader) watch(ctx context.Context) error {
 			}
 			return l.blame(ctx, err)
 		}
-		l.setStable(m.isStable && isReported)
+		l.noteStability(m)
 		switch why, remedy := l.whyNothingRuns(ctx, s); {
 		case why != "":
 			l.setStatus(standby.Leading, "leading since %s, but %s", clockTime(l.began), why)
@@ -296,6 +299,11 @@ func (l *leader) newMonitor() *monitor {
 	}
 	l.crashPeriod = 0
 	return m
+}
+
+func (l *leader) noteStability(m *monitor) {
+	l.wasStable = l.wasStable || m.isStable
+	l.setStability(m.isStable, time.Since(m.restartedAt) < stableTime)
 }
 
 func (l *leader) noteParts(s *set) {

@@ -98,18 +98,25 @@ func leaderReport(s *recipes.Service) recipes.ServiceReport {
 	return recipes.ServiceReport{}
 }
 
-// ask sends the standbys that are ahead to the end of the queue, and asks the leader. It never removes a leader: a standby that
-// has won meanwhile has another key.
+// ask sends the standbys that are ahead to the end of the queue, and asks the leader.
 func (m *Move) ask(ctx context.Context, leader recipes.Place, ahead []recipes.Place) error {
 	session, err := recipes.NewSession(ctx, m.Store, nil)
 	if err != nil {
 		return err
 	}
 	defer session.Close() // its lease holds nothing
-	for _, p := range ahead {
-		if err := session.Break(ctx, p, m.Reason); err != nil && !errors.Is(err, recipes.ErrKeyDeleted) {
+	if err := requeue(ctx, session, ahead, m.Reason); err != nil {
+		return err
+	}
+	return session.AskToRelease(ctx, leader, m.Reason)
+}
+
+// requeue sends standbys to the end of the queue. It never removes a leader: a standby that has won meanwhile has another key.
+func requeue(ctx context.Context, session *recipes.Session, standbys []recipes.Place, reason string) error {
+	for _, p := range standbys {
+		if err := session.Break(ctx, p, reason); err != nil && !errors.Is(err, recipes.ErrKeyDeleted) {
 			return err
 		}
 	}
-	return session.AskToRelease(ctx, leader, m.Reason)
+	return nil
 }

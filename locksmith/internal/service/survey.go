@@ -99,9 +99,7 @@ func (v *surveyor) stopStrays(ctx context.Context, s *set) {
 
 // publish writes the report, unless the store is known to have it. After a failure, the next survey calls it again.
 func (c *Candidate) publish(ctx context.Context) {
-	c.mu.Lock()
-	s := c.store
-	c.mu.Unlock()
+	s := c.currentStore()
 	if s == nil {
 		return
 	}
@@ -156,15 +154,15 @@ func (c *Candidate) setFailure(why string) {
 	c.changeReport(func(r *recipes.ServiceReport) { r.Failure = reportText(why) })
 }
 
-// setStable reports whether the service is stable here.
-func (c *Candidate) setStable(is bool) {
+// setStability reports how well the service runs here.
+func (c *Candidate) setStability(isStable, hasRestarted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if is {
-		c.failedAt = time.Time{}
+	if isStable {
+		c.brokenAt = time.Time{}
 	}
-	if is != c.report.IsStable {
-		c.report.IsStable = is
+	if isStable != c.report.IsStable || hasRestarted != c.report.HasRestarted {
+		c.report.IsStable, c.report.HasRestarted = isStable, hasRestarted
 		c.wakeSurveyor()
 	}
 }

@@ -42,6 +42,7 @@ type fakeSystemd struct {
 	isBusy            bool // the mount, which tests add to ConsistsOf of the service
 	failsToStop       bool
 	isBroken          bool
+	exitsWithZero     bool
 	isFrozen          bool // the holder's calls block
 	calendar          string
 	timerState        string

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,7 +10,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/human"
 )
 
 // Standbys install a new version of a service without running it, so any machine may have the last version that works.
@@ -24,6 +24,10 @@ const (
 
 // withdrawForUpdate is Withdraw for a machine that may replace its version of the service.
 func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func(atOnce bool), error) {
+	if !c.updating.TryLock() {
+		return standby.Status{}, nil, errors.New("it still watches the service for an earlier attempt")
+	}
+	defer c.updating.Unlock()
 	began := time.Now()
 	status, service := c.awaitStableLeader(ctx)
 	if ctx.Err() != nil || status.Needed != "" {
@@ -32,13 +36,17 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 	if c.isBroken() {
 		return c.withdraw(ctx, c.awaitSuccessor)
 	}
-	return c.withdraw(ctx, func(ctx context.Context) standby.Status {
-		status := c.awaitStableSuccessor(ctx, service)
-		if time.Since(began) >= standby.WithdrawTimeout { // the caller has left, and will ask again
-			status.HasFailedElsewhere = false
+	if status.State == standby.Leading {
+		c.preferNewestStandby(ctx, service)
+	}
+	status, end, err := c.withdraw(ctx, func(ctx context.Context) standby.Status { return c.awaitStableSuccessor(ctx, service) })
+	if status.HasFailedElsewhere {
+		c.takeBack(ctx)
+		if time.Since(began) < standby.WithdrawTimeout { // the caller hears of the failure, so only an operator repeats it
+			c.setRefusal(refusal{})
 		}
-		return status
-	})
+	}
+	return status, end, err
 }
 
 // isBroken reports whether this machine has no working version to keep. While a crashing service goes from one machine to the
@@ -46,10 +54,44 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 func (c *Candidate) isBroken() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.status.State == standby.Leading {
-		return c.report.Failure != "" && c.withdrawn.open == 0 // a slow stop says nothing about the version
+	return c.status.State != standby.Leading && time.Since(c.brokenAt) < healthyTime
+}
+
+// preferNewestStandby makes the last standby the next leader. A machine joins the end of the queue after its update, so that one
+// has the new version if any has. The service then moves only once in a rollout.
+func (c *Candidate) preferNewestStandby(ctx context.Context, service *recipes.Service) {
+	s, last := c.currentStore(), len(service.Waiting)-1
+	if s == nil || last < 0 || checkSuccessor(service, service.Waiting[last]) != nil {
+		return
 	}
-	return time.Since(c.failedAt) < healthyTime
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	_ = requeue(ctx, s.session, service.Waiting[:last], "an update") // any successor is safe
+}
+
+// takeBack moves the service to this machine, past the standbys that may have the same bad version.
+func (c *Candidate) takeBack(ctx context.Context) {
+	s := c.currentStore()
+	if s == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	move := &Move{Store: s.client, Reason: "it has failed after the handover for an update"}
+	asked := "" // the key of a leader, who may change meanwhile
+	isOwn := func(p recipes.Place) bool { return p.Lease == s.session.Lease() }
+	poll(ctx, func() bool {
+		service, err := recipes.ReadService(ctx, s.client, c.Name)
+		if err != nil || service.Leader == nil {
+			return false
+		}
+		if at := slices.IndexFunc(service.Waiting, isOwn); at >= 0 && service.Leader.Key != asked {
+			if move.ask(ctx, *service.Leader, service.Waiting[:at]) == nil {
+				asked = service.Leader.Key
+			}
+		}
+		return isOwn(*service.Leader)
+	})
 }
 
 // awaitStableLeader returns when the service is stable, or broken on this machine. Otherwise the status has Needed or IsSole.
@@ -62,7 +104,8 @@ func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Statu
 			return true
 		}
 		if time.Since(began) >= maxUnstable {
-			status.Needed = "it may have the last version that works, because the service is not stable: " + DescribeLeader(service)
+			status.Needed = fmt.Sprintf("it may have the last version that works, and the service is not stable: %s. "+
+				"To try another machine, run: locksmithctl service move %s", line.Of(DescribeLeader(service), maxFailureBytes), c.Name)
 		}
 		return status.Needed != ""
 	})
@@ -72,61 +115,19 @@ func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Statu
 // awaitStableSuccessor returns when the service is stable on another machine. Otherwise the status has Needed or IsSole.
 // before is the service before the withdrawal.
 func (c *Candidate) awaitStableSuccessor(ctx context.Context, before *recipes.Service) (status standby.Status) {
-	since := time.Now() // the present leader has run the service
+	t := &trial{usual: leaderReport(before), last: before, since: time.Now()}
 	poll(ctx, func() bool {
 		var service *recipes.Service
 		if status, service = c.readStatus(ctx); service == nil { // a short outage of the store is no failure
-			return time.Since(since) >= maxUnstable
+			return time.Since(t.since) >= maxUnstable
 		}
-		isMoved := hasMoved(status, service)
-		if !isMoved || before.Leader == nil || before.Leader.Key != service.Leader.Key {
-			since = time.Now()
+		hasPassed, failure := t.judge(status.State, service, time.Now())
+		if failure != "" {
+			status.HasFailedElsewhere = true
+			status.Needed = line.Of(failure, maxFailureBytes) +
+				". If a new version is at fault, cancel the rollout and start one with a fixed package"
 		}
-		failure := newFailure(before, service)
-		before = service
-		switch {
-		case failure != "":
-		case isMoved && isStable(service):
-			return true
-		case time.Since(since) >= maxUnstable:
-			failure = fmt.Sprintf("it has not become stable on %s within %v", service.Leader.Holder.Host, human.Duration(maxUnstable))
-		default:
-			return status.Needed != "" || status.IsSole
-		}
-		status.Needed = line.Of(failure, maxFailureBytes) +
-			". If a new version is at fault, cancel the rollout and start one with a fixed package"
-		status.HasFailedElsewhere = true
-		return true
+		return hasPassed || status.Needed != "" || status.IsSole
 	})
 	return status
-}
-
-// newFailure describes a candidate that has given up the service between two reads, or returns "".
-func newFailure(before, now *recipes.Service) string {
-	for _, other := range now.Candidates {
-		isKnown := func(old recipes.ServiceCandidate) bool { return old.Lease == other.Lease && hasGivenUp(old) }
-		if hasGivenUp(other) && !slices.ContainsFunc(before.Candidates, isKnown) {
-			return "it has failed on " + other.Host + ": " + other.Report.Failure
-		}
-	}
-	return ""
-}
-
-// hasGivenUp leaves out a machine that withdraws, and whose failure is a slow stop.
-func hasGivenUp(c recipes.ServiceCandidate) bool {
-	return !c.IsReady && c.Report.Failure != "" && c.Note != errWithdrawn.Error()
-}
-
-// isStable reports whether the leader has run the service for stableTime without a crash.
-func isStable(s *recipes.Service) bool {
-	switch leading := s.Leading(); {
-	case !isRunning(s):
-		return false
-	case leading == nil: // another program leads, and does not tell
-		return true
-	case leading.Report.Unit == "": // release 5 tells only since when it leads, by its own clock
-		return time.Since(leading.RunningSince).Abs() >= stableTime
-	default:
-		return leading.IsReady && leading.Report.IsStable
-	}
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -10,12 +11,16 @@ import (
 
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
 // crash ends the service, and restarts it as Restart= does.
 func (h *host) crash() {
 	h.with(func() {
+		if h.exitsWithZero {
+			must.Succeed(os.WriteFile(h.unit.path(succeededFile), nil, 0o600))
+		}
 		h.service.Restarts++
 		h.service.Invocation += "r"
 	})
@@ -53,13 +58,13 @@ func TestUpdateKeepsTheLastVersionThatWorks(t *testing.T) {
 				inFleet(t, func(f *fleet) {
 					all := f.candidates(size)
 					repair := f.crashEvery(life, all[1:]...)
-					if status, isGranted := f.askToUpdate(all[0]); isGranted || !status.HasFailedElsewhere {
-						f.Fatalf("the service crashes on the standbys, and the leader answers %+v", status)
+					for attempt := range 2 {
+						if status, isGranted := f.askToUpdate(all[0]); isGranted || !status.HasFailedElsewhere {
+							f.Fatalf("the service crashes on the standbys, and the leader answers attempt %d with %+v", attempt, status)
+						}
+						f.wantLeader(time.Second, all[0])
+						time.Sleep(3 * minBackOff)
 					}
-					if status, isGranted := f.askToUpdate(all[0]); isGranted {
-						f.Fatalf("a retry is granted: %+v", status)
-					}
-					f.wantLeader(10*time.Minute, all[0])
 					repair()
 					if status, isGranted := f.askToUpdate(all[0]); !isGranted {
 						f.Errorf("after the repair, the leader answers %+v", status)
@@ -74,11 +79,83 @@ func TestUpdateFailsIfTheSuccessorCannotStart(t *testing.T) {
 	for _, size := range []int{2, 3} {
 		inFleet(t, func(f *fleet) {
 			all := f.candidates(size)
-			all[1].with(func() { all[1].isBroken = true })
+			newest := all[size-1]
+			newest.with(func() { newest.isBroken = true })
 			if status, _ := f.askToUpdate(all[0]); !status.HasFailedElsewhere || !strings.Contains(status.Needed, "is failed") {
 				f.Errorf("the leader of %d machines answers %+v", size, status)
 			}
 		})
+	}
+}
+
+func TestLeaderHandsOverToTheMachineThatWasRepaired(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(4)
+		f.crashEvery(5*time.Second, all[1], all[3])
+		for _, h := range []*host{all[2], all[0]} {
+			if status, isGranted := f.askToUpdate(h); !isGranted {
+				f.Fatalf("the repair is refused: %+v", status)
+			}
+			time.Sleep(time.Second)
+		}
+		f.wantLeader(0, all[2])
+	})
+}
+
+func TestOneFailureDoesNotGiveUpAVersion(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(2)
+		f.crashEvery(25*time.Second, all[1])
+		time.Sleep(2 * stableTime)
+		all[0].with(all[0].killService)
+		time.Sleep(minBackOff / 2)
+		if status, isGranted := f.askToUpdate(all[0]); isGranted {
+			f.Errorf("the last machine whose version works answers %+v", status)
+		}
+	})
+}
+
+func TestRestartsAfterASuccessFailAnUpdateOnlyIfTheyAreNew(t *testing.T) {
+	for first, isUsual := range []bool{true, false} {
+		inFleet(t, func(f *fleet) {
+			all := f.candidates(2)
+			for _, h := range all {
+				h.with(func() { h.exitsWithZero = true })
+			}
+			f.crashEvery(10*time.Second, all[first:]...)
+			if status, isGranted := f.askToUpdate(all[0]); isGranted != isUsual {
+				f.Errorf("the restarts are usual: %t; the leader answers %+v", isUsual, status)
+			}
+		})
+	}
+}
+
+func TestTrialOfASuccessor(t *testing.T) {
+	type report = recipes.ServiceReport
+	began := time.Now()
+	for name, c := range map[string]struct {
+		usual, report report
+		runningSince  time.Time
+		passes        bool
+		failure       string
+	}{
+		"a long start":       {},
+		"a start that hangs": {report: report{Failure: "starting for more than 15m"}, failure: "starting for more"},
+		"a part that fails":  {report: report{IsStable: true, FailedParts: "a is failed"}, runningSince: began, failure: "a is failed"},
+		"a part that never ran": {
+			usual: report{FailedParts: "a is failed"}, report: report{IsStable: true, FailedParts: "a is failed"},
+			runningSince: began, passes: true,
+		},
+	} {
+		c.report.Unit = "app.service"
+		s := &recipes.Service{
+			Leader:     &recipes.Place{Lease: 1},
+			Candidates: []recipes.ServiceCandidate{{Lease: 1, IsReady: true, RunningSince: c.runningSince, Report: c.report}},
+		}
+		hasPassed, failure := (&trial{usual: c.usual, last: s, since: began}).judge(standby.Withdrawn, s, began.Add(maxUnstable))
+		if hasPassed != c.passes || (failure == "") != (c.failure == "") || !strings.Contains(failure, c.failure) {
+			t.Errorf("%s: it has passed: %t, and the failure is %q", name, hasPassed, failure)
+		}
 	}
 }
 

@@ -46,6 +46,12 @@ func (c *Candidate) setStore(s *store) {
 	c.store = s
 }
 
+func (c *Candidate) currentStore() *store {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.store
+}
+
 func (c *Candidate) setTurn(end context.CancelCauseFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,8 +151,8 @@ func (c *Candidate) withdraw(ctx context.Context, await func(context.Context) st
 	}
 	hasLed := status.State == standby.Leading
 	status = await(ctx)
-	// A leader whose stop has failed has refused already, and only an operator repeats an update that has failed.
-	if hasLed && status.Needed != "" && status.State != standby.Leading && !status.HasFailedElsewhere {
+	// A leader whose stop has failed has refused already.
+	if hasLed && status.Needed != "" && status.State != standby.Leading {
 		c.setRefusal(refusal{status.Needed, time.Now().Add(refusalTime)})
 	}
 	if ctx.Err() != nil || status.Needed != "" {
@@ -162,14 +168,10 @@ func (c *Candidate) awaitSuccessor(ctx context.Context) (status standby.Status) 
 	poll(ctx, func() bool {
 		var service *recipes.Service
 		status, service = c.readStatus(ctx)
-		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || hasMoved(status, service)
+		hasMoved := service != nil && status.State == standby.Withdrawn && isRunning(service)
+		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || hasMoved
 	})
 	return status
-}
-
-// hasMoved reports whether a machine that withdraws has ended its turn, and another one runs the service.
-func hasMoved(status standby.Status, s *recipes.Service) bool {
-	return status.State == standby.Withdrawn && isRunning(s)
 }
 
 // beginWithdrawal opens a withdrawal, unless it fails or the status has Needed or IsSole.
