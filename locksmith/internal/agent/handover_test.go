@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
 	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // leader is a world whose machine leads a service, and wants a reboot.
@@ -111,7 +112,9 @@ func TestFailureOnASuccessorFailsTheUpdate(t *testing.T) {
 	w.candidate.Set(func(s *standbytest.State) { s.Refusal, s.HasFailedElsewhere = "it has failed on b", true })
 	r := w.startRollout(rollout.Request{Update: true})
 	w.settle()
-	w.reported(r, rollout.Failed, "it has failed on b")
+	if !w.reported(r, rollout.Failed, "it has failed on b").HoldsBack {
+		t.Error("the other machines of the stage go on")
+	}
 	w.hasNotFailed()
 
 	w.candidate.Set(func(s *standbytest.State) { s.Refusal = "" })
@@ -120,6 +123,36 @@ func TestFailureOnASuccessorFailsTheUpdate(t *testing.T) {
 	if len(w.machine.calls) > 0 {
 		t.Errorf("the agent has called %q without a retry", w.machine.calls)
 	}
+	w.retry(r)
+	w.runs(r, 1)
+	w.endUpdate("", "scheduler 3")
+	if got := w.reported(r, rollout.Done, "").Update.Packages; got == nil || got.String() != "scheduler 3" {
+		t.Errorf("the retry reports the packages %v", got)
+	}
+}
+
+func TestFailoverFromACanaryEndsItsSoak(t *testing.T) {
+	w := newLeader(t)
+	w.follows()
+	w.allowUpdates()
+	w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
+	w.laterStage()
+	r := w.updating()
+	w.endUpdate("", "scheduler 2")
+	if got := w.reported(r, rollout.Done, "").Update.OnStandby.String(); got != "scheduler" {
+		t.Errorf("the canary reports %q as not tried", got)
+	}
+	w.later(time.Minute)
+	w.candidate.Set(func(s *standbytest.State) { s.FailedAt = w.now })
+	for attempt, installed := range [][]string{nil, {"scheduler 3"}} {
+		w.later(time.Minute)
+		w.later(2 * w.health.Deadline)
+		w.reported(r, rollout.Failed, "scheduler has failed here")
+		w.retry(r)
+		w.runs(r, attempt+2)
+		w.endUpdate("", installed...)
+	}
+	w.reported(r, rollout.Done, "")
 }
 
 func TestRefusalsAfterTheDrainAreNoFailure(t *testing.T) {

@@ -155,7 +155,7 @@ func (a *Agent) obeyHandover(ctx context.Context, clock func() time.Time, verdic
 		return false
 	}
 	if verdict.FailsUpdate {
-		a.participant.Fail(verdict.Refusals[0], clock())
+		a.updater.FailHandover(ctx, verdict.Refusals[0], clock())
 		a.abort(clock(), Idle, verdict.Refusals...)
 		return false
 	}

@@ -172,7 +172,8 @@ type Progress struct {
 
 	Preparation Preparation `json:"preparation,omitzero"` // until the update begins
 	Update      Update      `json:"update,omitzero"`      // from when it begins
-	// HoldsBack says that the machine has relapsed after its update. Until that ends, the other machines of all stages wait.
+	// HoldsBack says that the machine has relapsed after its update, or has failed in its handover. Until that ends,
+	// the other machines of all stages wait.
 	HoldsBack bool `json:"holds_back,omitempty"`
 
 	Waiting  time.Time `json:"waiting,omitzero"` // when the agent saw the attempt

@@ -26,12 +26,14 @@ type Update struct {
 	Findings
 }
 
-// Findings is what an update has left for a person to look at. None of it fails the update. Only the shipped units report findings.
+// Findings is what an update has left for a person to look at. None of it fails the update.
+// Except for OnStandby, only the shipped units report findings.
 type Findings struct {
 	KeptBack    Packages `json:"kept_back,omitzero"`    // packages that the operator keeps back on purpose
 	KeptConfigs Packages `json:"kept_configs,omitzero"` // changed configuration files that a package would have replaced
 	OldCode     Packages `json:"old_code,omitzero"`     // services that still run replaced code; a reboot empties the list
 	NewKernel   string   `json:"new_kernel,omitempty"`  // is installed, and the machine does not run it
+	OnStandby   Packages `json:"on_standby,omitzero"`   // elected services that a canary does not run after its update
 	Warnings    []string `json:"warnings,omitempty"`
 }
 

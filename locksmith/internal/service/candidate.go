@@ -54,9 +54,15 @@ type Candidate struct {
 	endTurn   context.CancelCauseFunc // nil between two turns
 	withdrawn withdrawals
 	refusal   refusal
-	brokenAt  time.Time // when the service has last failed here before it was stable; zero once it is
+	failed    failedTerm // the last one; zero once the service is stable here
 	parts     []string
 	report    recipes.ServiceReport
+}
+
+// failedTerm is a term that has ended with a [failure].
+type failedTerm struct {
+	at        time.Time
+	wasStable bool
 }
 
 // store is the connection of one session.

@@ -128,11 +128,9 @@ func (l *leader) noteFailure(why error, ran time.Duration) {
 	l.backOff = min(max(2*l.backOff, minBackOff), maxBackOff)
 	l.lastFailure = why
 	l.setFailure(why.Error())
-	if !l.wasStable {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.brokenAt = time.Now()
-	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failed = failedTerm{at: time.Now(), wasStable: l.wasStable}
 }
 
 // stopCleanly returns nil if another machine may start the service.

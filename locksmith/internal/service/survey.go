@@ -159,7 +159,7 @@ func (c *Candidate) setStability(isStable, hasRestarted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if isStable {
-		c.brokenAt = time.Time{}
+		c.failed = failedTerm{}
 	}
 	if isStable != c.report.IsStable || hasRestarted != c.report.HasRestarted {
 		c.report.IsStable, c.report.HasRestarted = isStable, hasRestarted

@@ -54,7 +54,7 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 func (c *Candidate) isBroken() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.status.State != standby.Leading && time.Since(c.brokenAt) < healthyTime
+	return c.status.State != standby.Leading && !c.failed.wasStable && time.Since(c.failed.at) < healthyTime
 }
 
 // preferNewestStandby makes the last standby the next leader. A machine joins the end of the queue after its update, so that one
@@ -125,7 +125,7 @@ func (c *Candidate) awaitStableSuccessor(ctx context.Context, before *recipes.Se
 		if failure != "" {
 			status.HasFailedElsewhere = true
 			status.Needed = line.Of(failure, maxFailureBytes) +
-				". If a new version is at fault, cancel the rollout and start one with a fixed package"
+				". If a new version is at fault, cancel the rollout and start one with a fixed package, for a standby first"
 		}
 		return hasPassed || status.Needed != "" || status.IsSole
 	})

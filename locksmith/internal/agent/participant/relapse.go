@@ -50,6 +50,12 @@ func (p *Participant) SoakingSince() time.Time {
 	return time.Time{}
 }
 
+// IsCanary reports whether the machine was in the first of several stages in its last update.
+func (p *Participant) IsCanary() bool {
+	t := p.lastUpdate()
+	return t.Target.Stage == t.Rollout.FirstStage && t.Target.Stage < t.Rollout.LastStage
+}
+
 // HasRelapsed reports whether the last update has relapsed, and the machine has neither recovered nor begun another one.
 func (p *Participant) HasRelapsed() bool { return p.lastUpdate().hasRelapsed() }
 
@@ -81,7 +87,7 @@ func (p *Participant) Relapse(ctx context.Context, rollback string, now time.Tim
 	})
 }
 
-// HoldBack is for a machine that gives up the slot of its failed update, to queue for the next one. Until that begins,
+// HoldBack is for a machine that gives up the slot of its failed update or handover. Until its next update begins,
 // it holds its rollout back like a machine that has relapsed.
 func (p *Participant) HoldBack(now time.Time) {
 	for _, t := range p.requested {
@@ -127,7 +133,7 @@ func (p *Participant) trackRelapse(t *task, now time.Time) {
 // whyStageWaits returns why a task waits for other machines of its rollout.
 func whyStageWaits(t *task) string {
 	if t.Stage < 0 {
-		return "another machine has relapsed after its update"
+		return "the update has not proved itself on another machine"
 	}
 	return fmt.Sprintf("stage %d comes first", t.Stage)
 }

@@ -53,10 +53,15 @@ func (u *Updater) BeforeDrain(ctx context.Context) {
 	}
 }
 
-// AfterDrain notes the health and the packages of the drained machine. For a repair and after a relapse, the packages before
-// the first update count.
+// AfterDrain notes the health and the packages of the drained machine.
 func (u *Updater) AfterDrain(ctx context.Context, now time.Time) {
 	u.survey.afterDrain = u.runChecks(ctx)
+	u.noteBaseline(ctx, now)
+}
+
+// noteBaseline notes the packages and services before an update. For a repair and after a relapse, those before the first
+// update count.
+func (u *Updater) noteBaseline(ctx context.Context, now time.Time) {
 	if !u.IsUnverified() && !u.participant.HasRelapsed() {
 		u.notePackages(ctx)
 		u.noteServices(ctx, now)
@@ -169,15 +174,21 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 		installed = update.Added(before, after)
 		u.participant.ReportPackages(installed)
 	}
+	if len(before) == 0 || len(update.Added(u.journal.Packages(journal.ByUpdate), installed)) > 0 {
+		u.blamedUpdate = time.Time{}
+	}
 	record := u.journal.Update
 	record.IsRunning = false
 	record.Installed = rollout.PackagesOf(installed).String()
+	var findings rollout.Findings
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
 		u.journal.SetPackages(journal.NotRestarted, report.OldCode)
 		u.watchServices(report.Restarted...)
-		u.participant.ReportFindings(findingsOf(&report))
+		findings = findingsOf(&report)
 	}
+	findings.OnStandby = u.standbyServices(ctx)
+	u.participant.ReportFindings(findings)
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)
 	u.journal.Updated = now.UTC()
 	if result.Failure != "" {

@@ -72,7 +72,7 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 		u.journal.SetPackages(journal.Broken, failing)
 	}
 	if len(failing) == 0 {
-		return nil
+		return u.checkElected(ctx)
 	}
 	u.watchServices(failing...)
 	return fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); restart or disable it", failing[0])

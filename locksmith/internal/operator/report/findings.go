@@ -35,6 +35,14 @@ var findingsAfter = []finding{
 	{"the update has warnings", func(m *Machine) string { return strings.Join(m.Update.Warnings, "; ") }},
 }
 
+// standbyFinding matters only while machines wait for the canaries.
+var standbyFinding = finding{"the soak tries an elected service only while it runs", func(m *Machine) string {
+	if services := finalFindings(m).OnStandby.String(); services != "" {
+		return services + "; to move one there, run: locksmithctl service move NAME --to HOST"
+	}
+	return ""
+}}
+
 func plannedPackages(m *Machine) string {
 	if m.Preparation.Planned == nil {
 		return ""
@@ -82,6 +90,9 @@ func (f finding) notes(machines []Machine) (notes []string) {
 func notesOf(machines []Machine) (notes []string) {
 	for _, f := range slices.Concat(findingsBefore, findingsAfter) {
 		notes = append(notes, f.notes(machines)...)
+	}
+	if slices.ContainsFunc(machines, func(m Machine) bool { return m.State == rollout.Waiting }) {
+		notes = append(notes, standbyFinding.notes(machines)...)
 	}
 	return notes
 }

@@ -105,3 +105,12 @@ func TestWhatUpdatesLeave(t *testing.T) {
 		"Changed configuration files were kept on canary, a: /etc/x",
 		"The update has warnings on canary, a: busy")
 }
+
+func TestStatusSaysThatTheCanaryStandsBy(t *testing.T) {
+	f := newFleet(t, connect(t))
+	f.startUpdate()
+	update := rollout.Update{Result: rollout.UpdateSucceeded, Findings: rollout.Findings{OnStandby: one("scheduler")}}
+	f.reports("canary", rollout.Progress{State: rollout.Done, Update: update})
+	f.wantNotes("The soak tries an elected service only while it runs on canary: scheduler; " +
+		"to move one there, run: locksmithctl service move NAME --to HOST")
+}

@@ -5,6 +5,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,6 +86,21 @@ func (c Candidates) Status(ctx context.Context, unit string) (standby.Status, er
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	return c.dir.Ask(ctx, unit)
+}
+
+// Shared returns the statuses of the services that have other candidates too. It leaves out those that do not answer.
+func (c Candidates) Shared(ctx context.Context) (all []standby.Status) {
+	if c.dir == nil {
+		return nil
+	}
+	units, _ := c.dir.Units() // Check reports why it cannot list them
+	for _, unit := range units {
+		if status, err := c.Status(ctx, unit); err == nil && !status.IsSole {
+			status.Name = cmp.Or(status.Name, strings.TrimSuffix(unit, ".service"))
+			all = append(all, status)
+		}
+	}
+	return all
 }
 
 // IsStandby reports whether a unit is known to be meant not to run here.

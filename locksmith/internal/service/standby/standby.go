@@ -62,6 +62,10 @@ type Status struct {
 	IsSole bool `json:"sole,omitempty"`
 	// IsDown says that no machine runs the service.
 	IsDown bool `json:"down,omitempty"`
+	// Name is that of the election. Release 5 does not tell it.
+	Name string `json:"name,omitempty"`
+	// FailedAt is when the service has last failed on this machine, or zero if it has been stable here since.
+	FailedAt time.Time `json:"failed_at,omitzero"`
 }
 
 // IsStandby reports whether the service is meant not to run here, and nothing is wrong with that.
