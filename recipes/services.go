@@ -53,8 +53,9 @@ type ServiceReport struct {
 	Failure string `json:"failure,omitempty"`
 	// IsStable says of a leader that the service has run for a minute, and has not crashed in the last one.
 	IsStable bool `json:"stable,omitempty"`
-	// HasRestarted says of a leader that systemd has restarted the service or a part in the last minute, even after a success.
-	HasRestarted bool `json:"restarted,omitempty"`
+	// Unsteady names the units of a leader's service that have been failed in the last minute, or that systemd has restarted,
+	// even after a success. Spaces separate them, and a template stands for its instances.
+	Unsteady string `json:"unsteady,omitempty"`
 	// FailedParts names the parts that have failed on a leader whose service goes on.
 	FailedParts string `json:"failed_parts,omitempty"`
 	// FailedCleanup says what a stop may have left on the machine, such as a mount or an address.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -45,6 +46,8 @@ type Candidate struct {
 
 	// updating is held during a withdrawal for an update, which goes on if its caller leaves.
 	updating sync.Mutex
+	// failedTrial is set while the machine is known to keep a version that is better than that of the others.
+	failedTrial atomic.Pointer[trial]
 
 	// enrolling is held while the machine becomes ready or withdraws, so that one of the two comes first.
 	enrolling sync.Mutex

@@ -232,8 +232,8 @@ func (l *leader) watch(ctx context.Context) error {
 		return failure{fmt.Errorf("start %s: %w", l.Unit.Name, err)}
 	}
 	started := time.Now()
-	m := l.newMonitor()
-	defer l.setStability(false, false)
+	m, unsteady := l.newMonitor(), newUnsteadyUnits()
+	defer l.setStability(false, "")
 	asked := l.term.hold.ReleaseAsked()
 	isReported := false
 	for {
@@ -258,7 +258,8 @@ func (l *leader) watch(ctx context.Context) error {
 			}
 			return l.blame(ctx, err)
 		}
-		l.noteStability(m)
+		l.wasStable = l.wasStable || m.isStable
+		l.setStability(m.isStable, unsteady.observe(s, time.Now()))
 		switch why, remedy := l.whyNothingRuns(ctx, s); {
 		case why != "":
 			l.setStatus(standby.Leading, "leading since %s, but %s", clockTime(l.began), why)
@@ -299,11 +300,6 @@ func (l *leader) newMonitor() *monitor {
 	return m
 }
 
-func (l *leader) noteStability(m *monitor) {
-	l.wasStable = l.wasStable || m.isStable
-	l.setStability(m.isStable, time.Since(m.restartedAt) < stableTime)
-}
-
 func (l *leader) noteParts(s *set) {
 	l.setParts(s.partNames())
 	l.active = nil
@@ -325,6 +321,7 @@ func (l *leader) checkRequests() error {
 		l.refuse(err)
 		return nil
 	}
+	l.failedTrial.Store(nil) // the operator accepts the version of the other machine
 	return askedBy(asker)
 }
 

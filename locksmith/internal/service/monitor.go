@@ -48,8 +48,6 @@ type monitor struct {
 	isRunning    bool          // this invocation has settled, and has passed its check
 	firstRunning time.Time     // when isRunning first held
 	isStable     bool          // it has run for stableTime, and has no crash that is not forgiven
-	allRestarts  uint32        // of the service and its parts, at the last look
-	restartedAt  time.Time     // when systemd was last seen to restart any of them
 	nextCheck    time.Time
 	failedChecks int
 }
@@ -61,7 +59,6 @@ func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time
 	isIdle := main.IsDown() && main.Active == "inactive" && hasSucceeded && (isTask(main) || isListening(s))
 	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.Sub == "start")
 	m.observe(s, works, hasSucceeded, now)
-	m.observeRestarts(s, now)
 	defer m.updateStability(now) // after the check
 	switch part := failedVitalPart(s); {
 	case hasFailed(main):
@@ -110,20 +107,6 @@ func (m *monitor) observe(s *set, works, hasSucceeded bool, now time.Time) {
 	}
 	m.invocation = main.Invocation
 	m.restarts = main.Restarts
-}
-
-// observeRestarts also counts the restarts that are no reason to hand over: those of parts, and those after a success.
-func (m *monitor) observeRestarts(s *set, now time.Time) {
-	var all uint32
-	isPending := false
-	for _, c := range s.owned() {
-		all += c.Restarts
-		isPending = isPending || strings.HasPrefix(c.Sub, "auto-restart")
-	}
-	if all > m.allRestarts || isPending {
-		m.restartedAt = now
-	}
-	m.allRestarts = all
 }
 
 // updateStability keeps a service stable between two batches, and during a restart by hand.

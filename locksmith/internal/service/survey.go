@@ -155,14 +155,14 @@ func (c *Candidate) setFailure(why string) {
 }
 
 // setStability reports how well the service runs here.
-func (c *Candidate) setStability(isStable, hasRestarted bool) {
+func (c *Candidate) setStability(isStable bool, unsteady string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if isStable {
 		c.failed = failedTerm{}
 	}
-	if isStable != c.report.IsStable || hasRestarted != c.report.HasRestarted {
-		c.report.IsStable, c.report.HasRestarted = isStable, hasRestarted
+	if isStable != c.report.IsStable || unsteady != c.report.Unsteady {
+		c.report.IsStable, c.report.Unsteady = isStable, unsteady
 		c.wakeSurveyor()
 	}
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
@@ -12,9 +13,9 @@ import (
 
 // trial judges whether a service works on its next leader as well as it did on the last one.
 type trial struct {
-	usual recipes.ServiceReport // of the last leader
-	last  *recipes.Service      // at the last look
-	since time.Time             // when the present successor was last starting
+	usual []string         // the units that were unsteady on the last leader
+	last  *recipes.Service // at the last look
+	since time.Time        // when the present successor was last starting
 }
 
 // judge takes one look. own is the state of the machine that withdraws. Without a verdict, both results are zero.
@@ -41,15 +42,17 @@ func (t *trial) judge(own standby.State, s *recipes.Service, now time.Time) (has
 
 // flawOf returns "" for a service that works as usual. Some restart by design, or do without a part.
 func (t *trial) flawOf(s *recipes.Service) string {
-	switch report := leaderReport(s); {
-	case s.IsDown():
+	report := leaderReport(s)
+	if s.IsDown() {
 		return report.Failure
-	case !isStable(s):
+	}
+	if !isStable(s) {
 		return "it has crashed, or failed its check"
-	case report.HasRestarted && !t.usual.HasRestarted:
-		return "systemd keeps restarting it, or one of its parts"
-	case t.usual.FailedParts == "":
-		return report.FailedParts
+	}
+	for unit := range strings.FieldsSeq(report.Unsteady) {
+		if !slices.Contains(t.usual, unit) {
+			return unit + " has failed, or systemd keeps restarting it"
+		}
 	}
 	return ""
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
@@ -39,8 +40,13 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 	if status.State == standby.Leading {
 		c.preferNewestStandby(ctx, service)
 	}
-	status, end, err := c.withdraw(ctx, func(ctx context.Context) standby.Status { return c.awaitStableSuccessor(ctx, service) })
-	if status.HasFailedElsewhere {
+	t := c.newTrial(service)
+	status, end, err := c.withdraw(ctx, func(ctx context.Context) standby.Status { return c.awaitStableSuccessor(ctx, t) })
+	switch {
+	case end != nil:
+		c.failedTrial.Store(nil)
+	case status.HasFailedElsewhere:
+		c.failedTrial.Store(t)
 		c.takeBack(ctx)
 		if time.Since(began) < standby.WithdrawTimeout { // the caller hears of the failure, so only an operator repeats it
 			c.setRefusal(refusal{})
@@ -49,9 +55,21 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 	return status, end, err
 }
 
+// newTrial takes the present leader as the measure, unless that may be the one that has failed the last trial.
+func (c *Candidate) newTrial(s *recipes.Service) *trial {
+	t := &trial{usual: strings.Fields(leaderReport(s).Unsteady), last: s, since: time.Now()}
+	if failed := c.failedTrial.Load(); failed != nil {
+		t.usual = failed.usual
+	}
+	return t
+}
+
 // isBroken reports whether this machine has no working version to keep. While a crashing service goes from one machine to the
 // next, that includes the standbys on which it has failed. A leader finds out anew.
 func (c *Candidate) isBroken() bool {
+	if c.failedTrial.Load() != nil {
+		return false
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.status.State != standby.Leading && !c.failed.wasStable && time.Since(c.failed.at) < healthyTime
@@ -100,8 +118,11 @@ func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Statu
 	began := time.Now()
 	poll(ctx, func() bool {
 		status, service = c.readStatus(ctx)
-		if status.Needed != "" || status.IsSole || c.isBroken() || isStable(service) {
+		if status.Needed != "" || status.IsSole || c.isBroken() {
 			return true
+		}
+		if isStable(service) { // a single restart must not count as usual
+			return status.State != standby.Leading || leaderReport(service).Unsteady == "" || time.Since(began) > stableTime
 		}
 		if time.Since(began) >= maxUnstable {
 			status.Needed = fmt.Sprintf("it may have the last version that works, and the service is not stable: %s. "+
@@ -113,9 +134,7 @@ func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Statu
 }
 
 // awaitStableSuccessor returns when the service is stable on another machine. Otherwise the status has Needed or IsSole.
-// before is the service before the withdrawal.
-func (c *Candidate) awaitStableSuccessor(ctx context.Context, before *recipes.Service) (status standby.Status) {
-	t := &trial{usual: leaderReport(before), last: before, since: time.Now()}
+func (c *Candidate) awaitStableSuccessor(ctx context.Context, t *trial) (status standby.Status) {
 	poll(ctx, func() bool {
 		var service *recipes.Service
 		if status, service = c.readStatus(ctx); service == nil { // a short outage of the store is no failure

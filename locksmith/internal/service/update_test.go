@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
@@ -123,6 +124,9 @@ func TestRestartsAfterASuccessFailAnUpdateOnlyIfTheyAreNew(t *testing.T) {
 				h.with(func() { h.exitsWithZero = true })
 			}
 			f.crashEvery(10*time.Second, all[first:]...)
+			time.Sleep(stableTime)
+			all[0].crash()
+			time.Sleep(5 * time.Second)
 			if status, isGranted := f.askToUpdate(all[0]); isGranted != isUsual {
 				f.Errorf("the restarts are usual: %t; the leader answers %+v", isUsual, status)
 			}
@@ -130,29 +134,61 @@ func TestRestartsAfterASuccessFailAnUpdateOnlyIfTheyAreNew(t *testing.T) {
 	}
 }
 
+func TestOnlyAMoveAcceptsAVersionThatHasFailedItsTrial(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(2)
+		all[1].with(func() { all[1].exitsWithZero = true })
+		f.crashEvery(10*time.Second, all[1])
+		f.askToUpdate(all[0])
+		f.wantLeader(5*time.Second, all[0])
+		all[0].with(all[0].killService)
+		f.wantLeader(2*stableTime, all[1])
+		if status, isGranted := f.askToUpdate(all[0]); isGranted {
+			f.Fatalf("after a failover, the machine gives up its version: %+v", status)
+		}
+		f.wantLeader(5*time.Second, all[0])
+		must.Succeed(f.move())
+		time.Sleep(time.Second)
+		if status, isGranted := f.askToUpdate(all[0]); !isGranted {
+			f.Errorf("after a move, the machine answers %+v", status)
+		}
+	})
+}
+
+func TestUnsteadyUnits(t *testing.T) {
+	worker, mailer := &bus.Component{}, &bus.Component{}
+	worker.ID, worker.Restarts = "worker@1.service", 1
+	mailer.ID, mailer.Active = "mailer.service", "failed"
+	s := &set{main: &bus.Component{}, parts: []*bus.Component{worker, mailer}}
+	u, now := newUnsteadyUnits(), time.Now()
+	for _, want := range []string{"mailer.service worker@", "mailer.service worker@", "mailer.service"} {
+		if got := u.observe(s, now); got != want {
+			t.Errorf("the unsteady units are %q, want %q", got, want)
+		}
+		now = now.Add(stableTime / 2)
+	}
+}
+
 func TestTrialOfASuccessor(t *testing.T) {
 	type report = recipes.ServiceReport
 	began := time.Now()
 	for name, c := range map[string]struct {
-		usual, report report
-		runningSince  time.Time
-		passes        bool
-		failure       string
+		report       report
+		runningSince time.Time
+		passes       bool
+		failure      string
 	}{
-		"a long start":       {},
-		"a start that hangs": {report: report{Failure: "starting for more than 15m"}, failure: "starting for more"},
-		"a part that fails":  {report: report{IsStable: true, FailedParts: "a is failed"}, runningSince: began, failure: "a is failed"},
-		"a part that never ran": {
-			usual: report{FailedParts: "a is failed"}, report: report{IsStable: true, FailedParts: "a is failed"},
-			runningSince: began, passes: true,
-		},
+		"a long start":                {},
+		"a start that hangs":          {report: report{Failure: "starting for more than 15m"}, failure: "starting for more"},
+		"a part that always restarts": {report: report{IsStable: true, Unsteady: "batch@"}, runningSince: began, passes: true},
+		"another part that does":      {report: report{IsStable: true, Unsteady: "batch@ web@"}, runningSince: began, failure: "web@ has"},
 	} {
 		c.report.Unit = "app.service"
 		s := &recipes.Service{
 			Leader:     &recipes.Place{Lease: 1},
 			Candidates: []recipes.ServiceCandidate{{Lease: 1, IsReady: true, RunningSince: c.runningSince, Report: c.report}},
 		}
-		hasPassed, failure := (&trial{usual: c.usual, last: s, since: began}).judge(standby.Withdrawn, s, began.Add(maxUnstable))
+		hasPassed, failure := (&trial{usual: []string{"batch@"}, last: s, since: began}).judge(standby.Withdrawn, s, began.Add(maxUnstable))
 		if hasPassed != c.passes || (failure == "") != (c.failure == "") || !strings.Contains(failure, c.failure) {
 			t.Errorf("%s: it has passed: %t, and the failure is %q", name, hasPassed, failure)
 		}

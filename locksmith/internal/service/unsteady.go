@@ -1,0 +1,35 @@
+package service
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// unsteadyUnits finds what is no reason for a failover, but may be one against a new version: parts that fail or crash, and
+// restarts after a success.
+type unsteadyUnits struct {
+	restarts map[string]uint32    // by unit, at the last look
+	seenAt   map[string]time.Time // by unit or template
+}
+
+func newUnsteadyUnits() *unsteadyUnits { return &unsteadyUnits{seenAt: map[string]time.Time{}} }
+
+// observe takes one look, and returns the field Unsteady of the report.
+func (u *unsteadyUnits) observe(s *set, now time.Time) string {
+	restarts := map[string]uint32{}
+	for _, c := range s.owned() {
+		restarts[c.ID] = c.Restarts
+		if c.Restarts > u.restarts[c.ID] || strings.HasPrefix(c.Sub, "auto-restart") || hasFailed(c) {
+			name := c.ID
+			if template, _, isInstance := strings.Cut(c.ID, "@"); isInstance {
+				name = template + "@"
+			}
+			u.seenAt[name] = now
+		}
+	}
+	u.restarts = restarts
+	maps.DeleteFunc(u.seenAt, func(_ string, at time.Time) bool { return now.Sub(at) >= stableTime })
+	return reportText(strings.Join(slices.Sorted(maps.Keys(u.seenAt)), " "))
+}
