@@ -44,6 +44,12 @@ var rafts = []mutant{
 		test{unitTest, "./coordd/internal/cluster/raftnode", "TestSoleVoterReadsWhatWasAcknowledged"},
 		edit{"coordd/internal/cluster/raftnode/deviations.go", `	_, term := n.cfg.StateMachine.Applied()
 	return s.IsLeader() && term == s.Term`, `	return s.IsLeader()`}),
+	mutate("raft/lease-read", "a leader answers reads by its clock, without a quorum (#20418)",
+		test{unitTest, "./coordd/internal/cluster/raftnode", "TestEachReadNeedsAQuorum"},
+		edit{"coordd/internal/cluster/raftnode/node.go", `		StepDownOnRemoval:         true,
+`, `		StepDownOnRemoval:         true,
+		ReadOnlyOption:            raft.ReadOnlyLeaseBased,
+`}),
 	mutate("raft/removal-forgotten", "the removal of a member is acknowledged before it is durable",
 		test{unitTest, "./coordd/internal/cluster/raftnode", "TestChangeIsDurableWhenAcknowledged"},
 		edit{"coordd/internal/cluster/raftnode/changes.go", `	if err := n.AwaitFlush(ctx); err != nil { // also if the change was rejected because it was made before
@@ -90,11 +96,6 @@ var rafts = []mutant{
 				continue
 			}
 			p.answers.respondAll(b.requests, err)`}),
-	mutate("sim/lease-read", "a leader answers reads by its clock, without a quorum (#20418)", simulation,
-		edit{"coordd/internal/cluster/raftnode/node.go", `		StepDownOnRemoval:         true,
-`, `		StepDownOnRemoval:         true,
-		ReadOnlyOption:            raft.ReadOnlyLeaseBased,
-`}),
 	mutate("sim/read-before-applied", "a read is answered before its read index is applied", simulation,
 		edit{"coordd/internal/cluster/raftnode/applier.go", `		if n.cfg.StateMachine.Unflushed() > n.cfg.Memory.Unflushed {`, `		n.reads.release(entries[a.next].GetIndex())
 		if n.cfg.StateMachine.Unflushed() > n.cfg.Memory.Unflushed {`}),

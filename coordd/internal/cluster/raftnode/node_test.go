@@ -95,6 +95,18 @@ func TestCutOffLeaderNeitherReadsNorWrites(t *testing.T) {
 	})
 }
 
+// A leader whose clock has stood still cannot know for how long it has been cut off.
+func TestEachReadNeedsAQuorum(t *testing.T) {
+	withNetwork(t, 3, func(t *testing.T, n *network) {
+		leader := n.leader()
+		mustPut(t, leader, "before")
+		n.setCut(leader.id, true)
+		if err := leader.node.ReadIndex(t.Context()); !errors.Is(err, raftnode.ErrTimeout) && !errors.Is(err, raftnode.ErrNoLeader) {
+			t.Errorf("a read at a leader that was just cut off: %v, want ErrTimeout or ErrNoLeader", err)
+		}
+	})
+}
+
 // TestProposalLostWithItsLeaderEndsSoon: a proposal that a follower forwarded
 // to a lost leader fails before the request timeout.
 func TestProposalLostWithItsLeaderEndsSoon(t *testing.T) {
