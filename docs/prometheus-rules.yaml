@@ -39,20 +39,13 @@ groups:
           summary: A machine of group {{ $labels.group }} is missing, and not for a reboot
           action: locksmithctl --group {{ $labels.group }} plan shows which. Repair it, or remove it with 'locksmithctl forget'.
       - alert: RebootMachineLost
-        expr: max by (group) (locksmith_machines_missing) > 0
+        # Also for a machine that does not return from its reboot, which does not count as missing.
+        expr: up == 0 and on (job, instance) last_over_time(locksmithd_slot_held_seconds[1d])
         for: 20m
         labels: {severity: page}
         annotations:
-          summary: A machine of group {{ $labels.group }} has been missing for 20 minutes, and not for a reboot
-          action: locksmithctl --group {{ $labels.group }} plan shows which. Repair it, or remove it with 'locksmithctl forget'.
-      - alert: RebootMachineNotBack
-        # A machine with a slot is not missing, and without its agent nothing records a failure.
-        expr: up == 0 and on (job, instance) last_over_time(locksmithd_slot_held_seconds[1d]) > 0
-        for: 20m
-        labels: {severity: page}
-        annotations:
-          summary: "{{ $labels.instance }} has not returned from its update or reboot for 20 minutes"
-          action: Look at its console. It keeps its slot, so that no other machine follows it into the same fault.
+          summary: The agent of {{ $labels.instance }} has not answered for 20 minutes
+          action: locksmithctl plan --all shows whether it holds a slot, which it keeps. Repair it, or forget it and take it out of the targets.
       - alert: RebootBlockedByService
         # The series is absent for a moment during each check.
         expr: max_over_time(locksmithd_blocked{blocker="standby"}[2m]) > 0

@@ -18,7 +18,7 @@ var trends = []string{
 	"CoorddLeaderChanges", "CoorddSlowLogDisk", "CoorddSlowStoreDisk", "CoorddSlowNetwork", "CoorddLateHeartbeats", "CoorddWritesWait",
 	"CoorddSlowApply", "CoorddHistoryGrows", "CoorddReserveInUse", "CoorddErrors", "CoorddMembersNotCompared", "CoorddLeadershipYielded",
 	"CoorddTooManyRequests", "CoorddSlowRequests", "RebootQueueStands", "RebootRefused",
-	"CoorddMemberLost", "RebootMachineLost", "RebootMachineNotBack",
+	"CoorddMemberLost", "RebootMachineLost",
 }
 
 // onlyInMetrics are the alerts about what a member tells only to Prometheus.

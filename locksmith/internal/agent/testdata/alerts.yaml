@@ -58,14 +58,6 @@ tests:
             exp_annotations:
               summary: A machine of group crashed is missing, and not for a reboot
               action: locksmithctl --group crashed plan shows which. Repair it, or remove it with 'locksmithctl forget'.
-      - {alertname: RebootMachineLost, eval_time: 20m}
-      - alertname: RebootMachineLost
-        eval_time: 25m
-        exp_alerts:
-          - exp_labels: {group: crashed, severity: page}
-            exp_annotations:
-              summary: A machine of group crashed has been missing for 20 minutes, and not for a reboot
-              action: locksmithctl --group crashed plan shows which. Repair it, or remove it with 'locksmithctl forget'.
 
   - name: reboots that take long
     interval: 5m
@@ -73,18 +65,18 @@ tests:
       - {series: 'up{instance="slow"}', values: 1 0 0 0 1x10}
       - {series: 'locksmithd_slot_held_seconds{instance="slow"}', values: 30 _x3 0x10}
       - {series: 'up{instance="dead"}', values: 1 0x13}
-      - {series: 'locksmithd_slot_held_seconds{instance="dead"}', values: 30 stale}
-      - {series: 'up{instance="no slot"}', values: 1 0x13}
-      - {series: 'locksmithd_slot_held_seconds{instance="no slot"}', values: 0 stale}
+      # No scrape has seen its slot.
+      - {series: 'locksmithd_slot_held_seconds{instance="dead"}', values: 0 stale}
+      - {series: 'up{instance="no agent"}', values: 1 0x13}
     alert_rule_test:
-      - {alertname: RebootMachineNotBack, eval_time: 15m}
-      - alertname: RebootMachineNotBack
+      - {alertname: RebootMachineLost, eval_time: 15m}
+      - alertname: RebootMachineLost
         eval_time: 1h
         exp_alerts:
           - exp_labels: {instance: dead, severity: page}
             exp_annotations:
-              summary: dead has not returned from its update or reboot for 20 minutes
-              action: Look at its console. It keeps its slot, so that no other machine follows it into the same fault.
+              summary: The agent of dead has not answered for 20 minutes
+              action: locksmithctl plan --all shows whether it holds a slot, which it keeps. Repair it, or forget it and take it out of the targets.
 
   - name: a queue
     interval: 5m
