@@ -83,7 +83,8 @@ func addService(s recipes.Service, found *findings) {
 	if len(broken) > 0 {
 		p.Commands = append(p.Commands, commented("journalctl -n 20 -u "+holder, "on "+few(broken)))
 	}
-	if len(idle) > 0 && len(masked) == 0 {
+	isLeadersFault := s.IsDown() && s.Leading() != nil // the others may have withdrawn, and wait to take the service back
+	if len(idle) > 0 && len(masked) == 0 && !isLeadersFault {
 		p.Commands = append(p.Commands, commented("systemctl restart "+holder, "on "+few(idle)))
 	}
 	found.add(p)

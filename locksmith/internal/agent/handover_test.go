@@ -143,15 +143,31 @@ func TestFailoverFromACanaryEndsItsSoak(t *testing.T) {
 		t.Errorf("the canary reports %q as not tried", got)
 	}
 	w.later(time.Minute)
-	w.candidate.Set(func(s *standbytest.State) { s.FailedAt = w.now })
-	for attempt, installed := range [][]string{nil, {"scheduler 3"}} {
+	become := func(status standby.Status) {
+		w.candidate.Set(func(s *standbytest.State) { s.Status = status })
 		w.later(time.Minute)
 		w.later(2 * w.health.Deadline)
-		w.reported(r, rollout.Failed, "scheduler has failed here")
-		w.retry(r)
-		w.runs(r, attempt+2)
-		w.endUpdate("", installed...)
 	}
+	become(standby.Status{State: standby.Ready, FailedAt: w.now})
+	w.reported(r, rollout.Failed, "scheduler has failed here")
+
+	w.retry(r)
+	w.runs(r, 2)
+	w.endUpdate("", "unrelated 1")
+	w.restart()
+	become(standby.Status{State: standby.Ready})
+	w.reported(r, rollout.Failed, "service move scheduler")
+
+	become(standby.Status{State: standby.Leading})
+	w.later(time.Hour)
+	w.reported(r, rollout.Done, "")
+
+	w.cancel(r)
+	become(standby.Status{State: standby.Ready})
+	r = w.startRollout(rollout.Request{Update: true})
+	w.runs(r, 3)
+	w.endUpdate("", "scheduler 4")
+	w.later(time.Minute)
 	w.reported(r, rollout.Done, "")
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,8 +45,6 @@ type Candidate struct {
 
 	// updating is held during a withdrawal for an update, which goes on if its caller leaves.
 	updating sync.Mutex
-	// failedTrial is set while the machine is known to keep a version that is better than that of the others.
-	failedTrial atomic.Pointer[trial]
 
 	// enrolling is held while the machine becomes ready or withdraws, so that one of the two comes first.
 	enrolling sync.Mutex
@@ -57,15 +54,9 @@ type Candidate struct {
 	endTurn   context.CancelCauseFunc // nil between two turns
 	withdrawn withdrawals
 	refusal   refusal
-	failed    failedTerm // the last one; zero once the service is stable here
+	record    trackRecord
 	parts     []string
 	report    recipes.ServiceReport
-}
-
-// failedTerm is a term that has ended with a [failure].
-type failedTerm struct {
-	at        time.Time
-	wasStable bool
 }
 
 // store is the connection of one session.

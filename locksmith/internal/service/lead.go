@@ -35,13 +35,12 @@ var errShutdown = errors.New("the machine shuts down")
 //	  └────────────────────────────────────────────────────────────────┘
 type leader struct {
 	*Candidate
-	store     *store
-	term      *term
-	began     time.Time
-	answered  recipes.Holder // the last request for a handover
-	active    []string       // the parts that were active at the last look
-	wasStable bool           // the service, at any time in this term
-	leaving   sync.WaitGroup // for the write that makes the machine not ready
+	store    *store
+	term     *term
+	began    time.Time
+	answered recipes.Holder // the last request for a handover
+	active   []string       // the parts that were active at the last look
+	leaving  sync.WaitGroup // for the write that makes the machine not ready
 }
 
 // lead runs the service until turn ends or the machine must hand over, and then resigns. An error ends the session.
@@ -130,7 +129,8 @@ func (l *leader) noteFailure(why error, ran time.Duration) {
 	l.setFailure(why.Error())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failed = failedTerm{at: time.Now(), wasStable: l.wasStable}
+	l.record.failures++
+	l.record.failedAt = time.Now()
 }
 
 // stopCleanly returns nil if another machine may start the service.
@@ -258,7 +258,6 @@ func (l *leader) watch(ctx context.Context) error {
 			}
 			return l.blame(ctx, err)
 		}
-		l.wasStable = l.wasStable || m.isStable
 		l.setStability(m.isStable, unsteady.observe(s, time.Now()))
 		switch why, remedy := l.whyNothingRuns(ctx, s); {
 		case why != "":
@@ -321,7 +320,6 @@ func (l *leader) checkRequests() error {
 		l.refuse(err)
 		return nil
 	}
-	l.failedTrial.Store(nil) // the operator accepts the version of the other machine
 	return askedBy(asker)
 }
 

@@ -159,7 +159,7 @@ func (c *Candidate) setStability(isStable bool, unsteady string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if isStable {
-		c.failed = failedTerm{}
+		c.record = trackRecord{wasStable: true, unsteady: unsteady}
 	}
 	if isStable != c.report.IsStable || unsteady != c.report.Unsteady {
 		c.report.IsStable, c.report.Unsteady = isStable, unsteady

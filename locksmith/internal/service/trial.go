@@ -13,7 +13,7 @@ import (
 
 // trial judges whether a service works on its next leader as well as it did on the last one.
 type trial struct {
-	usual []string         // the units that were unsteady on the last leader
+	usual []string         // the units that are unsteady with the old version too
 	last  *recipes.Service // at the last look
 	since time.Time        // when the present successor was last starting
 }

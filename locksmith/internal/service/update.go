@@ -23,6 +23,19 @@ const (
 	maxFailureBytes = 300
 )
 
+// trackRecord is how the installed version of the service has run on this machine.
+type trackRecord struct {
+	wasStable bool
+	unsteady  string    // of the report, when the service was last stable
+	failures  int       // the terms that have failed since then
+	failedAt  time.Time // the end of the last of them
+}
+
+// isBroken reports whether the version is not worth keeping. One failure of a version that was stable may be an accident.
+func (r trackRecord) isBroken() bool {
+	return time.Since(r.failedAt) < healthyTime && (!r.wasStable || r.failures > 1)
+}
+
 // withdrawForUpdate is Withdraw for a machine that may replace its version of the service.
 func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func(atOnce bool), error) {
 	if !c.updating.TryLock() {
@@ -44,9 +57,8 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 	status, end, err := c.withdraw(ctx, func(ctx context.Context) standby.Status { return c.awaitStableSuccessor(ctx, t) })
 	switch {
 	case end != nil:
-		c.failedTrial.Store(nil)
+		c.forgetRecord()
 	case status.HasFailedElsewhere:
-		c.failedTrial.Store(t)
 		c.takeBack(ctx)
 		if time.Since(began) < standby.WithdrawTimeout { // the caller hears of the failure, so only an operator repeats it
 			c.setRefusal(refusal{})
@@ -55,24 +67,30 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 	return status, end, err
 }
 
-// newTrial takes the present leader as the measure, unless that may be the one that has failed the last trial.
+// newTrial takes this machine's own version as the measure, because the leader may have the new one already.
 func (c *Candidate) newTrial(s *recipes.Service) *trial {
-	t := &trial{usual: strings.Fields(leaderReport(s).Unsteady), last: s, since: time.Now()}
-	if failed := c.failedTrial.Load(); failed != nil {
-		t.usual = failed.usual
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	usual := c.record.unsteady
+	if !c.record.wasStable { // it has nothing to compare with
+		usual = leaderReport(s).Unsteady
 	}
-	return t
+	return &trial{usual: strings.Fields(usual), last: s, since: time.Now()}
+}
+
+// forgetRecord is for a version that an update replaces.
+func (c *Candidate) forgetRecord() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.record = trackRecord{}
 }
 
 // isBroken reports whether this machine has no working version to keep. While a crashing service goes from one machine to the
 // next, that includes the standbys on which it has failed. A leader finds out anew.
 func (c *Candidate) isBroken() bool {
-	if c.failedTrial.Load() != nil {
-		return false
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.status.State != standby.Leading && !c.failed.wasStable && time.Since(c.failed.at) < healthyTime
+	return c.status.State != standby.Leading && c.record.isBroken()
 }
 
 // preferNewestStandby makes the last standby the next leader. A machine joins the end of the queue after its update, so that one

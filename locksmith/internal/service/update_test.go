@@ -134,7 +134,7 @@ func TestRestartsAfterASuccessFailAnUpdateOnlyIfTheyAreNew(t *testing.T) {
 	}
 }
 
-func TestOnlyAMoveAcceptsAVersionThatHasFailedItsTrial(t *testing.T) {
+func TestBadVersionDoesNotBecomeTheMeasure(t *testing.T) {
 	inFleet(t, func(f *fleet) {
 		all := f.candidates(2)
 		all[1].with(func() { all[1].exitsWithZero = true })
@@ -148,9 +148,9 @@ func TestOnlyAMoveAcceptsAVersionThatHasFailedItsTrial(t *testing.T) {
 		}
 		f.wantLeader(5*time.Second, all[0])
 		must.Succeed(f.move())
-		time.Sleep(time.Second)
-		if status, isGranted := f.askToUpdate(all[0]); !isGranted {
-			f.Errorf("after a move, the machine answers %+v", status)
+		time.Sleep(2 * stableTime)
+		if status, isGranted := f.askToUpdate(all[0]); isGranted {
+			f.Errorf("after a move, the machine gives up its version: %+v", status)
 		}
 	})
 }

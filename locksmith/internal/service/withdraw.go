@@ -88,7 +88,7 @@ func (c *Candidate) Status(ctx context.Context) standby.Status {
 func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Service) {
 	c.mu.Lock()
 	status, s, refusal := c.status, c.store, c.refusal
-	status.Name, status.FailedAt = c.Name, c.failed.at
+	status.Name, status.FailedAt = c.Name, c.record.failedAt
 	c.mu.Unlock()
 	if s == nil {
 		status.Needed = fmt.Sprintf("%s may have no other candidate: %s", c.Unit.Name, status.Text)

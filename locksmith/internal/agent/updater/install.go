@@ -174,9 +174,6 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 		installed = update.Added(before, after)
 		u.participant.ReportPackages(installed)
 	}
-	if len(before) == 0 || len(update.Added(u.journal.Packages(journal.ByUpdate), installed)) > 0 {
-		u.blamedUpdate = time.Time{}
-	}
 	record := u.journal.Update
 	record.IsRunning = false
 	record.Installed = rollout.PackagesOf(installed).String()

@@ -32,12 +32,14 @@ func (u *Updater) noteServices(ctx context.Context, now time.Time) (isAnyBroken 
 }
 
 // watchServices adds to the services that must run, whatever their state was before the update.
-func (u *Updater) watchServices(services ...string) {
-	watched := u.journal.Packages(journal.Watched)
-	all := slices.Concat(watched, services)
+func (u *Updater) watchServices(services ...string) { u.addToList(journal.Watched, services...) }
+
+func (u *Updater) addToList(list journal.PackageList, names ...string) {
+	old := u.journal.Packages(list)
+	all := slices.Concat(old, names)
 	slices.Sort(all)
-	if all = slices.Compact(all); len(all) > len(watched) {
-		u.journal.SetPackages(journal.Watched, all)
+	if all = slices.Compact(all); len(all) > len(old) {
+		u.journal.SetPackages(list, all)
 	}
 }
 
@@ -56,6 +58,7 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 	since := cmp.Or(u.servicesChecked, now).Add(-u.crashPeriod())
 	u.servicesChecked = now
 	if !u.isOnTrial(now) || !u.journal.HasList(journal.FailingBefore) { // an earlier agent has begun an update without the list
+		u.acquitSuspects(ctx)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -71,8 +74,9 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 	if !slices.Equal(failing, u.journal.Packages(journal.Broken)) {
 		u.journal.SetPackages(journal.Broken, failing)
 	}
+	u.suspectElected(ctx, failing)
 	if len(failing) == 0 {
-		return u.checkElected(ctx)
+		return u.checkSuspects(ctx)
 	}
 	u.watchServices(failing...)
 	return fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); restart or disable it", failing[0])

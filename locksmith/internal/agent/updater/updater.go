@@ -29,7 +29,6 @@ type Updater struct {
 	startErr         error     // why the unit of the running update may not have started
 	packagesListed   time.Time // when ReviewSoak last looked for a rollback
 	servicesChecked  time.Time // when CheckServices last ran
-	blamedUpdate     time.Time // the end of an update after which an elected service has failed; only new packages clear it
 	hasRecoveredOnce bool      // a relapse of the last update has ended
 }
 

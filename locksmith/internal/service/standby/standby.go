@@ -65,6 +65,7 @@ type Status struct {
 	// Name is that of the election. Release 5 does not tell it.
 	Name string `json:"name,omitempty"`
 	// FailedAt is when the service has last failed on this machine, or zero if it has been stable here since.
+	// An update may reset it too.
 	FailedAt time.Time `json:"failed_at,omitzero"`
 }
 
