@@ -266,6 +266,21 @@ func TestWithdrawalNeedsAWorkingSuccessor(t *testing.T) {
 	})
 }
 
+func TestWithdrawalTriesEachStandbyOnce(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		all := f.candidates(5)
+		for _, h := range all[1:] {
+			h.with(func() { h.stopTime = minBackOff })
+		}
+		f.crashEvery(settleTime/2, all[1:]...)
+		status, end, _ := all[0].candidate.Withdraw(f.Context(), standby.ForReboot)
+		if end != nil || !strings.Contains(status.Needed, "has failed on all other candidates") {
+			t.Errorf("the service crashes on all standbys, and the leader answers %+v", status)
+		}
+		f.wantLeader(5*time.Minute, all[0])
+	})
+}
+
 func TestWithdrawalOutlastsItsCallerForAWhile(t *testing.T) {
 	inFleet(t, func(f *fleet) {
 		standing := f.candidates(2)[1].candidate

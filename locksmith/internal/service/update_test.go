@@ -33,7 +33,7 @@ func (f *fleet) crashEvery(life time.Duration, hosts ...*host) (repair func()) {
 	var crashing sync.WaitGroup
 	for _, h := range hosts {
 		crashing.Go(func() {
-			for retry.Until(ctx, time.Second, h.isActive) && retry.Sleep(ctx, life) {
+			for retry.Until(ctx, min(life/2, time.Second), h.isActive) && retry.Sleep(ctx, life) {
 				h.crash()
 			}
 		})

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
@@ -166,11 +168,27 @@ func (c *Candidate) withdraw(ctx context.Context, await func(context.Context) st
 
 // awaitSuccessor returns when another machine runs the service, or if that is not worth waiting for.
 func (c *Candidate) awaitSuccessor(ctx context.Context) (status standby.Status) {
+	failedOn := map[clientv3.LeaseID]bool{} // a standby can be ready again before the last one has failed
 	poll(ctx, func() bool {
 		var service *recipes.Service
 		status, service = c.readStatus(ctx)
-		hasMoved := service != nil && status.State == standby.Withdrawn && isRunning(service)
-		return status.Needed != "" || status.IsSole || status.State == standby.BackingOff || hasMoved
+		switch {
+		case status.Needed != "", status.IsSole, status.State == standby.BackingOff:
+			return true
+		case status.State != standby.Withdrawn:
+			return false
+		case isRunning(service):
+			return true
+		}
+		isAnyUntried := false
+		for _, other := range service.Candidates {
+			failedOn[other.Lease] = failedOn[other.Lease] || hasGivenUp(other)
+			isAnyUntried = isAnyUntried || (isReady(other) && !failedOn[other.Lease])
+		}
+		if !isAnyUntried {
+			status.Needed = c.Unit.Name + " has failed on all other candidates"
+		}
+		return !isAnyUntried
 	})
 	return status
 }
