@@ -114,3 +114,11 @@ func TestStatusSaysThatTheCanaryStandsBy(t *testing.T) {
 	f.wantNotes("The soak tries an elected service only while it runs on canary: scheduler; " +
 		"to move one there, run: locksmithctl service move NAME --to HOST")
 }
+
+func TestFailedHandoverAdvisesANewRollout(t *testing.T) {
+	f := newFleet(t, connect(t))
+	f.startUpdate()
+	why := reason.New(reason.Standby, "it has failed on b")
+	f.reports("a", rollout.Progress{State: rollout.Failed, Why: why.String(), Reason: why, HoldsBack: true})
+	f.want(f.after(time.Minute), report.Failed, "it has failed on b|locksmithctl rollout cancel ID")
+}
