@@ -133,7 +133,7 @@ func (p *Participant) trackRelapse(t *task, now time.Time) {
 // whyStageWaits returns why a task waits for other machines of its rollout.
 func whyStageWaits(t *task) string {
 	if t.Stage < 0 {
-		return "the update has not proved itself on another machine"
+		return "another machine has relapsed after its update, or has failed in its handover"
 	}
 	return fmt.Sprintf("stage %d comes first", t.Stage)
 }
