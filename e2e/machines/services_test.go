@@ -271,7 +271,7 @@ func (s *services) cleanUpAfterACrash() {
 		s.a.WriteFile("/etc/systemd/system/"+name+".service", "[Service]\n"+unit+"/bin/sh -c 'sleep 1; touch /run/removed'\n")
 		s.sh(s.a, "rm -f /run/added /run/removed; echo LOCKSMITHCTL_SECRET_FILE="+secretFile+" > /etc/locksmith/services/"+name+".env; "+
 			"systemctl enable --now lock-leader@"+name)
-		s.await(s.a, "test -e /run/added")
+		s.await(s.a, "test -e /run/added; systemctl is-active "+name) // systemd runs no ExecStop= for a start that is killed
 		s.sh(s.a, "systemctl kill --signal=KILL lock-leader@"+name)
 		s.await(s.a, "test -e /run/removed")
 		s.await(s.a, "systemctl is-active "+name)
