@@ -53,7 +53,7 @@ type ServiceReport struct {
 	Failure string `json:"failure,omitempty"`
 	// IsStable says of a leader that the service has run for a minute, and has not crashed in the last one.
 	IsStable bool `json:"stable,omitempty"`
-	// Unsteady names the units of a leader's service that have been failed in the last minute, or that systemd has restarted,
+	// Unsteady names the units of a leader's service that were in the state failed in the last minute, or that systemd has restarted,
 	// even after a success. Spaces separate them, and a template stands for its instances.
 	Unsteady string `json:"unsteady,omitempty"`
 	// FailedParts names the parts that have failed on a leader whose service goes on.

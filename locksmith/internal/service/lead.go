@@ -113,7 +113,7 @@ func (l *leader) leave(why error, ran time.Duration) {
 		l.noteFailure(why, ran)
 	}
 	l.leaving.Go(func() {
-		if isFailure(why) { // whoever finds the machine not ready must find the failure too
+		if isFailure(why) { // first, because hasGivenUp needs both in one read
 			l.publish(context.Background())
 		}
 		_ = l.store.Leave(context.Background(), reportText(why.Error())) // the end of the session says the same

@@ -85,8 +85,8 @@ func (c *Candidate) forgetRecord() {
 	c.record = trackRecord{}
 }
 
-// isBroken reports whether this machine has no working version to keep. While a crashing service goes from one machine to the
-// next, that includes the standbys on which it has failed. A leader finds out anew.
+// isBroken reports whether this machine has no working version to keep. A leader never counts as broken, because its
+// current term may still succeed.
 func (c *Candidate) isBroken() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

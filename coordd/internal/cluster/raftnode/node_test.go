@@ -95,7 +95,7 @@ func TestCutOffLeaderNeitherReadsNorWrites(t *testing.T) {
 	})
 }
 
-// A leader whose clock has stood still cannot know for how long it has been cut off.
+// Lease-based reads would be stale after a pause of the leader, so a quorum must confirm each read.
 func TestEachReadNeedsAQuorum(t *testing.T) {
 	withNetwork(t, 3, func(t *testing.T, n *network) {
 		leader := n.leader()

@@ -19,9 +19,9 @@ const (
 	ByUpdate      PackageList = "new-packages"   // those that it has installed, unless it has failed
 	Watched       PackageList = "watched"        // the services that it has restarted or broken, in all its attempts
 	Broken        PackageList = "broken"         // those of them that were failing at the last check
-	Suspect       PackageList = "suspect"        // the elected services that have failed on this canary, until one passes a soak here
 	FailingBefore PackageList = "failing-before" // the services that were failing before it
 	NotRestarted  PackageList = "old-code"       // the services that it has left with old code
+	Suspect       PackageList = "suspect"        // the elected services that have failed on this canary, until one passes a soak here
 )
 
 // Update is the last update of a machine that is out of service for it.

@@ -374,7 +374,7 @@ func (j *judge) record(m *Machine, p *Problem) {
 	}
 	skip := Advice{"to go on without it", j.command("skip", m)}
 	if m.State == rollout.Failed && p.Reasons.Has(reason.Standby) { // a skip would leave the bad version on the standbys
-		skip = Advice{"to start anew with a fix", command("rollout cancel", j.ID)}
+		skip = Advice{"to cancel the rollout", command("rollout cancel", j.ID)}
 	}
 	if j.isAwaitedAfterSkip(m, p) {
 		p.Advice = append(p.Advice, Advice{"to go on, first", ForgetCommand(j.Group, m.Name)})
