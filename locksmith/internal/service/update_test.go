@@ -282,3 +282,17 @@ func TestUpdateAfterAMoveWaitsForAStableSuccessor(t *testing.T) {
 		}
 	})
 }
+
+func TestCrashMakesAServiceUnstableForAMinute(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		leader := f.candidates(1)[0]
+		time.Sleep(2 * stableTime)
+		leader.crash()
+		for _, want := range []bool{false, true} {
+			time.Sleep(stableTime * 2 / 3)
+			if s := f.service(); isStable(&s) != want {
+				f.Errorf("the leader reports %+v; want stable: %t", leaderReport(&s), want)
+			}
+		}
+	})
+}
