@@ -53,15 +53,16 @@ modules:
 	@echo $(MODULES:%=./%)
 
 # The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
-RELEASED        ?= 2aab5fdc
+RELEASED        ?= 8468b90f
 RELEASED_first  := ba73dfb
 RELEASED_second := 0dd63a7
 RELEASED_third  := 750879d
 RELEASED_fourth := 8266758
+RELEASED_fifth  := 2aab5fdc
 
 released: bin/released/$(RELEASED) ## the programs and the Go API of the last release, with which tests compare (needs the git history)
 
-earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth) ## the programs of all releases (needs the git history)
+earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth fifth) ## the programs of all releases (needs the git history)
 
 bin/released/%/coordd: bin/released/$(RELEASED)
 	mkdir -p $(@D)/source
@@ -116,7 +117,7 @@ test-long: test-programs ## all tests in full, also on etcd, earlier releases an
 	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 45m -tags long
 
 # The other tests of e2e/machines need programs that the trees lack, or show nothing new about a unit.
-UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|ServiceWithParts|Gates|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
+UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|ServiceWithParts|Gates|SecondDayOfUnitSettings|SecondDayOfLateStarts|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
 
 test-systemd: test-systemd-bullseye test-systemd-trixie ## the tests of the units on systemd 247 and 257, of Debian 11 and 13 (needs mmdebstrap, systemd-nspawn and root)
 

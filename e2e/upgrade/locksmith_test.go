@@ -35,6 +35,7 @@ func TestMixedGroupWithEarlierReleases(t *testing.T) {
 	t.Parallel()
 	t.Run("third", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.ThirdReleased)) })
 	t.Run("fourth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FourthReleased)) })
+	t.Run("fifth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FifthReleased)) })
 }
 
 func testMixedGroup(t *testing.T, release string) {

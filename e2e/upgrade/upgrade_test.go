@@ -28,6 +28,7 @@ func TestRollingUpgrade(t *testing.T) {
 func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
 	testRollingUpgrade(t, map[string]string{
 		"first": harness.FirstReleased, "second": harness.SecondReleased, "third": harness.ThirdReleased, "fourth": harness.FourthReleased,
+		"fifth": harness.FifthReleased,
 	})
 }
 
@@ -124,6 +125,7 @@ func TestFleetUpgradeFromEarlierReleases(t *testing.T) {
 	t.Parallel()
 	t.Run("third", func(t *testing.T) { testFleetUpgrade(t, harness.ThirdReleased) })
 	t.Run("fourth", func(t *testing.T) { testFleetUpgrade(t, harness.FourthReleased) })
+	t.Run("fifth", func(t *testing.T) { testFleetUpgrade(t, harness.FifthReleased) })
 }
 
 func testFleetUpgrade(t *testing.T, release string) {
