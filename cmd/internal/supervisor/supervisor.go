@@ -92,8 +92,11 @@ type Result struct {
 	Survivors []Process          // outlive the lost lease, because the caller's user may not kill them
 }
 
-// Aborted reports whether a signal that asks for its end has ended the command's process. A crash does not count.
-func (r Result) Aborted() bool { return r.Status.Signaled() && asksToEnd(r.Status.Signal()) }
+// Aborted reports whether a signal that asks for its end has ended the command's process. A crash does not count. Neither does
+// KILL, which usually comes from a limit of time or memory.
+func (r Result) Aborted() bool {
+	return r.Status.Signaled() && asksToEnd(r.Status.Signal()) && r.Status.Signal() != syscall.SIGKILL
+}
 
 func asksToEnd(s syscall.Signal) bool {
 	return slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}, s)
