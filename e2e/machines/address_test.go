@@ -49,5 +49,15 @@ func TestFloatingAddress(t *testing.T) {
 	s.awaitReady("nginx", s.b)
 	s.sh(s.a, "kill -KILL $(systemctl show --value --property=MainPID floating-address)")
 	wantOnly(s.b, s.a)
+
+	t.Log("The address moves to a link of its own, which then loses its carrier.")
+	s.awaitReady("nginx", s.a)
+	for _, m := range []*machines.Machine{s.a, s.b} {
+		s.sh(m, "ip link add front type veth peer name switch; ip link set front up; ip link set switch up; "+
+			"sed -i s/host0/front/ /etc/systemd/system/floating-address.service; systemctl daemon-reload")
+	}
+	s.sh(s.b, "systemctl restart nginx; ip address show front | grep -F "+address+"; ip link set switch down")
+	s.await(s.a, "ip address show front | grep -F "+address)
+	s.sh(s.b, "journalctl --unit floating-address | grep 'front has no carrier'")
 	s.sh(s.b, block("systemctl disable")+"! ip address | grep -F "+address)
 }
