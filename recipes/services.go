@@ -62,6 +62,8 @@ type ServiceReport struct {
 	FailedCleanup string `json:"failed_cleanup,omitempty"`
 	// Hazard says what the election cannot keep to one machine, and how to change that.
 	Hazard string `json:"hazard,omitempty"`
+	// Conflict names the settings with which the service behaves otherwise than without the election, and how to change that.
+	Conflict string `json:"conflict,omitempty"`
 	// LacksInstance says that the unit only stands for the instances of a template, and starts none on this machine.
 	LacksInstance bool `json:"lacks_instance,omitempty"`
 	// Refusal says why the machine has last kept the leadership instead of handing over. RefusedAt is by its own clock.

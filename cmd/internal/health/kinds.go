@@ -56,11 +56,12 @@ const (
 	JobFailed  Code = "job_failed"
 	JobOverdue Code = "job_overdue"
 
-	ServiceWithoutLeader  Code = "service_without_leader"
-	ServiceWithoutStandby Code = "service_without_standby"
-	ServiceCleanupFailed  Code = "service_cleanup_failed"
-	ServiceNotConfined    Code = "service_not_confined"
-	ServicePartFailed     Code = "service_part_failed"
+	ServiceWithoutLeader   Code = "service_without_leader"
+	ServiceWithoutStandby  Code = "service_without_standby"
+	ServiceCleanupFailed   Code = "service_cleanup_failed"
+	ServiceNotConfined     Code = "service_not_confined"
+	ServicePartFailed      Code = "service_part_failed"
+	ServiceSettingConflict Code = "service_setting_conflict"
 
 	MachineFailed    Code = "machine_failed"
 	MachineUnhealthy Code = "machine_unhealthy"
@@ -272,6 +273,9 @@ func recipeKinds() []Kind {
 		}, {
 			ServicePartFailed, Services, Warning, "A part of a service has failed on the leader, and the service goes on without it.",
 			"Repair the part, and start it. To fail over instead, name the part in Requires= of the service.", nil,
+		}, {
+			ServiceSettingConflict, Services, Warning, "A setting of a service does not go with the commands that the election adds to it.",
+			"Change the setting on each machine as the cause says, and run systemctl daemon-reload.", nil,
 		},
 	}
 }

@@ -100,7 +100,11 @@ func addServiceReports(s recipes.Service, found *findings) {
 	hosts := map[finding][]string{}
 	for _, c := range s.Candidates {
 		instance := instanceOf(s, c)
-		reported := []finding{{ServiceCleanupFailed, c.Report.FailedCleanup, instance}, {ServiceNotConfined, hazardOf(s, c), instance}}
+		reported := []finding{
+			{ServiceCleanupFailed, c.Report.FailedCleanup, instance},
+			{ServiceNotConfined, hazardOf(s, c), instance},
+			{ServiceSettingConflict, c.Report.Conflict, instance},
+		}
 		if c.IsReady {
 			reported = append(reported, finding{ServicePartFailed, c.Report.FailedParts, instance})
 		}
@@ -123,6 +127,8 @@ func addServiceReports(s recipes.Service, found *findings) {
 				" (if lock-leader@ no longer runs there: locksmithctl service forget " + operand(s.Name) + " HOST)"
 		case ServiceNotConfined:
 			p.Summary = "The service " + s.Name + " could run " + where + " while another machine leads."
+		case ServiceSettingConflict:
+			p.Summary = "The election changes how the service " + s.Name + " behaves " + where + "."
 		default:
 			p.Summary = "A part of the service " + s.Name + " has failed " + where + "."
 		}

@@ -12,11 +12,13 @@
 // A service is a set: its unit, and the parts that are PartOf= it. The set is gated, stopped and killed as a whole.
 //
 //	unit.go       the files of a unit; set.go for its parts, gate.go for what keeps them from starting
+//	conflicts.go  the settings of a service that do not go with the commands of its gate
 //	stop.go       the planned stop, and the record of a failed cleanup; fence.go for the emergency
 //	term.go       the time in which the service may run; guard.go for the watchdog
 //	holder.go     what both holders do: claim the unit, and connect to the store
 //	candidate.go  lock-leader@: the election; lead.go for the winner, monitor.go when it hands over
 //	withdraw.go   its answers to reboots; status.go those to people; survey.go its report to the store
-//	job.go        lock-timer@: the starts of a job; jobrun.go for one run, timer.go for the schedule, jobcheck.go for warnings
+//	job.go        lock-timer@: the starts of a job; jobqueue.go for who has queued one, and how it waits
+//	jobrun.go     one run; jobattempts.go for its restarts, timer.go for the schedule, jobcheck.go for warnings
 //	move.go       moves a service on purpose
 package service

@@ -119,7 +119,7 @@ func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
 // reaches, such as a container.
 func (u *Unit) isUnstoppable(ctx context.Context, s *set) bool {
 	c := s.main
-	isNotOfGate := func(command bus.Command) bool { return !slices.Contains(command.Argv, u.path(succeededFile)) }
+	isNotOfGate := func(command bus.Command) bool { return !u.recordsResult(command) }
 	if !c.OneShot || c.Sub != "exited" || len(c.ExecStop) > 0 || slices.ContainsFunc(c.ExecStopPost, isNotOfGate) {
 		return false
 	}

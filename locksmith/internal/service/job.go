@@ -45,7 +45,7 @@ func (j *Job) self() string { return timerTemplate + "@" + j.Unit.Name }
 // Without a queued start, as at a boot, it repeats a run that was interrupted.
 func (j *Job) Run(ctx context.Context) error {
 	j.Systemd = retryingSystemd{j.Systemd}
-	if err := os.WriteFile(j.path(servingFile), nil, 0o600); err != nil {
+	if err := os.WriteFile(j.path(servingFile), []byte(servingMark), 0o600); err != nil {
 		return err
 	}
 	for {
@@ -109,7 +109,11 @@ func (j *Job) serve(ctx context.Context) error {
 	if err := j.refreshTimers(ctx, &s); err != nil { // only a read after the start tells who has queued it
 		return err
 	}
-	j.isByHand = s.HasJob && !j.timers.isRunning
+	isByTimer, err := j.isStartByTimer(ctx, j.timers.isRunning)
+	if err != nil {
+		return err
+	}
+	j.isByHand = s.HasJob && !isByTimer
 	return j.serveStarts(ctx, &s)
 }
 
@@ -191,8 +195,9 @@ func (j *Job) waitWhileGoingDown(ctx context.Context, s *bus.Component) error {
 	if err := j.refreshTimers(ctx, s); err != nil {
 		return err
 	}
-	j.isByHand = isStarted && j.timers.fired == j.servedFired
-	return nil
+	isByTimer, err := j.isStartByTimer(ctx, j.timers.fired != j.servedFired)
+	j.isByHand = isStarted && !isByTimer
+	return err
 }
 
 func (j *Job) isDueAgain() bool {
@@ -214,10 +219,8 @@ func (j *Job) serveStart(
 		start = j.timers.startAt(start.Time)
 	}
 	j.servedUntil = time.Now()
-	if j.isExtra && j.timers.times != nil {
-		j.announce(ctx, session)
-		job, _ := recipes.ReadJob(hold.Context(), client, j.Name) // without an answer, nothing is known to be due
-		j.isExtra = !job.IsDue(j.servedUntil)
+	if err := j.reconsiderStartByHand(ctx, client, session, hold); err != nil {
+		return err
 	}
 	if j.isExtra {
 		err = j.runByHand(ctx, hold)
@@ -231,6 +234,30 @@ func (j *Job) serveStart(
 		j.report("Warning: " + err.Error())
 	}
 	j.announce(ctx, session)
+	return nil
+}
+
+// reconsiderStartByHand gives a start by hand to the latest due time, if the timer has fired during the wait for the lock, or
+// if that time is still open.
+func (j *Job) reconsiderStartByHand(
+	ctx context.Context, client *clientv3.Client, session *recipes.Session, hold *recipes.Hold,
+) error {
+	if !j.isExtra || j.timers.times == nil {
+		return nil
+	}
+
+	isByTimer, err := j.isStartByTimer(ctx, false)
+	if err != nil {
+		return err
+	}
+	if isByTimer {
+		j.isByHand, j.isExtra = false, false
+		return nil
+	}
+
+	j.announce(ctx, session)
+	job, _ := recipes.ReadJob(hold.Context(), client, j.Name) // without an answer, nothing is known to be due
+	j.isExtra = !job.IsDue(j.servedUntil)
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +74,77 @@ func TestStartByHandTakesOnlyAnOpenDueTime(t *testing.T) {
 		h.fire(true)
 		f.wantRuns("00:00 succeeded, manual succeeded, 00:00 failed")
 	})
+}
+
+func TestWhoHasStartedTheJob(t *testing.T) {
+	const skipped, byHand = "00:00 succeeded", "manual succeeded, 00:00 succeeded"
+	for name, c := range map[string]struct {
+		trigger, timerState string
+		hasNoDetails        bool
+		want                string
+	}{
+		"the timer":                  {"app.timer", "running", false, skipped},
+		"a timer that was restarted": {"app.timer", "waiting", false, skipped},
+		"a person":                   {"", "waiting", false, byHand},
+		"a person, after a skip":     {"", "running", false, byHand},
+		"a path unit":                {"app.path", "waiting", false, byHand},
+		"the timer of systemd 247":   {"", "running", true, skipped},
+		"a person with systemd 247":  {"", "waiting", true, byHand},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(f *fleet) {
+				h := f.newHost()
+				h.runTime = time.Second
+				h.fire(false)
+
+				h.service.HasJob, h.trigger, h.timerState, h.hasNoDetails = true, c.trigger, c.timerState, c.hasNoDetails
+				h.serveQueuedStart()
+				f.wantRuns(c.want)
+			})
+		})
+	}
+}
+
+func TestStartThatIsMergedWithTheTimersIsTheTimers(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		first, second := f.newHost(), f.newHost()
+		first.runTime, second.runTime = time.Minute, time.Minute
+		var firing sync.WaitGroup
+		firing.Go(func() { first.fire(false) })
+		time.Sleep(time.Second)
+		firing.Go(func() { second.fire(true) })
+		time.Sleep(time.Second)
+
+		second.with(func() { second.queueStart(false) })
+		firing.Wait()
+		f.wantRuns("00:00 succeeded")
+	})
+}
+
+func TestOnlyKillIsAFailure(t *testing.T) {
+	for name, c := range map[string]struct {
+		signal syscall.Signal
+		state  string
+		want   string
+	}{
+		"KILL":               {syscall.SIGKILL, "running", "00:00 failed"},
+		"KILL at a shutdown": {syscall.SIGKILL, "stopping", "00:00 interrupted"},
+		"TERM":               {syscall.SIGTERM, "running", "00:00 interrupted"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(f *fleet) {
+				h := f.newHost()
+				time.AfterFunc(time.Minute, func() {
+					h.with(func() {
+						h.killService()
+						h.service.Signal, h.state = c.signal, c.state
+					})
+				})
+				h.fire(false)
+				f.wantRuns(c.want)
+			})
+		})
+	}
 }
 
 func TestChangedCalendarTakesEffectWithoutARun(t *testing.T) {
@@ -240,8 +312,7 @@ func TestMachineThatGoesDownPostponesItsJob(t *testing.T) {
 
 // fireInBackground returns a function that ends lock-timer@ and the start that waits for it.
 func (h *host) fireInBackground() (stop func()) {
-	h.service.HasJob = true
-	h.timerState = "running"
+	h.queueStart(false)
 	job := &Job{Holder: h.holder, Zone: time.UTC}
 	job.Ready = func() { h.with(h.startService) }
 	ctx, cancel := context.WithCancel(h.t.Context())
@@ -258,8 +329,7 @@ func TestRunThatEndsJustBeforeTheHolderCounts(t *testing.T) {
 	inFleet(t, func(f *fleet) {
 		h := f.newHost()
 		h.runTime = time.Minute
-		h.service.HasJob = true
-		h.timerState = "running"
+		h.queueStart(false)
 		ctx, stop := context.WithCancel(f.Context())
 		defer stop()
 		h.holder.Ready = func() {

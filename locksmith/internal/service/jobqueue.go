@@ -2,22 +2,29 @@ package service
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 )
 
-// systemd makes the start of a job wait for lock-timer@ only until that unit is ready. A later start waits for lock-wait@ instead:
-// until this holder gives the permit, or has ended. In the second case, lock-wait@ starts the next holder.
+// systemd makes the start of a job wait for lock-timer@ only until that unit is ready. Each later start, also one by Restart=,
+// waits for lock-wait@ instead: until this holder lets it pass, or has ended. In the second case, lock-wait@ starts the next holder.
+// So one permit is good for one run, although the job's unit has no command of ours that could use it up.
 
-// servingFile makes lock-wait@ wait. systemd removes it when lock-timer@ has ended.
-const servingFile = "serving"
+const (
+	// servingFile makes lock-wait@ wait. systemd removes it when lock-timer@ has ended.
+	servingFile = "serving"
+	// servingMark is the content of that file. Holders of release 6 leave it empty, so that the permit ends the wait.
+	servingMark = "each start waits\n"
+)
 
 func (u *Unit) waitUnit() string { return "lock-wait@" + u.Name }
 
 // hasWaitingStart reports whether lock-wait@ holds back a start of the service s.
 func (u *Unit) hasWaitingStart(ctx context.Context, s *bus.Component) bool {
-	if !s.HasJob || s.Active == "deactivating" || !u.has(servingFile) || u.has(permitFile) {
+	if !s.HasJob || s.Active == "deactivating" || !u.has(servingFile) {
 		return false
 	}
 	wait, err := u.readOf(ctx, u.waitUnit())
@@ -30,19 +37,8 @@ func (j *Job) isStartedAgain(ctx context.Context) bool {
 	return err == nil && j.hasWaitingStart(ctx, &s)
 }
 
-// skipServedStart lets the gate skip a waiting start whose due time is settled or postponed: one by the timer, or the restart
-// of an interrupted run. The next holder could take it for a start by hand, and run the job once more.
-func (j *Job) skipServedStart(ctx context.Context) error {
-	s, err := j.awaitUnit(ctx, j.Unit.Name)
-	if err != nil {
-		return err
-	}
-	isServed := j.isRestarted || j.timers.fired > max(j.servedFired, s.MainExited)
-	j.isRestarted = false
-	j.servedFired = j.timers.fired
-	if !s.HasJob || !isServed {
-		return nil
-	}
+// passStart ends lock-wait@, so that the start behind it goes on to the gate. Without the permit, systemd skips it there.
+func (j *Job) passStart(ctx context.Context) error {
 	before, err := j.awaitUnit(ctx, j.waitUnit())
 	if err != nil {
 		return err
@@ -50,11 +46,56 @@ func (j *Job) skipServedStart(ctx context.Context) error {
 	if err := j.Systemd.Stop(ctx, j.waitUnit()); err != nil {
 		return err
 	}
+
 	poll(ctx, func() bool {
 		now, err := j.readOf(ctx, j.waitUnit())
 		return err == nil && (now.IsDown() || now.Starts != before.Starts)
 	})
 	return ctx.Err()
+}
+
+// isStartByTimer reports whether a timer has queued the start of the job, or has fired while that start waited.
+// Before systemd 252, nothing tells that, and the result is the caller's conclusion from the state of the timers.
+func (j *Job) isStartByTimer(ctx context.Context, conclusion bool) (bool, error) {
+	var trigger string
+	var err error
+	poll(ctx, func() bool {
+		call, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		trigger, err = j.Systemd.Trigger(call, j.Unit.Name)
+		return !isUnanswered(err)
+	})
+
+	if errors.Is(err, bus.ErrNoActivationDetails) {
+		return conclusion, nil
+	}
+	return isTimer(trigger), err
+}
+
+func isTimer(name string) bool { return strings.HasSuffix(name, ".timer") }
+
+// skipServedStart lets the gate skip a waiting start whose due time is settled or postponed: one by the timer, or the restart
+// of an interrupted run. The next holder could take it for a start by hand, and run the job once more.
+func (j *Job) skipServedStart(ctx context.Context) error {
+	s, err := j.awaitUnit(ctx, j.Unit.Name)
+	if err != nil {
+		return err
+	}
+	isByTimer, err := j.isStartByTimer(ctx, j.timers.fired > max(j.servedFired, s.MainExited))
+	if err != nil {
+		return err
+	}
+	if isByTimer && j.isDueAgain() { // that start is not served yet
+		return nil
+	}
+
+	isServed := j.isRestarted || isByTimer
+	j.isRestarted = false
+	j.servedFired = j.timers.fired
+	if !s.HasJob || !isServed {
+		return nil
+	}
+	return j.passStart(ctx)
 }
 
 // maxPullInTime is how long after a timer has fired systemd starts lock-timer@.

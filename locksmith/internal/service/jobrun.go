@@ -136,6 +136,7 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	if (!j.isReady || j.isExtra) && !before.HasJob {
 		return nil, j.errUnstarted(ctx)
 	}
+	j.resetFailed(ctx, &before) // also the counts of restarts and, for StartLimitBurst=, of skipped starts
 	t, err := j.beginRunTerm(ctx, hold, append(variables, "COORDD_LOCK="+j.Name))
 	if err != nil {
 		return nil, err
@@ -148,12 +149,8 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	if err := j.startOnce(ctx, &before); err != nil {
 		return nil, err
 	}
-	var s *set
-	hasEnded := func() bool {
-		s, err = t.look(t.safe) // not ctx, for one more look after its end
-		// With RemainAfterExit= or Restart=always, the service is not down after its run.
-		return err == nil && (s.main.IsDown() || s.main.Sub == "exited" || j.hasWaitingStart(t.safe, s.main))
-	}
+	run := &attempts{job: j, term: t, invocation: before.Invocation}
+	hasEnded := func() bool { return run.hasEnded(ctx) }
 	if !poll(ctx, hasEnded) && !hasEnded() {
 		return nil, context.Cause(ctx)
 	}
@@ -162,7 +159,7 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	}
 	judging, stop := context.WithTimeout(context.WithoutCancel(ctx), reloadTimeout)
 	defer stop()
-	return j.outcome(judging, &before, s.main)
+	return j.outcome(judging, &before, run)
 }
 
 // maxGuardStarts allows for a daemon-reexec, which can outlast the watchdog of a guard that was not fed yet.
@@ -182,7 +179,6 @@ func (j *Job) beginRunTerm(ctx context.Context, hold *recipes.Hold, variables []
 // pulls in again.
 func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
 	if !j.isReady {
-		j.resetFailed(ctx, before) // skipped starts count for StartLimitBurst=
 		j.ready()
 		return nil
 	}
@@ -194,13 +190,15 @@ func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
 }
 
 // outcome is that of runUnit for a service that is down again.
-func (j *Job) outcome(ctx context.Context, before, s *bus.Component) (result, interrupted error) {
-	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
+func (j *Job) outcome(ctx context.Context, before *bus.Component, run *attempts) (result, interrupted error) {
+	// KILL is not among these: it comes from a limit of time or memory, which the job would also meet on the next machine.
+	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+	s := run.last
 	target, err := j.awaitUnit(ctx, j.runTarget())
-	// The target is active again after a restart: by Restart=, or by a person, whose start may still wait.
-	wasStopped := (target.IsDown() || s.Restarts == 0) && s.Starts < target.Deactivated && wasAtWork(s, target.Deactivated)
+	stoppedAt := run.stoppedAt(&target)
+	wasStopped := s.Starts < stoppedAt && wasAtWork(s, stoppedAt)
 	// The target has only the time of the last of several restarts, which may be after the end of the main process.
-	wasRestarted := !target.IsDown() && s.Restarts == 0 && s.Starts < target.Deactivated && j.isStartedAgain(ctx)
+	wasRestarted := !target.IsDown() && s.Starts < stoppedAt && j.isStartedAgain(ctx)
 	wasWatched := err == nil && (target.IsActive() || target.Deactivated > s.Starts)
 	isComplete := wasWatched && s.MainExited > s.Starts && s.Result == "success"
 	switch {

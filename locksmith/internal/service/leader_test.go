@@ -318,12 +318,11 @@ func errorOf(_ int, err error) error { return err }
 
 // fire queues the start of the service as its timer does, or with byHand as a person does.
 func (h *host) fire(byHand bool) {
-	h.with(func() {
-		h.service.HasJob, h.timerState = true, "running"
-		if byHand {
-			h.timerState = "waiting"
-		}
-	})
+	h.with(func() { h.queueStart(byHand) })
+	h.serveQueuedStart()
+}
+
+func (h *host) serveQueuedStart() {
 	job := &Job{Holder: h.holder, Zone: time.UTC}
 	job.Ready = func() { h.with(h.startService) }
 	if err := job.Run(h.t.Context()); err != nil {
@@ -374,8 +373,9 @@ func TestBootRepeatsAnInterruptedRun(t *testing.T) {
 		h.runTime = time.Minute
 		boot := func() { must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(f.Context())) }
 		boot()
-		time.AfterFunc(time.Second, func() { h.with(h.killService) })
+		time.AfterFunc(time.Second, func() { h.with(func() { h.state = "stopping"; h.killService() }) })
 		h.fire(false)
+		h.state = "running"
 		for range 2 {
 			if boot(); h.starts() != 2 {
 				t.Fatalf("%d starts, want the interrupted one and its repetition: %q", h.starts(), h.reports)

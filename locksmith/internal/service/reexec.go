@@ -55,6 +55,11 @@ func (s retryingSystemd) Stop(ctx context.Context, unit string) error {
 	return err
 }
 
+func (s retryingSystemd) ResetFailed(ctx context.Context, unit string) error {
+	_, err := untilAnswered(ctx, func() (struct{}, error) { return struct{}{}, s.Systemd.ResetFailed(ctx, unit) })
+	return err
+}
+
 func (s retryingSystemd) StartAt(ctx context.Context, name, unit string, at time.Time) error {
 	_, err := untilAnswered(ctx, func() (struct{}, error) { return struct{}{}, s.Systemd.StartAt(ctx, name, unit, at) })
 	return err

@@ -64,7 +64,7 @@ func (u *Unit) readSet(ctx context.Context) (*set, error) {
 	if err != nil {
 		return nil, fmt.Errorf("status of %s: %w", u.Name, err)
 	}
-	if hasStopped(&main) && main.Restarts == 0 && u.hasWaitingStart(ctx, &main) {
+	if hasStopped(&main) && main.Restarts == 0 && !u.has(permitFile) && u.hasWaitingStart(ctx, &main) {
 		main.HasJob = false // that start belongs to the next run, so the end of this one neither cancels it nor waits for it
 	}
 	s := &set{main: &main}

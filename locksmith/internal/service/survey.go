@@ -65,6 +65,7 @@ func (v *surveyor) survey(ctx context.Context) {
 	v.changeReport(func(r *recipes.ServiceReport) {
 		r.LacksInstance = lacksInstance
 		r.Hazard = reportText(strings.Join(hazards, "; "))
+		r.Conflict = reportText(strings.Join(v.findConflicts(s), "; "))
 		r.FailedParts = reportText(strings.Join(failed, "; "))
 	})
 }

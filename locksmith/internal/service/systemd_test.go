@@ -46,6 +46,8 @@ type fakeSystemd struct {
 	isFrozen          bool // the holder's calls block
 	calendar          string
 	timerState        string
+	trigger           string // of the start that is queued
+	hasNoDetails      bool   // as before systemd 252
 	timerSince        time.Time
 	isUnmet           bool // a condition of the service
 	state             string
@@ -237,6 +239,27 @@ func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) 
 		timer.IsPersistent = f.isPersistent
 	})
 	return timer, nil
+}
+
+func (f *fakeSystemd) Trigger(context.Context, string) (trigger string, err error) {
+	f.call(func() {
+		switch {
+		case !f.service.HasJob:
+		case f.hasNoDetails:
+			err = bus.ErrNoActivationDetails
+		default:
+			trigger = f.trigger
+		}
+	})
+	return trigger, err
+}
+
+// queueStart is a start of the service by its timer, or by hand.
+func (f *fakeSystemd) queueStart(byHand bool) {
+	f.service.HasJob, f.timerState, f.trigger = true, "running", "app.timer"
+	if byHand {
+		f.timerState, f.trigger = "waiting", ""
+	}
 }
 
 func (f *fakeSystemd) State(context.Context) (state string, _ error) {

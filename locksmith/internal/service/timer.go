@@ -44,7 +44,7 @@ func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err
 	defer cancel()
 	var events []string
 	for _, name := range slices.Sorted(slices.Values(s.Triggers)) {
-		if !strings.HasSuffix(name, ".timer") {
+		if !isTimer(name) {
 			continue
 		}
 		t, err := j.Systemd.Timer(ctx, name)

@@ -20,6 +20,7 @@ import (
 type Systemd interface {
 	Component(ctx context.Context, name string) (bus.Component, error)
 	Timer(ctx context.Context, name string) (bus.Timer, error)
+	Trigger(ctx context.Context, unit string) (string, error)
 	IsEnabled(ctx context.Context, unit string) (bool, error)
 	Processes(ctx context.Context, unit string) ([]bus.Process, error)
 	HasUnitFile(ctx context.Context, name string) (bool, error)

@@ -37,8 +37,20 @@ type Component struct {
 	// something like a mount or an address, and take it down.
 	IsStateOnly bool
 
+	ExecStartPre []Command
+	Restart      string // the setting: no, always, on-failure, …
+	ExecContext  ExecContext
+
 	// When the unit last stopped being active, and when its main process ended, by the clock of Starts.
 	Deactivated, MainExited uint64
+}
+
+// ExecContext has settings that apply to all commands of a service, also to those with the prefix "+".
+type ExecContext struct {
+	RootDirectory, RootImage      string
+	RootDirectoryStartOnly        bool
+	TemporaryFileSystems          []struct{ Path, Options string }
+	StandardOutput, StandardError string // the kind, without a path: journal, append, truncate, …
 }
 
 // Command is a line such as ExecStart=, and its last run. The fields are in the order of D-Bus.
@@ -69,6 +81,11 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 			"ControlPID": &c.ControlPID, "PIDFile": &c.PIDFile, "Type": &c.Type, "RemainAfterExit": &c.RemainsAfterExit,
 			"ExecStart": &c.ExecStart, "ExecStartPost": &c.ExecStartPost, "ExecStop": &c.ExecStop, "ExecStopPost": &c.ExecStopPost,
 			"ExecMainPID": &lastMainPID, "ExecMainExitTimestampMonotonic": &c.MainExited, "RuntimeMaxUSec": &runtimeMaxMicros,
+			"ExecStartPre": &c.ExecStartPre, "Restart": &c.Restart,
+			"RootDirectory": &c.ExecContext.RootDirectory, "RootImage": &c.ExecContext.RootImage,
+			"RootDirectoryStartOnly": &c.ExecContext.RootDirectoryStartOnly,
+			"TemporaryFileSystem":    &c.ExecContext.TemporaryFileSystems,
+			"StandardOutput":         &c.ExecContext.StandardOutput, "StandardError": &c.ExecContext.StandardError,
 		})
 	}
 	c.Service, err = readService(ctx, name, values)

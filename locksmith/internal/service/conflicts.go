@@ -1,0 +1,92 @@
+package service
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+// The gate of an elected service has two commands. An ExecStartPre= checks the permit, and an ExecStopPost= of the main unit
+// records its result. Both run with the settings of the unit, so the generator leaves them out where it sees a conflict.
+
+func (u *Unit) checksPermit(command bus.Command) bool {
+	return slices.Contains(command.Argv, u.path(permitFile))
+}
+
+func (u *Unit) recordsResult(command bus.Command) bool {
+	return slices.Contains(command.Argv, u.path(succeededFile))
+}
+
+// findConflicts says where a set behaves otherwise than without its gate. Each entry names the setting and a remedy.
+func (u *Unit) findConflicts(s *set) (conflicts []string) {
+	main := s.main
+	setting, remedy := conflictingSetting(&main.ExecContext)
+	hasRecord := slices.ContainsFunc(main.ExecStopPost, u.recordsResult)
+
+	switch {
+	case hasRecord && setting != "":
+		conflicts = append(conflicts, fmt.Sprintf("%s of %s also applies to the commands of the gate, because the generator "+
+			"has missed it. Repeat the setting in 'systemctl edit %[2]s'", setting, main.ID))
+	case hasRecord || !u.isGated(main) || !mayExitCleanly(main):
+	case setting != "":
+		conflicts = append(conflicts, fmt.Sprintf("each exit of %s counts as a failure, because of its %s. %s",
+			main.ID, setting, remedy))
+	default:
+		conflicts = append(conflicts, fmt.Sprintf("each exit of %s counts as a failure, because a drop-in resets ExecStopPost=. "+
+			"Give that drop-in a name before 50-lock-leader.conf, such as 40-override.conf", main.ID))
+	}
+
+	for _, c := range s.owned() {
+		if why := u.whyCheckFails(c); why != "" {
+			conflicts = append(conflicts, fmt.Sprintf("%s cannot start, because %s", c.ID, why))
+		}
+	}
+	return conflicts
+}
+
+// mayExitCleanly reports whether a service is meant to go on after it has exited with 0. Only then is its result needed.
+func mayExitCleanly(c *bus.Component) bool {
+	return c.Restart == "always" || c.Restart == "on-success" || isTask(c) || slices.ContainsFunc(c.Triggers, isSocket)
+}
+
+// conflictingSetting returns the setting with which a unit cannot have the gate's ExecStopPost=, or "". It follows the generator.
+func conflictingSetting(c *bus.ExecContext) (setting, remedy string) {
+	const startOnly = "Add RootDirectoryStartOnly=yes"
+	needed := []string{"/", "/run", "/usr", "/usr/bin", "/usr/lib", "/bin", "/lib", "/lib64"}
+	for _, hidden := range c.TemporaryFileSystems {
+		if slices.Contains(needed, hidden.Path) {
+			return "TemporaryFileSystem=" + hidden.Path, "Hide directories with InaccessiblePaths= instead"
+		}
+	}
+
+	switch {
+	case c.RootDirectory != "" && !c.RootDirectoryStartOnly:
+		return "RootDirectory=", startOnly
+	case c.RootImage != "" && !c.RootDirectoryStartOnly:
+		return "RootImage=", startOnly
+	case c.StandardOutput == "truncate":
+		return "StandardOutput=truncate:", "Use append: instead"
+	case c.StandardError == "truncate":
+		return "StandardError=truncate:", "Use append: instead"
+	}
+	return "", ""
+}
+
+// whyCheckFails explains a unit that has failed because systemd could not run the check of the permit, or returns "". Only two
+// of systemd's steps can fail for that command and succeed for the unit's own.
+func (u *Unit) whyCheckFails(c *bus.Component) string {
+	const exitChdir, exitExec = 200, 203 // see systemd.exec(5)
+	i := slices.IndexFunc(c.ExecStartPre, u.checksPermit)
+	if i < 0 || c.Active != "failed" {
+		return ""
+	}
+
+	switch c.ExecStartPre[i].Status {
+	case exitChdir:
+		return "root cannot enter its WorkingDirectory=. Create that directory, or write - before its path"
+	case exitExec:
+		return "a setting such as BindPaths= hides /usr/bin/test from it. Make that program visible"
+	}
+	return ""
+}

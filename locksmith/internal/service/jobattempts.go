@@ -1,0 +1,108 @@
+package service
+
+import (
+	"context"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+)
+
+// attempts follows one run of a job. The run consists of its first start, and of those that Restart= adds after a failure. Only
+// these starts pass lock-wait@ with the permit. Any other start ends the run, and waits for the next one.
+type attempts struct {
+	job  *Job
+	term *term
+	last *bus.Component // the service at the last look
+
+	// The following were so when the latest attempt was admitted.
+	invocation    string // of the service; it changes when that attempt begins
+	restarts      uint32 // by Restart=
+	targetStopped uint64 // see stoppedAt; each Restart= also restarts lock-run@
+}
+
+// hasEnded looks at the service once, and admits an attempt that waits. After the end of ctx, it still looks.
+func (a *attempts) hasEnded(ctx context.Context) bool {
+	if !a.look() {
+		return false
+	}
+	if s := a.last; s.HasJob && (isBetweenAttempts(s) || s.IsActive()) && a.isHeldBack() {
+		// The service cannot start now, so a second look stays true until this process acts.
+		return a.look() && (a.isOver() || a.decideOnStart(ctx))
+	}
+	return a.isOver()
+}
+
+func (a *attempts) look() (ok bool) {
+	s, err := a.term.look(a.term.safe)
+	if err != nil {
+		return false
+	}
+
+	a.last = s.main
+	return true
+}
+
+// isOver reports whether the state of the service leaves no attempt to come. With RemainAfterExit= or Restart=always, the
+// service is not down after its run.
+func (a *attempts) isOver() bool {
+	s := a.last
+	awaitsRestart := s.Sub == "auto-restart" || s.Sub == restartQueued
+	return s.IsDown() || s.Sub == "exited" || (awaitsRestart && s.Result == "success")
+}
+
+// restartQueued is the state of a service whose start by Restart= waits for other units. Before systemd 254, that is "dead".
+const restartQueued = "auto-restart-queued"
+
+func isBetweenAttempts(s *bus.Component) bool { return hasStopped(s) || s.Sub == restartQueued }
+
+// isHeldBack reports whether lock-wait@ runs, so that no start of the service can begin.
+func (a *attempts) isHeldBack() bool {
+	wait, err := a.job.readOf(a.term.safe, a.job.waitUnit())
+	return err == nil && wait.Active == "activating"
+}
+
+// decideOnStart handles a start that lock-wait@ holds back, and reports whether that start has ended the run.
+// The next look repeats a step that fails.
+func (a *attempts) decideOnStart(ctx context.Context) (hasEnded bool) {
+	s := a.last
+	isAdmitted := s.Invocation == a.invocation // but another start was merged with it, and has pulled in lock-wait@ again
+	isRetry := s.Restarts > a.restarts && s.Result != "success"
+
+	switch {
+	case s.IsActive():
+		// systemd ignores the start of an active unit. Without the permit, it also does if the unit has just ended.
+		if a.job.remove(permitFile) == nil {
+			_ = a.job.passStart(ctx)
+		}
+	case !isBetweenAttempts(s):
+	case s.Active != "failed" && (isAdmitted || isRetry): // a unit has failed only if Restart= has given up
+		_ = a.admit(ctx)
+	default:
+		return true
+	}
+	return false
+}
+
+// admit lets the start that waits begin an attempt.
+func (a *attempts) admit(ctx context.Context) error {
+	target, err := a.job.readOf(ctx, a.job.runTarget())
+	if err != nil {
+		return err
+	}
+	if err := a.term.permit(); err != nil {
+		return err
+	}
+
+	a.invocation = a.last.Invocation
+	a.restarts = a.last.Restarts
+	a.targetStopped = target.Deactivated
+	return a.job.passStart(ctx)
+}
+
+// stoppedAt returns when somebody has last stopped or restarted the service, by the clock of its Starts, or 0.
+func (a *attempts) stoppedAt(target *bus.Component) uint64 {
+	isByRestartSetting := target.Deactivated == a.targetStopped || a.last.Restarts > a.restarts
+	if isByRestartSetting && !target.IsDown() {
+		return 0
+	}
+	return target.Deactivated
+}
