@@ -34,7 +34,7 @@ const (
 const (
 	nearSessions   = 16
 	farInterval    = 100 * time.Millisecond // for each session ahead
-	maxWaitersRead = 500                    // how many waiters a poll reads
+	maxWaitersRead = 500                    // how many waiters a poll or a try reads
 )
 
 // To list the waiters ahead, the store reads the whole queue. In a long one, a waiter first asks whether anything is

@@ -10,8 +10,8 @@ import (
 
 // Errors to test for with errors.Is.
 var (
-	// ErrLocked is the error of TryLock, TryAcquire, TryUpgrade and TryClaim, which do not wait, if another attempt
-	// holds or waits, and of Barrier.Hold if the barrier is closed.
+	// ErrLocked is the error of TryLock, TryUpgrade and TryClaim, which do not wait, if another attempt holds or waits.
+	// TryAcquire returns it if holders and waiters leave too little, and Barrier.Hold if the barrier is closed.
 	ErrLocked = errors.New("recipes: locked")
 	// ErrAlreadyHeld is the error of an acquisition within Do or WithHold that would wait for what the same function
 	// holds.
@@ -95,3 +95,7 @@ func isDefinite(err error) bool {
 
 // errReadMore is the error of an granter that must read more before it can decide.
 var errReadMore = errors.New("recipes: read more")
+
+// errTurnIsNear is the refusal of a try whose named attempt waits already, although there is enough for it and for all
+// ahead of it. A borrowed session then awaits the grant, which takes no release.
+var errTurnIsNear = fmt.Errorf("%w: the attempt is in the queue", ErrLocked)

@@ -14,7 +14,8 @@ import (
 // The first entry in a lock's queue owns the lock, and nothing more is written. Other recipes need a decision: how much
 // of a semaphore is free, or who leads next. There a transaction grants the request of the first waiter. It deletes the
 // waiter's key from the queue and puts a key among the holders. The create revision of that key proves ownership and
-// rises from grant to grant. A caller that finds the queue empty is granted its request without entering the queue.
+// rises from grant to grant. A caller that finds the queue empty is granted its request without entering the queue. So is
+// the try of a semaphore that leaves enough for all waiters.
 
 // granter decides when the first waiter is granted its request.
 type granter interface {
@@ -47,6 +48,8 @@ type grantRequest struct {
 	granter granter
 	value   string // of the key in the queue
 	about   string // of a candidate: the Holder as JSON. A candidate has no lock delay
+	// besideWaiters says that the granter leaves enough for all waiters, so a grant at once needs no empty queue.
+	besideWaiters bool
 
 	waiting *waiter // in the queue
 	holding *entry  // among the holders
@@ -85,7 +88,7 @@ func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) (err err
 	if err == nil || errors.Is(err, ErrLocked) {
 		p.warn(ctx)
 	}
-	if errors.Is(err, ErrLocked) && !onlyIfFree {
+	if errors.Is(err, ErrLocked) && !onlyIfFree || errors.Is(err, errTurnIsNear) && p.session.borrowed {
 		err = p.enqueue(ctx) // a late request of grantAtOnce fails while p is in the queue
 		// The key may have left the queue by a grant: of an earlier try without a reply, or by another client.
 		if errors.Is(err, ErrKeyDeleted) {
@@ -110,16 +113,24 @@ func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) (err err
 // other; callers in the queue do not.
 const maxLosses = 3
 
-// grantAtOnce gets the grant if the queue is empty and enough is free. Otherwise it returns ErrLocked. A caller that
-// may wait also gets ErrLocked after maxLosses.
+// grantAtOnce gets the grant if no waiter stands in the way and enough is free. Otherwise it returns ErrLocked. A caller
+// that may wait also gets ErrLocked after maxLosses.
 func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
-	noWaiters := absent(p.path + queueDir).WithPrefix()
+	mayPass := absent(p.path + queueDir).WithPrefix()
+	mayRead := mayPass
+	if p.besideWaiters { // other processes may put a named attempt into the queue, or grant it
+		mayPass, mayRead = absent(p.waiting.key), absent(p.holding.key)
+	}
+
 	var read []*pb.ResponseOp
 	for losses := 0; onlyIfFree || losses < maxLosses; {
-		if read == nil || onlyIfFree { // only this read tells whether others wait
-			resp, err := p.session.transact(ctx, []clientv3.Cmp{noWaiters}, p.granter.reads(), nil)
+		if read == nil || onlyIfFree && !p.besideWaiters { // only this read tells whether others wait
+			resp, err := p.session.transact(ctx, []clientv3.Cmp{mayRead}, p.granter.reads(), nil)
 			if err != nil {
 				return err
+			}
+			if !resp.Succeeded && p.besideWaiters {
+				return p.findGrant(ctx)
 			}
 			if !resp.Succeeded {
 				return ErrLocked
@@ -129,7 +140,7 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 		g, err := p.granter.decide(read, queuePosition{})
 		if err == nil {
 			losses++
-			read, err = p.write(ctx, g, noWaiters)
+			read, err = p.write(ctx, g, mayPass)
 		}
 		switch {
 		case errors.Is(err, errReadMore):

@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,6 +33,49 @@ func TestTryAcquireDoesNotOvertakeAWaiter(t *testing.T) {
 	}
 	f.unlock(h)
 	f.unlock(f.await(large))
+}
+
+// enqueueIdle puts waiters into the queue of a semaphore that do not take their turn, like ones that are slow.
+func (f *fixture) enqueueIdle(s *Semaphore, weights ...int64) {
+	f.Helper()
+	for some := range slices.Chunk(weights, readsPerTxn) {
+		var puts []clientv3.Op
+		for _, weight := range some {
+			puts = append(puts, f.session.put(s.path+queueDir+newAttemptID(), Holder{Weight: weight}.String()))
+		}
+		if _, err := f.client.Txn(f.Context()).Then(puts...).Commit(); err != nil {
+			f.Fatal(err)
+		}
+	}
+}
+
+func TestTryAcquireTakesWhatHoldersAndWaitersLeave(t *testing.T) {
+	onEachStore(t, func(f *fixture) {
+		s, ctx := f.semaphore(f.session, 10), f.Context()
+		f.mustHold(s.Acquire(ctx, 2))
+		f.enqueueIdle(s, 1, 3)
+
+		at := f.revision()
+		if _, err := s.TryAcquire(ctx, 5); !errors.Is(err, ErrLocked) || f.commitsSince(at) != 0 {
+			f.Errorf("TryAcquire of 5 with 4 left: %v after %d commits, want ErrLocked and none", err, f.commitsSince(at))
+		}
+		f.mustHold(s.TryAcquire(ctx, 4))
+		if commits, waiters := f.commitsSince(at), f.countKeys(s.path+queueDir); commits != 1 || waiters != 2 {
+			f.Errorf("the try took %d commits and left %d waiters, want 1 and 2", commits, waiters)
+		}
+	})
+}
+
+func TestTryAcquireRefusesWaitersThatItHasNotRead(t *testing.T) {
+	f := newFixture(t)
+	s := f.semaphore(f.session, 1000)
+	f.enqueueIdle(s, slices.Repeat([]int64{1}, maxWaitersRead)...)
+	f.unlock(f.mustHold(s.TryAcquire(t.Context(), 1)))
+
+	f.enqueueIdle(s, 500)
+	if _, err := s.TryAcquire(t.Context(), 1); !errors.Is(err, ErrLocked) {
+		t.Errorf("TryAcquire of a slot that the last waiter needs: %v, want ErrLocked", err)
+	}
 }
 
 // isGrant recognises transactions that put a holder's key.

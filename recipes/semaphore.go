@@ -3,6 +3,7 @@ package recipes
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -70,7 +71,8 @@ func (s *Semaphore) Acquire(ctx context.Context, weight int64) (*Hold, error) {
 	return s.acquire(ctx, weight, false)
 }
 
-// TryAcquire takes weight if nobody waits and enough is free. Otherwise it returns ErrLocked and writes nothing.
+// TryAcquire takes weight if the limit has room for the holders, all waiters and weight together, so it takes nothing
+// that a waiter needs. Otherwise it returns ErrLocked and writes nothing. It also refuses if more than 500 wait.
 func (s *Semaphore) TryAcquire(ctx context.Context, weight int64) (*Hold, error) {
 	return s.acquire(ctx, weight, true)
 }
@@ -98,12 +100,12 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	}
 	who := s.session.holder(s.reason)
 	who.Weight = weight
-	granter := &slotGranter{Semaphore: s, who: who}
+	granter := &slotGranter{Semaphore: s, who: who, try: onlyIfFree}
 	for _, hold := range nested {
 		granter.nested += hold.slots.count()
 	}
 	request := slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}
-	p := &grantRequest{contended: &s.contended, granter: granter, value: toJSON(request)}
+	p := &grantRequest{contended: &s.contended, granter: granter, value: toJSON(request), besideWaiters: onlyIfFree}
 	if err := p.acquire(ctx, onlyIfFree); err != nil {
 		return nil, err
 	}
@@ -172,6 +174,7 @@ type slotGranter struct {
 
 	differs error // ErrLimitDiffers if the limit in the store is not that of the options
 
+	try        bool // the caller does not enter the queue, and must leave enough for all who are in it
 	allHolders bool // read all holders
 	queue      bool // read the queue: there is space for others too
 }
@@ -181,7 +184,10 @@ func (a *slotGranter) reads() []clientv3.Op {
 	if a.allHolders {
 		limit = 0
 	}
-	if a.queue {
+	switch {
+	case a.try:
+		queue = readOldest(a.path, maxWaitersRead)
+	case a.queue:
 		queue = readOldest(a.path, maxAdmitted+1) // the first and those that it may admit
 	}
 	holders := clientv3.OpGet(a.path+holdersDir, clientv3.WithPrefix(), clientv3.WithLimit(limit))
@@ -219,17 +225,28 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 		a.queue = true
 		return nil, errReadMore
 	}
-	if taken.count()+max(a.who.Weight, maxWeight(at.ahead, waiting.GetKvs())) > limit {
+
+	needed, isQueued, err := a.needed(at, waiting)
+	if err != nil {
+		return nil, err
+	}
+	if taken.count()+needed > limit {
 		if holders.GetMore() {
 			a.allHolders = true
 			return nil, errReadMore
 		}
 		return nil, ErrLocked
 	}
+	if isQueued {
+		a.try = false
+		return nil, errTurnIsNear
+	}
+
 	who := a.who
 	taken = who.assignSlots(taken)
 	g.value = who.String()
 	switch {
+	case a.try: // it leaves the waiters to the first of them
 	case a.queue:
 		taken = g.admitOthers(a.path, waiting.GetKvs(), at.revision, taken, limit)
 	case waiting.GetCount() > 1 && taken.count() < limit:
@@ -238,6 +255,36 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 	}
 	g.puts = append(g.puts, clientv3.OpPut(a.path+grantsKey, taken.cover(maxCover).String()))
 	return &g, nil
+}
+
+// needed returns how many slots must be free for a grant. A try needs its own and those of the waiters before it: of
+// all, unless isQueued reports that its named attempt is one of them. If their weight is unknown, the error is ErrLocked.
+func (a *slotGranter) needed(at queuePosition, queue *pb.RangeResponse) (weight int64, isQueued bool, err error) {
+	if !a.try {
+		return max(a.who.Weight, maxWeight(at.ahead, queue.GetKvs())), false, nil
+	}
+
+	weight = a.who.Weight
+	for _, kv := range queue.GetKvs() {
+		key := string(kv.Key)
+		if key == a.path+queueDir+a.attempt {
+			return weight, true, nil
+		}
+		if strings.HasSuffix(key, askSuffix) {
+			continue
+		}
+
+		var request slotRequest
+		if err := json.Unmarshal(kv.Value, &request); err != nil || request.Weight < 1 || request.Weight > MaxLimit {
+			return 0, false, ErrLocked
+		}
+		weight += request.Weight
+	}
+
+	if queue.GetMore() {
+		return 0, false, ErrLocked
+	}
+	return weight, false, nil
 }
 
 // taken returns the slots that the holders have, including slots that only a lock delay still keeps. If not all holders

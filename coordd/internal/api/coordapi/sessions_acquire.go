@@ -118,6 +118,15 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	return response, s.borrow(ctx, id, options, func(session *recipes.Session, mirrored bool) error {
 		c.endsWithEtcdKey = !mirrored
 		hold, err := s.await(waiting, session, c, wait)
+		if err != nil && c.kind == semaphoreKind && errors.Is(context.Cause(waiting), errWaitOver) {
+			// A semaphore has a queue even while slots are free. Only a try tells a slow queue from a full semaphore.
+			c.try = true
+			hold, err = s.await(ctx, session, c, 0)
+			if err != nil && !errors.Is(err, recipes.ErrLocked) && !errors.Is(err, recipes.ErrKeyDeleted) && ctx.Err() == nil {
+				return err
+			}
+		}
+
 		gaveUp := err != nil && waiting.Err() != nil && s.Stopping.Err() == nil // the wait is over, or the caller has gone
 		switch {
 		case gaveUp && r.GetKeepPlace():

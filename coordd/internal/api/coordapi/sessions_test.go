@@ -488,3 +488,20 @@ func FuzzSessionID(f *testing.F) {
 		}
 	})
 }
+
+// The waiter ahead has room too, but does not take its turn.
+func TestSemaphoreWithRoomRefusesNoShortWait(t *testing.T) {
+	for _, how := range []string{``, `, "wait_ms": 1`, `, "keep_place": true`} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newBubbleHarness(t, nil)
+			slow, p := r.open(t, t.Context(), 600), r.open(t, t.Context(), 600)
+			p.granted("all", `"semaphore": "n", "limit": 3, "weight": 3`)
+			slow.waits("slow", `"semaphore": "n"`)
+			p.release("all", `"semaphore": "n"`)
+
+			p.granted("fits", `"semaphore": "n", "weight": 2`+how)
+			p.refused(codes.AlreadyExists, "too much", `"semaphore": "n"`)
+			slow.granted("slow", `"semaphore": "n", "keep_place": true`)
+		})
+	}
+}
