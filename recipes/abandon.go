@@ -1,11 +1,15 @@
 package recipes
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -13,13 +17,15 @@ import (
 // within this time, and a caller whose deadline has passed does not wait much longer for one that hangs.
 const abandonTimeout = 100 * time.Millisecond
 
-// giveUp ends an acquisition that has failed. A key that the waiter has only joined stays.
-func (w *waiter) giveUp(ctx context.Context, err error) {
-	w.notifyFailure(ctx, w.session.now()-w.started, w.waits, err)
+// giveUp ends an acquisition that has failed with err, and returns the error for its caller. A key that the waiter has
+// only joined stays.
+func (w *waiter) giveUp(ctx context.Context, err error) error {
+	err = w.notifyFailure(ctx, w.session.now()-w.started, w.waits, err)
 	w.cancel(ErrUnlocked)
 	if !w.joined {
 		w.abandon()
 	}
+	return err
 }
 
 // abandon gives up the attempt and removes its entry. After abandonTimeout the removal continues in the background. The
@@ -63,9 +69,11 @@ func (e *entry) tryRemove() (gone bool) {
 	there := clientv3.Compare(clientv3.CreateRevision(e.key), ">", 0)
 	period := e.session.ttl / 3
 	for waited := time.Duration(0); waited < maxCheckInterval; waited += period {
-		if removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...); err != nil || removed || sent == nil {
+		removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...)
+		if removed || sent == nil || err != nil && !isDenied(err) { // a denial probably awaits the creation too
 			return removed
 		}
+
 		select {
 		case <-sent.answered:
 			e.answered(sent.err)
@@ -82,18 +90,47 @@ func (e *entry) tryRemove() (gone bool) {
 }
 
 // keepRemoving removes e, which would otherwise block the queue as long as the session lives. It repeats that, more and
-// more rarely, until the store confirms or, if e may return, until the session ends. It calls tried after the first try.
+// more rarely, until the store confirms that e is gone or was never there. If e may return, it goes on until the session
+// ends. It calls tried after the first try.
 func (e *entry) keepRemoving(remove removeFunc, tried func()) {
 	for backoff := rewatchDelay; ; backoff = min(2*backoff, e.session.ttl/3) {
 		err := e.session.try(e.session.ctx, func(ctx context.Context) error {
 			_, err := remove(ctx)
 			return err
 		})
+		gone := err == nil && !e.mayReturn() || isDenied(err) && e.wasDenied()
 		tried()
-		if err == nil && !e.mayReturn() || !retry.Sleep(e.session.ctx, backoff) {
+
+		if gone || !retry.Sleep(e.session.ctx, backoff) {
 			return
 		}
 	}
+}
+
+// wasDenied reports whether the store has also denied the creation of an entry that the user may not remove. That is
+// the rule, because both requests have the same keys: the first try of a lock includes a key in etcd's layout, which few
+// users may write. But permissions can change, so the keys of the lease decide. Before that, the tombstone stops a creation
+// that is still on its way.
+func (e *entry) wasDenied() bool {
+	if e.revision != 0 {
+		return false
+	}
+
+	s, exists := e.session, false
+	err := s.try(s.ctx, func(ctx context.Context) error {
+		if e.ambiguous() && !e.inEtcdLayout() {
+			bury := transaction{then: []clientv3.Op{s.put(e.tombstone(), "")}}
+			if _, err := s.hedged(coordv1.WithReserve(ctx), bury); err != nil && !isDenied(err) {
+				return err
+			}
+		}
+
+		lease, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease), Keys: true})
+		isOwn := func(key []byte) bool { return bytes.HasSuffix(key, []byte(e.key)) } // a namespace adds a prefix
+		exists = slices.ContainsFunc(lease.GetKeys(), isOwn)
+		return err
+	})
+	return err == nil && !exists
 }
 
 // mayReturn reports whether a creation that is still on its way can restore the key after its removal.

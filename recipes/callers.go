@@ -25,7 +25,7 @@ type groupKey struct {
 // streams each cost a login.
 type callerGroup struct {
 	groupKey
-	turns refCounted[target, chan struct{}] // each has a value while a caller waits for its target in the store
+	queues refCounted[target, *callerQueue]
 
 	mu       sync.Mutex // guards sessions, and their callers
 	sessions []*sharedSession
@@ -91,35 +91,21 @@ func (g *callerGroup) sessionOptions() *SessionOptions {
 		GracePeriod: min(time.Duration(g.ttlSeconds)*time.Second/10, time.Second),
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
-			if e.Kind == sessionKind && e.After > time.Second { // a shorter wait shows only an early deadline
+			if e.Kind == sessionKind && e.After > outageSilence { // a shorter wait shows only an early deadline
 				slog.Warn("recipes: the store does not answer", "error", e.Err)
 			}
 		},
 	}
 }
 
-// acquire waits for a hold. Only one caller at a time waits for a target in the store, so other processes get their turn
-// between ours.
-func (g *callerGroup) acquire(ctx context.Context, t target, acquire acquirer) (*Hold, error) {
-	if slices.ContainsFunc(nestedIn(ctx), t.isHeldBy) { // the callers in the queue may wait for this one
-		return g.acquireInSession(ctx, t, acquire, false)
-	}
-	turn := g.turns.join(t, func(target) chan struct{} { return make(chan struct{}, 1) })
-	defer g.turns.leave(t)
-	select {
-	case turn <- struct{}{}:
-		defer func() { <-turn }()
-		return g.acquireInSession(ctx, t, acquire, false)
-	case <-ctx.Done():
-		return nil, fmt.Errorf("recipes: wait for the %s %q: %w", t.kind, t.name, context.Cause(ctx))
-	}
-}
+// sessionAcquirer is one acquisition with a given session.
+type sessionAcquirer func(context.Context, *Session) (*Hold, error)
 
 // acquireInSession counts the caller toward a session until its wait or its hold has ended.
-func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire acquirer, onlyIfFree bool) (*Hold, error) {
+func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire sessionAcquirer) (*Hold, error) {
 	sessions, leave := g.joinSession()
-	hold, err := acquireThroughOutages(ctx, sessions, acquire, onlyIfFree)
-	if storeerr.KindOf(err) == storeerr.Denied {
+	hold, err := acquireThroughOutages(ctx, sessions, acquire)
+	if isDenied(err) {
 		err = fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, t.name+"/")
 	}
 	if err != nil {
@@ -131,9 +117,9 @@ func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire ac
 }
 
 // acquireThroughOutages calls acquire, and again with a new session after each outage.
-func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire acquirer, onlyIfFree bool) (*Hold, error) {
+func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire sessionAcquirer) (*Hold, error) {
 	for {
-		hold, err := acquireInLiveSession(ctx, sessions, acquire, onlyIfFree)
+		hold, err := acquireInLiveSession(ctx, sessions, acquire)
 		if !IsOutage(err) || ctx.Err() != nil {
 			return hold, err
 		}
@@ -145,13 +131,13 @@ func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acqui
 
 // acquireInLiveSession calls acquire, and once more if the session turns out to have ended before the caller could enter
 // a queue. An idle session hears late that its lease was revoked, or that the store was restored.
-func acquireInLiveSession(ctx context.Context, sessions *SessionProvider, acquire acquirer, onlyIfFree bool) (*Hold, error) {
+func acquireInLiveSession(ctx context.Context, sessions *SessionProvider, acquire sessionAcquirer) (*Hold, error) {
 	s, err := sessions.Session(ctx)
 	if err != nil {
 		return nil, err
 	}
 	created := s.created.Load()
-	hold, err := acquire(ctx, s, onlyIfFree)
+	hold, err := acquire(ctx, s)
 	hasEnded := errors.Is(err, ErrLeaseGone) || errors.Is(err, ErrEpochChanged)
 	if !hasEnded || s.created.Load() > created {
 		return hold, err
@@ -160,5 +146,5 @@ func acquireInLiveSession(ctx context.Context, sessions *SessionProvider, acquir
 	if err != nil {
 		return nil, err
 	}
-	return acquire(ctx, s, onlyIfFree)
+	return acquire(ctx, s)
 }

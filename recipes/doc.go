@@ -15,8 +15,8 @@
 //	err = recipes.Lead(ctx, client, "scheduler", address, work)      // one leader, which others find with Leader
 //	ran, err := recipes.RunOnce(ctx, client, "cleanup", today, work) // one run, although every host starts it
 //
-// A [Locker] gives them options, such as a try or a limit on the wait. The directory examples has a complete program for
-// each. The rest of this page is for programs that need other recipes.
+// A [Locker] gives them options, such as a try, a limit on the wait, or events for metrics. The directory examples has a
+// complete program for each. The rest of this page is for programs that need other recipes.
 //
 // # Sessions and holds
 //
@@ -109,15 +109,21 @@
 // # For tools only
 //
 // Programs that use locks need none of these. They are for programs that show or manage the locks of others, or that act
-// for them, as coordctl and the lock services of coordd do:
+// for them, as coordctl, locksmith and the lock services of coordd do:
 //
-//   - Kinds, ListKinds, List, ListLocks and ListBarriers return Listings: who holds what, and who waits.
+//   - Kinds, ListKinds, List, ListLocks and ListBarriers return Listings by Kind: who holds what, and who waits.
 //   - KeyPrefixes names the keys that a role needs for some names.
-//   - Break takes a place away from its holder. EtcdLockKeys names the keys that release a lock in etcd's layout.
+//   - Break and Evict take a place away from its holder. EtcdLockKeys names the keys that release a lock in etcd's layout.
 //   - AttachSession uses a lease that somebody else keeps alive. Election.Resume continues a leadership with it.
-//   - BorrowSession acquires for a client that renews its lease itself. An Attempt ends what such a session has begun.
+//   - BorrowSession acquires for a client that renews its lease itself. An Attempt, from NewAttempt, ends what such a
+//     session has begun. SessionOptions.Leases, MutexOptions.EndsWithEtcdKey and Hold.Header serve such a server too.
 //   - ResumeSession and ResumeHold continue in a restarted program what Session.Detach and Hold.Save left.
-//   - A Claim knows an acquisition only by its token: NewClaim tells whether it still stands, and acts for its holder.
-//   - InPermittedLayout chooses between the layouts by the permissions of a user.
-//   - ReadEpoch and BumpEpoch are for restores of backups.
+//   - A Claim knows an acquisition only by its token: NewClaim tells its Standing, and acts for its holder.
+//     Hold.GivenUp tells the holder of that.
+//   - InPermittedLayout chooses a Layout by the permissions of a user.
+//   - ReadEpoch and BumpEpoch are for restores of backups. HedgeLogins is for clients that Connect has not made.
+//   - ListJobs and ReadJob return each Job with its JobRuns. RetryJob, CancelJob, ForgetJob, ExpectJob, RefuseJob,
+//     JobStart.Announce and Hold.RunManually keep those records for coordctl jobs and for systemd's timers.
+//   - A Candidacy, from NewCandidacy, keeps the record of a machine that may run an elected systemd service. ListServices
+//     and ReadService return each Service with its ServiceCandidates and their ServiceReports, and ForgetCandidate removes one.
 package recipes

@@ -109,7 +109,7 @@ func (e *Election) checkCandidate(value string) error {
 }
 
 func (e *Election) campaignInOwnLayout(ctx context.Context, value string, onlyIfFree bool) (*Leadership, error) {
-	who := e.session.holder(e.reason)
+	who := e.holder()
 	who.BothLayouts = e.mirror != nil
 	p := &grantRequest{contended: &e.contended, granter: e, value: value, about: who.String()}
 	if err := p.acquire(ctx, onlyIfFree); err != nil {

@@ -81,9 +81,28 @@ func isTransientRefusal(err error) bool {
 	return storeerr.IsTransient(err) && !storeerr.MayHaveApplied(err)
 }
 
+// isDenied reports whether no role of the user permits a request.
+func isDenied(err error) bool { return storeerr.KindOf(err) == storeerr.Denied }
+
+// timeoutError is the error of an acquisition whose deadline has passed through no fault of the store: see TimedOut.
+type timeoutError struct{ error }
+
+func (e timeoutError) Unwrap() error { return e.error }
+
+func isTimeout(err error) bool {
+	_, ok := errors.AsType[timeoutError](err)
+	return ok
+}
+
 // IsOutage reports whether an acquisition, a login or NewSession has failed only because the store was away, overloaded
 // or restored. A caller that has not begun its work can try again with a new session, unless its own context has ended.
+//
+// A deadline that passes while the caller waits for other holders is no outage. One that passes before the store's first
+// answer is. Both errors match context.DeadlineExceeded.
 func IsOutage(err error) bool {
+	if isTimeout(err) {
+		return false
+	}
 	return storeerr.IsTransient(err) || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrEpochChanged)
 }
 

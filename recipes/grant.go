@@ -102,7 +102,7 @@ func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) (err err
 		err = errors.Join(p.session.Valid(), ctx.Err())
 	}
 	if err != nil {
-		p.waiting.giveUp(caller, err) // first: after this, no other client can grant the request
+		err = p.waiting.giveUp(caller, err) // first: after this, no other client can grant the request
 		p.holding.abandon()
 		return p.failed(err)
 	}

@@ -82,6 +82,7 @@ type Hold struct {
 	granted int64 // revision of the grant
 	slots   slots // of a semaphore
 	lock    *lock // of a hold that Lock or RLock has returned
+	warning error // for Notify
 	header  *pb.ResponseHeader
 	remove  removeFunc // called by Unlock, by default entry.remove
 
@@ -93,7 +94,8 @@ type Hold struct {
 
 // newHold returns the hold of an entry that has become the owner. warning is for Notify.
 func newHold(e *entry, mode fence.Mode, granted int64, warning error) *Hold {
-	h := &Hold{ownership: ownership{entry: e}, mode: mode, granted: granted, header: e.lastHeader.Load(), remove: e.remove}
+	h := &Hold{ownership: ownership{entry: e}, mode: mode, granted: granted, warning: warning}
+	h.header, h.remove = e.lastHeader.Load(), e.remove
 	h.token = h.slotToken("")
 	e.notifyHolding(warning)
 	return h

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
 	"time"
@@ -24,6 +25,13 @@ type Holder struct {
 // holder returns the session's owner as the Holder of an attempt that begins now.
 func (s *Session) holder(reason string) Holder {
 	return Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
+}
+
+// holder returns the Holder of an acquisition that begins now.
+func (o *object) holder() Holder {
+	who := o.session.holder(o.reason)
+	who.Identity = cmp.Or(o.identity, who.Identity)
+	return who
 }
 
 // String returns h as one line of JSON.

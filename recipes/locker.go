@@ -15,13 +15,15 @@ import (
 )
 
 // Locker has the options of [WithLock], [WithSemaphore], [Lead] and [RunOnce]. Those functions are the methods of the
-// zero Locker. A Locker holds no state, and is safe for concurrent use.
+// zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
+//
+// Calls with the same client and TTL share sessions and queue together inside the process, whatever their other options.
 type Locker struct {
 	// Try makes a call return ErrLocked instead of waiting for other holders. If the store does not answer within three
 	// seconds, the error is one for which IsOutage is true.
 	Try bool
 	// MaxWait limits the wait for other holders, but not the work, unlike a deadline of the context. After that time
-	// the error is ErrLocked. However short MaxWait is, the store gets as much time for its first answer as with Try.
+	// the call ends as with Try. So even the shortest wait gets what is free, and a silent store never yields ErrLocked.
 	// Zero means no limit. MaxWait excludes Try.
 	MaxWait time.Duration
 	// TTLSeconds is how long a holder that has crashed keeps others out, by default DefaultTTLSeconds. If the store stops
@@ -29,10 +31,14 @@ type Locker struct {
 	TTLSeconds int64
 	// Reason is shown to anyone who lists the holders, at most MaxReasonBytes.
 	Reason string
+	// Identity names the caller to anyone who lists holders and waiters, at most MaxIdentityBytes; by default
+	// "<host>/<pid>".
+	Identity string
+	// Notify points to a function that receives the Events of each call, for logs and metrics: Notify: new(f). A call
+	// is one acquisition, however many sessions and requests it needs, and returns after its last Event. Several
+	// goroutines may call the function at a time. The pointer keeps Locker comparable.
+	Notify *func(Event)
 }
-
-// tryTimeout is how long a call with Locker.Try waits for the store. It covers the election of a leader.
-const tryTimeout = 3 * time.Second
 
 // WithLock is the function [WithLock] with the options of l.
 func (l Locker) WithLock(
@@ -45,12 +51,10 @@ func (l Locker) WithLock(
 func (l Locker) WithSemaphore(
 	ctx context.Context, client *clientv3.Client, name string, limit int64, f func(context.Context, fence.Token) error,
 ) error {
-	acquire := func(ctx context.Context, s *Session, onlyIfFree bool) (*Hold, error) {
+	acquire := func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error) {
 		semaphore := NewSemaphore(s, name, &SemaphoreOptions{Limit: limit, Reason: l.Reason})
-		if onlyIfFree {
-			return semaphore.TryAcquire(ctx, 1)
-		}
-		return semaphore.Acquire(ctx, 1)
+		semaphore.callOptions = o
+		return semaphore.acquire(ctx, 1, onlyIfFree)
 	}
 	return l.holdOnce(ctx, client, target{semaphoreKind, name}, acquire, passToken(f))
 }
@@ -60,7 +64,7 @@ func (l Locker) Lead(
 	ctx context.Context, client *clientv3.Client, name, value string, f func(context.Context, fence.Token) error,
 ) error {
 	election := target{electionKind, name}
-	campaign := func(ctx context.Context, s *Session, onlyIfFree bool) (*Hold, error) {
+	campaign := func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error) {
 		enclosing, err := s.nestedOn(ctx, election.isHeldBy)
 		if err != nil {
 			return nil, err
@@ -69,6 +73,7 @@ func (l Locker) Lead(
 			return nil, ErrAlreadyHeld
 		}
 		e := NewElection(s, name, &ElectionOptions{Reason: l.Reason})
+		e.callOptions = o
 		if err := e.checkCandidate(value); err != nil {
 			return nil, err
 		}
@@ -99,13 +104,15 @@ func (l Locker) RunOnce(
 }
 
 // acquirer waits for a hold. With onlyIfFree it returns ErrLocked instead of waiting.
-type acquirer func(ctx context.Context, s *Session, onlyIfFree bool) (*Hold, error)
+type acquirer func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error)
 
 // lockAcquirer acquires a lock in the same layouts as coordctl and the other libraries.
 func (l Locker) lockAcquirer(name string) acquirer {
-	return func(ctx context.Context, s *Session, onlyIfFree bool) (*Hold, error) {
+	return func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error) {
 		return InPermittedLayout(func(layout Layout) (*Hold, error) {
-			return NewMutex(s, name, layout.Mutex(MutexOptions{Reason: l.Reason})).acquire(ctx, fence.Exclusive, onlyIfFree)
+			mutex := NewMutex(s, name, layout.Mutex(MutexOptions{Reason: l.Reason}))
+			mutex.callOptions = o
+			return mutex.acquire(ctx, fence.Exclusive, onlyIfFree)
 		}, LayoutOwn)
 	}
 }
@@ -117,6 +124,9 @@ func (l Locker) validate() error {
 	}
 	if l.Try && l.MaxWait != 0 {
 		return errors.New("recipes: Try and MaxWait exclude each other")
+	}
+	if len(l.Identity) > MaxIdentityBytes {
+		return fmt.Errorf("recipes: identity has %d bytes, at most %d", len(l.Identity), MaxIdentityBytes)
 	}
 	return nil
 }
@@ -131,23 +141,30 @@ func (l Locker) holdOnce(
 	if err := l.validate(); err != nil {
 		return err
 	}
+
 	ctx, stop := join(ctx, client.Ctx())
 	defer stop()
 	group := callerGroups.join(groupKey{client, cmp.Or(l.TTLSeconds, DefaultTTLSeconds)})
-	hold, err := l.acquire(ctx, group.callerGroup, t, acquire)
+	c := &caller{Locker: l, target: t, acquirer: acquire, group: group.callerGroup, began: time.Now()}
+	hold, err := c.acquire(ctx)
 	if err != nil {
+		c.notifyFailure(ctx, err)
 		stop() // the wait is over, whatever has ended it
 		cleanup, cancel := cleanupContext(ctx)
 		defer cancel()
 		callerGroups.leave(cleanup, group, false)
 		return err
 	}
-	defer func() { // also if f panics
+
+	awaitLastEvent := func() {}
+	defer func() { // also if f or Notify panics
 		cleanup, cancel := cleanupContext(ctx)
 		defer cancel()
 		err = errors.Join(err, releaseAfterWork(cleanup, hold))
 		callerGroups.leave(cleanup, group, err == nil && hold.leftNothing())
+		awaitLastEvent()
 	}()
+	awaitLastEvent = c.notifyHolding(hold)
 	return hold.call(ctx, carryToken(f))
 }
 
@@ -165,28 +182,4 @@ func releaseAfterWork(ctx context.Context, hold *Hold) error {
 	}
 	slog.Warn("recipes: the work has ended, but others may wait until the lease expires", "error", unconfirmed)
 	return nil
-}
-
-// acquire waits for a hold as long as the options allow. A limited wait begins with a try. So even the shortest one gets
-// what is free, and ErrLocked is always an answer of the store.
-func (l Locker) acquire(ctx context.Context, group *callerGroup, t target, acquire acquirer) (*Hold, error) {
-	if !l.Try && l.MaxWait == 0 {
-		return group.acquire(ctx, t, acquire)
-	}
-	waiting, stopWaiting := context.WithTimeout(ctx, l.MaxWait)
-	defer stopWaiting()
-	trying, stopTrying := context.WithTimeout(ctx, max(l.MaxWait, tryTimeout))
-	defer stopTrying()
-	hold, err := group.acquireInSession(trying, t, acquire, true)
-	if IsOutage(err) && ctx.Err() == nil {
-		return nil, fmt.Errorf("recipes: the store has not said whether the %s %q is free: %w", t.kind, t.name, err)
-	}
-	if l.Try || !errors.Is(err, ErrLocked) {
-		return hold, err
-	}
-	hold, err = group.acquire(waiting, t, acquire)
-	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
-		return nil, fmt.Errorf("%w: the %s %q was not free within %v", ErrLocked, t.kind, t.name, human.Duration(l.MaxWait))
-	}
-	return hold, err
 }

@@ -193,7 +193,7 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 
 // entryValue returns the value for an entry that begins now.
 func (l *lock) entryValue() string {
-	value := entryValue{Holder: l.session.holder(l.reason), Mirrored: l.outlivesMirror, Due: l.due}
+	value := entryValue{Holder: l.holder(), Mirrored: l.outlivesMirror, Due: l.due}
 	value.BothLayouts = l.mirrorPath != "" && !l.outlivesMirror
 	return toJSON(value)
 }

@@ -48,6 +48,14 @@ type object struct {
 	reason  string
 	limit   int64 // that the caller expects of a semaphore, or 0
 	err     error // invalid name or options; every call returns it
+
+	callOptions
+}
+
+// callOptions are what differs between the calls of a Locker that share a session. They are zero for other objects.
+type callOptions struct {
+	identity string // replaces that of the session, unless it is ""
+	onWait   func() // is called when the store has said that the acquisition must wait
 }
 
 // newObject returns an object. invalid is the error of its options.

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
-// Event tells SessionOptions.Notify the new state of an acquisition.
+// Event tells SessionOptions.Notify or Locker.Notify the new state of an acquisition.
 //
 // An acquisition is Waiting if it has to wait. If it is granted, it is Holding, and later Released or Lost. Otherwise it
 // ends as Busy, TimedOut, Unavailable or Failed, or as Released if its caller cancels the wait or closes the session.
@@ -33,7 +33,7 @@ const (
 	Lost     State = "lost"     // a hold has ended without a release
 	Released State = "released" // the caller has ended its hold or its wait
 	Busy     State = "busy"     // a call that does not wait, such as TryLock, has returned ErrLocked
-	TimedOut State = "timeout"  // the deadline of the caller's context has passed while others were ahead
+	TimedOut State = "timeout"  // the deadline of the caller's context, or Locker.MaxWait, has passed while others were ahead
 	// Unavailable says that the store did not answer before the caller's deadline, or before the session expired.
 	Unavailable State = "unavailable"
 	// Failed is any other error of an acquisition: the store has refused it, or the position in the queue was lost.
@@ -51,11 +51,15 @@ func (o *object) notify(state State, after time.Duration, err error) {
 
 func (w *waiter) notifyWaiting() {
 	w.waits = true
+	if w.onWait != nil {
+		w.onWait()
+	}
 	w.notify(Waiting, 0, nil)
 }
 
-// notifyFailure reports an acquisition that ends with err. waited says that it was Waiting.
-func (o *object) notifyFailure(ctx context.Context, after time.Duration, waited bool, err error) {
+// notifyFailure reports an acquisition that ends with err, and returns the error for its caller. waited says that it was
+// Waiting.
+func (o *object) notifyFailure(ctx context.Context, after time.Duration, waited bool, err error) error {
 	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	switch {
 	case errors.Is(err, ErrLocked):
@@ -63,12 +67,14 @@ func (o *object) notifyFailure(ctx context.Context, after time.Duration, waited 
 	case errors.Is(err, ErrSessionExpired), late && (!waited || !o.session.isConnected()):
 		o.notify(Unavailable, after, err)
 	case late:
+		err = timeoutError{err}
 		o.notify(TimedOut, after, err)
 	case ctx.Err() == nil && !errors.Is(err, ErrSessionClosed):
 		o.notify(Failed, after, err)
 	case waited:
 		o.notify(Released, after, nil)
 	}
+	return err
 }
 
 // mayBegin returns why an acquisition cannot even send a request, and reports that.
@@ -82,9 +88,10 @@ func (o *object) mayBegin(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case ended == nil && errors.Is(ctx.Err(), context.DeadlineExceeded): // no fault of the store
+		err = timeoutError{err}
 		o.notify(TimedOut, 0, err)
 	default:
-		o.notifyFailure(ctx, 0, false, err)
+		err = o.notifyFailure(ctx, 0, false, err)
 	}
 	return o.failed(err)
 }
@@ -131,10 +138,15 @@ func (e *entry) notifyHolding(warning error) {
 	since := e.session.now()
 	e.notify(Holding, since-e.started, warning)
 	context.AfterFunc(e.ctx, func() {
-		if why := context.Cause(e.ctx); errors.Is(why, ErrLost) && !errors.Is(why, ErrSessionClosed) {
-			e.notify(Lost, e.session.now()-since, why)
-		} else {
-			e.notify(Released, e.session.now()-since, nil)
-		}
+		state, why := e.ending()
+		e.notify(state, e.session.now()-since, why)
 	})
+}
+
+// ending returns how a hold has ended: Released, or Lost with the reason.
+func (e *entry) ending() (State, error) {
+	if why := context.Cause(e.ctx); errors.Is(why, ErrLost) && !errors.Is(why, ErrSessionClosed) {
+		return Lost, why
+	}
+	return Released, nil
 }

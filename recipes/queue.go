@@ -272,7 +272,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 // writes the item again, which would soon use that up. So in a full store a claim counts only if MaxClaims depends on it.
 func (q *Queue) acquireItem(ctx context.Context, onlyIfThere bool) (*grantRequest, *itemGranter, error) {
 	acquire := func(ctx context.Context, uncounted bool) (*grantRequest, *itemGranter, error) {
-		who := q.session.holder(q.reason)
+		who := q.holder()
 		claims := &itemGranter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems, uncounted: uncounted}
 		p := &grantRequest{contended: &q.contended, granter: claims, value: who.String()}
 		return p, claims, p.acquire(ctx, onlyIfThere)

@@ -71,8 +71,7 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 	started := m.session.now()
 	record, err := m.readJobRecord(ctx, m.session.read)
 	if err != nil {
-		m.notifyFailure(ctx, m.session.now()-started, false, err)
-		return false, err
+		return false, m.notifyFailure(ctx, m.session.now()-started, false, err)
 	}
 	if due, err := record.isDue(scheduled, 0); !due {
 		return false, err

@@ -98,7 +98,7 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	if err != nil {
 		return nil, s.failed(err)
 	}
-	who := s.session.holder(s.reason)
+	who := s.holder()
 	who.Weight = weight
 	granter := &slotGranter{Semaphore: s, who: who, try: onlyIfFree}
 	for _, hold := range nested {

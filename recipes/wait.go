@@ -171,8 +171,7 @@ func (w *waiter) settle(caller, ctx context.Context, ahead *predecessor, err err
 		err = context.Cause(ctx) // the caller has given up
 	}
 	if err != nil {
-		w.giveUp(caller, err)
-		return w.failed(err)
+		return w.failed(w.giveUp(caller, err))
 	}
 	return nil
 }

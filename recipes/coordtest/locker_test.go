@@ -3,6 +3,7 @@ package coordtest_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,7 +115,8 @@ func TestLockerPassesItsOptionsToTheHold(t *testing.T) {
 		if err := call(t.Context(), recipes.Locker{TTLSeconds: 1}, client, workFor(3*time.Second)); err != nil {
 			t.Errorf("with the shortest TTL: %v", err)
 		}
-		for _, l := range []recipes.Locker{{TTLSeconds: -1}, {MaxWait: -1}, {Try: true, MaxWait: 1}} {
+		longIdentity := strings.Repeat("x", recipes.MaxIdentityBytes+1)
+		for _, l := range []recipes.Locker{{TTLSeconds: -1}, {MaxWait: -1}, {Try: true, MaxWait: 1}, {Identity: longIdentity}} {
 			if err := call(t.Context(), l, client, nil); err == nil {
 				t.Errorf("%+v is accepted", l)
 			}

@@ -142,6 +142,9 @@ func TestNotifyTellsFailuresApart(t *testing.T) {
 					t.Fatalf("%s: %v came with %d events, want %v", kind, err, len(events), states)
 				}
 				for _, state := range states {
+					if state == recipes.TimedOut && (recipes.IsOutage(err) || !errors.Is(err, context.DeadlineExceeded)) {
+						t.Errorf("%s: %v is an outage, or no deadline", kind, err)
+					}
 					if e := <-events; e.State != state || (e.Err == nil) != (state == recipes.Waiting) {
 						t.Errorf("%s: for %v, Notify reported %+v; want %s", kind, err, e, state)
 					}

@@ -56,6 +56,25 @@ recipes_events_total{kind="lock",name="report?",state="waiting"} 1
 	})
 }
 
+func TestMetricsOfALocker(t *testing.T) {
+	client, registry := coordtest.Start(t).NewClient(t), prometheus.NewRegistry()
+	locker := recipes.Locker{Notify: new(NewMetrics(registry))}
+	err := locker.Lead(t.Context(), client.Client, "scheduler", "me", func(context.Context, fence.Token) error { return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const want = `
+# HELP recipes_events_total Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable or failed.
+# TYPE recipes_events_total counter
+recipes_events_total{kind="election",name="scheduler",state="holding"} 1
+recipes_events_total{kind="election",name="scheduler",state="released"} 1
+`
+	if err := testutil.GatherAndCompare(registry, strings.NewReader(want), "recipes_events_total"); err != nil {
+		t.Error(err)
+	}
+}
+
 // Three hosts run a job once a minute, also after an outage that has ended their sessions.
 func TestGocron(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -9,8 +9,11 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// NewMetrics registers metrics of acquisitions, and returns the function for SessionOptions.Notify. Names are labels: if
-// your program makes them from data, such as "order/4711", shorten them here.
+// NewMetrics registers metrics of acquisitions, and returns the function for SessionOptions.Notify or Locker.Notify:
+//
+//	locker := recipes.Locker{Notify: new(NewMetrics(prometheus.DefaultRegisterer))}
+//
+// Names are labels: if your program makes them from data, such as "order/4711", shorten them here.
 func NewMetrics(registerer prometheus.Registerer) func(recipes.Event) {
 	metrics := promauto.With(registerer)
 	events := metrics.NewCounterVec(prometheus.CounterOpts{

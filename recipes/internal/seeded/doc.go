@@ -10,6 +10,9 @@
 // that no loss is false. With at most one degraded member at a time, sessions with a TTL of 5 s must keep their leases, and
 // no call may fail or wait 20 s without a reason.
 //
+// TestCrowds gives each program many callers with deadlines, and credentials for the keys of recipes only. Once the
+// callers have left and the cluster has healed, the store must get no further write, and have no holder or waiter.
+//
 // A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
 // or the member at which the round robin begins. So the command that a failure prints runs its seed many times.
 // -steps 1000 prints more of the run.

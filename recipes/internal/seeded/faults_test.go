@@ -1,6 +1,9 @@
 package seeded
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // degradation says how degraded a cluster is.
 type fault string
@@ -17,23 +20,24 @@ const longestLag = 500 * time.Millisecond
 // isAvailable reports whether programs must keep their leases and finish their calls.
 func (w *world) isAvailable() bool { return w.illness != manyIll }
 
-func (w *world) beginFaults() {
+// beginFaults begins new faults until ctx ends.
+func (w *world) beginFaults(ctx context.Context) {
 	d := w.dice("faults")
 	switch w.illness {
 	case oneLagging:
 		pick(d, w.members...).become(lagging, longestLag-d.upTo(longestLag/2))
 	case oneIll:
-		w.spawn(&w.tasks, func() { w.injectFaults(d, time.Second, w.members...) })
+		w.spawn(&w.tasks, func() { w.injectFaults(ctx, d, time.Second, w.members...) })
 	case manyIll: // with shorter pauses there would rarely be a quorum
 		for _, m := range w.members {
-			w.spawn(&w.tasks, func() { w.injectFaults(w.dice(m.String()), 12*time.Second, m) })
+			w.spawn(&w.tasks, func() { w.injectFaults(ctx, w.dice(m.String()), 12*time.Second, m) })
 		}
 	}
 }
 
-// injectFaults makes one of the members degraded after the other, until the run ends.
-func (w *world) injectFaults(d random, pause time.Duration, members ...*member) {
-	for w.sleep(w.ctx, d.upTo(pause)) {
+// injectFaults makes one of the members degraded after the other, until ctx ends.
+func (w *world) injectFaults(ctx context.Context, d random, pause time.Duration, members ...*member) {
+	for w.sleep(ctx, d.upTo(pause)) {
 		m := pick(d, members...)
 		switch d.IntN(8) {
 		case 0:

@@ -18,6 +18,7 @@ type plan struct {
 	product  product
 	illness  fault
 	workload workload
+	crowd    bool // the programs have callers of a Locker instead of a workload, and the least credentials
 	programs int
 	workers  int           // of a session, at most
 	pause    time.Duration // before a round, at most
@@ -38,7 +39,11 @@ func (p plan) test(t *testing.T) {
 	function, _, _ := strings.Cut(t.Name(), "/")
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
-		w.run()
+		if p.crowd {
+			w.runCrowds()
+		} else {
+			w.run()
+		}
 		w.close()
 		if w.violation != "" {
 			steps := strings.Join(w.trace[max(0, len(w.trace)-*traceLines):], "\n")
@@ -52,7 +57,7 @@ func (p plan) test(t *testing.T) {
 func (w *world) run() {
 	working, stop := context.WithTimeout(w.ctx, w.workTime)
 	defer stop()
-	w.beginFaults()
+	w.beginFaults(w.ctx)
 	w.spawn(&w.tasks, func() { w.operate(working, w.dice(operator)) })
 	for i := range w.programs {
 		p := &program{world: w, name: fmt.Sprint("p", i), first: i == 0}

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
@@ -48,7 +49,15 @@ func (s kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 // ranges are serializable. For etcd that is also true of a transaction without any operation.
 func (m *member) txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	ops := slices.Concat(r.Success, r.Failure)
-	if slices.ContainsFunc(ops, func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }) {
+	isWrite := slices.ContainsFunc(ops, func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil })
+	if isWrite {
+		m.writes++
+	}
+	if m.crowd && isDenied(r) {
+		return nil, rpctypes.ErrGRPCPermissionDenied
+	}
+
+	if isWrite {
 		resp, err := m.propose(ctx, r)
 		if err != nil {
 			return nil, err
@@ -112,6 +121,11 @@ func (s leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	resp := &pb.LeaseTimeToLiveResponse{Header: s.header(), ID: r.ID, TTL: -1}
 	if s.store.hasLease(clientv3.LeaseID(r.ID)) {
 		resp.TTL, resp.GrantedTTL = int64(time.Until(s.store.deadlines[r.ID]).Seconds()), s.store.Leases[r.ID]
+	}
+	for _, kv := range s.store.Now {
+		if r.Keys && kv.Lease == r.ID {
+			resp.Keys = append(resp.Keys, kv.Key)
+		}
 	}
 	return resp, nil
 }

@@ -37,6 +37,7 @@ type world struct {
 	marks    map[string]marks // by slot
 	calls    map[*call]bool   // in progress
 	finished int              // calls that have succeeded
+	writes   int              // transactions that were to write, including denied ones
 
 	trace     []string
 	violation string // the first one; it ends the run

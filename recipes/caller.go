@@ -1,0 +1,159 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const (
+	// tryTimeout is how long a caller whose wait is over gives a silent store. It covers the election of a leader.
+	tryTimeout = 3 * time.Second
+	// outageSilence is the silence of the store from which a deadline counts as an outage. After a shorter one, the
+	// deadline has only met a request in flight.
+	outageSilence = time.Second
+)
+
+// errWaitOver says that Locker.MaxWait has passed.
+var errWaitOver = errors.New("recipes: the wait is over")
+
+// caller is one call of a Locker on its way to a hold. Only the call's goroutine changes it.
+type caller struct {
+	Locker
+	target   target
+	acquirer acquirer
+	group    *callerGroup
+	began    time.Time
+
+	queue  *callerQueue // during acquire
+	waited bool         // whether Notify was told so
+}
+
+// acquire waits for a hold as long as ctx and the options allow.
+func (c *caller) acquire(ctx context.Context) (hold *Hold, err error) {
+	if slices.ContainsFunc(nestedIn(ctx), c.target.isHeldBy) { // the callers in the shared queue may wait for this one
+		c.queue = newCallerQueue(c.target)
+	} else {
+		c.queue = c.group.queues.join(c.target, newCallerQueue)
+		defer c.group.queues.leave(c.target)
+	}
+
+	beganLate := ctx.Err() != nil
+	if c.Try || c.MaxWait > 0 {
+		hold, err = c.waitThenTry(ctx)
+	} else {
+		hold, err = c.wait(ctx, context.Background())
+	}
+
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) && IsOutage(err) {
+		if beganLate || time.Since(c.queue.lastContact()) < outageSilence {
+			return nil, timeoutError{err}
+		}
+	}
+	return hold, err
+}
+
+// waitThenTry ends a limited wait with a try. So even the shortest wait gets what is free, and ErrLocked is always an
+// answer that the store has given after the wait.
+func (c *caller) waitThenTry(call context.Context) (hold *Hold, err error) {
+	ctx, stop := context.WithCancelCause(call)
+	defer stop(nil)
+	limit, endLimit := context.WithTimeoutCause(context.Background(), c.MaxWait, errWaitOver)
+	defer endLimit()
+	defer context.AfterFunc(limit, func() {
+		c.awaitSilence(ctx)
+		stop(context.DeadlineExceeded)
+	})()
+
+	if !c.Try {
+		hold, err = c.wait(ctx, limit)
+	}
+	if c.Try || errors.Is(err, errWaitOver) {
+		hold, err = c.queue.try(ctx, func() (*Hold, error) { return c.ask(ctx, true, nil) })
+	}
+
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	switch t := c.target; {
+	case errors.Is(err, ErrLocked) && c.Try:
+		return nil, fmt.Errorf("%w: the %s %q is not free", ErrLocked, t.kind, t.name)
+	case errors.Is(err, ErrLocked):
+		return nil, fmt.Errorf("%w: the %s %q was not free within %v", ErrLocked, t.kind, t.name, human.Duration(c.MaxWait))
+	case IsOutage(err) && call.Err() == nil:
+		return nil, fmt.Errorf("recipes: the store has not said whether the %s %q is free: %w", t.kind, t.name, err)
+	}
+	return hold, err
+}
+
+// awaitSilence returns when ctx ends, or when the store has owed the queue an answer for tryTimeout of this call. While it
+// answers the callers ahead, this one keeps its turn.
+func (c *caller) awaitSilence(ctx context.Context) {
+	since := c.queue.lastContact()
+	if since.Before(c.began) {
+		since = c.began
+	}
+
+	for retry.Sleep(ctx, time.Until(since.Add(tryTimeout))) {
+		answered := c.queue.lastAnswer()
+		if !answered.After(since) {
+			return
+		}
+		since = answered
+	}
+}
+
+// wait waits in the process and then in the store. If limit ends first, the error is its cause. limit does not interrupt
+// the request that enters the store's queue: the key of that request could make the next try fail.
+func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
+	if c.queue.hasWaiter() {
+		c.notifyWaiting()
+	}
+
+	waiting, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	onWait := func() {
+		context.AfterFunc(limit, func() { stop(context.Cause(limit)) })
+		c.notifyWaiting()
+	}
+
+	hasAsked := false
+	hold, err := c.queue.wait(ctx, limit, func() (*Hold, error) {
+		hasAsked = true
+		return c.ask(waiting, false, onWait)
+	})
+	switch {
+	case err != nil && waiting.Err() != nil && ctx.Err() == nil:
+		return nil, context.Cause(limit)
+	case err != nil && !hasAsked:
+		return nil, fmt.Errorf("recipes: wait for the %s %q: %w", c.target.kind, c.target.name, err)
+	}
+	return hold, err
+}
+
+// ask acquires from the store, and tells the queue what the store answers. onWait is called when the caller must wait there.
+func (c *caller) ask(ctx context.Context, onlyIfFree bool, onWait func()) (*Hold, error) {
+	return c.group.acquireInSession(ctx, c.target, func(ctx context.Context, s *Session) (*Hold, error) {
+		waits := false
+		options := callOptions{identity: c.Identity, onWait: func() {
+			waits = true
+			c.queue.noteAnswer()
+			c.queue.noteWaiting(s)
+			onWait()
+		}}
+
+		hold, err := c.acquirer(ctx, s, options, onlyIfFree)
+		if !IsOutage(err) && (waits || ctx.Err() == nil) {
+			c.queue.noteAnswer()
+		}
+		if waits {
+			c.queue.noteWaiting(nil)
+		}
+		return hold, err
+	})
+}

@@ -1,0 +1,101 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// callerQueue is where the calls of a callerGroup queue for one target. One of them at a time waits in the store, so other
+// processes get their turn between ours, and one at a time tries. The others learn from their answers, and send nothing.
+type callerQueue struct {
+	waitTurn chan struct{} // has a value while a caller waits in the store
+	tryTurn  chan struct{} // has a value while a caller tries
+
+	tries       atomic.Int64 // that have begun
+	lastRefused int64        // number of the last try that got ErrLocked; owned by the caller that has tryTurn
+
+	mu        sync.Mutex // guards the rest
+	answered  time.Time  // when the store last answered a caller
+	waitingIn *Session   // of the caller that the store has told to wait, or nil
+}
+
+func newCallerQueue(target) *callerQueue {
+	return &callerQueue{waitTurn: make(chan struct{}, 1), tryTurn: make(chan struct{}, 1)}
+}
+
+// wait calls acquire in the caller's turn, unless ctx or limit ends before.
+func (q *callerQueue) wait(ctx, limit context.Context, acquire func() (*Hold, error)) (*Hold, error) {
+	select {
+	case q.waitTurn <- struct{}{}:
+		defer func() { <-q.waitTurn }()
+	case <-limit.Done():
+	case <-ctx.Done():
+	}
+
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	if limit.Err() != nil {
+		return nil, context.Cause(limit)
+	}
+	return acquire()
+}
+
+// try calls acquire in the caller's turn. A refusal also counts for all who were here before that try began.
+func (q *callerQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*Hold, error) {
+	earlier := q.tries.Load()
+	select {
+	case q.tryTurn <- struct{}{}:
+		defer func() { <-q.tryTurn }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+
+	if q.lastRefused > earlier {
+		return nil, ErrLocked
+	}
+
+	number := q.tries.Add(1)
+	hold, err := acquire()
+	if errors.Is(err, ErrLocked) {
+		q.lastRefused = number
+	}
+	return hold, err
+}
+
+// hasWaiter reports whether a caller has the turn to wait in the store.
+func (q *callerQueue) hasWaiter() bool { return len(q.waitTurn) > 0 }
+
+// noteAnswer records that the store has just answered a caller.
+func (q *callerQueue) noteAnswer() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.answered = time.Now()
+}
+
+// noteWaiting records the session in which a caller now waits in the store; nil says that the wait has ended.
+func (q *callerQueue) noteWaiting(s *Session) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waitingIn = s
+}
+
+// lastAnswer returns when the store last answered a caller, or the zero time.
+func (q *callerQueue) lastAnswer() time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.answered
+}
+
+// lastContact is lastAnswer, or the present while a caller waits in the store: no answer is due then.
+func (q *callerQueue) lastContact() time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.waitingIn != nil && q.waitingIn.isConnected() {
+		return time.Now()
+	}
+	return q.answered
+}
