@@ -18,6 +18,7 @@ from ._acquisition import CLEANUP_SECONDS, Acquisition
 from ._base import BaseClient, BaseLock, Core
 from ._callbacks import check_arguments, check_result
 from ._clock import now
+from ._coroutines import coroutine_function
 from ._deadlock import enter_async_block
 from ._errors import BusyError, Error
 from ._future import Future, subscribed, time_left
@@ -28,19 +29,6 @@ from ._pool import Pool
 from ._request import Request
 
 T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., object])
-
-
-def _coroutine_function(function: F) -> F:
-    """Mark a plain function that returns a coroutine, so that asyncio and mocks treat it like an async def.
-
-    Such a function notes its caller before the coroutine starts: wait_for, shield and gather run that in another task.
-    """
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(function)
-    else:
-        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-    return function
 
 
 def _on_this_loop(callback: Callable[[], object]) -> Callable[[], None]:
@@ -193,11 +181,11 @@ class AsyncBlock(BaseLock):
         super().__init__(core, request)
         self._async_blocks: Blocks[tuple[AsyncHold, _CancelScope]] = Blocks(self._holds)
 
-    @_coroutine_function
+    @coroutine_function
     def __aenter__(self) -> Coroutine[Any, Any, AsyncHold]:
         return self._enter(CallSite(sys._getframe(1)), self._holds.begin_use(by_block=True))
 
-    @_coroutine_function
+    @coroutine_function
     def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> Coroutine[Any, Any, None]:
         return self._exit(CallSite(sys._getframe(1)), error)
 
@@ -251,17 +239,17 @@ class AsyncLock(AsyncBlock):
     If the hold is lost or the client is closed, the block is cancelled, and async with raises LostError or ClosedError.
     """
 
-    @_coroutine_function
+    @coroutine_function
     def acquire(self) -> Coroutine[Any, Any, AsyncHold]:
         """Wait for the hold. It lasts until release is awaited, here or on the hold. A loss cancels no task."""
         return self._acquire(self._request, self._holds.begin_use())
 
-    @_coroutine_function
+    @coroutine_function
     def try_acquire(self, *, wait: float = 0) -> Coroutine[Any, Any, AsyncHold | None]:
         """Acquire with this wait in place of the lock's, and return None instead of raising BusyError."""
         return self._try_acquire(wait, self._holds.begin_use())
 
-    @_coroutine_function
+    @coroutine_function
     def release(self) -> Coroutine[Any, Any, None]:
         """Release what acquire has returned, like Lock.release."""
         return self._release(current_actor(), calling_generator())

@@ -1,9 +1,8 @@
 """An attempt of coord.v1: a place in a cluster's queue, and then the hold."""
 
 import uuid
-from contextlib import suppress
 
-from ._answers import ABORTED, JSON
+from ._answers import ABORTED, INVALID_ARGUMENT, JSON, PERMISSION_DENIED
 from ._clock import now
 from ._errors import Error, LostError, RefusedError
 from ._future import Future
@@ -27,6 +26,7 @@ class Attempt(Claim):
         self.closed: Future[None] = Future() if self.session.shared else self.session.closed
         self._runtime = runtime
         self._discarded: Future[None] = Future()
+        self._has_entered = False  # The cluster has answered that it waits or holds.
         self._released = False
         runtime.scheduler.spawn(self._run)
 
@@ -44,13 +44,15 @@ class Attempt(Claim):
     def call(self, pool: Pool, method: str, request: JSON, timeout: float, since: float, takes: float = 0) -> JSON:
         """Make a blocking call that needs the session or the hold."""
         try:
-            return pool.call(method, request, timeout, since, takes)[0]
+            answer = pool.call(method, request, timeout, since, takes)[0]
         except RefusedError as refusal:
             if refusal.code != ABORTED:
                 raise
             self.session.suspect = True
             self.lost.set(str(refusal))
             raise LostError(f"lost {self.name}: {refusal}") from None
+        self._has_entered = True
+        return answer
 
     def close(self, pool: Pool, timeout: float, since: float) -> bool:
         """End the attempt with a blocking call, and report success. If the call fails, the scheduler keeps trying."""
@@ -67,16 +69,22 @@ class Attempt(Claim):
         self._discarded.set(None)
 
     def _release(self, pool: Pool, timeout: float, since: float) -> None:
-        with suppress(Error, OSError, TypeError, ValueError):
+        try:
             pool.call("sessions/release", self.fields, timeout, since)
             self._released = True
+        except RefusedError as refusal:
+            # A bad or forbidden name has no place to give up.
+            if refusal.code in (INVALID_ARGUMENT, PERMISSION_DENIED) and not self._has_entered:
+                self._released = True
+        except (Error, OSError, TypeError, ValueError):
+            pass
         self.closed.set(None)
 
     async def _run(self) -> None:
         await first(self._discarded)
         self._runtime.sessions.detach(self.session, self)
         pool, timeout, pause = self._runtime.cleanups, self._runtime.options.timeout, RETRY_SECONDS
-        # While others keep the session alive, nothing expires. So even a refused release is repeated.
+        # While others keep the session alive, nothing expires. So even the refused release of a place is repeated.
         while not self._released and not self.session.discarded.done():
             await first(pool.submit(lambda since: self._release(pool, timeout, since)))
             await first(self.session.discarded, until=now() + pause)

@@ -1,6 +1,7 @@
 """The API for asyncio."""
 
 import asyncio
+import inspect
 import sys
 import threading
 import unittest
@@ -25,6 +26,20 @@ class AsyncioTest(AsyncTest):
         self.addCleanup(patch.stop)
         self.network.on_answer = lambda method, _: renewals.release() if method == "sessions/renew" else None
         return renewals
+
+    async def test_methods_count_as_coroutine_functions(self) -> None:
+        lock = self.client.lock(self.name)
+        for owner in (coordd.AsyncLock, lock):
+            for name in ("acquire", "try_acquire", "release", "__aenter__", "__aexit__"):
+                self.assertTrue(inspect.iscoroutinefunction(getattr(owner, name)), name)
+        self.assertEqual(list(inspect.signature(lock.try_acquire).parameters), ["wait"])
+
+        double = mock.create_autospec(coordd.AsyncLock, instance=True)
+        await double.try_acquire(wait=1)
+        double.try_acquire.assert_awaited_once_with(wait=1)
+
+    async def test_exit_of_a_lock_that_holds_nothing_does_nothing(self) -> None:
+        await self.client.lock(self.name).__aexit__(None, None, None)
 
     async def test_election(self) -> None:
         async with self.client.lead(self.name, "a:1") as hold:

@@ -177,6 +177,25 @@ class ClientTest(unittest.TestCase):
             self.assertFalse(hold.valid)
         hold.release()
 
+    def test_exit_of_a_lock_that_holds_nothing_does_nothing(self) -> None:
+        lock = self.client.lock(self.id())
+        lock.__exit__(None, None, None)
+        with self.client.lock(self.id()) as hold:
+            self.assertIsNone(lock.try_acquire())
+            lock.__exit__(None, None, None)
+            self.assertTrue(hold.valid)
+
+    def test_atexit_releases(self) -> None:
+        for enter in ("__enter__", "acquire"):
+            program = f"""
+import atexit, sys, coordd
+lock = coordd.Client(credentials=sys.argv[1], ttl=600, timeout=120).lock(sys.argv[2])
+lock.{enter}()
+atexit.register(lock.__exit__, None, None, None)
+"""
+            subprocess.run([sys.executable, "-c", program, os.environ["CREDENTIALS"], self.id()], check=True)
+            self.client.lock(self.id(), wait=0).acquire().release()
+
     def test_release_reports_a_loss(self) -> None:
         hold = self.client.lock(self.id()).acquire()
         revoke(self.client, hold)

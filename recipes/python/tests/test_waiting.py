@@ -11,6 +11,7 @@ from unittest import mock
 from support import AsyncTest, Network, revoke, until
 
 import coordd
+from coordd._attempt import Attempt
 from coordd._pool import Pool
 
 
@@ -108,6 +109,14 @@ class SharedSessionTest(AsyncTest):
             self.network.fail_calls = True
         self.network.fail_calls = False
         await self.assert_freed()
+
+    async def test_refused_name_is_not_released_again_and_again(self) -> None:
+        with (
+            mock.patch.object(Attempt, "discard", autospec=True, side_effect=Attempt.discard) as discard,
+            self.assertRaises(coordd.RefusedError),
+        ):
+            await self.use(self.client.lock("x" * 2000))
+        self.assertTrue(discard.call_args.args[0]._released)
 
     async def test_waiter_that_gives_up_leaves_the_queue(self) -> None:
         async with self.connect().lock(self.name):
