@@ -228,7 +228,9 @@ var endings = map[string]struct {
 	"normal end": {test: func(s *supervised) {
 		s.commandGate.Close()
 		s.wantExit(7)
-		s.said("Error: exit status 7")
+		if strings.HasPrefix(s.args, "lock ") { // as etcdctl does
+			s.said("Error: exit status 7")
+		}
 		s.wantLiving(len(descendantKinds))
 		s.wantHeld(false)
 	}},

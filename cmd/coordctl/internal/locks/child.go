@@ -27,6 +27,7 @@ type child struct {
 	options   *runOptions // of the hold
 	stderr    io.Writer
 	cancelled <-chan struct{} // is closed when its run is cancelled; nil if it is no job
+	quiet     bool            // only the exit code tells how it has ended, as with flock; etcdctl lock also prints that
 
 	started  bool
 	yielded  bool // it got TERM because another client asked for the release, or cancelled the run
@@ -71,6 +72,7 @@ func newRunChild(r request, o *runOptions, command []string) *child {
 	c := newChild(r, o, command)
 	c.Stdin = os.Stdin
 	c.AwaitGroup = true
+	c.quiet = true
 	return c
 }
 
@@ -106,7 +108,7 @@ func (c *child) run(hold *recipes.Hold) error {
 		}
 	}
 	c.finished = !c.yielded && !result.Aborted()
-	return exitStatusError(result.Status)
+	return exitStatusError(result.Status, c.quiet)
 }
 
 // supervise runs the child on another goroutine, so that a blocked standard error cannot delay signals and renewals.
@@ -220,17 +222,22 @@ func (o *runOptions) defaultKillAfter() time.Duration {
 	return time.Duration(cmp.Or(o.ttlSeconds, recipes.DefaultTTLSeconds)) * time.Second / 10
 }
 
-// exitStatusError converts a command's exit status into an exit code, with the text of exec.ExitError.
-func exitStatusError(status syscall.WaitStatus) error {
-	switch {
-	case status.CoreDump():
-		return exit.WithCode(exit.SignalBase+int(status.Signal()), fmt.Errorf("signal: %v (core dumped)", status.Signal()))
-	case status.Signaled() && status.Signal() == syscall.SIGPIPE: // routine in a pipeline, so shells do not report it either
-		return exit.WithCode(exit.SignalBase+int(syscall.SIGPIPE), exit.Quietly(fmt.Errorf("signal: %v", syscall.SIGPIPE)))
-	case status.Signaled():
-		return exit.WithCode(exit.SignalBase+int(status.Signal()), fmt.Errorf("signal: %v", status.Signal()))
-	case status.ExitStatus() != 0:
-		return exit.WithCode(status.ExitStatus(), fmt.Errorf("exit status %d", status.ExitStatus()))
+// exitStatusError converts a command's exit status into an exit code, with the text of exec.ExitError. With quiet, coordctl
+// does not print that text.
+func exitStatusError(status syscall.WaitStatus, quiet bool) error {
+	code, err := status.ExitStatus(), fmt.Errorf("exit status %d", status.ExitStatus())
+	if status.Signaled() {
+		code, err = exit.SignalBase+int(status.Signal()), fmt.Errorf("signal: %v", status.Signal())
 	}
-	return nil
+	if status.CoreDump() {
+		err = fmt.Errorf("%w (core dumped)", err)
+	}
+
+	if code == 0 {
+		return nil
+	}
+	if quiet || status.Signaled() && status.Signal() == syscall.SIGPIPE { // routine in a pipeline, so shells do not report it either
+		err = exit.Quietly(err)
+	}
+	return exit.WithCode(code, err)
 }
