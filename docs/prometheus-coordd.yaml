@@ -254,6 +254,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses over 80 % of its file descriptors; then new connections wait"
           action: Raise LimitNOFILE=, or close connections.
+      - alert: CoorddLockStuck
+        # Only the leader reports locks. The window spans the samples in which waiters with a timeout happen to be away.
+        expr: max without (instance) (max_over_time(coordd_lock_blocked_seconds[5m])) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Clients wait for a lock or semaphore that has kept the same holders for {{ $value | humanizeDuration }}
+          action: coordctl locks shows the host and process of each holder. Look for an old one with waiters, and see docs/guides/stuck-lock.md.
       # Only the leader reports jobs and services, so these alerts drop the instance. Names need --metrics extensive.
       - alert: CoorddJobFailed
         expr: max without (instance) (coordd_jobs_failed) > 0

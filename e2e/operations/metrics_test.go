@@ -142,7 +142,7 @@ func series(t *testing.T, url string) (all []string) {
 	return all
 }
 
-// checkExplained checks that each metric has a HELP line, and that the alerts and docs/guides/monitoring.md name
+// checkExplained checks that each metric has a HELP line, and that the alerts, the panels and docs/guides/monitoring.md name
 // only existing metrics.
 func checkExplained(t *testing.T, body string) {
 	served := names(body)
@@ -162,6 +162,9 @@ func checkExplained(t *testing.T, body string) {
 	}
 	for _, r := range rulesOf(t, "../../docs/prometheus-coordd.yaml") {
 		check(r.Alert, r.Expr)
+	}
+	for title, expr := range queriesOf(t, "../../docs/grafana-locks.json") {
+		check(title, expr)
 	}
 	check("docs/guides/monitoring.md", string(harness.ReadFile(t, "../../docs/guides/monitoring.md")))
 }

@@ -4,6 +4,7 @@ package operations
 
 import (
 	"encoding/json"
+	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,19 +25,31 @@ func TestRulesAndDashboard(t *testing.T) {
 	for _, r := range rulesOf(t, "../../docs/prometheus-rules.yaml") {
 		usesMetrics(t, known, r.Alert, r.Expr)
 	}
+	for title, expr := range queriesOf(t, "../../docs/grafana-reboots.json") {
+		usesMetrics(t, known, title, expr)
+	}
+}
 
+// queriesOf yields each query of a dashboard for Grafana, with the title of its panel.
+func queriesOf(t *testing.T, file string) iter.Seq2[string, string] {
+	t.Helper()
 	var dashboard struct {
 		Panels []struct {
 			Title   string
 			Targets []struct{ Expr string }
 		}
 	}
-	if err := json.Unmarshal(harness.ReadFile(t, "../../docs/grafana-reboots.json"), &dashboard); err != nil || len(dashboard.Panels) == 0 {
+	if err := json.Unmarshal(harness.ReadFile(t, file), &dashboard); err != nil || len(dashboard.Panels) == 0 {
 		t.Fatalf("the dashboard is invalid or empty: %v", err)
 	}
-	for _, p := range dashboard.Panels {
-		for _, target := range p.Targets {
-			usesMetrics(t, known, p.Title, target.Expr)
+
+	return func(yield func(title, expr string) bool) {
+		for _, p := range dashboard.Panels {
+			for _, target := range p.Targets {
+				if !yield(p.Title, target.Expr) {
+					return
+				}
+			}
 		}
 	}
 }

@@ -22,7 +22,7 @@ var trends = []string{
 }
 
 // onlyInMetrics are the alerts about what a member tells only to Prometheus.
-var onlyInMetrics = []string{"CoorddFewFileDescriptors", "CoorddJobsNotChecked"}
+var onlyInMetrics = []string{"CoorddFewFileDescriptors", "CoorddJobsNotChecked", "CoorddLockStuck"}
 
 type alert struct {
 	Alert, Expr string

@@ -233,6 +233,21 @@ tests:
             exp_annotations:
               summary: The leader cannot read all jobs and services, so alerts about them may be missing
               action: coordctl du /coordd/ shows which locks and elections take the space. Until they shrink, look at coordctl jobs.
+  # A holder hangs. Its waiters are away at minutes 63 and 64, and it ends at minute 70.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_lock_blocked_seconds{instance="a"}', values: '0+60x62 0 0 3900+60x4 0x10'}
+      - {series: 'coordd_lock_blocked_seconds{instance="b"}', values: '0x80'}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: CoorddLockStuck}
+      - eval_time: 64m
+        alertname: CoorddLockStuck
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Clients wait for a lock or semaphore that has kept the same holders for 1h 2m 0s
+              action: coordctl locks shows the host and process of each holder. Look for an old one with waiters, and see docs/guides/stuck-lock.md.
+      - {eval_time: 76m, alertname: CoorddLockStuck}
   # Member a is down. At minute 5 member b stops too, and from minute 10 on it waits for its cluster.
   - interval: 1m
     input_series:

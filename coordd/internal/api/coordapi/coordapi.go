@@ -55,6 +55,10 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterRetentionServer(core.GRPC, &retentionServer{service: base})
 	core.Metrics.MustRegister(&troubleCollector{service: base})
 	core.CheckEncoded = checkRestoreParts
+
+	locks := newLockSampler(base)
+	core.Metrics.MustRegister(locks.collectors()...)
+	core.Go(locks.run)
 }
 
 // invalid returns the error of a coord.v1 request that is itself wrong.

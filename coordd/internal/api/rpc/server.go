@@ -189,6 +189,9 @@ func (s *Server) Start() {
 	s.done.Go(s.notifyChanges)
 }
 
+// Go runs a background task of a service. Stop ends the task's context, and waits for it.
+func (s *Server) Go(task func(context.Context)) { s.done.Go(func() { task(s.Stopping) }) }
+
 // Stop ends all streams with etcd's "server stopped". It waits for unary calls, at most for grace, and then closes
 // all connections.
 func (s *Server) Stop(grace time.Duration) {

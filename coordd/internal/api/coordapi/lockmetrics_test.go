@@ -1,0 +1,127 @@
+package coordapi
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+)
+
+// lockMetrics scrapes the metrics of locks.
+func (r *harness) lockMetrics(t *testing.T) lockSample {
+	t.Helper()
+	families, err := r.server.Metrics.Gather()
+	testenv.Must(t, err)
+
+	values := map[string]float64{}
+	for _, family := range families {
+		values[family.GetName()] = family.GetMetric()[0].GetGauge().GetValue()
+	}
+	return lockSample{values["coordd_lock_holders"], values["coordd_lock_waiters"], values["coordd_lock_blocked_seconds"]}
+}
+
+func TestMetricsShowALockThatKeepsItsHolders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newBubbleHarness(t, nil), t.Context()
+		session, err := recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: 600})
+		testenv.Must(t, err)
+		defer session.Close()
+
+		hold := func(h *recipes.Hold, err error) *recipes.Hold {
+			testenv.Must(t, err)
+			return h
+		}
+		wantAfter := func(d time.Duration, want lockSample) {
+			t.Helper()
+			time.Sleep(d)
+			if got := r.lockMetrics(t); got != want {
+				t.Fatalf("the metrics are %+v, want %+v", got, want)
+			}
+		}
+		time.Sleep(lockSampleInterval / 2) // all steps lie between two samples
+
+		// Standbys of a job and of an election count for nothing.
+		failJob(t, session, "job")
+		for range 2 {
+			go recipes.NewMutex(session, "job", nil).Lock(ctx)
+			go recipes.NewElection(session, "election", nil).Campaign(ctx, "v")
+			go recipes.NewElection(session, "etcd", recipes.LayoutEtcd.Election()).Campaign(ctx, "v")
+		}
+		mutex := recipes.NewMutex(session, "lock", &recipes.MutexOptions{BothLayouts: true})
+		first := hold(mutex.Lock(ctx))
+		wantAfter(0, lockSample{})
+		wantAfter(2*time.Minute, lockSample{holders: 1})
+
+		// The time counts from the first sample of the holder, also for a waiter that comes later.
+		go mutex.Lock(ctx)
+		go recipes.NewMutex(session, "lock", &recipes.MutexOptions{EtcdLayout: true}).Lock(ctx)
+		wantAfter(time.Minute, lockSample{holders: 1, waiters: 2, blockedSeconds: 120})
+		testenv.Must(t, first.Unlock(ctx))
+		wantAfter(time.Minute, lockSample{holders: 1, waiters: 1})
+		wantAfter(time.Minute, lockSample{holders: 1, waiters: 1, blockedSeconds: 60})
+	})
+}
+
+func TestSemaphoreIsBlockedOnlyWhileAllHoldersStay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newBubbleHarness(t, nil), t.Context()
+		session, err := recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: 600})
+		testenv.Must(t, err)
+		defer session.Close()
+
+		semaphore := recipes.NewSemaphore(session, "slots", &recipes.SemaphoreOptions{Limit: 2})
+		_, err = semaphore.Acquire(ctx, 1)
+		testenv.Must(t, err)
+		second, err := semaphore.Acquire(ctx, 1)
+		testenv.Must(t, err)
+		go semaphore.Acquire(ctx, 1)
+		go semaphore.Acquire(ctx, 1)
+
+		time.Sleep(150 * time.Second)
+		before := r.lockMetrics(t)
+		testenv.Must(t, second.Unlock(ctx))
+		time.Sleep(time.Minute)
+		if after := r.lockMetrics(t); before != (lockSample{2, 2, 60}) || after != (lockSample{2, 1, 0}) {
+			t.Errorf("the metrics are %+v before one of the holders leaves, and %+v after that", before, after)
+		}
+	})
+}
+
+// BenchmarkLockSample takes samples of 100,000 held locks. They have keys in both layouts, and 100 share a lease.
+func BenchmarkLockSample(b *testing.B) {
+	const locks, perLease, perTxn = 100_000, 100, 50
+	r, ctx := newHarness(b, nil), context.Background()
+	holder := recipes.Holder{Host: "web1", PID: 4711, Identity: "web1/4711", Since: time.Now().UTC(), BothLayouts: true}.String()
+
+	var lease *clientv3.LeaseGrantResponse
+	var puts []clientv3.Op
+	for i := range locks {
+		var err error
+		if i%perLease == 0 {
+			lease, err = r.Client.Grant(ctx, 3600)
+			testenv.Must(b, err)
+		}
+		puts = append(puts,
+			clientv3.OpPut(fmt.Sprintf("/coordd/locks/order-%d/q/w/%032x", i, i), holder, clientv3.WithLease(lease.ID)),
+			clientv3.OpPut(fmt.Sprintf("order-%d/%x-%032x", i, lease.ID, i), "", clientv3.WithLease(lease.ID)))
+		if len(puts) == 2*perTxn {
+			_, err = r.Client.Txn(ctx).Then(puts...).Commit()
+			testenv.Must(b, err)
+			puts = nil
+		}
+	}
+
+	sampler := newLockSampler(&service{Server: r.server})
+	b.ReportAllocs()
+	for b.Loop() {
+		if sample, err := sampler.sample(ctx); err != nil || sample.holders != locks {
+			b.Fatalf("the sample is %+v, %v", sample, err)
+		}
+	}
+}
