@@ -46,12 +46,12 @@ func TestMetricsShowALockThatKeepsItsHolders(t *testing.T) {
 		}
 		time.Sleep(lockSampleInterval / 2) // all steps lie between two samples
 
-		// Standbys of a job and of an election count for nothing.
+		// Standbys of a job and of an election count for nothing. All waits end with the session.
 		failJob(t, session, "job")
 		for range 2 {
-			go recipes.NewMutex(session, "job", nil).Lock(ctx)
-			go recipes.NewElection(session, "election", nil).Campaign(ctx, "v")
-			go recipes.NewElection(session, "etcd", recipes.LayoutEtcd.Election()).Campaign(ctx, "v")
+			go func() { _, _ = recipes.NewMutex(session, "job", nil).Lock(ctx) }()
+			go func() { _, _ = recipes.NewElection(session, "election", nil).Campaign(ctx, "v") }()
+			go func() { _, _ = recipes.NewElection(session, "etcd", recipes.LayoutEtcd.Election()).Campaign(ctx, "v") }()
 		}
 		mutex := recipes.NewMutex(session, "lock", &recipes.MutexOptions{BothLayouts: true})
 		first := hold(mutex.Lock(ctx))
@@ -59,8 +59,8 @@ func TestMetricsShowALockThatKeepsItsHolders(t *testing.T) {
 		wantAfter(2*time.Minute, lockSample{holders: 1})
 
 		// The time counts from the first sample of the holder, also for a waiter that comes later.
-		go mutex.Lock(ctx)
-		go recipes.NewMutex(session, "lock", &recipes.MutexOptions{EtcdLayout: true}).Lock(ctx)
+		go func() { _, _ = mutex.Lock(ctx) }()
+		go func() { _, _ = recipes.NewMutex(session, "lock", &recipes.MutexOptions{EtcdLayout: true}).Lock(ctx) }()
 		wantAfter(time.Minute, lockSample{holders: 1, waiters: 2, blockedSeconds: 120})
 		testenv.Must(t, first.Unlock(ctx))
 		wantAfter(time.Minute, lockSample{holders: 1, waiters: 1})
@@ -80,8 +80,8 @@ func TestSemaphoreIsBlockedOnlyWhileAllHoldersStay(t *testing.T) {
 		testenv.Must(t, err)
 		second, err := semaphore.Acquire(ctx, 1)
 		testenv.Must(t, err)
-		go semaphore.Acquire(ctx, 1)
-		go semaphore.Acquire(ctx, 1)
+		go func() { _, _ = semaphore.Acquire(ctx, 1) }()
+		go func() { _, _ = semaphore.Acquire(ctx, 1) }()
 
 		time.Sleep(150 * time.Second)
 		before := r.lockMetrics(t)
