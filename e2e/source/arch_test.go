@@ -74,6 +74,7 @@ var startsGoroutines = []string{
 	"coordd/internal/cluster/raftnode/request.go",
 	"coordd/internal/cluster/replica/replica.go",
 	"coordd/internal/api/etcdapi/auth.go",
+	"coordd/internal/api/coordapi/coordapi.go",
 	"coordd/internal/api/coordapi/hold.go",
 	"coordd/internal/api/rpc/probe.go",
 	"coordd/internal/api/rpc/members.go",
