@@ -24,6 +24,10 @@ const (
 	clockSkew = time.Hour
 )
 
+// NeedsUsers is a mark for the organizational unit of a client's certificate. Members refuse a certificate with it while user
+// authentication is disabled.
+const NeedsUsers = "coordd: needs users"
+
 // CA signs certificates.
 type CA struct {
 	Cert *x509.Certificate // its own one

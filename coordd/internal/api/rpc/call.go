@@ -137,6 +137,11 @@ func (s *Server) accept(ctx context.Context, m *method, request proto.Message, s
 			return err
 		}
 	}
+	if !m.health && !s.Store.Auth().Enabled() && callerNeedsUsers(ctx) { // also for the calls that need no permission
+		if err := s.RequireUsers(ctx); err != nil {
+			return err
+		}
+	}
 	r, _ := request.(*pb.RangeRequest)
 	if err := s.serves(ctx, m.byLearner || r.GetSerializable(), m.data); err != nil {
 		return err

@@ -94,7 +94,7 @@ func identifyByCertificate(ctx context.Context, table *auth.Table) (auth.Identit
 
 // logInvalidCertificate tells the operator the cause if err refuses a user certificate. The client gets only etcd's error.
 func (s *Server) logInvalidCertificate(ctx context.Context, err error) {
-	if !errors.Is(err, errInvalidCertificate) {
+	if !errors.Is(err, errInvalidCertificate) || errors.Is(err, errMarkedCertificate) { // that client gets the cause
 		return
 	}
 	if _, ok := s.refusalLines.Allow(time.Now(), refusalLogInterval); ok {

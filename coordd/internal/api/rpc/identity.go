@@ -51,10 +51,13 @@ func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, erro
 // admitWithoutUsers refuses a caller who may not use the store while users are disabled. It is asked for each request,
 // since a connection may be from the time when they were enabled. With its error, etcd's clients try to log in again.
 func (s *Server) admitWithoutUsers(ctx context.Context) error {
-	if !s.RootOnly {
+	if l := scopeOf(ctx).identity; l != nil && l.member {
 		return nil
 	}
-	if l := scopeOf(ctx).identity; l != nil && l.member {
+	if callerNeedsUsers(ctx) {
+		return errMarkedCertificate
+	}
+	if !s.RootOnly {
 		return nil
 	}
 	if _, ok := certifiedUser(ctx); ok {
