@@ -4,6 +4,8 @@
 //	password    its password
 //	endpoints   the https URLs of the members, separated by commas
 //	ca.pem      the CAs of the members' certificates
+//	tls.crt     optional, for members that require one: the client's certificate
+//	tls.key     its key
 //
 // Other files are ignored. Any etcd library can use these files. Most Go programs need only recipes.Connect.
 package credentials
@@ -48,7 +50,8 @@ type Folder struct {
 	Password  string
 	Endpoints []string
 
-	roots *x509.CertPool
+	roots       *x509.CertPool
+	certificate *tls.Certificate // nil if the folder has none
 }
 
 // Read reads a folder. Its errors wrap an [fs.PathError], and never quote the password.
@@ -75,6 +78,9 @@ func read(dir string) (f *Folder, err error) {
 		return nil, err
 	}
 	if f.roots, err = readFile(dir, CAFile, parseCAs); err != nil {
+		return nil, err
+	}
+	if f.certificate, err = readCertificate(dir); err != nil {
 		return nil, err
 	}
 	return f, nil
@@ -117,7 +123,7 @@ func (f *Folder) tls() *tls.Config {
 	var last atomic.Pointer[x509.CertPool]
 	last.Store(f.roots)
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, ServerName: serverName,
+		MinVersion: tls.VersionTLS12, ServerName: serverName, GetClientCertificate: f.presentCertificate(),
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it, with the CAs of that moment
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if roots, err := readFile(f.Dir, CAFile, parseCAs); err == nil { // otherwise somebody is replacing the file

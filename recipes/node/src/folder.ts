@@ -2,7 +2,9 @@
 
 import { isUtf8 } from "node:buffer";
 import { X509Certificate } from "node:crypto";
-import { readFileSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import { createSecureContext } from "node:tls";
 import { messageOf } from "./errors.js";
 
 const maxFileBytes = 1 << 20;
@@ -50,6 +52,43 @@ export class File<T> {
       const cause = wrongEncoding(content);
       throw new TypeError(`${this.path}: ${cause ? `${cause}: save it as UTF-8` : messageOf(error)}`);
     }
+  }
+}
+
+interface Pair {
+  cert: string;
+  key: string;
+}
+
+/** The client's own certificate, in the files tls.crt and tls.key. Like a `File`, it serves the last pair that fits. */
+export class Certificate {
+  #last: Pair | undefined;
+
+  private constructor(
+    private readonly cert: File<string>,
+    private readonly key: File<string>,
+  ) {}
+
+  /** Returns undefined unless the folder has both files. */
+  static of(folder: string): Certificate | undefined {
+    const file = (name: string) => new File(resolve(folder, name), String);
+    const [cert, key] = [file("tls.crt"), file("tls.key")];
+    return existsSync(cert.path) && existsSync(key.path) ? new Certificate(cert, key) : undefined;
+  }
+
+  value(): Pair {
+    const pair = { cert: this.cert.value(), key: this.key.value() };
+    if (this.#last?.cert === pair.cert && this.#last.key === pair.key) return this.#last;
+
+    try {
+      if (!pair.cert || !pair.key) throw new Error("a file is empty");
+      createSecureContext(pair);
+      this.#last = pair;
+    } catch (error) {
+      const problem = `${this.cert.path}: it must have a certificate for the key in tls.key`;
+      if (!this.#last) throw new TypeError(`${problem}: ${messageOf(error)}`);
+    }
+    return this.#last;
   }
 }
 

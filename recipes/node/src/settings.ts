@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { resolve } from "node:path";
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from "node:tls";
 import type { Access } from "./access.js";
-import { type CAs, File, parseCAs, parseEndpoints, parsePasswords, parseUser } from "./folder.js";
+import { type CAs, Certificate, File, parseCAs, parseEndpoints, parsePasswords, parseUser } from "./folder.js";
 
 /** Every member with a secret has this name, so it also works through tunnels and load balancers. */
 const serverName = "coordd";
@@ -22,6 +22,7 @@ export class Settings {
   readonly #user: File<string> | undefined;
   readonly #passwords: File<string[]> | undefined;
   readonly #cas: File<CAs> | undefined;
+  readonly #certificate: Certificate | undefined;
 
   /** Checks the options and the files. */
   constructor(given: Access) {
@@ -32,6 +33,7 @@ export class Settings {
     if (user === undefined) this.#user = file("user", parseUser);
     if (password === undefined) this.#passwords = file("password", parsePasswords);
     if (!tls?.ca?.length) this.#cas = file("ca.pem", parseCAs);
+    if (credentials && !tls?.cert) this.#certificate = Certificate.of(credentials);
 
     let allowHttp = !tls && !(credentials && this.user());
     const urls = endpoints === undefined ? file("endpoints", (text) => parseEndpoints(text, allowHttp)) : undefined;
@@ -41,7 +43,7 @@ export class Settings {
     if (allowHttp) this.#user = undefined; // A user that the folder gets later would log in without TLS.
 
     if (this.user()) this.passwords();
-    if (protocols.includes("https:")) this.#cas?.value();
+    if (protocols.includes("https:")) this.tls();
   }
 
   urls(): URL[] {
@@ -59,7 +61,7 @@ export class Settings {
   }
 
   tls(): ConnectionOptions {
-    const { ca, cert, key } = (this.#given.tls ?? {}) as ConnectionOptions;
+    const { ca, cert, key } = { ...this.#given.tls, ...this.#certificate?.value() } as ConnectionOptions;
     if (!this.#cas) return { ca, cert, key };
     const { pem, hasSecret } = this.#cas.value();
     return {

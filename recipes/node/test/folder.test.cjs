@@ -38,6 +38,14 @@ test("given endpoints need TLS too", (t) => {
   assert.throws(() => new Client({ credentials, endpoints: "http://a:1" }), /must begin with https/);
 });
 
+test("a certificate counts only with its key", (t) => {
+  const { credentials, write } = newFolder(t);
+  write("tls.crt", "$CA");
+  assert.equal(new Settings({ credentials }).tls().cert, undefined);
+  write("tls.key", "no key");
+  assert.throws(() => new Client({ credentials }), /tls.crt: it must have a certificate for the key in tls.key/);
+});
+
 test("the last usable content serves", (t) => {
   const { credentials, write } = newFolder(t);
   const settings = new Settings({ credentials, tls: { ca: "" } });

@@ -1,8 +1,9 @@
-"""TLS with the CAs of a folder of credentials."""
+"""TLS with the CAs and the certificate of a folder of credentials."""
 
 import http.client
 import socket
 import ssl
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -12,14 +13,46 @@ from ._folder import File, parse_cas
 _SERVER_NAME = "coordd"  # Every member with a secret has it, so it also works through tunnels and load balancers.
 
 
+class _Certificate:
+    """The client's own certificate, in the files tls.crt and tls.key."""
+
+    def __init__(self, folder: Path) -> None:
+        self._files = File(folder / "tls.crt", str), File(folder / "tls.key", str)
+        self._seen = self._content()
+        self.load(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+
+    def has_changed(self) -> bool:
+        """Report whether the files differ from those at the last call."""
+        before, self._seen = self._seen, self._content()
+        return before != self._seen
+
+    def load(self, context: ssl.SSLContext) -> None:
+        cert, key = (file.path for file in self._files)
+        try:
+            context.load_cert_chain(cert, key, password="")  # Without a password, OpenSSL would ask for one.
+        except ssl.SSLError as error:
+            raise ValueError(f"{cert}: it must have a certificate for the key in {key.name}: {error}") from None
+
+    def _content(self) -> list[str]:
+        return [file.value() for file in self._files]
+
+
 class Trust:
     """Accepts the certificates that a file's CAs have signed for the name coordd, or for the host of the endpoint."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._any_host = File(path, partial(parse_cas, path=path, check_hostname=False))
-        self._same_host = File(path, partial(parse_cas, path=path, check_hostname=True))
+        has_certificate = all(path.with_name(name).exists() for name in ("tls.crt", "tls.key"))
+        self._certificate = _Certificate(path.parent) if has_certificate else None
+        self._any_host = File(path, partial(self._new_context, check_hostname=False))
+        self._same_host = File(path, partial(self._new_context, check_hostname=True))
         self._unnamed: set[tuple[str, int]] = set()  # The certificates at these addresses lack _SERVER_NAME.
+
+    def _new_context(self, cas: str, *, check_hostname: bool) -> ssl.SSLContext:
+        context = parse_cas(cas, path=self._path, check_hostname=check_hostname)
+        if self._certificate:
+            self._certificate.load(context)
+        return context
 
     def reset(self) -> None:
         """Make new contexts. Those from before a patch by gevent or eventlet cannot wrap the patched sockets."""
@@ -28,6 +61,10 @@ class Trust:
 
     def connect(self, address: tuple[str, int], timeout: float | None) -> ssl.SSLSocket:
         """Return a verified connection. Python can match a host only in a handshake, so that may take a second one."""
+        if self._certificate and self._certificate.has_changed():
+            with suppress(OSError, ValueError):  # Only one of the two files may be new yet.
+                self.reset()
+
         try:
             if address not in self._unnamed:
                 context = self._any_host.value()

@@ -43,6 +43,12 @@ class FolderTest(unittest.TestCase):
                 else:
                     self.assertEqual(values(self.read()).get(case["file"]), case.get("want"))
 
+    def test_certificate_counts_only_with_its_key(self) -> None:
+        self.write("tls.crt", "$CA")
+        self.read()
+        self.write("tls.key", "no key")
+        self.assertRaisesRegex(ValueError, "tls.crt: it must have a certificate for the key in tls.key", self.read)
+
     def test_given_endpoints_need_tls_too(self) -> None:
         self.assertRaisesRegex(
             ValueError, "must begin with https", coordd.Client, "http://a:1", credentials=self.folder
