@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -40,7 +42,8 @@ type Application struct {
 
 // NewApplication returns new credentials. caSecret has the Secret of the clients' CA as JSON. That CA must be one of
 // trusted, the CAs of the client port: a certificate of the members' CA would let the application act as a member.
-func NewApplication(name string, caSecret io.Reader, trusted *x509.CertPool) (*Application, error) {
+// With needsUsers, the certificate is worthless while user authentication is disabled.
+func NewApplication(name string, caSecret io.Reader, trusted *x509.CertPool, needsUsers bool) (*Application, error) {
 	var ca secret
 	if err := json.NewDecoder(input.Limit(caSecret, maxResponseBytes)).Decode(&ca); err != nil {
 		return nil, fmt.Errorf("it is not a Secret in JSON: %w", err)
@@ -50,9 +53,13 @@ func NewApplication(name string, caSecret io.Reader, trusted *x509.CertPool) (*A
 		User:       name + "-" + strings.ToLower(rand.Text()[:suffixLength]),
 		Password:   rand.Text(),
 	}
+	subject := pkix.Name{CommonName: a.User}
+	if needsUsers {
+		subject.OrganizationalUnit = []string{certs.NeedsUsers}
+	}
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	var err error
-	if a.certificate, err = ca.Data.issue(a.User, nil, usages); err != nil {
+	if a.certificate, err = ca.Data.issue(subject, nil, usages); err != nil {
 		return nil, err
 	}
 	issued, err := tls.X509KeyPair(a.certificate.Cert, a.certificate.Key)
@@ -68,18 +75,26 @@ func NewApplication(name string, caSecret io.Reader, trusted *x509.CertPool) (*A
 	return a, nil
 }
 
-// WriteSecret writes the manifest of the application's Secret. It names no namespace.
-func (a *Application) WriteSecret(w io.Writer) error {
+// WriteSecret writes the manifest of the application's Secret. It names no namespace. Mounted, the Secret is a folder of
+// credentials with these endpoints.
+func (a *Application) WriteSecret(w io.Writer, endpoints []string) error {
 	type data struct {
 		pair
-		User     []byte `json:"user"`
-		Password []byte `json:"password"`
+		User      []byte `json:"user"`
+		Password  []byte `json:"password"`
+		FolderCA  []byte `json:"ca.pem"`
+		Endpoints []byte `json:"endpoints"`
 	}
+	files := data{
+		pair: a.certificate, User: []byte(a.User), Password: []byte(a.Password),
+		FolderCA: a.certificate.CA, Endpoints: []byte(strings.Join(endpoints, ",")),
+	}
+
 	return json.NewEncoder(w).Encode(struct {
 		APIVersion string   `json:"apiVersion"`
 		Kind       string   `json:"kind"`
 		Metadata   metadata `json:"metadata"`
 		Type       string   `json:"type"`
 		Data       data     `json:"data"`
-	}{"v1", "Secret", metadata{a.SecretName}, typeTLS, data{a.certificate, []byte(a.User), []byte(a.Password)}})
+	}{"v1", "Secret", metadata{a.SecretName}, typeTLS, files})
 }

@@ -17,7 +17,7 @@ func newApplication(t *testing.T, secrets map[string]pair, ca string) (*Applicat
 	}
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(secrets["c-client"].CA)
-	return NewApplication("shop", bytes.NewReader(input), trusted)
+	return NewApplication("shop", bytes.NewReader(input), trusted, true)
 }
 
 func TestApplicationIsOnlyAClient(t *testing.T) {
@@ -28,7 +28,7 @@ func TestApplicationIsOnlyAClient(t *testing.T) {
 			t.Fatal(err)
 		}
 		var manifest bytes.Buffer
-		if err := a.WriteSecret(&manifest); err != nil {
+		if err := a.WriteSecret(&manifest, nil); err != nil {
 			t.Fatal(err)
 		}
 		own, server := new(secret), &secret{Data: secrets["c-server"]}
@@ -59,7 +59,7 @@ func TestApplicationNeedsTheClientsCA(t *testing.T) {
 		}
 	}
 	for _, input := range []string{"", "kind: Secret"} {
-		if _, err := NewApplication("shop", strings.NewReader(input), x509.NewCertPool()); err == nil || !strings.Contains(err.Error(), "JSON") {
+		if _, err := NewApplication("shop", strings.NewReader(input), x509.NewCertPool(), true); err == nil || !strings.Contains(err.Error(), "JSON") {
 			t.Errorf("with %q: %v, want an error that names the format", input, err)
 		}
 	}

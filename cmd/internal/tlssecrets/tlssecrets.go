@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io"
@@ -53,7 +54,7 @@ func create(ctx context.Context, api *API, c Config) error {
 			if err != nil {
 				return pair{}, err
 			}
-			return issuer.Data.issue(wanted.commonName, wanted.hosts, wanted.usages)
+			return issuer.Data.issue(pkix.Name{CommonName: wanted.commonName}, wanted.hosts, wanted.usages)
 		})
 		if err != nil {
 			return err
@@ -120,13 +121,14 @@ func newCA(name string) (p pair, err error) {
 }
 
 // issue returns a new certificate that the CA p has signed.
-func (p pair) issue(commonName string, hosts []string, usages []x509.ExtKeyUsage) (issued pair, err error) {
+func (p pair) issue(subject pkix.Name, hosts []string, usages []x509.ExtKeyUsage) (issued pair, err error) {
 	issuer, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
 		return issued, fmt.Errorf("read its CA: %w", err)
 	}
 	ca := certs.CA{Cert: issuer.Leaf, Pair: issuer}
-	signed, err := ca.Issue(commonName, func(c *x509.Certificate) {
+	signed, err := ca.Issue(subject.CommonName, func(c *x509.Certificate) {
+		c.Subject = subject
 		c.ExtKeyUsage = usages
 		certs.SetHosts(c, hosts...)
 	})

@@ -3,6 +3,7 @@ package tlssecrets
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -120,7 +121,7 @@ func complete(t *testing.T) map[string]pair {
 func TestOwnCertificates(t *testing.T) {
 	own, other := complete(t), complete(t)
 	issue := func(ca string, hosts []string, usages ...x509.ExtKeyUsage) pair {
-		p, err := own[ca].issue("own", hosts, usages)
+		p, err := own[ca].issue(pkix.Name{CommonName: "own"}, hosts, usages)
 		if err != nil {
 			t.Fatal(err)
 		}

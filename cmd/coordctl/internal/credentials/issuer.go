@@ -130,11 +130,7 @@ func (i *issuer) inspect(r cli.Request) error {
 	if err != nil && !storeerr.Is(err, rpctypes.ErrUserNotFound) {
 		return err
 	}
-	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(r.Ctx, &coordv1.ObserveMembersRequest{})
-	if err != nil {
-		return err
-	}
-	view, err := stream.Recv()
+	view, err := observeMembers(r)
 	if err != nil {
 		return err
 	}
@@ -156,6 +152,14 @@ func (i *issuer) inspect(r cli.Request) error {
 	status, err := r.AuthStatus(r.Ctx)
 	i.usersOn = err == nil && status.Enabled
 	return err
+}
+
+func observeMembers(r cli.Request) (*coordv1.ObserveMembersResponse, error) {
+	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(r.Ctx, &coordv1.ObserveMembersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return stream.Recv()
 }
 
 // voterURLs returns the client URLs of each member, and how many voters the cluster wants. While it has fewer, as after a
