@@ -28,7 +28,7 @@ func judgeBackup(f *facts, found *findings) (State, string) {
 		found.add(Problem{
 			Code: BackupOld, Summary: "The continuous backup has saved nothing for " + human.Age(since) + ".",
 			Cause:    fmt.Sprintf("it has stopped, or does not reach the members; its last report had revision %d", last.GetRevision()),
-			Commands: []string{commented("journalctl -n 20 -u coordd-backup", "on its machine")},
+			Commands: []string{view.readBackupLog()},
 		})
 	}
 	return OK, fmt.Sprintf("complete %s ago, with revision %d", human.Age(since), last.GetRevision())

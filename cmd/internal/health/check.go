@@ -36,6 +36,7 @@ type Cluster struct {
 	Rejects func(ctx context.Context, endpoint string) bool
 
 	LocksmithPrefix string
+	InPod           bool // remedies use kubectl instead of systemd's commands
 }
 
 // Connection leads to one member.
@@ -87,6 +88,7 @@ func Check(ctx context.Context, c Cluster) (*Report, error) {
 		return nil, f.members.err
 	}
 	f.now = time.Now()
+	f.members.value.inPod = c.InPod
 	return judge(f), nil
 }
 

@@ -114,11 +114,7 @@ func (v memberView) oneDiffers(id uint64, now time.Time) Problem {
 			"and then start it once with --rebuild-from-peers. The others keep the quorum. See " + rebuildPage + "."
 		p.Commands = []string{commented("coordctl member list", "shows the names and peer URLs")}
 	default:
-		p.Commands = []string{
-			commented("echo COORDD_REBUILD_FROM_PEERS=true >> /etc/coordd/coordd.env", "on "+name),
-			commented("systemctl restart coordd", "on "+name+": moves its store aside, and is down until it has copied another"),
-			commented("sed -i /REBUILD_FROM_PEERS/d /etc/coordd/coordd.env", "on "+name),
-		}
+		p.Commands = v.rebuild(name)
 	}
 	return p
 }

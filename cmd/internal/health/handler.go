@@ -23,7 +23,7 @@ func NewHandler(conn grpc.ClientConnInterface) http.Handler {
 	client.Cluster = clientv3.NewClusterFromClusterClient(pb.NewClusterClient(conn), client)
 	client.Auth = clientv3.NewAuthFromAuthClient(pb.NewAuthClient(conn), client)
 	cluster := Cluster{
-		Endpoints: []string{"this member"}, LocksmithPrefix: reserved.Locksmith,
+		Endpoints: []string{"this member"}, LocksmithPrefix: reserved.Locksmith, InPod: InPod(),
 		Connect: func(context.Context, string, bool) (Connection, error) { return Connection{client, conn}, nil },
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -33,7 +33,7 @@ func judgeJobs(f *facts, found *findings) (State, string) {
 			due++
 		}
 		if isOverdue(job, f.now) {
-			found.add(overdueJob(job, f.now))
+			found.add(overdueJob(job, f.now, f.members.value.inPod))
 		}
 	}
 	return unlessPartial(jobs.isPartial, OK, list(count(len(jobs.items), "job"), some(running, "running"), some(failed, "failed"), some(due, "due")))
@@ -97,7 +97,7 @@ func failedJob(job recipes.Job, run recipes.JobRun, now time.Time) Problem {
 	return p
 }
 
-func overdueJob(job recipes.Job, now time.Time) Problem {
+func overdueJob(job recipes.Job, now time.Time, inPod bool) Problem {
 	p := Problem{Code: JobOverdue, Subject: job.Name, Summary: "The job " + job.Name + " is overdue by " + human.Age(job.Overdue(now)) + "."}
 	if run, isRunning := runInProgress(job); isRunning {
 		p.Cause = "an earlier run on " + run.Host + " has been running for " + human.Age(now.Sub(run.Start))
@@ -112,7 +112,11 @@ func overdueJob(job recipes.Job, now time.Time) Problem {
 	case last.Host != "":
 		p.Cause += ", and it last ran on " + last.Host
 	}
-	p.Commands = []string{showRuns(job), commented("systemctl list-timers --all", "on its hosts")}
+	listTimers := commented("systemctl list-timers --all", "on its hosts")
+	if inPod {
+		listTimers = commented("kubectl get cronjobs --all-namespaces", "if a CronJob starts it")
+	}
+	p.Commands = []string{showRuns(job), listTimers}
 	return p
 }
 

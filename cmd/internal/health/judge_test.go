@@ -239,6 +239,21 @@ func TestEachTroubleIsOneProblem(t *testing.T) {
 	}
 }
 
+func TestPodHasNoSystemd(t *testing.T) {
+	for _, c := range troubles {
+		f := healthy()
+		c.change(f)
+		f.members.value.inPod = true
+
+		for _, p := range judge(f).Problems {
+			isOfUnit := p.Area == Services || strings.Contains(textOf(p), "lock-timer@") // which only a host can have reported
+			if text := textOf(p); !isOfUnit && (strings.Contains(text, "systemctl") || strings.Contains(text, "journalctl")) {
+				t.Errorf("%s: %s", c.code, text)
+			}
+		}
+	}
+}
+
 func TestUnhealthyMemberIsNoSpare(t *testing.T) {
 	for name, change := range map[string]func(*facts){
 		"full disk":   func(f *facts) { f.state(3).Disk.Full = true },

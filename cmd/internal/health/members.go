@@ -29,7 +29,7 @@ func judgeMembers(f *facts, found *findings) (State, string) {
 	case storeerr.IsAccess(err):
 		return Unknown, "etcd tells the status of its members only to the role root"
 	case err != nil:
-		found.add(unreachable(err))
+		found.add(view.unreachable(err))
 		return Critical, "no endpoint serves"
 	case view.isEtcd && !view.hasMajority() && f.readErr == nil:
 		return Unknown, "a majority works, but most members do not answer at their client URLs from here"
@@ -62,17 +62,16 @@ func judgeMembers(f *facts, found *findings) (State, string) {
 	return OK, summary + view.others() + silentEndpoints
 }
 
-func unreachable(err error) Problem {
-	const status = "systemctl status coordd"
+func (v memberView) unreachable(err error) Problem {
 	if endpoints, ok := errors.AsType[*unreachableError](err); ok && endpoints.waits != "" {
 		return Problem{
 			Code: WaitsForCluster, Summary: "The cluster does not serve yet.", Cause: endpoints.waits,
-			Commands: []string{commented(status, "on each machine: says what it waits for")},
+			Commands: []string{v.showState("on each machine: says what it waits for")},
 		}
 	}
 	return Problem{
 		Code: Unreachable, Summary: "No endpoint answers.", Cause: err.Error(),
-		Commands: []string{commented(status, "on each member")},
+		Commands: []string{v.showState("on each member")},
 	}
 }
 
@@ -87,22 +86,13 @@ func sortedMembers(view memberView) []*coordv1.MemberView {
 	return slices.SortedFunc(slices.Values(view.GetMembers()), func(a, b *coordv1.MemberView) int { return strings.Compare(a.Label(), b.Label()) })
 }
 
-// unit returns the usual name of the members' systemd unit.
-func (v memberView) unit() string {
-	if v.isEtcd {
-		return "etcd"
-	}
-	return "coordd"
-}
-
-func (v memberView) readLog(machine string) string {
-	return commented("journalctl -n 20 -u "+v.unit(), "on "+machine)
-}
-
 // start returns the command that starts members, if that cannot make a second cluster serve. A silent member may have lost its
 // data, and only --join or the secret show that it would then refuse to serve alone. A member is ready only with a quorum, so the
 // command does not wait for that.
 func (v memberView) start(machines string) []string {
+	if v.inPod { // Kubernetes starts them itself
+		return []string{v.showState("")}
+	}
 	asked := v.member(v.GetAskedId()).GetState()
 	isGuarded := asked.GetJoins() || (asked.GetSecret() != nil && !asked.GetSecret().GetAllowPlain())
 	if !isGuarded || len(safety.SecondClusters(v.ObserveMembersResponse)) > 0 {

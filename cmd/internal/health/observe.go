@@ -26,6 +26,8 @@ type memberView struct {
 	isEtcd bool
 	// running has the IDs of the machines that have answered the caller at an endpoint, whether or not they answer in this view.
 	running []uint64
+	// inPod says that the check runs in Kubernetes. It is set even if no member has answered.
+	inPod bool
 }
 
 // member returns nil if no member has the ID.

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -14,6 +15,9 @@ const (
 	unitSettings = "/etc/coordd/coordd.env"
 	unitRestart  = "systemctl restart coordd"
 )
+
+// inPod reports whether the member runs in Kubernetes, where it has neither that unit nor a shell.
+func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 
 // explainWait returns the reason of a member that waits, and what an operator can do.
 func (s *Storage) explainWait(d identity.Decision) string {
@@ -73,6 +77,10 @@ func (s *Storage) warnOfDataAside() {
 
 // adviseSetAside says how to empty this machine.
 func (s *Storage) adviseSetAside(seen identity.Sighting) string {
+	if inPod() {
+		return fmt.Sprintf("delete its volume and its pod: `kubectl delete %s %s`",
+			input.ShellWord("pvc/data-"+s.Name), input.ShellWord("pod/"+s.Name))
+	}
 	return fmt.Sprintf("stop coordd, move its data away, and start it: `systemctl stop coordd && %s && %s`", s.moveAside(seen.At), unitRestart)
 }
 
@@ -88,14 +96,20 @@ func (s *Storage) moveAside(at time.Time) string {
 
 // adviseOneStart says how to give a flag for one start.
 func adviseOneStart(flag, variable, value string) string {
+	if inPod() {
+		return "start this machine once with " + flag
+	}
 	return fmt.Sprintf("start this machine once with %s: `echo %s >> %s; %s; %s`",
 		flag, input.ShellWord(variable+"="+value), unitSettings, unitRestart, restartWithout(variable))
 }
 
 // adviseStaleFlag says why a flag has no effect, and how to give it anew. After many refused starts, systemd needs a reset.
 func adviseStaleFlag(flag, variable string) string {
-	return fmt.Sprintf("%s was set before this machine saw that, so it counts only after a start without it: `systemctl reset-failed coordd; %s`",
-		flag, restartWithout(variable))
+	why := flag + " was set before this machine saw that, so it counts only after a start without it"
+	if inPod() {
+		return why
+	}
+	return fmt.Sprintf("%s: `systemctl reset-failed coordd; %s`", why, restartWithout(variable))
 }
 
 // restartWithout returns the commands that remove a setting. They do not wait for the machine, which may never become ready.

@@ -150,7 +150,7 @@ func askHealth(r cli.Request, locksmithPrefix string) (*health.Report, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Ctx), timeout) // refused connections are a finding
 	defer cancel()
 	report, err := health.Check(ctx, health.Cluster{
-		Endpoints: r.Addresses, User: cfg.Username, Password: cfg.Password, LocksmithPrefix: locksmithPrefix,
+		Endpoints: r.Addresses, User: cfg.Username, Password: cfg.Password, LocksmithPrefix: locksmithPrefix, InPod: health.InPod(),
 		Probe: func(ctx context.Context, url string) error { return diagnose.Probe(ctx, url, cfg.TLS) },
 		Rejects: func(ctx context.Context, endpoint string) bool {
 			return diagnose.AllReject(ctx, []string{endpoint}, cfg.TLS)
