@@ -9,8 +9,8 @@ manifests=$(dirname "$0")
 running=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.replicas}')
 objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.replicas}{"\n"}')
 wanted=$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
-if [ "${running:-0}" -ne 0 ] && [ "$running" -ne "$wanted" ]; then
-	echo "coordd has $running replicas, but kustomization.yaml has $wanted. Nothing was changed." >&2
+if [ "${running:-0}" -gt "$wanted" ]; then
+	echo "coordd has $running replicas, but kustomization.yaml has only $wanted. Nothing was changed." >&2
 	echo "Set count: $running there, or first run: kubectl scale statefulset/coordd --replicas=$wanted" >&2
 	exit 1
 fi

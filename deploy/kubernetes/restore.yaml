@@ -1,14 +1,5 @@
-# Restores the backup to a new volume of coordd-0. The other pods then join it. docs/guides/kubernetes.md has the steps.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: data-coordd-0
-  labels: {app.kubernetes.io/name: coordd, app.kubernetes.io/component: member}
-spec: # as in members.yaml
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: {storage: 5Gi}
----
+# The Job of restore.sh, which sets its image and its command. It restores a backup to a new volume of coordd-0.
+# The other pods then join that one. If the members need tolerations or pull secrets, add them here too.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -31,11 +22,10 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: restore
-          image: coordd:latest # as in kustomization.yaml
+          image: coordd
           imagePullPolicy: IfNotPresent
           command: [coordctl, snapshot, restore, /backup/coordd]
           args:
-            # - --at=2026-12-22T10:00:00Z # default: the newest state
             - --data-dir=/data
             - --name=coordd-0
             - --initial-advertise-peer-urls=https://coordd-0.coordd-members:2380

@@ -1,0 +1,144 @@
+#!/bin/sh
+# Replaces the data of all members with a backup. It deletes nothing until a trial restore with the same
+# arguments has succeeded. It can be interrupted and repeated. See docs/guides/kubernetes.md.
+set -eu
+manifests=$(dirname "$0")
+
+usage='Usage: restore.sh [--at TIME | --rev REVISION] [--series DIRECTORY] [KUBECTL-FLAG...]
+       restore.sh --file FILE [KUBECTL-FLAG...]
+
+  --at TIME           the state at a date and time with a zone, such as 2026-12-22T10:00:00Z (default: the newest state)
+  --rev REVISION      the last state with this revision
+  --series DIRECTORY  one of several series in the volume of the backup (default: /backup/coordd, which has all)
+  --file FILE         a file of coordctl snapshot save on this machine, instead of that volume'
+
+fail() {
+	echo "$*" >&2
+	exit 1
+}
+
+# check OPTION VALUE PATTERN EXPECTED also keeps quotes out of the JSON below.
+check() {
+	if [ "$(printf '%s\n' "$2" | grep -Ex -- "$3")" != "$2" ] || [ -z "$2" ]; then fail "$1 must be $4. Nothing was changed."; fi
+}
+
+series=/backup/coordd moment='' file=''
+while [ $# -gt 0 ]; do
+	case $1 in
+	-h | --help) echo "$usage" && exit ;;
+	--at=* | --rev=* | --series=* | --file=*) option=${1%%=*} value=${1#*=} && shift ;;
+	--at | --rev | --series | --file) option=$1 value=${2:-} && shift $(($# > 1 ? 2 : 1)) ;;
+	*) break ;;
+	esac
+
+	case $option in
+	--at) # "10 minutes ago" would be a later time in the restore than in its trial.
+		check --at "$value" '[0-9]{4}-[0-9-]+[T ][0-9A-Z:.+ -]+' 'a date and a time, such as 2026-12-22T10:00:00Z'
+		moment="$moment, \"--at=$value\""
+		;;
+	--rev)
+		check --rev "$value" '[0-9]+' 'a number'
+		moment="$moment, \"--rev=$value\""
+		;;
+	--series)
+		check --series "$value" '/backup/[A-Za-z0-9_./-]+' 'a directory below /backup'
+		series=$value
+		;;
+	--file)
+		if [ ! -f "$value" ] || [ ! -r "$value" ]; then fail "--file must be a file that you can read. Nothing was changed."; fi
+		file=$value
+		;;
+	esac
+done
+if [ -n "$file" ] && [ "$series$moment" != /backup/coordd ]; then
+	fail "A file has only one state, so --file goes with neither --at, --rev nor --series. Nothing was changed."
+fi
+for flag; do
+	case $flag in
+	--at | --at=* | --rev | --rev=* | --series | --series=* | --file | --file=*) fail "Give $flag before the flags of kubectl. Nothing was changed." ;;
+	esac
+done
+
+# await_start JOB [FLAG...] prints the pod of a Job when its container has started.
+await_start() {
+	selector=batch.kubernetes.io/job-name=$1 shown=''
+	shift
+	columns='{.metadata.name} {.status.phase} {.status.containerStatuses[0].state.waiting.reason}{.status.conditions[?(@.reason=="Unschedulable")].message}'
+	for _ in $(seq 300); do
+		state=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{end}") || return
+		case $state in
+		*' Pending '*Err* | *' Pending '*BackOff | *' Pending InvalidImageName') break ;;
+		'' | *' Pending '*) [ "$state" = "$shown" ] || echo "$state" >&2 ;;
+		*) echo "${state%% *}" && return ;;
+		esac
+		shown=$state
+		sleep 1
+	done
+	echo "The pod does not start: ${state:-the Job has created none}" >&2
+	kubectl "$@" describe jobs,pods --selector="$selector" | sed -n '/^Events:/,/^$/p' >&2
+	return 1
+}
+
+# restore JOB VOLUME [FLAG...] runs restore.yaml with VOLUME as its data directory, and shows its output. A Job that fails stays.
+restore() {
+	job=$1 volumes=$2
+	shift 2
+	input='"command": ["coordctl", "snapshot", "restore", "'$series'"'$moment']'
+	if [ -n "$file" ]; then
+		input='"command": ["coordctl", "snapshot", "restore", "/dev/stdin"], "stdin": true, "stdinOnce": true'
+		volumes=$volumes', {"name": "backup", "persistentVolumeClaim": null, "emptyDir": {}}'
+	fi
+	pod='{"containers": [{"name": "restore", "image": "'$image'", '$input'}], "volumes": ['$volumes']}'
+	kubectl "$@" patch --local --filename "$manifests/restore.yaml" --output=json \
+		--patch '{"metadata": {"name": "'"$job"'"}, "spec": {"template": {"spec": '"$pod"'}}}' | kubectl "$@" create --filename - || return
+
+	pod=$(await_start "$job" "$@") || return
+	if [ -n "$file" ] && ! kubectl "$@" attach --stdin --quiet "$pod" <"$file" >/dev/null 2>&1; then
+		kubectl "$@" logs "$pod"
+		echo "$file did not reach the pod. You need the permission for 'kubectl attach'." >&2
+		return 1
+	fi
+	kubectl "$@" logs --follow "$pod" | sed '/Next steps:$/,$d' # this script takes those steps
+
+	while phase=$(kubectl "$@" get pod "$pod" --output='jsonpath={.status.phase}') && [ "$phase" = Running ]; do sleep 1; done
+	if [ "$phase" != Succeeded ]; then
+		kubectl "$@" get pod "$pod" --output='jsonpath=The restore has failed: {.status.containerStatuses[0].state.terminated.reason} {.status.message}{"\n"}' >&2
+		return 1
+	fi
+	kubectl "$@" delete job "$job" --cascade=foreground
+}
+
+# stop STATEFULSET COMPONENT [FLAG...] returns when its pods are gone.
+stop() {
+	name=statefulset/$1 selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=$2
+	shift 2
+	kubectl "$@" scale "$name" --replicas=0
+	kubectl "$@" wait pods --for=delete --selector="$selector" --timeout=10m
+}
+
+claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
+[ -n "$claim" ] || fail "coordd is not installed in this namespace. Give --namespace, or first run apply.sh. Nothing was changed."
+objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.template.spec.containers[0].image}{"\n"}')
+image=$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
+kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found --cascade=foreground
+
+echo '== Trying the restore. The members keep serving.'
+trap 'exit 1' INT TERM HUP
+trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
+	kubectl "$@" scale statefulset/coordd-backup --replicas=1
+	echo "The trial has not succeeded, for the reason above. No data were deleted." >&2' EXIT
+stop coordd-backup backup "$@" # so that the trial and the restore read the same files, on any node
+restore coordd-restore-trial '{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' "$@"
+
+echo '== The trial has succeeded. Replacing the members.'
+trap 'echo "The restore is not finished, and the members are stopped. Correct the cause, and run this command again." >&2' EXIT
+stop coordd member "$@"
+kubectl "$@" delete pvc --selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
+labels='{"app.kubernetes.io/name": "coordd", "app.kubernetes.io/component": "member"}'
+echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-coordd-0", "labels": '"$labels"'}, "spec": '"$claim"'}' |
+	kubectl "$@" create --filename -
+restore coordd-restore '{"name": "data"}' "$@"
+
+echo '== The data are restored. Starting the members; if that is interrupted, apply.sh finishes it.'
+trap - EXIT
+exec "$manifests/apply.sh" "$@"
