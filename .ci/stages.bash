@@ -45,7 +45,8 @@ declare -A needs=(
   [store]="$programs make:released curl jq openssl strace"
   [faults]="$programs make:disks e2fsprogs iproute2 mount strace"
   [conformance]="$programs make:clients etcd-server"
-  [kubernetes]="$programs $host_tools conda:kubernetes iproute2 mount openssl"
+  [kubernetes]="$programs $booting $host_tools $libraries make:released conda:kubernetes conda:kubernetes-node openssl
+    busybox-static containerd containernetworking-plugins iptables podman runc"
   [databases]='conda:mysql mariadb-server-core postgresql redis-server sqlite3'
   [browser]='make:build make:e2e/browser/node_modules chromium strace'
   [earlier-releases]="$programs $libraries make:earlier-releases"

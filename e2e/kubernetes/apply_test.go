@@ -22,6 +22,8 @@ const (
 	firstRelease = "750879d"
 	// rootRelease is the last one that gave applications the Secret of root.
 	rootRelease = "8266758"
+	// unmarkedRelease is the last one whose Secrets for applications are no folders of credentials.
+	unmarkedRelease = "8468b90f"
 )
 
 // edited returns a copy of the manifests with a change in kustomization.yaml.
@@ -51,12 +53,13 @@ func releasedDeploy(t *testing.T, commit string) string {
 func (r *release) script(dir string, printed func(line string)) error {
 	ctx, cancel := context.WithTimeout(r.t.Context(), 2*waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, dir+"/apply.sh", "--namespace", r.namespace, "--warnings-as-errors")
-	cmd.Env = append(r.environment(), "PATH="+filepath.Dir(r.kubectlPath)+":"+os.Getenv("PATH"))
+	script, err := filepath.Abs(dir + "/apply.sh")
+	testenv.Must(r.t, err)
+	cmd := r.command(ctx, script, "--namespace", r.namespace, "--warnings-as-errors")
 	out, err := cmd.StdoutPipe()
 	testenv.Must(r.t, err)
 	cmd.Stderr = cmd.Stdout
-	testenv.Must(r.t, r.control.Do(cmd.Start))
+	testenv.Must(r.t, cmd.Start())
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		r.t.Log("apply.sh:", lines.Text())
 		printed(lines.Text())
@@ -77,7 +80,8 @@ func (r *release) identify(pods string) string {
 
 // checkUpgradeWaits upgrades while coordd-0 is down. The other members must stay until it is back.
 func checkUpgradeWaits(t *testing.T, r *release) {
-	r.held.Store("coordd-0", true)
+	attach := r.detachVolume("coordd-0")
+	isDown := true
 	r.delete("pod coordd-0")
 	r.run("wait poddisruptionbudget/coordd --for=jsonpath={.status.currentHealthy}=2 --timeout=-1s")
 	before := r.identify("coordd-1 coordd-2")
@@ -85,10 +89,11 @@ func checkUpgradeWaits(t *testing.T, r *release) {
 		if !strings.Contains(line, "members are ready") { // that line follows an attempt to replace them
 			return
 		}
-		if _, down := r.held.Load("coordd-0"); down && r.identify("coordd-1 coordd-2") != before {
+		if isDown && r.identify("coordd-1 coordd-2") != before {
 			t.Error("the upgrade has stopped a second member")
 		}
-		r.held.Delete("coordd-0")
+		attach()
+		isDown = false
 	}))
 	for image := range strings.FieldsSeq(r.run("get pods --selector=statefulset.kubernetes.io/pod-name --output=jsonpath={..spec.containers[0].image}")) {
 		if image != "coordd:v2" {

@@ -95,7 +95,7 @@ func readProject(t *testing.T, file string) *project {
 	p := &project{t: t, stops: map[string]func(){}}
 	p.site = newSite(t, p.lookup)
 	p.read(file)
-	t.Cleanup(func() { p.down(slices.Collect(maps.Keys(p.stops))...); p.showLogs(t, "*") })
+	t.Cleanup(func() { p.down(slices.Collect(maps.Keys(p.stops))...); showLogs(t, p.dir+"/*.log") })
 	return p
 }
 

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,7 +42,12 @@ func newSite(t *testing.T, lookup func(name string) []string) *site {
 	var err error
 	s.control, err = s.net.AddHost("control")
 	testenv.Must(t, err)
-	serveDNS(t, s.control, lookup)
+	var conn net.PacketConn
+	testenv.Must(t, s.control.Do(func() (err error) {
+		conn, err = net.ListenPacket("udp", s.control.Address+":53")
+		return err
+	}))
+	serveDNS(t, conn, lookup)
 	for _, name := range []string{"coordd", "coordctl"} {
 		program, err := os.ReadFile(testenv.Program(t, name))
 		if err != nil {
@@ -149,9 +155,14 @@ func (c *container) exec(ctx context.Context, argv ...string) (string, error) {
 
 // output runs a command on a host and returns its standard output. The error has the other output.
 func output(host *network.Host, cmd *exec.Cmd) (string, error) {
+	return collect(cmd, func() error { return host.Do(cmd.Start) })
+}
+
+// collect is output for a command that start starts.
+func collect(cmd *exec.Cmd, start func() error) (string, error) {
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := host.Do(cmd.Start)
+	err := start()
 	if err == nil {
 		err = cmd.Wait()
 	}
@@ -162,11 +173,11 @@ func output(host *network.Host, cmd *exec.Cmd) (string, error) {
 }
 
 // showLogs prints the end of some logs if the test has failed.
-func (s *site) showLogs(t *testing.T, pattern string) {
+func showLogs(t *testing.T, pattern string) {
 	if !t.Failed() {
 		return
 	}
-	files, _ := filepath.Glob(filepath.Join(s.dir, pattern+".log"))
+	files, _ := filepath.Glob(pattern)
 	for _, file := range files {
 		text, _ := os.ReadFile(file)
 		t.Logf("%s ends with:\n%s", filepath.Base(file), text[max(0, len(text)-6000):])

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -20,7 +19,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/certs"
-	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/kubetest"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/retry"
@@ -31,103 +29,65 @@ const (
 	apiName    = "kubernetes.default.svc"
 	domain     = ".cluster.local"
 	kubeconfig = `{"apiVersion": "v1", "kind": "Config", "current-context": "test",
-		"clusters": [{"name": "test", "cluster": {"server": "https://127.0.0.1", "certificate-authority": "ca.crt"}}],
+		"clusters": [{"name": "test", "cluster": {"server": "https://` + nodeAddress + `", "certificate-authority": "ca.crt"}}],
 		"users": [{"name": "test", "user": {"token": "` + adminToken + `"}}],
 		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}`
 )
 
-// controlPlane is the API server and the controllers of Kubernetes, with coordd as their store.
+// controlPlane is the API server, the controllers and the scheduler of Kubernetes, with coordd as their store.
 type controlPlane struct {
-	*site
-	kubectlPath string
-	client      *http.Client
+	path   string // the variable PATH, with kubectl and coordctl
+	client *http.Client
+	held   sync.Map // NAMESPACE/CLAIM of the volumes that must not be provided yet
 
-	mu     sync.Mutex
-	slices map[string]endpointSlice // by UID
+	mu         sync.Mutex
+	slices     map[string]endpointSlice // by UID
+	clusterIPs map[string]string        // by the full name of a Service
 }
 
 func startControlPlane(t *testing.T) *controlPlane {
-	apiServer, controllers := kubetest.Tool(t, "kube-apiserver"), kubetest.Tool(t, "kube-controller-manager")
-	p := &controlPlane{kubectlPath: kubetest.Tool(t, "kubectl"), slices: map[string]endpointSlice{}}
-	p.site = newSite(t, p.lookup)
-	t.Cleanup(func() { p.showLogs(t, "control-*") })
+	p := &controlPlane{slices: map[string]endpointSlice{}, clusterIPs: map[string]string{}}
+	p.path = filepath.Dir(kubetest.Tool(t, "kubectl")) + ":" + filepath.Dir(testenv.Program(t, "coordctl")) + ":" + os.Getenv("PATH")
+	t.Cleanup(func() { showLogs(t, nodeDir+"/*.log") })
 	p.writeCredentials(t)
-	p.start(t, p.dir+"/image/coordd")
-	p.start(t, apiServer, "--etcd-servers=http://127.0.0.1:2379", "--secure-port=443", "--advertise-address="+p.control.Address,
+
+	startDaemon(t, testenv.Program(t, "coordd"))
+	startDaemon(t, kubetest.Tool(t, "kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379", "--secure-port=443",
+		"--advertise-address="+nodeAddress, "--service-cluster-ip-range="+serviceRange, "--kubelet-preferred-address-types=InternalIP",
 		"--tls-cert-file=api.crt", "--tls-private-key-file=api.key", "--token-auth-file=tokens", "--authorization-mode=RBAC",
-		"--service-account-issuer=https://"+apiName, "--service-account-key-file=api.crt", "--service-account-signing-key-file=api.key",
-		"--service-cluster-ip-range=198.51.100.0/24")
+		"--service-account-issuer=https://"+apiName, "--service-account-key-file=api.crt", "--service-account-signing-key-file=api.key")
 	await(t, "the API server is ready", func() error { return p.call(t.Context(), "GET", "/readyz", "", nil) })
-	p.start(t, controllers, "--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0",
-		"--controllers=statefulset,deployment,replicaset,job,ttl-after-finished,garbagecollector,endpointslice,disruption,serviceaccount,pvc-protection")
-	watch(t, p, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.slices[s.Metadata.UID] = s
-		if deleted {
-			delete(p.slices, s.Metadata.UID)
-		}
-	})
+
+	alone := []string{"--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"}
+	startDaemon(t, kubetest.Tool(t, "kube-scheduler"), alone...)
+	startDaemon(t, kubetest.Tool(t, "kube-controller-manager"),
+		append(alone, "--root-ca-file=ca.crt", "--flex-volume-plugin-dir="+nodeDir+"/plugins")...)
+	p.serveNames(t)
+	p.provideVolumes(t)
 	return p
 }
 
 func (p *controlPlane) writeCredentials(t *testing.T) {
 	ca, err := certs.NewCA("kubernetes", nil)
 	testenv.Must(t, err)
-	pair, err := ca.Issue("api", func(c *x509.Certificate) { certs.SetHosts(c, apiName, p.control.Address, "127.0.0.1") })
+	pair, err := ca.Issue("api", func(c *x509.Certificate) { certs.SetHosts(c, apiName, nodeAddress, apiAddress) })
 	testenv.Must(t, err)
-	testenv.Must(t, certs.WriteCert(p.dir+"/ca.crt", ca.Cert))
-	testenv.Must(t, certs.WritePair(p.dir+"/api.crt", p.dir+"/api.key", pair))
-	testenv.Must(t, os.WriteFile(p.dir+"/tokens", []byte(adminToken+",admin,admin,system:masters\n"), 0o600))
-	testenv.Must(t, os.WriteFile(p.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
+	testenv.Must(t, certs.WriteCert(nodeDir+"/ca.crt", ca.Cert))
+	testenv.Must(t, certs.WritePair(nodeDir+"/api.crt", nodeDir+"/api.key", pair))
+	testenv.Must(t, os.WriteFile(nodeDir+"/tokens", []byte(adminToken+",admin,admin,system:masters\n"), 0o600))
+	testenv.Must(t, os.WriteFile(nodeDir+"/kubeconfig", []byte(kubeconfig), 0o600))
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
-	p.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DialContext: p.dial, ForceAttemptHTTP2: true}}
-}
-
-func (p *controlPlane) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	return p.control.Dial(ctx, address)
-}
-
-// start runs a program until the test ends.
-func (p *controlPlane) start(t *testing.T, program string, args ...string) {
-	log, err := os.Create(filepath.Join(p.dir, "control-"+filepath.Base(program)+".log"))
-	testenv.Must(t, err)
-	defer log.Close()
-	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, []string{}, log, log, local.Apart()
-	testenv.Must(t, p.control.Do(cmd.Start))
-	t.Cleanup(func() { cmd.Process.Kill(); _ = cmd.Wait() }) // it was killed
-}
-
-// kubectl runs kubectl in the root of the repository. A warning is an error.
-func (p *controlPlane) kubectl(ctx context.Context, namespace string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
-	return output(p.control, p.kubectlCommand(ctx, namespace, args...))
-}
-
-func (p *controlPlane) kubectlCommand(ctx context.Context, namespace string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, p.kubectlPath, append([]string{"--namespace", namespace, "--warnings-as-errors"}, args...)...)
-	cmd.Dir, cmd.Env = "../..", p.environment()
-	return cmd
-}
-
-// environment returns the variables of kubectl.
-func (p *controlPlane) environment() []string {
-	return []string{"HOME=" + p.dir, "KUBECONFIG=" + p.dir + "/kubeconfig"}
+	p.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
 }
 
 func (p *controlPlane) request(ctx context.Context, method, path, body string) (io.ReadCloser, error) {
-	request, err := http.NewRequestWithContext(ctx, method, "https://127.0.0.1"+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, "https://"+nodeAddress+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("Authorization", "Bearer "+adminToken)
 	request.Header.Set("Content-Type", "application/json")
-	if method == "PATCH" {
-		request.Header.Set("Content-Type", "application/merge-patch+json")
-	}
 	response, err := p.client.Do(request)
 	if err != nil {
 		return nil, err
@@ -193,8 +153,49 @@ type endpointSlice struct {
 	}
 }
 
-// lookup resolves a name as the DNS of a cluster does. There is no kube-proxy, so each Service resolves to its pods.
-func (p *controlPlane) lookup(name string) (addresses []string) {
+type serviceObject struct {
+	Metadata metadata
+	Spec     struct{ ClusterIP string }
+}
+
+// serveNames stands in for the name server of a cluster.
+func (p *controlPlane) serveNames(t *testing.T) {
+	watch(t, p, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.slices[s.Metadata.UID] = s
+		if deleted {
+			delete(p.slices, s.Metadata.UID)
+		}
+	})
+	watch(t, p, "/api/v1/services", func(s serviceObject, deleted bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		name := s.Metadata.Name + "." + s.Metadata.Namespace + ".svc" + domain
+		p.clusterIPs[name] = s.Spec.ClusterIP
+		if deleted || s.Spec.ClusterIP == "None" {
+			delete(p.clusterIPs, name)
+		}
+	})
+
+	conn, err := net.ListenPacket("udp", nodeAddress+":53")
+	testenv.Must(t, err)
+	serveDNS(t, conn, p.lookup)
+}
+
+// lookup returns the addresses of a Service, or of a pod behind one.
+func (p *controlPlane) lookup(name string) []string {
+	p.mu.Lock()
+	address, ok := p.clusterIPs[name]
+	p.mu.Unlock()
+	if ok {
+		return []string{address}
+	}
+	return p.readyPods(name)
+}
+
+// readyPods returns the addresses of the ready pods that a name stands for.
+func (p *controlPlane) readyPods(name string) (addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range p.slices {

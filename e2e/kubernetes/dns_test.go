@@ -11,21 +11,13 @@ import (
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
-
-	"github.com/coordd/coordd/e2e/internal/network"
-	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // cachedFor is how long the name server repeats an answer, as caches do. So a new name resolves late, and an old address stays.
 const cachedFor = 3 * time.Second
 
 // serveDNS runs a name server until the test ends. lookup returns the IPv4 addresses of a name; none if it does not exist.
-func serveDNS(t *testing.T, host *network.Host, lookup func(name string) []string) {
-	var conn net.PacketConn
-	testenv.Must(t, host.Do(func() (err error) {
-		conn, err = net.ListenPacket("udp", host.Address+":53")
-		return err
-	}))
+func serveDNS(t *testing.T, conn net.PacketConn, lookup func(name string) []string) {
 	var serving sync.WaitGroup
 	t.Cleanup(func() { conn.Close(); serving.Wait() })
 	serving.Go(func() {

@@ -13,16 +13,17 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestKubernetes(t *testing.T) {
 	t.Parallel()
-	p := startControlPlane(t)
+	p := startNode(t)
 	var all sync.WaitGroup // they mostly wait, so they run at the same time on any number of cores
 	for name, test := range map[string]func(*testing.T, *release){
-		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas, "backup": testBackup,
+		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas, "backup": testBackup, "application": testApplication,
 	} {
 		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, newRelease(t, p, name)) }) })
 	}
@@ -30,18 +31,18 @@ func TestKubernetes(t *testing.T) {
 }
 
 func testRestarts(t *testing.T, r *release) {
-	r.held.Store("coordd-2", true)
+	r.held.Store(r.namespace+"/data-coordd-2", true)
 	r.apply()
 	await(t, "a pod that waits for the others passes its startup probe", func() error {
-		if p := r.pod("coordd-0"); p == nil || !p.started.Load() {
+		if !r.pod("coordd-0").container().Started {
 			return errors.New("it has not")
 		}
 		return nil
 	})
-	if ready := r.lookup("coordd." + r.namespace + ".svc" + domain); len(ready) > 0 {
+	if ready := r.readyPods("coordd." + r.namespace + ".svc" + domain); len(ready) > 0 {
 		t.Errorf("there is no cluster yet, but the Service leads to %s", ready)
 	}
-	r.held.Delete("coordd-2")
+	r.held.Delete(r.namespace + "/data-coordd-2")
 	r.install(manifests)
 	r.coordctl("coordd-0", "put greeting hello")
 	voters, l := r.voters(), r.startLoad()
@@ -51,7 +52,7 @@ func testRestarts(t *testing.T, r *release) {
 	r.works(l, 3)
 	checkBudget(t, r)
 	r.works(l, 3)
-	r.pod("coordd-0").container.unplug() // its node is lost: it closes no connection
+	r.unplug("coordd-0") // its node is lost: it closes no connection
 	r.delete("pod coordd-0")
 	r.works(l, 3)
 	r.delete("pod coordd-0 coordd-1 coordd-2")
@@ -65,8 +66,8 @@ func testRestarts(t *testing.T, r *release) {
 func checkCertificates(t *testing.T, r *release) {
 	r.coordctl("coordd-0", "endpoint health --cluster")
 	accepts := func(port string, config *tls.Config) bool {
-		client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DialContext: r.dial, DisableKeepAlives: true}}
-		response, err := client.Get("https://" + r.pod("coordd-0").container.host.Address + ":" + port)
+		client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+		response, err := client.Get("https://" + r.pod("coordd-0").Status.PodIP + ":" + port)
 		return err == nil && response.Body.Close() == nil
 	}
 	for _, port := range []struct{ number, name, server, client string }{
@@ -90,17 +91,17 @@ func checkCertificates(t *testing.T, r *release) {
 // checkBudget checks that the drain of a node can take one pod, but no second one.
 func checkBudget(t *testing.T, r *release) {
 	evict := func(pod string) error {
-		return r.call(t.Context(), "POST", r.path("pods", pod, "eviction"),
+		return r.call(t.Context(), "POST", r.resource("pods", pod, "eviction"),
 			fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod), nil)
 	}
-	r.held.Store("coordd-1", true)
-	defer r.held.Delete("coordd-1")
+	evicted := r.pod("coordd-1").Metadata.UID
+	defer r.detachVolume("coordd-1")()
 	await(t, "the budget allows an eviction", func() error { return evict("coordd-1") })
 	if err := evict("coordd-2"); err == nil || !strings.Contains(err.Error(), "disruption budget") {
 		t.Errorf("the eviction of a second pod: %v, want a refusal by the budget", err)
 	}
 	await(t, "the evicted pod has ended", func() error {
-		if r.pod("coordd-1") != nil {
+		if r.pod("coordd-1").Metadata.UID == evicted {
 			return errors.New("it runs")
 		}
 		return nil
@@ -141,13 +142,12 @@ func testReplicas(t *testing.T, r *release) {
 	l := r.startLoad()
 	l.awaitWrite(t)
 	r.install(manifests)
-	checkApplication(t, r)
-	r.run("scale statefulset/coordd --replicas=5")
+	r.turnUsersOn()
+	r.install(edited(t, "count: 3", "count: 5"))
 	r.works(l, 5)
 	if r.script(manifests, func(string) {}) == nil || r.run("get statefulset/coordd --output=jsonpath={.spec.replicas}") != "5" {
 		t.Fatal("apply.sh resets the number of replicas")
 	}
-	r.install(edited(t, "count: 3", "count: 5"))
 
 	before := r.voters()["coordd-1"]
 	r.delete("pvc/data-coordd-1 pod/coordd-1")
@@ -171,9 +171,9 @@ func testReplicas(t *testing.T, r *release) {
 	r.run("get secret/coordd-client pvc/data-coordd-0")
 }
 
-// testBackup loses all volumes of the members, by the steps in the manual. Its first installation names a wrong image.
+// testBackup restores a time and a file, by the steps in the manual. Its first installation names a wrong image.
 func testBackup(t *testing.T, r *release) {
-	r.run("apply -k " + edited(t, "newTag: latest", "newTag: "+missingTag))
+	r.run("apply -k " + edited(t, "newTag: latest", "newTag: missing"))
 	r.run("wait --for=create pod/coordd-backup-0 --timeout=" + waitTimeout.String())
 	r.install(manifests)
 	r.awaitReady(3)
@@ -184,13 +184,33 @@ func testBackup(t *testing.T, r *release) {
 	keys := l.awaitWrite(t)
 	r.awaitBackup(keys[len(keys)-1])
 
-	before := r.voters()
-	r.follow(example(t, "kubectl exec coordd-backup-0"))
-	r.awaitReady(3)
-	if r.voters()["coordd-0"] == before["coordd-0"] {
-		t.Fatal("the old cluster still runs")
+	at := time.Now().Add(time.Second).UTC().Format(time.RFC3339)
+	r.follow(example(t, "kubectl exec coordd-0 -- coordctl snapshot"))
+	restoreTime, restoreFile := example(t, "deploy/kubernetes/restore.sh --at"), example(t, "deploy/kubernetes/restore.sh --file")
+	checkRefusedRestore(t, r, restoreTime, "2026-12-22")
+	checkRefusedRestore(t, r, "head -c 5000 coordd.db > cut.db; "+strings.Replace(restoreFile, "coordd.db", "cut.db", 1), "Error:")
+
+	for _, restore := range []string{strings.Replace(restoreTime, "2026-12-22T10:00:00Z", at, 1), restoreFile} {
+		r.coordctl("coordd-0", "put mistake yes")
+		r.follow(restore)
+		r.awaitReady(3)
+		if got := r.coordctl("coordd-0", "get mistake"); got != "" {
+			t.Fatal("the old cluster still runs")
+		}
+		r.have(keys, 3)
+		later := l.awaitWrite(t)
+		r.awaitBackup(later[len(later)-1])
 	}
-	r.have(keys, 3)
-	keys = l.awaitWrite(t)
-	r.awaitBackup(keys[len(keys)-1])
+}
+
+// checkRefusedRestore runs a restore that must show a reason, and leave the members and the backup running.
+func checkRefusedRestore(t *testing.T, r *release, script, reason string) {
+	before := r.identify("coordd-0 coordd-1 coordd-2")
+	if out, err := r.shell(script); err == nil || !strings.Contains(out, reason) {
+		t.Fatalf("%s: %v, want a failure with %q in:\n%s", script, err, reason, out)
+	}
+	if r.identify("coordd-0 coordd-1 coordd-2") != before {
+		t.Fatal("a restore that cannot succeed has stopped members")
+	}
+	r.coordctl("coordd-backup-0", "version")
 }

@@ -9,7 +9,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,28 +24,85 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
 // release is deploy/kubernetes in a namespace of its own, which allows only restricted pods.
 type release struct {
-	*node
+	*controlPlane
+	t         *testing.T
+	namespace string
+	home      string // the working directory of commands, with a link to deploy
 }
 
 func newRelease(t *testing.T, p *controlPlane, namespace string) *release {
 	testenv.Must(t, p.call(t.Context(), "POST", "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q, "labels": {
 		"pod-security.kubernetes.io/enforce": "restricted", "pod-security.kubernetes.io/warn": "restricted"}}}`, namespace), nil))
-	return &release{startNode(t, p, namespace)}
+	t.Cleanup(func() { showLogs(t, "/var/log/pods/"+namespace+"_*/*/*.log") })
+
+	r := &release{controlPlane: p, t: t, namespace: namespace, home: t.TempDir()}
+	deploy, err := filepath.Abs("../../deploy")
+	testenv.Must(t, err)
+	testenv.Must(t, os.Symlink(deploy, r.home+"/deploy"))
+	config := strings.NewReplacer(`"user": "test"`, `"user": "test", "namespace": "`+namespace+`"`, "ca.crt", nodeDir+"/ca.crt")
+	harness.WriteFile(t, r.home+"/kubeconfig", []byte(config.Replace(kubeconfig)))
+	return r
 }
 
-// run runs kubectl with the words of a line.
+// command prepares a program as an operator runs it, whose kubectl uses this namespace.
+func (r *release) command(ctx context.Context, argv ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "env", argv...)
+	cmd.Dir = r.home
+	cmd.Env = []string{"PATH=" + r.path, "HOME=" + nodeDir, "KUBECONFIG=" + r.home + "/kubeconfig"}
+	cmd.WaitDelay = time.Second
+	return cmd
+}
+
+// shell runs commands up to the first failure, and returns their standard output.
+func (r *release) shell(script string) (string, error) {
+	cmd := r.command(harness.WithTimeout(r.t, 2*waitTimeout), "bash", "-eo", "pipefail", "-c", script)
+	return collect(cmd, cmd.Start)
+}
+
+// follow is shell for commands that must succeed.
+func (r *release) follow(script string) string {
+	r.t.Helper()
+	r.t.Log(script)
+	out, err := r.shell(script)
+	if err != nil {
+		r.t.Fatalf("%v\n%s", err, out)
+	}
+	return out
+}
+
+// kubectl runs kubectl with the words of a line. A warning is an error.
+func (r *release) kubectl(line string) (string, error) {
+	cmd := r.command(harness.WithTimeout(r.t, waitTimeout), strings.Fields("kubectl --warnings-as-errors "+line)...)
+	return collect(cmd, cmd.Start)
+}
+
+// run is kubectl for a line that must succeed.
 func (r *release) run(line string) string {
 	r.t.Helper()
 	r.t.Log("kubectl", line)
-	out, err := r.kubectl(r.t.Context(), r.namespace, strings.Fields(line)...)
+	out, err := r.kubectl(line)
 	testenv.Must(r.t, err)
 	return out
+}
+
+// resource returns the path of an object of the core API in this namespace.
+func (r *release) resource(parts ...string) string {
+	return "/api/v1/namespaces/" + r.namespace + "/" + strings.Join(parts, "/")
+}
+
+// secret returns the data of a Secret.
+func (r *release) secret(name string) map[string][]byte {
+	r.t.Helper()
+	var s struct{ Data map[string][]byte }
+	testenv.Must(r.t, r.call(r.t.Context(), "GET", r.resource("secrets", name), "", &s))
+	return s.Data
 }
 
 // delete deletes objects that return with the same name, and waits until the old ones are gone. kubectl's own wait may take
@@ -57,7 +116,7 @@ func (r *release) delete(objects string) {
 	}
 	r.run("delete --wait=false " + objects)
 	await(r.t, objects+" are gone", func() error {
-		now, err := r.kubectl(r.t.Context(), r.namespace, strings.Fields(get)...)
+		now, err := r.kubectl(get)
 		if slices.ContainsFunc(old, func(uid string) bool { return strings.Contains(now, uid) }) {
 			return errors.New("one is still there")
 		}
@@ -67,21 +126,11 @@ func (r *release) delete(objects string) {
 
 func (r *release) apply() { r.t.Helper(); r.run("apply --validate=strict -k deploy/kubernetes") }
 
-func (r *release) pod(name string) *pod {
-	p, _ := r.running.Load(name)
-	running, _ := p.(*pod)
-	return running
-}
-
 // coordctl repeats kubectl exec POD -- coordctl until it succeeds.
 func (r *release) coordctl(pod, line string) (out string) {
 	r.t.Helper()
 	await(r.t, "coordctl succeeds in "+pod, func() (err error) {
-		p := r.pod(pod)
-		if p == nil {
-			return errors.New("the pod does not run")
-		}
-		out, err = p.container.exec(r.t.Context(), strings.Fields("coordctl "+line)...)
+		out, err = r.kubectl("exec " + pod + " -- coordctl " + line)
 		if err != nil && strings.Contains(err.Error(), "already exists") { // an attempt that timed out has created it
 			return nil
 		}
@@ -103,23 +152,16 @@ func (r *release) awaitReady(replicas int) {
 			return errors.Join(err, fmt.Errorf("the status is %+v", s))
 		}
 		for i := range replicas { // the status may not know yet of a deleted pod
-			if p := r.pod(fmt.Sprint("coordd-", i)); p == nil || !p.ready.Load() {
+			p := r.pod(fmt.Sprint("coordd-", i))
+			if !p.container().Ready || p.Metadata.DeletionTimestamp != nil {
 				return fmt.Errorf("coordd-%d is not ready", i)
+			}
+			if p.container().RestartCount > 0 {
+				r.t.Errorf("the container of coordd-%d has failed", i)
 			}
 		}
 		return nil
 	})
-}
-
-// replace deletes a pod. It calls change with the directory of its volume before the next pod starts.
-func (r *release) replace(pod string, change func(volume string)) {
-	r.t.Helper()
-	r.held.Store(pod, true)
-	defer r.held.Delete(pod)
-	r.delete("pod " + pod)
-	volume, err := r.volume(r.t.Context(), "data-"+pod)
-	testenv.Must(r.t, err)
-	change(volume)
 }
 
 var voterLine = regexp.MustCompile(`(?m)^(\w+), started, ([\w-]+), .*, false$`)
@@ -171,14 +213,11 @@ func (r *release) awaitBackup(key string) {
 // clientTLS returns the configuration of a client that has the certificate of a Secret, and trusts the CA of another.
 func (r *release) clientTLS(own, trusted string) *tls.Config {
 	r.t.Helper()
-	files, err := r.secret(r.t.Context(), own)
-	testenv.Must(r.t, err)
+	files := r.secret(own)
 	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
 	testenv.Must(r.t, err)
-	files, err = r.secret(r.t.Context(), trusted)
-	testenv.Must(r.t, err)
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(files["ca.crt"])
+	roots.AppendCertsFromPEM(r.secret(trusted)["ca.crt"])
 	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
 }
 
@@ -189,18 +228,11 @@ type load struct {
 }
 
 func (r *release) startLoad() *load {
-	service := "coordd." + r.namespace + ".svc"
-	dial := func(ctx context.Context, _ string) (net.Conn, error) {
-		addresses := r.lookup(service + domain)
-		if len(addresses) == 0 {
-			return nil, errors.New("no pod is ready")
-		}
-		return r.control.Dial(ctx, addresses[0]+":2379")
-	}
+	service := "coordd." + r.namespace + ".svc" + domain
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + service + ":2379"}, TLS: r.clientTLS("coordd-client", "coordd-client"),
 		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial), grpc.WithConnectParams(grpc.ConnectParams{
+		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{BaseDelay: pollEvery, MaxDelay: pollEvery}, MinConnectTimeout: 5 * time.Second,
 		})},
 	})

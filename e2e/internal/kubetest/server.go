@@ -25,14 +25,18 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// Tool returns the path of a program in bin/kubernetes, or else in PATH.
+// Tool returns the path of a program in bin/kubernetes or bin/kubernetes-node, or else in PATH.
 func Tool(t *testing.T, name string) string {
 	t.Helper()
-	path, err := filepath.Abs("../../bin/kubernetes/bin/" + name)
-	testenv.Must(t, err)
-	if _, err = os.Stat(path); err != nil {
-		path, err = exec.LookPath(name)
+	for _, dir := range []string{"kubernetes", "kubernetes-node"} {
+		path, err := filepath.Abs(filepath.Join("../../bin", dir, "bin", name))
+		testenv.Must(t, err)
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
 	}
+
+	path, err := exec.LookPath(name)
 	testenv.Need(t, err)
 	return path
 }
