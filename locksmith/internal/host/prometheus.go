@@ -57,14 +57,14 @@ func below(serverURL, path string, parameters url.Values) string {
 }
 
 // ownAlerts are those of docs/prometheus-rules.yaml. Slots, pauses and the policy act on their causes already, and many end only
-// with a reboot or restart. The alerts about jobs and services are here too: one failed job must not stop the reboots of a fleet,
-// and the rule for standbys protects services. They are known by name, because operators have copies of the rules.
+// with a reboot or restart. The alerts about locks, jobs and services are here too: one failed job must not stop the reboots of a
+// fleet, and the rule for standbys protects services. They are known by name, because operators have copies of the rules.
 var ownAlerts = []string{
 	"RebootFailed", "RebootMachineMissing", "RebootsPaused", "RebootSlotHeldForLong", "RebootQueueStands",
 	"RebootOverdue", "RebootTriggerFails", "RebootRefused", "RebootAgentCutOff",
 	"RebootRolloutFailed", "RebootMachineUnhealthy", "RebootMachineLost", "RebootBlockedByService",
 	"CoorddJobFailed", "CoorddJobOverdue", "CoorddJobsNotChecked", "CoorddServiceWithoutLeader",
-	"CoorddServiceCleanupFailed",
+	"CoorddServiceCleanupFailed", "CoorddLockStuck",
 }
 
 // isExempt reports whether an alert is one of ours that the setting only does not spell out.
