@@ -195,20 +195,23 @@ func TestAptUpgradeUnit(t *testing.T) {
 	m.WaitBoots(harness.WithTimeout(t, time.Minute), 3)
 	wantInstalled("app 3 installed, kernel 4 installed,")
 
-	// Success means that no update is left, except those on hold.
+	// An update that cannot be installed keeps no other from it, not even one that brings a new package.
 	publishDeb(t, m, app("4", "Depends: missing\n"))
-	u.wantFailure("cannot be installed: app.")
-	execute(t, m, "apt-mark", "hold", "app")
+	publishDeb(t, m, deb{name: "kernel", version: "5"})
 	execute(t, m, "systemctl", "start", aptUpgrade)
+	u.await("a missing package or a removal: app 4")
 	execute(t, m, "sh", "/usr/lib/locksmith/upgrade", "apt", "-o", "Acquire::Retries=0") // as in a copy of an earlier unit
-	execute(t, m, "apt-mark", "unhold", "app")
 	publishDeb(t, m, app("5", "Conflicts: kernel\n"))
-	u.wantFailure("remove is disabled")
+	publishDeb(t, m, deb{name: "firmware", version: "1"})
+	publishDeb(t, m, deb{name: "kernel", version: "6", control: "Depends: firmware\n"})
+	execute(t, m, "systemctl", "start", aptUpgrade)
+	u.await("a missing package or a removal: app 5")
+
 	m.WriteFile("/etc/apt/sources.list.d/down.list", "deb [trusted=yes] http://127.0.0.1:9/ ./\n")
 	m.WriteFile("/etc/systemd/system/"+aptUpgrade+".d/options.conf", "[Service]\nEnvironment=\"UPGRADE_OPTIONS=-o Acquire::Retries=0\"\n")
 	execute(t, m, "systemctl", "daemon-reload")
 	u.wantFailure("E: Failed to fetch http://127.0.0.1:9/")
-	wantInstalled("app 3 installed, kernel 4 installed,")
+	wantInstalled("app 3 installed, firmware 1 installed, kernel 6 installed,")
 }
 
 // publishRPM builds an empty package on a machine, and adds it to a repository. It returns its file.
@@ -270,7 +273,11 @@ func TestDNFUpgradeUnit(t *testing.T) {
 	u.wantFailure("the script of a package has failed")
 
 	publishRPM(t, m, "app", "3", "missing", "")
-	u.wantFailure("nothing provides missing")
+	publishRPM(t, m, "library", "4", "", "")
+	execute(t, m, "systemctl", "start", dnfUpgrade)
+	u.await("a missing package or a removal: app 3-1")
+	u.wantOutput("4", "rpm", "--query", "--queryformat=%{VERSION}", "library")
+
 	execute(t, m, "rm", "-r", repository)
 	u.wantFailure("Failed to download metadata")
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/line"
 )
@@ -139,7 +140,7 @@ func isDNF5() bool {
 const exitDNF5Usage = 2
 
 func runNeedsRestarting(ctx context.Context, options []string) ([]string, error) {
-	r, err := run(ctx, slices.Concat([]string{"env", "LC_ALL=C", "dnf"}, options, []string{"needs-restarting", "-r"}))
+	r, err := run(ctx, slices.Concat([]string{"env"}, command.Untranslated(), []string{"dnf"}, options, []string{"needs-restarting", "-r"}))
 	if err != nil || r.ExitCode == 0 {
 		return nil, err
 	}

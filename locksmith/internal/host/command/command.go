@@ -117,3 +117,7 @@ func environment() []string {
 	}
 	return env
 }
+
+// Untranslated returns the variables for a program whose output is parsed. Programs in Python, such as dnf, obey LANGUAGE even
+// in the C locale.
+func Untranslated() []string { return []string{"LC_ALL=C", "LANGUAGE="} }

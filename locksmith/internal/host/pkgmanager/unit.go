@@ -147,7 +147,7 @@ func (u Unit) Preparation(ctx context.Context) (Report, error) {
 	}
 	report, err := readJSON[Report](PrepareMailbox(u.Dir).reportFile())
 	if err != nil {
-		report = Report{Outcome: Failed, Error: fmt.Sprintf("%s has left no report, and is %s", u.Preparer(), preparer.Unit)}
+		report = Report{Outcome: Failed, Error: fmt.Sprintf("%s has left no report: see journalctl -u %[1]s", u.Preparer())}
 	}
 	return report, nil
 }

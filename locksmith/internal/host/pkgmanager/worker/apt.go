@@ -42,8 +42,33 @@ func (a *apt) command(program string, in index, operators []string, args ...stri
 	return append(argv, args...)
 }
 
-func (a *apt) distUpgrade(in index, args ...string) []string {
-	return append(a.command("apt-get", in, a.options.upgrade, args...), "--fix-broken", "dist-upgrade")
+// aptVerb is a way of apt-get to upgrade all packages.
+type aptVerb []string
+
+var (
+	distUpgrade = aptVerb{"dist-upgrade"}
+	// safeUpgrade leaves out the updates that need a removal, for which distUpgrade refuses the whole upgrade.
+	safeUpgrade = aptVerb{"--with-new-pkgs", "upgrade"}
+)
+
+func (a *apt) upgradeCommand(verb aptVerb, in index, args ...string) []string {
+	return slices.Concat(a.command("apt-get", in, a.options.upgrade, args...), []string{"--fix-broken"}, verb)
+}
+
+// simulate returns the first verb with which apt finds a solution, and the output of its dry run.
+func (a *apt) simulate(ctx context.Context, in index) (aptVerb, string, error) {
+	out, err := a.query(ctx, a.upgradeCommand(distUpgrade, in, "--simulate")...)
+	if err == nil {
+		return distUpgrade, out, nil
+	}
+
+	safeOut, safeErr := a.query(ctx, a.upgradeCommand(safeUpgrade, in, "--simulate")...)
+	if safeErr != nil {
+		fmt.Fprint(a.log, out) // it names the packages
+		return nil, "", err
+	}
+
+	return safeUpgrade, safeOut, nil
 }
 
 // setting returns a value of apt's configuration, or "". A key that ends with /d is a directory, and with /b a boolean.
@@ -102,16 +127,15 @@ func findPackages(pattern *regexp.Regexp, text string) []pkg {
 }
 
 func (a *apt) resolve(ctx context.Context, in index) (plan, error) {
-	out, err := a.query(ctx, a.distUpgrade(in, "--simulate")...)
+	verb, out, err := a.simulate(ctx, in)
 	if err != nil {
-		fmt.Fprint(a.log, out) // it names the packages
 		return plan{}, err
 	}
 	p := plan{install: findPackages(aptInstalls, out)}
 	removed := findPackages(aptRemoves, out) // the operator's options can allow that
 
 	// An update is kept back on purpose if apt would install it without holds, pins and phasing.
-	out, _ = a.query(ctx, a.distUpgrade(in, "--simulate", "--ignore-hold", "--allow-change-held-packages", // a failure excuses no update
+	out, _ = a.query(ctx, a.upgradeCommand(verb, in, "--simulate", "--ignore-hold", "--allow-change-held-packages", // a failure excuses no update
 		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
 		"-o", "APT::Get::Never-Include-Phased-Updates=false",
 		"-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir::Etc::PreferencesParts=/dev/null")...)
@@ -126,18 +150,14 @@ func (a *apt) resolve(ctx context.Context, in index) (plan, error) {
 		return plan{}, err
 	}
 	explained := names(slices.Concat(p.install, p.keptBack, removed))
-	var missing []string
 	for _, candidate := range candidates {
 		switch {
 		case slices.Contains(explained, candidate.Name):
 		case slices.Contains(strings.Fields(held), candidate.Name):
 			p.keptBack = append(p.keptBack, candidate)
 		default:
-			missing = append(missing, candidate.Name)
+			p.uninstallable = append(p.uninstallable, candidate)
 		}
-	}
-	if len(missing) > 0 {
-		return plan{}, fmt.Errorf("these updates cannot be installed: %s. To go on without them, run: apt-mark hold %[1]s", strings.Join(missing, " "))
 	}
 	return p, nil
 }
@@ -155,7 +175,12 @@ func (a *apt) upgradable(ctx context.Context, in index) ([]pkg, error) {
 
 // download takes no lock: it writes only to the record, and must not keep the operator from using apt.
 func (a *apt) download(ctx context.Context, in index) error {
-	return a.fetch(ctx, a.distUpgrade(in, "--download-only", "-o", "Debug::NoLocking=true")...)
+	verb, _, err := a.simulate(ctx, in)
+	if err != nil {
+		return err
+	}
+
+	return a.fetch(ctx, a.upgradeCommand(verb, in, "--download-only", "-o", "Debug::NoLocking=true")...)
 }
 
 func (a *apt) available(ctx context.Context, in index, names []string) ([]pkg, error) {
@@ -181,7 +206,12 @@ func (a *apt) repair(ctx context.Context) error {
 }
 
 func (a *apt) upgrade(ctx context.Context, in index) error {
-	return a.change(ctx, a.distUpgrade(in)...)
+	verb, _, err := a.simulate(ctx, in)
+	if err != nil {
+		verb = distUpgrade // the real run may get further with a half-installed package, or else says why not
+	}
+
+	return a.change(ctx, a.upgradeCommand(verb, in)...)
 }
 
 func (a *apt) autoremove(ctx context.Context) error {

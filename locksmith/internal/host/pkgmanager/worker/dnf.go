@@ -54,25 +54,34 @@ func (d *dnf) resolve(ctx context.Context, in index) (plan, error) {
 			return plan{}, err
 		}
 	}
-	all, unrestrictedErr := d.simulate(ctx, in, unrestricted()...)
-	install, err := d.simulate(ctx, in)
-	if err != nil && unrestrictedErr == nil { // an update needs a package that the operator keeps back
-		install, err = d.simulate(ctx, in, "--setopt=best=0")
+
+	p, err := d.simulate(ctx, in)
+	if err != nil {
+		return plan{}, err
 	}
-	return plan{install: install, keptBack: without(all, install)}, err
+
+	// An update is kept back on purpose if dnf would install it without excludes and version locks.
+	all, _ := d.simulate(ctx, in, unrestricted()...) // a failure excuses no update
+	p.keptBack = without(all.install, p.install)
+	p.uninstallable = without(p.uninstallable, p.keptBack)
+	return p, nil
 }
 
-// simulate returns what an upgrade would install. dnf has no dry run: it prints its transaction, and fails on the answer no.
-func (d *dnf) simulate(ctx context.Context, in index, args ...string) ([]pkg, error) {
-	argv := d.command("upgrade", in, d.options.upgrade, "--assumeno", "--setopt=debuglevel=2", "--setopt=color=never")
+// simulate returns what an upgrade would do. dnf has no dry run: it prints its transaction, and fails on the answer no.
+func (d *dnf) simulate(ctx context.Context, in index, args ...string) (plan, error) {
+	argv := d.upgradeCommand(in, "--assumeno", "--setopt=debuglevel=2", "--setopt=color=never")
 	out, err := d.query(ctx, append(argv, args...)...)
 	if downgrades := parseTransaction(out, "Downgrading"); len(downgrades) > 0 {
-		return nil, fmt.Errorf("dnf would downgrade to %s", summary(downgrades))
+		return plan{}, fmt.Errorf("dnf would downgrade to %s", summary(downgrades))
 	}
-	if install := parseTransaction(out, "Installing", "Upgrading"); len(install) > 0 && exitCode(err) == 1 {
-		return install, nil
+
+	p := plan{install: parseTransaction(out, "Installing", "Upgrading"), uninstallable: parseTransaction(out, "Skipping")}
+	hasAsked := len(p.install) > 0 && exitCode(err) == 1
+	if err != nil && !hasAsked {
+		return plan{}, err
 	}
-	return nil, err
+
+	return p, nil
 }
 
 var (
@@ -94,13 +103,13 @@ func parseTransaction(table string, verbs ...string) []pkg {
 	return found
 }
 
-// upgradeCommand leaves out what cannot be installed. Only resolve judges whether that is a failure.
-func (d *dnf) upgradeCommand(in index) []string {
-	return d.command("upgrade", in, d.options.upgrade, "--assumeyes", "--setopt=best=0")
+// upgradeCommand leaves out what cannot be installed.
+func (d *dnf) upgradeCommand(in index, args ...string) []string {
+	return append(d.command("upgrade", in, d.options.upgrade, "--setopt=best=0"), args...)
 }
 
 func (d *dnf) download(ctx context.Context, in index) error {
-	return d.fetch(ctx, append(d.upgradeCommand(in), "--downloadonly")...)
+	return d.fetch(ctx, d.upgradeCommand(in, "--assumeyes", "--downloadonly")...)
 }
 
 func (d *dnf) available(ctx context.Context, in index, names []string) ([]pkg, error) {
@@ -142,7 +151,7 @@ func (d *dnf) upgrade(ctx context.Context, in index) error {
 	if err := dnfState.Write(beforeFile, strings.Join(installed, "\n")+"\n"); err != nil {
 		return err
 	}
-	err = d.transact(ctx, d.upgradeCommand(in))
+	err = d.transact(ctx, d.upgradeCommand(in, "--assumeyes"))
 	if exitCode(err) < 0 && !errors.Is(err, errScriptFailed) { // a signal may have ended dnf halfway
 		return err
 	}
@@ -177,7 +186,7 @@ func (d *dnf) transact(ctx context.Context, argv []string) error {
 // the unfinished packages again, because their last scripts have not run: those of a kernel make it bootable.
 func (d *dnf) finish(ctx context.Context, in index, unfinished []string) error {
 	fmt.Fprintln(d.log, "Finishing an interrupted update.")
-	if err := d.transact(ctx, d.upgradeCommand(in)); err != nil {
+	if err := d.transact(ctx, d.upgradeCommand(in, "--assumeyes")); err != nil {
 		return err
 	}
 	out, err := d.query(ctx, d.command("repoquery", in, d.options.general, "--quiet", "--duplicates", "--latest-limit=-1")...)

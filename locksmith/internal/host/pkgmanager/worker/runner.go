@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 )
 
 const (
@@ -60,7 +61,7 @@ func exitCode(err error) int {
 func capture(ctx context.Context, log io.Writer, argv []string) (stdout, stderr string, err error) {
 	var output, complaints strings.Builder
 	cmd := newCommand(ctx, argv)
-	cmd.Env = append(cmd.Env, "LC_ALL=C")
+	cmd.Env = append(cmd.Env, command.Untranslated()...)
 	cmd.Stdout = io.MultiWriter(&output, lenientWriter{log})
 	cmd.Stderr = io.MultiWriter(&complaints, lenientWriter{log})
 	err = runCommand(cmd)

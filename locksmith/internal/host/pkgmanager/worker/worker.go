@@ -29,7 +29,7 @@ const systemIndex index = ""
 type manager interface {
 	// refresh fills an index from the repositories. It fails if one of them does not answer.
 	refresh(ctx context.Context, in index) error
-	// resolve fails if an update cannot be installed, unless the operator keeps that update back.
+	// resolve returns what upgrade would do. Both leave out the updates that cannot be installed.
 	resolve(ctx context.Context, in index) (plan, error)
 	download(ctx context.Context, in index) error
 	// available returns all versions that an index has of the named packages.
@@ -54,8 +54,9 @@ type pkg struct {
 
 // plan is what an upgrade would do.
 type plan struct {
-	install  []pkg
-	keptBack []pkg
+	install       []pkg
+	keptBack      []pkg // on purpose: by a hold, a pin or an exclusion
+	uninstallable []pkg // they lack a dependency, or need a removal
 }
 
 // describe returns packages as reports name them.
@@ -100,6 +101,8 @@ type worker struct {
 	runner  *runner
 	manager manager
 	report  pkgmanager.Report
+
+	uninstallable []pkg // by the last plan
 }
 
 // Prepare takes the step Record or Download, as the agent has requested. It changes no package.
@@ -145,6 +148,7 @@ func (w *worker) answer(ctx context.Context, mailbox pkgmanager.Mailbox, step fu
 	}
 	w.report = pkgmanager.Report{Request: request, Outcome: pkgmanager.Succeeded}
 	err = w.exclusively(ctx, step)
+	w.warnOfUninstallable()
 	if err != nil {
 		w.report.Outcome = pkgmanager.Failed
 		w.report.Error = message(err.Error())
@@ -168,6 +172,14 @@ func (w *worker) warn(what string, err error) {
 	fmt.Fprintln(w.runner.log, "Warning:", warning)
 }
 
+// warnOfUninstallable names the updates that the last plan has left out.
+func (w *worker) warnOfUninstallable() {
+	if len(w.uninstallable) > 0 {
+		list := strings.Join(describe(w.uninstallable), ", ")
+		w.warn("these updates cannot be installed, because they need a missing package or a removal", errors.New(list))
+	}
+}
+
 // logList writes a whole list of the report to the log, because the status of a rollout shows only its beginning.
 func (w *worker) logList(title string, list []string) {
 	if len(list) > 0 {
@@ -183,6 +195,7 @@ func (w *worker) resolve(ctx context.Context, in index) ([]pkg, error) {
 	}
 	w.report.Packages = describe(p.install)
 	w.report.KeptBack = describe(p.keptBack)
+	w.uninstallable = p.uninstallable
 	w.logList("To install", w.report.Packages)
 	w.logList("Kept back", w.report.KeptBack)
 	return p.install, nil
