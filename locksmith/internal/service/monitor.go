@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -55,17 +56,19 @@ type monitor struct {
 // judge returns a [failure] if the machine must hand over. hasSucceeded says that the last run of the service has ended well.
 func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time.Time) error {
 	main := s.main
-	isPausing := strings.HasPrefix(main.Sub, "auto-restart") && main.Result == "success"
-	isIdle := main.IsDown() && main.Active == "inactive" && hasSucceeded && (isTask(main) || isListening(s))
+	state := unitstate.Of(main)
+	isPausing := state == unitstate.Pausing
+	hasEnded := state == unitstate.Idle || state == unitstate.Stopped
+	isIdle := hasEnded && hasSucceeded && (isTask(main) || isListening(s))
 	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.Sub == "start")
 	m.observe(s, works, hasSucceeded, now)
 	defer m.updateStability(now) // after the check
 	switch part := failedVitalPart(s); {
-	case hasFailed(main):
+	case state == unitstate.Failed:
 		return failure{fmt.Errorf("%s is %s", m.unit, main.Unit)}
 	case part != nil:
 		return failure{fmt.Errorf("%s is %s", part.ID, part.Unit)}
-	case main.IsDown() && !isIdle:
+	case hasEnded && !isIdle:
 		return failure{fmt.Errorf("%s has ended, was stopped by hand, or did not start. To keep it stopped, run on the standbys "+
 			"and then on the leader: systemctl mask --now %s@%s", m.unit, leaderTemplate, strings.TrimSuffix(m.unit, ".service"))}
 	case m.crashes >= maxFailures:
@@ -138,7 +141,7 @@ func isListening(s *set) bool {
 	return slices.ContainsFunc(s.parts, func(c *bus.Component) bool { return c.IsActive() && slices.Contains(s.main.Triggers, c.ID) })
 }
 
-func hasFailed(c *bus.Component) bool { return c.IsDown() && c.Active == "failed" }
+func hasFailed(c *bus.Component) bool { return unitstate.Of(c) == unitstate.Failed }
 
 // failedVitalPart returns a failed part without which the service does not work, or nil.
 func failedVitalPart(s *set) *bus.Component {
@@ -166,7 +169,7 @@ func stoppedVitalPart(s *set) *bus.Component {
 func wasLastDaemon(s *set, part *bus.Component) bool {
 	isDaemon := func(c *bus.Component) bool { return isService(c.ID) && !c.OneShot }
 	template := part.ID[:strings.Index(part.ID, "@")+1] // "" for a unit that is no instance
-	return s.main.Sub == "exited" && isDaemon(part) && !slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
+	return unitstate.Of(s.main) == unitstate.Exited && isDaemon(part) && !slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
 		return isDaemon(c) && !c.IsDown() && strings.HasPrefix(c.ID, template)
 	})
 }

@@ -24,8 +24,14 @@ type Component struct {
 	Before     []string
 	IsSpecial  bool // systemd itself defines the unit, as it does network-online.target
 
+	FileState         string // enabled, disabled, static, …
+	IsTransient       bool   // made at run time, as by systemd-run
+	StopsWhenUnneeded bool   // StopWhenUnneeded=
+	BusName           string // a call of that name starts the service
+
 	WasActive                         bool          // its last start has succeeded
 	ActiveSince                       time.Time     // when it last became active
+	LastRun                           time.Duration // how long it was active then; 0 while it still is
 	ControlPID                        uint32        // of ExecStartPre=, ExecStop= and the like
 	Type                              string        // simple, forking, …
 	RuntimeMax                        time.Duration // RuntimeMaxSec=
@@ -75,6 +81,9 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 		"BindsTo": &c.BindsTo, "BoundBy": &c.BoundBy, "Triggers": &c.Activates, "Documentation": &documentation,
 		"Conflicts":            &c.Conflicts,
 		"ActiveEnterTimestamp": &activeSinceMicros,
+		"UnitFileState":        &c.FileState,
+		"Transient":            &c.IsTransient,
+		"StopWhenUnneeded":     &c.StopsWhenUnneeded,
 	}
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
@@ -86,11 +95,13 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 			"RootDirectoryStartOnly": &c.ExecContext.RootDirectoryStartOnly,
 			"TemporaryFileSystem":    &c.ExecContext.TemporaryFileSystems,
 			"StandardOutput":         &c.ExecContext.StandardOutput, "StandardError": &c.ExecContext.StandardError,
+			"BusName": &c.BusName,
 		})
 	}
 	c.Service, err = readService(ctx, name, values)
 	c.RuntimeMax = durationOf(runtimeMaxMicros)
 	c.ActiveSince = time.UnixMicro(int64(activeSinceMicros))
+	c.LastRun = durationOf(max(c.Deactivated, activated) - activated)
 	c.IsSpecial = slices.Contains(documentation, "man:systemd.special(7)")
 	c.WasActive = activated != 0 && activated >= c.Starts
 	hasOutlivedMain := c.MainPID == 0 && c.ExitStatus == 0 && (c.Deactivated < activated || c.MainExited < c.Deactivated)

@@ -1,0 +1,91 @@
+package unitstate_test
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+)
+
+var record = flag.Bool("record", false, "record the states of this machine's systemd in testdata; it needs root and a disposable machine")
+
+// situation is how a service gets into a state.
+type situation struct {
+	name   string
+	unit   string // the settings of its section [Service], and further sections
+	script string // runs with the service's name in $0, and ends when the state is reached
+	want   unitstate.State
+}
+
+const (
+	sleeps = "ExecStart=/bin/sleep infinity\n"
+	exits0 = "ExecStart=/bin/sleep 0.2\n"
+	exits1 = "ExecStart=/bin/sh -c 'sleep 0.2; exit 1'\n"
+	again  = "Restart=always\nRestartSec=1h\n"
+	wanted = "[Install]\nWantedBy=multi-user.target\n"
+
+	start     = "systemctl start $0"
+	runToEnd  = "systemctl start $0; sleep 2"
+	enable    = "systemctl enable $0; "
+	addSocket = `printf '[Socket]\nListenStream=/run/%s.sock\n' $0 >/etc/systemd/system/$0.socket; systemctl start $0.socket; `
+)
+
+var situations = []situation{
+	{"runs", sleeps, start, unitstate.Running},
+	{"reloads", sleeps + "ExecReload=/bin/sleep infinity\n", start + "; systemctl reload --no-block $0; sleep 1", unitstate.Running},
+	{"was-restarted", sleeps + "Restart=always\n", start + "; systemctl kill -s KILL $0; sleep 2", unitstate.Running},
+	{"forked", "Type=forking\nGuessMainPID=no\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'sleep infinity &'\n", start, unitstate.Running},
+	{"never-ready", "Type=notify\n" + sleeps, "systemctl start --no-block $0; sleep 1", unitstate.Starting},
+	{"queued", sleeps + "[Unit]\nAfter=never-ready.service\n", "systemctl start --no-block $0", unitstate.Starting},
+	{"stops-slowly", sleeps + "ExecStop=/bin/sleep 20\n", start + "; systemctl stop --no-block $0; sleep 1", unitstate.Stopping},
+	{"worker", exits0 + again, runToEnd, unitstate.Pausing},
+	{"time-limit", sleeps + again + "RuntimeMaxSec=1\n", runToEnd + "; sleep 1", unitstate.Pausing},
+	{"crash", exits1 + again, runToEnd, unitstate.Crashed},
+	{"start-timeout", "Type=notify\nTimeoutStartSec=1\n" + sleeps + again, "systemctl start --no-block $0; sleep 3", unitstate.Crashed},
+	{"exit-1", exits1, runToEnd, unitstate.Failed},
+	{"start-limit", exits0 + "Restart=always\n", runToEnd + "; sleep 3", unitstate.Failed},
+	{"exit-143", `ExecStart=/bin/sh -c 'trap "exit 143" TERM; sleep infinity & wait'` + "\n", runToEnd + "; systemctl stop $0", unitstate.Failed},
+	{"socket-fails", exits1, addSocket + runToEnd, unitstate.Failed},
+	{"exit-0", exits0 + wanted, enable + runToEnd, unitstate.Stopped},
+	{"exit-0-on-failure", exits0 + "Restart=on-failure\n" + wanted, enable + runToEnd, unitstate.Stopped},
+	{"stopped-with-other", sleeps + again + "[Unit]\nRequires=runs.service\n" + wanted, enable + start + "; systemctl stop runs; sleep 1", unitstate.Stopped},
+	{"dependency-fails", sleeps + again + needsBroken + wanted, enable + "! " + start, unitstate.Stopped},
+	{"socket-dependency-fails", sleeps + needsBroken + wanted, addSocket + enable + "! " + start, unitstate.Stopped},
+	{"socket-exit-0", exits0 + wanted, addSocket + enable + runToEnd, unitstate.Idle},
+	{"socket-unused", sleeps, addSocket + "true", unitstate.Idle},
+	{"bus-exit-0", "Type=simple\nBusName=org.example.Idle\n" + exits0, runToEnd, unitstate.Idle},
+	{"unneeded", sleeps + "[Unit]\nStopWhenUnneeded=yes\n", runToEnd, unitstate.Idle},
+	{"forked-lost", "Type=forking\nGuessMainPID=no\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'sleep 1 &'\n", runToEnd, unitstate.Exited},
+	{"oneshot", "Type=oneshot\nRemainAfterExit=yes\n" + exits0, start, unitstate.Exited},
+}
+
+const needsBroken = "[Unit]\nRequires=broken.service\nAfter=broken.service\n"
+
+func TestRecordedStates(t *testing.T) {
+	if *record {
+		recordStates(t)
+		return
+	}
+
+	for _, version := range []string{"247", "252", "257"} {
+		text, err := os.ReadFile(fileOf(version))
+		testenv.Must(t, err)
+		var recorded map[string]*bus.Component
+		testenv.Must(t, json.Unmarshal(text, &recorded))
+
+		for _, s := range situations {
+			c := recorded[s.name]
+			if c == nil {
+				t.Errorf("%s is not recorded for systemd %s", s.name, version)
+			} else if got := unitstate.Of(c); got != s.want {
+				t.Errorf("with systemd %s, %s is %s, want %s; systemd says %s", version, s.name, got, s.want, c.Unit)
+			}
+		}
+	}
+}
+
+func fileOf(version string) string { return "testdata/systemd-" + version + ".json" }
