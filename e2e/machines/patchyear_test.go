@@ -88,6 +88,12 @@ func (y patchYear) wantStatus(parts ...string) {
 	}
 }
 
+// setDeadline sets health.deadline on the canary.
+func (y patchYear) setDeadline(deadline string) {
+	y.configure(y.a, 0, deadline)
+	y.sh(y.a, "systemctl reload locksmithd")
+}
+
 func (y patchYear) publishSite(version int) { y.publish(strconv.Itoa(version), "srv/site", "") }
 
 func hasVersion(name string, version int) string {
@@ -132,6 +138,7 @@ func (y patchYear) badLibrary() {
 	for _, m := range y.Machines {
 		publishLibrary(y.T, m, "2", true)
 	}
+	y.setDeadline("3s")
 	y.sh(y.a, "code=0; "+startUpdate+" --wait || code=$?; test $code = 3")
 	y.wantStatus("nginx.service", "libsite 2")
 	for _, m := range y.Machines[1:] {
@@ -140,6 +147,7 @@ func (y patchYear) badLibrary() {
 	for _, m := range y.Machines {
 		publishLibrary(y.T, m, "3", false)
 	}
+	y.setDeadline("5m")
 	y.sh(y.a, "locksmithctl rollout retry --group web; "+awaitUpdate)
 	y.onAll(hasVersion("libsite", 3))
 }

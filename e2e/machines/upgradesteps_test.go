@@ -58,10 +58,10 @@ func (u upgradeUnit) wantList(got []string, want ...string) {
 	}
 }
 
-// setOptions gives UPGRADE_OPTIONS to all steps.
+// setOptions gives UPGRADE_OPTIONS to all steps, and a language that must not confuse them.
 func (u upgradeUnit) setOptions(options string) {
 	u.Helper()
-	u.m.WriteFile(upgradeRunDir+"prepare.env", "UPGRADE_OPTIONS="+options+"\n")
+	u.m.WriteFile(upgradeRunDir+"prepare.env", "LANGUAGE=de\nUPGRADE_OPTIONS="+options+"\n")
 	u.m.WriteFile("/etc/systemd/system/"+u.name+".d/options.conf", "[Service]\nEnvironmentFile="+upgradeRunDir+"prepare.env\n")
 	u.sh("systemctl daemon-reload")
 }
@@ -114,6 +114,7 @@ func (u upgradeUnit) checkRecords(offer func(version string) string, showVersion
 	file := offer("2")
 	u.sh("touch " + mirrorIsDown)
 	u.step("record", "first", "failed", "503")
+	u.sh("! systemctl --failed | grep locksmith-prepare")
 	u.sh("rm " + mirrorIsDown)
 	u.wantList(u.step("record", "first", "succeeded").Packages, "app "+u.fullVersion("2"))
 
@@ -357,12 +358,6 @@ func TestSecondDayOfAptUpgradeUnitRemembersABrokenService(t *testing.T) {
 	publish("3", "sleep 1") // systemd sees no failure
 	u.step("install", "", "failed", "app.service")
 	publish("4", "exec sleep infinity")
-	u.step("install", "", "succeeded")
-	u.sh("systemctl is-active app")
-
-	u.step("install", "", "succeeded") // with nothing to install
-	u.sh("systemctl kill --signal=KILL app")
-	publish("5", "exec sleep infinity")
 	u.step("install", "", "succeeded")
 	u.sh("systemctl is-active app")
 }

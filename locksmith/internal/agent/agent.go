@@ -151,6 +151,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		if err := a.updater.ReviewSoak(ctx, now); err != nil {
 			return 0, err
 		}
+		a.updater.RetireDaemons(ctx, now)
 		a.updater.FinishIfUpToDate(ctx, now)
 	}
 	return a.stepOfState(ctx, now)

@@ -170,8 +170,9 @@ type world struct {
 	windows  window.Config
 	health   config.Health
 	users    config.Users
-	state    string // directory, as in Config
-	id       string // "": m1
+	hooks    config.Hooks // the machine records its hooks with or without them
+	state    string       // directory, as in Config
+	id       string       // "": m1
 	stage    int
 	hostname string // "": one
 	reason   string // for operators, as in Config
@@ -195,7 +196,7 @@ func (w *world) restart() {
 	}
 	settings := &config.Config{
 		Health: w.health, Blockers: config.Blockers{Users: w.users}, Poll: time.Second, Reboot: config.Reboot{BackOff: time.Minute, Reason: w.reason},
-		Rollouts: w.allowed,
+		Rollouts: w.allowed, Hooks: w.hooks,
 	}
 	w.agent = New(Config{Units: w.units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
 		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Candidates: w.candidates,

@@ -140,13 +140,16 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 		if result.State != health.Healthy {
 			return a.staysDown(ctx, result, clock())
 		}
+		if isDone, idle, err := a.takeOverServices(ctx, now); !isDone {
+			return idle, err
+		}
 	}
 	if err := slots.UnlessEnded(a.releaseUnused(ctx, now)); err != nil {
 		return 0, err
 	}
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
-	a.updater.Finish()
+	a.updater.Finish(ctx, now)
 	a.unsilence(ctx, true)
 	a.transition(a.aborted.next, now, a.aborted.why...)
 	return 0, nil

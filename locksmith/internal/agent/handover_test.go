@@ -21,7 +21,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
 	"github.com/coordd/coordd/locksmith/reason"
-	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // leader is a world whose machine leads a service, and wants a reboot.
@@ -129,46 +128,6 @@ func TestFailureOnASuccessorFailsTheUpdate(t *testing.T) {
 	if got := w.reported(r, rollout.Done, "").Update.Packages; got == nil || got.String() != "scheduler 3" {
 		t.Errorf("the retry reports the packages %v", got)
 	}
-}
-
-func TestFailoverFromACanaryEndsItsSoak(t *testing.T) {
-	w := newLeader(t)
-	w.follows()
-	w.allowUpdates()
-	w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 600 })
-	w.laterStage()
-	r := w.updating()
-	w.endUpdate("", "scheduler 2")
-	if got := w.reported(r, rollout.Done, "").Update.OnStandby.String(); got != "scheduler" {
-		t.Errorf("the canary reports %q as not tried", got)
-	}
-	w.later(time.Minute)
-	become := func(status standby.Status) {
-		w.candidate.Set(func(s *standbytest.State) { s.Status = status })
-		w.later(time.Minute)
-		w.later(2 * w.health.Deadline)
-	}
-	become(standby.Status{State: standby.Ready, FailedAt: w.now})
-	w.reported(r, rollout.Failed, "scheduler has failed here")
-
-	w.retry(r)
-	w.runs(r, 2)
-	w.endUpdate("", "unrelated 1")
-	w.restart()
-	become(standby.Status{State: standby.Ready})
-	w.reported(r, rollout.Failed, "service move scheduler")
-
-	become(standby.Status{State: standby.Leading})
-	w.later(time.Hour)
-	w.reported(r, rollout.Done, "")
-
-	w.cancel(r)
-	become(standby.Status{State: standby.Ready})
-	r = w.startRollout(rollout.Request{Update: true})
-	w.runs(r, 3)
-	w.endUpdate("", "scheduler 4")
-	w.later(time.Minute)
-	w.reported(r, rollout.Done, "")
 }
 
 func TestRefusalsAfterTheDrainAreNoFailure(t *testing.T) {

@@ -111,7 +111,7 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	a.notice.SetPlaceholder(ctx)
 	a.updater.BeforeDrain(ctx)
 	a.silence(ctx)
-	if !a.obeyHandover(ctx, clock, a.current().BeginHandover(ctx)) {
+	if !a.beginDrain(ctx, clock) {
 		return ctx.Err()
 	}
 	a.journal.SetDrained(a.BootID)
@@ -125,6 +125,23 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	}
 	a.transition(Drained, now)
 	return a.updateOrReboot(ctx, clock())
+}
+
+// beginDrain hands over the elected services and, for an update, records the daemons. If it reports false, the attempt has ended.
+func (a *Agent) beginDrain(ctx context.Context, clock func() time.Time) bool {
+	began := clock()
+	list, err := a.updater.RecordDaemons(ctx, began) // first, because the handover can make clients crash
+	if err == nil {
+		if !a.obeyHandover(ctx, clock, a.current().BeginHandover(ctx)) {
+			return false
+		}
+		err = a.updater.KeepDaemons(ctx, list, began)
+	}
+
+	if err != nil && ctx.Err() == nil {
+		a.abort(clock(), BackingOff, reason.New(reason.ActionFailed, "cannot record the running services: "+err.Error()))
+	}
+	return err == nil
 }
 
 // updateOrReboot is the step of Drained.

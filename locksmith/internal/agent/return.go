@@ -104,6 +104,9 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	case err != nil:
 		return 0, err
 	case result.State == health.Healthy:
+		if isDone, idle, err := a.takeOverServices(ctx, now); !isDone {
+			return idle, err
+		}
 		return 0, a.release(ctx, now)
 	case result.State == health.Overdue && a.state == Verifying && a.updater.IsUnverified() && !a.isFailureAccepted():
 		a.updater.Fail(result.Failure, now)
@@ -138,10 +141,11 @@ func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
 func (a *Agent) checks(now time.Time) pipeline.Checks {
 	periods := health.Periods{StableFor: a.Settings.Health.StableFor, Deadline: a.Settings.Health.Deadline}
 	undrain := func(ctx context.Context) (bool, error) {
-		hasHooks := a.awaitsUndrain()
-		return hasHooks, a.undrain(ctx)
+		mustCheckAgain := a.awaitsUndrain() || a.updater.ChecksAfterUndrain(now)
+		return mustCheckAgain, a.undrain(ctx)
 	}
 	machine := func(ctx context.Context) (string, error) {
+		a.updater.StartDaemons(ctx)
 		if a.updater.UndrainsFirst() && a.journal.Drained == a.BootID {
 			if err := a.undrain(ctx); err != nil {
 				return "", err
@@ -251,7 +255,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	a.requests.Wanted = ""
 	a.pipeline.Reset()
 	a.journal.SetOutage(journal.Outage{})
-	a.updater.Finish()
+	a.updater.Finish(ctx, now)
 	a.unsilence(ctx, true)
 	a.participant.SetVerified()
 	a.canary.SetHealthy()

@@ -32,7 +32,7 @@ func (a *Agent) checkBeforeUpdate(ctx context.Context, now time.Time) (time.Dura
 	if !passed {
 		return idle, err
 	}
-	a.updater.AfterDrain(ctx, now)
+	a.updater.AfterDrain(ctx)
 	a.silence(ctx)
 	a.transition(ClearedToUpdate, now)
 	return 0, nil
@@ -147,6 +147,23 @@ func (a *Agent) verifyUpdate(ctx context.Context, now time.Time) error {
 	}
 	a.beginVerifying(ctx, Verifying, now, "the machine does not reboot after its update")
 	return nil
+}
+
+// takeOverServices is the last step of a healthy machine before it releases its slot. A canary takes over its elected services in it.
+func (a *Agent) takeOverServices(ctx context.Context, now time.Time) (isDone bool, idle time.Duration, err error) {
+	clock := setup.ClockFrom(now)
+	hasMoved, why, err := a.updater.TakeOver(ctx)
+	switch {
+	case err != nil:
+		return false, 0, err
+	case len(why) > 0:
+		a.waits(why...)
+		return false, a.Settings.Poll, nil
+	case hasMoved:
+		a.pipeline.VerifyAgain("the move of an elected service", clock())
+		return false, 0, nil
+	}
+	return true, 0, nil
 }
 
 // verifyUnlockedUpdate verifies an update whose slot somebody has released while no agent ran.

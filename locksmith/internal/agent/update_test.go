@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons/daemonstest"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -21,14 +22,12 @@ const upgradeUnit = "upgrade.service"
 
 // simulatedUpdate is the unit of an update, and the packages that it installs.
 type simulatedUpdate struct {
-	unfit         error
-	result        *update.Result // nil: there is none
-	packages      []string
-	starts        int
-	failedService string
-	crashedAt     time.Time // systemd has restarted web at once
-	hasExited     bool      // web has ended with exit code 0
-	manager       simulatedManager
+	unfit    error
+	result   *update.Result // nil: there is none
+	packages []string
+	starts   int
+	systemd  daemonstest.Systemd
+	manager  simulatedManager
 }
 
 // interrupt is what a power cut does.
@@ -65,12 +64,7 @@ func (m *simulated) Packages(context.Context) ([]string, error) {
 	return slices.Sorted(slices.Values(append(m.update.packages, "base 1"))), nil
 }
 
-func (m *simulated) FailingServices(_ context.Context, mustRun []string, since time.Time) ([]string, error) {
-	if m.update.crashedAt.After(since) || (m.update.hasExited && slices.Contains(mustRun, web)) {
-		return []string{web}, nil
-	}
-	return strings.Fields(m.update.failedService), nil
-}
+func (m *simulated) Systemd() daemons.Systemd { return &m.update.systemd }
 
 // inUpdates runs a test with an idle machine that allows updates.
 func inUpdates(t *testing.T, test func(w *world)) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 )
@@ -26,6 +27,9 @@ func (h *Host) UpdateResult(ctx context.Context, unit string) (update.Result, er
 
 // Packages is [update.Packages].
 func (h *Host) Packages(ctx context.Context) ([]string, error) { return update.Packages(ctx) }
+
+// Systemd returns the service manager, for the daemons that must survive an update.
+func (h *Host) Systemd() daemons.Systemd { return daemons.LocalSystemd{} }
 
 // PackageManager is a [pkgmanager.Unit] or a simulation.
 type PackageManager interface {

@@ -48,6 +48,7 @@ func (a *Actions) StartRollout(ctx context.Context, q rollout.Request) (*report.
 	}
 	r.Caveats = a.Reports.RolloutCaveats(ctx, v, fleet, now)
 	r.Warnings = append(r.Warnings, startWarnings(v, fleet)...)
+	r.Warnings = append(r.Warnings, a.electedWarnings(ctx, v, fleet)...)
 	r.Warnings = append(r.Warnings, plan.Of(fleet, v.Group, now).HealthWarnings()...)
 	return r, nil
 }

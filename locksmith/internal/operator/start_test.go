@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes"
 )
 
 func TestStartWarnsOfSharedMembers(t *testing.T) {
@@ -52,5 +53,31 @@ func TestRetryRefusesToDrainEarlierAgentsTogether(t *testing.T) {
 	g.Holders = g.Holders[1:]
 	if err := refuseEarlierAgents(r, machines, fleet); err != nil {
 		t.Errorf("within the limit, a retry gets %v", err)
+	}
+}
+
+func TestStartNamesElectedServicesThatNoCanaryTries(t *testing.T) {
+	v := &rollout.View{Rollout: rollout.Rollout{Update: true, LastStage: 1}}
+	for id, stage := range map[string]int{"canary": 0, "a": 1, "b": 1} {
+		v.Targets = append(v.Targets, rollout.Machine{Target: rollout.Target{ID: id, Stage: stage}})
+	}
+
+	for _, c := range []struct {
+		candidates     string
+		hasSoak, warns bool
+	}{
+		{"canary a", true, false},
+		{"canary a", false, true},
+		{"a b", true, true},
+		{"a", true, false},
+		{"other another", false, false},
+	} {
+		service := recipes.Service{Name: "scheduler"}
+		for id := range strings.FieldsSeq(c.candidates) {
+			service.Candidates = append(service.Candidates, recipes.ServiceCandidate{MachineID: id})
+		}
+		if got := untriedServices(v, []recipes.Service{service}, c.hasSoak); (len(got) > 0) != c.warns {
+			t.Errorf("for %+v, the warnings are %q", c, got)
+		}
 	}
 }

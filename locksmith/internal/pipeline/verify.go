@@ -28,6 +28,12 @@ func (p *Pipeline) BeginVerifying(event string, since time.Time, hasFailed bool)
 	p.tracker, p.isLate = health.Tracker{Event: event, Since: since}, hasFailed
 }
 
+// VerifyAgain restarts the stable period and the deadline, after an event that can break the machine.
+func (p *Pipeline) VerifyAgain(event string, now time.Time) {
+	p.tracker = health.Tracker{Event: event, Since: now}
+	p.isHealthy = false
+}
+
 // Verify runs the checks once. If the result is Healthy, the slot can be released.
 func (p *Pipeline) Verify(ctx context.Context, c Checks, now time.Time) (health.Result, error) {
 	p.isHealthy = false
@@ -62,7 +68,7 @@ func (p *Pipeline) check(ctx context.Context, c Checks, now time.Time) health.Re
 	case err != nil:
 		return p.tracker.Observe(c.Periods, now, instances, fmt.Errorf("hooks after the reboot: %w", err))
 	case hasRun: // they can break the machine, and so can its work
-		p.tracker = health.Tracker{Event: "the undrain", Since: now}
+		p.VerifyAgain("the undrain", now)
 		return health.Result{State: health.Pending, Why: reason.New(reason.Stabilizing, human.Duration(c.StableFor))}
 	}
 	return result

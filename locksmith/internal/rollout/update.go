@@ -27,7 +27,7 @@ type Update struct {
 }
 
 // Findings is what an update has left for a person to look at. None of it fails the update.
-// Except for OnStandby, only the shipped units report findings.
+// Except for OnStandby and Warnings, only the shipped units report findings.
 type Findings struct {
 	KeptBack    Packages `json:"kept_back,omitzero"`    // packages that the operator keeps back on purpose
 	KeptConfigs Packages `json:"kept_configs,omitzero"` // changed configuration files that a package would have replaced

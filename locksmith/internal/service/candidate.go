@@ -55,6 +55,7 @@ type Candidate struct {
 	withdrawn withdrawals
 	refusal   refusal
 	record    trackRecord
+	usual     string // see [standby.Status]
 	parts     []string
 	report    recipes.ServiceReport
 }

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
 )
 
 // unsteadyUnits finds what is no reason for a failover, but may be one against a new version: parts that fail or crash, and
@@ -21,12 +24,9 @@ func (u *unsteadyUnits) observe(s *set, now time.Time) string {
 	restarts := map[string]uint32{}
 	for _, c := range s.owned() {
 		restarts[c.ID] = c.Restarts
-		if c.Restarts > u.restarts[c.ID] || strings.HasPrefix(c.Sub, "auto-restart") || hasFailed(c) {
-			name := c.ID
-			if template, _, isInstance := strings.Cut(c.ID, "@"); isInstance {
-				name = template + "@"
-			}
-			u.seenAt[name] = now
+		state := unitstate.Of(c)
+		if c.Restarts > u.restarts[c.ID] || state == unitstate.Pausing || state == unitstate.Crashed || state == unitstate.Failed {
+			u.seenAt[standby.UnsteadyName(c.ID)] = now
 		}
 	}
 	u.restarts = restarts

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -83,6 +82,7 @@ func (c *Candidate) forgetRecord() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.record = trackRecord{}
+	c.usual = ""
 }
 
 // isBroken reports whether this machine has no working version to keep. A leader never counts as broken, because its
@@ -115,18 +115,17 @@ func (c *Candidate) takeBack(ctx context.Context) {
 	defer cancel()
 	move := &Move{Store: s.client, Reason: "it has failed after the handover for an update"}
 	asked := "" // the key of a leader, who may change meanwhile
-	isOwn := func(p recipes.Place) bool { return p.Lease == s.session.Lease() }
 	poll(ctx, func() bool {
 		service, err := recipes.ReadService(ctx, s.client, c.Name)
 		if err != nil || service.Leader == nil {
 			return false
 		}
-		if at := slices.IndexFunc(service.Waiting, isOwn); at >= 0 && service.Leader.Key != asked {
+		if at := ownPlace(s, &service); at >= 0 && service.Leader.Key != asked {
 			if move.ask(ctx, *service.Leader, service.Waiting[:at]) == nil {
 				asked = service.Leader.Key
 			}
 		}
-		return isOwn(*service.Leader)
+		return service.Leader.Lease == s.session.Lease()
 	})
 }
 

@@ -91,6 +91,7 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 	c.mu.Lock()
 	status, s, refusal := c.status, c.store, c.refusal
 	status.Name, status.FailedAt = c.Name, c.record.failedAt
+	status.Usual = c.usual
 	c.mu.Unlock()
 	if s == nil {
 		status.Needed = fmt.Sprintf("%s may have no other candidate: %s", c.Unit.Name, status.Text)
@@ -105,6 +106,9 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 	}
 	others := s.Others(&service)
 	status.IsSole, status.IsDown = len(others) == 0, !isRunning(&service)
+	if leading := service.Leading(); leading != nil {
+		status.LeaderID, status.LeaderHost = leading.MachineID, leading.Host
+	}
 	switch unclean := c.checkClean(); {
 	case status.IsSole, status.State == standby.BackingOff:
 	case status.State == standby.Leading && unclean != nil:

@@ -52,7 +52,7 @@ func (w *Watch) Confirm(until time.Time) { w.sameUntil = until }
 // Step runs the checks if they are due.
 func (w *Watch) Step(ctx context.Context, now time.Time) {
 	if isKnown := w.hasAnswer && now.Before(w.sameUntil); !isKnown && now.Sub(w.askedAt).Abs() >= soakPoll {
-		err := w.InStore(ctx, w.readPolicy)
+		err := w.ReadPolicy(ctx)
 		w.askedAt, w.hasAnswer = now, err == nil
 		w.Warn("cannot read the policy", err)
 	}
@@ -60,6 +60,12 @@ func (w *Watch) Step(ctx context.Context, now time.Time) {
 		w.Check(ctx, now)
 	}
 }
+
+// KnowsSoak reports whether Soak is that of the policy.
+func (w *Watch) KnowsSoak() bool { return w.hasAnswer }
+
+// ReadPolicy brings Soak up to date.
+func (w *Watch) ReadPolicy(ctx context.Context) error { return w.InStore(ctx, w.readPolicy) }
 
 func (w *Watch) readPolicy(ctx context.Context) error {
 	terms, err := w.Group.Terms(ctx)

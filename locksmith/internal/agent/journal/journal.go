@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -30,7 +31,9 @@ type Journal struct {
 	IsFirst bool   // no earlier agent has run in this boot
 	Claim   string // of the last slot that the agent requested, see slots.Record; "": none
 
-	isCounted bool // the coming reboot is among those in a row
+	isCounted  bool         // the coming reboot is among those in a row
+	daemons    daemons.List // that must run after the last update
+	hasDaemons bool         // their file has them
 }
 
 // State is what an agent knows about its machine from earlier agents. Call [Journal.Save] after a change.
@@ -54,6 +57,10 @@ type State struct {
 	Updated time.Time `json:"updated,omitzero"` // when the last one ended
 	// LastUpdate is the last one whose machine has passed its checks.
 	LastUpdate Update `json:"last_update,omitzero"`
+	// TakenOver has the elected services that the canary need not move to itself again after its last update.
+	TakenOver []string `json:"taken_over,omitempty"`
+	// TriedPackages is a digest of the packages with which all its elected services have last run on a canary.
+	TriedPackages string `json:"tried_packages,omitempty"`
 	// RecordID names the versions that the package manager has last recorded for an update.
 	RecordID string `json:"record_id,omitempty"`
 }
@@ -104,6 +111,7 @@ func (j *Journal) Load() {
 		j.Warn("cannot read the state of this machine", err)
 		j.State = State{Drained: UnknownBoot}
 	}
+	j.loadDaemons()
 	if !slices.Contains(j.Boots, j.BootID) {
 		j.IsFirst = true
 		j.JobWait = handover.JobWait{}

@@ -15,13 +15,10 @@ type PackageList string
 
 // The lists.
 const (
-	BeforeUpdate  PackageList = "packages"       // all that were installed before the last update
-	ByUpdate      PackageList = "new-packages"   // those that it has installed, unless it has failed
-	Watched       PackageList = "watched"        // the services that it has restarted or broken, in all its attempts
-	Broken        PackageList = "broken"         // those of them that were failing at the last check
-	FailingBefore PackageList = "failing-before" // the services that were failing before it
-	NotRestarted  PackageList = "old-code"       // the services that it has left with old code
-	Suspect       PackageList = "suspect"        // the elected services that have failed on this canary, until one passes a soak here
+	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
+	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
+	NotRestarted PackageList = "old-code"     // the services that it has left with old code
+	Suspect      PackageList = "suspect"      // the elected services that have failed on this canary, until one passes a soak here
 )
 
 // Update is the last update of a machine that is out of service for it.
@@ -115,6 +112,18 @@ func (j *Journal) FinishEmptyUpdate(unit string, now time.Time) {
 	j.Save()
 }
 
+// AddTakenOver saves that the canary has dealt with an elected service after its last update.
+func (j *Journal) AddTakenOver(service string) {
+	j.TakenOver = append(j.TakenOver, service)
+	j.Save()
+}
+
+// SetTriedPackages saves with which packages the canary has had its elected services tried.
+func (j *Journal) SetTriedPackages(digest string) {
+	j.TriedPackages = digest
+	j.Save()
+}
+
 // SetRecordID saves which record the package manager has, or with "" that the record is about to be replaced.
 func (j *Journal) SetRecordID(id string) {
 	if j.RecordID != id {
@@ -126,12 +135,6 @@ func (j *Journal) SetRecordID(id string) {
 // SetPackages saves a list. It is empty if the versions are unknown.
 func (j *Journal) SetPackages(list PackageList, versions []string) {
 	j.Warn("cannot save a list of packages", j.StateDir.Write(string(list), strings.Join(versions, "\n")))
-}
-
-// HasList reports whether SetPackages has ever saved a list.
-func (j *Journal) HasList(list PackageList) bool {
-	_, _, err := j.StateDir.Read(string(list))
-	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // Packages returns what SetPackages has saved.

@@ -16,6 +16,7 @@ type PendingUpdate struct {
 	RolloutID string
 	RecordID  string // names the versions to install; a retry of this machine or of a canary changes the ID
 	IsDue     bool   // no pause, earlier stage or stagger makes the machine wait
+	IsCanary  bool
 
 	RecordDelay   time.Duration
 	DownloadDelay time.Duration
@@ -31,6 +32,7 @@ func (p *Participant) NextUpdate(now time.Time) PendingUpdate {
 		RolloutID:     t.Rollout.ID,
 		RecordID:      fmt.Sprintf("%s-%d-%d", t.Rollout.ID, t.Rollout.Retries, t.Progress.Attempt),
 		IsDue:         p.isDue(t, now),
+		IsCanary:      t.isCanary(),
 		RecordDelay:   t.RecordDelay(),
 		DownloadDelay: t.DownloadDelay(),
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -151,6 +152,10 @@ func (p *Participant) trackReturn(ctx context.Context, t *task, now time.Time) {
 
 // finish ends the task of a machine that has booted, once it is healthy.
 func (p *Participant) finish(ctx context.Context, t *task, now time.Time) {
+	if t.Rollout.Update && p.Journal.Update.Phase() != journal.NoUpdate { // another request has led it towards a reboot
+		p.progress(t, rollout.Checking, now, p.reboot.Why...)
+		return
+	}
 	if !p.isVerified { // it has booted without the agent
 		if _, err := p.CheckHealth(ctx); err != nil {
 			p.progress(t, rollout.Checking, now, reason.New(reason.Unhealthy, "not healthy after the boot: "+err.Error()))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/recipes/human"
@@ -51,13 +52,35 @@ func (p *Participant) SoakingSince() time.Time {
 }
 
 // IsCanary reports whether the machine was in the first of several stages in its last update.
-func (p *Participant) IsCanary() bool {
-	t := p.lastUpdate()
+func (p *Participant) IsCanary() bool { return p.lastUpdate().isCanary() }
+
+func (t *task) isCanary() bool {
 	return t.Target.Stage == t.Rollout.FirstStage && t.Target.Stage < t.Rollout.LastStage
+}
+
+// IsUpdatedCanary reports whether a machine is a canary in the rollout of this machine's last update, and has installed its update.
+func (p *Participant) IsUpdatedCanary(ctx context.Context, other machine.Identity) (isUpdated bool, err error) {
+	err = p.InStore(ctx, func(ctx context.Context) error {
+		v, err := p.Rollouts.Read(ctx, &p.lastUpdate().Rollout, nil)
+		if err != nil {
+			return err
+		}
+
+		m := v.Participants().Get(other)
+		isUpdated = m != nil && v.IsCanary(&m.Target) && m.Progress.Update.Result == rollout.UpdateSucceeded
+		return nil
+	})
+	return isUpdated, err
 }
 
 // HasRelapsed reports whether the last update has relapsed, and the machine has neither recovered nor begun another one.
 func (p *Participant) HasRelapsed() bool { return p.lastUpdate().hasRelapsed() }
+
+// HasFailedSoak reports whether the relapse of the last update has lasted until its deadline.
+func (p *Participant) HasFailedSoak() bool {
+	t := p.lastUpdate()
+	return t.hasRelapsed() && t.Progress.State == rollout.Failed
+}
 
 // MayRecover reports whether there is a relapse that passing checks would end.
 func (p *Participant) MayRecover() bool {

@@ -46,6 +46,20 @@ func (p *Participant) RunningUpdate() string {
 	return ""
 }
 
+// AwaitsReturn reports whether the last update is installed, and its rollout waits for the machine's reboot or for its checks.
+func (p *Participant) AwaitsReturn() bool {
+	t := p.lastUpdate()
+	isInstalled := t.result() == rollout.UpdateSucceeded || t.result() == rollout.UpdateNeedsReboot
+	isAwaited := t.Ended == "" && t.Target.Skipped == nil && t.Progress.State != rollout.Done
+	return isInstalled && isAwaited && !t.hasRelapsed()
+}
+
+// AwaitsReboot reports whether the last update needs a reboot that has not happened.
+func (p *Participant) AwaitsReboot() bool {
+	t := p.lastUpdate()
+	return t.result() == rollout.UpdateNeedsReboot && t.BootID == p.BootID
+}
+
 // BeginUpdate makes it durable that a unit runs for the requested updates. After an error it must not.
 func (p *Participant) BeginUpdate(unit string, now time.Time) error {
 	tasks := slices.DeleteFunc(slices.Clone(p.requested), func(t *task) bool { return !t.awaitsUpdate() })
@@ -72,6 +86,36 @@ func (p *Participant) ReportFindings(findings rollout.Findings) {
 	for _, t := range p.updates(rollout.UpdateRuns) {
 		t.Progress.Update.Findings = findings
 	}
+}
+
+// ReportWarning adds a warning to the report of the last update.
+func (p *Participant) ReportWarning(warning string) {
+	findings := &p.lastUpdate().Progress.Update.Findings
+	if !slices.Contains(findings.Warnings, warning) {
+		findings.Warnings = slices.Concat(findings.Warnings, []string{warning})
+		p.saveTasks()
+	}
+}
+
+// ReportOnStandby adds an elected service that the canary has not taken over to the report of its last update.
+func (p *Participant) ReportOnStandby(service string) {
+	findings := &p.lastUpdate().Progress.Update.Findings
+	all := rollout.PackagesOf(slices.Concat(findings.OnStandby.First, []string{service}))
+	all.Count = findings.OnStandby.Count + 1
+	findings.OnStandby = all
+	p.saveTasks()
+}
+
+// IsOnStandby reports whether ReportOnStandby was called for the last update.
+func (p *Participant) IsOnStandby() bool { return p.lastUpdate().Progress.Update.OnStandby.Count > 0 }
+
+// WhyPaused returns a reason if the rollout of the last update is paused.
+func (p *Participant) WhyPaused() reason.List {
+	r := &p.lastUpdate().Rollout
+	if r.Paused == nil {
+		return nil
+	}
+	return reason.List{{Code: reason.RolloutPaused, Subject: r.ID}}
 }
 
 // ReportPackages adds the versions that the running update has installed to its report. ReportUpdate must follow.

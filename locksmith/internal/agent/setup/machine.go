@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -43,7 +44,7 @@ type Machine interface {
 	UpdateResult(ctx context.Context, unit string) (update.Result, error)
 	Packages(ctx context.Context) ([]string, error)
 	UpdateWarnings(ctx context.Context, unit string) reason.List
-	FailingServices(ctx context.Context, mustRun []string, since time.Time) ([]string, error)
+	Systemd() daemons.Systemd                       // runs the daemons that must survive an update
 	PackageManager(unit string) host.PackageManager // prepares the updates of a shipped unit
 
 	// Silence silences the machine's alerts, or extends that. Unsilence ends it. Without the setting, both do nothing.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/recipes/input"
@@ -15,61 +15,98 @@ import (
 
 // FailHandover stops the rollout, because an elected service has failed on the machine that has taken it over.
 func (u *Updater) FailHandover(ctx context.Context, why reason.Reason, now time.Time) {
-	u.noteBaseline(ctx, now) // the next attempt counts as one after a relapse
+	u.noteBaseline(ctx) // the next attempt counts as one after a relapse
 	u.participant.HoldBack(now)
 	u.participant.Fail(why, now)
 }
 
-// standbyServices returns the elected services of a canary. It comes out of its update as their standby, so its soak tries one
-// only if an operator moves it there.
-func (u *Updater) standbyServices(ctx context.Context) rollout.Packages {
-	var names []string
-	if u.participant.IsCanary() {
-		for _, status := range u.Candidates.Shared(ctx) {
-			names = append(names, status.Name)
+// checkElected fails if an elected service fails on this machine, or has done so on a canary and has yet to pass a soak there.
+func (u *Updater) checkElected(ctx context.Context, since time.Time) error {
+	var failure error
+	for _, s := range u.Candidates.Shared(ctx) {
+		unit, err := u.failedUnitOf(ctx, s, since)
+		if err != nil {
+			return err
+		}
+
+		isCanary := u.participant.IsCanary()
+		if isCanary && (unit != "" || u.hasFailedHere(s)) {
+			u.addSuspect(s.Name)
+		}
+
+		switch {
+		case unit != "":
+			failure = fmt.Errorf("%s has failed since the update (journalctl -u %[1]s)", unit)
+		case isCanary && s.State == standby.Leading && s.IsDown:
+			failure = fmt.Errorf("%s does not work here: %s", s.Name, s.Text)
+		default:
+			continue
+		}
+
+		if isCanary && u.participant.HasFailedSoak() {
+			u.handBack(ctx, s)
 		}
 	}
-	return rollout.PackagesOf(names)
+
+	if failure != nil {
+		return failure
+	}
+	return u.checkSuspects(ctx)
 }
 
-// suspectElected notes the elected services that have failed on a canary since its update. After a failover or a move, no unit
-// shows that. failing are the units that fail now.
-func (u *Updater) suspectElected(ctx context.Context, failing []string) {
-	if !u.participant.IsCanary() {
+// hasFailedHere reports whether a service has failed over from this machine since its update. No unit shows that afterwards.
+func (u *Updater) hasFailedHere(s handover.Service) bool { return s.FailedAt.After(u.journal.Updated) }
+
+// failedUnitOf returns a unit that has failed or crashed although this machine goes on leading its service, or "".
+func (u *Updater) failedUnitOf(ctx context.Context, s handover.Service, since time.Time) (string, error) {
+	if s.State != standby.Leading {
+		return "", nil
+	}
+
+	for _, unit := range u.Candidates.SteadyUnits(s) {
+		hasFailed, err := u.daemons().HasFailed(ctx, unit, since)
+		if err != nil {
+			return "", err
+		}
+		if hasFailed {
+			return unit, nil
+		}
+	}
+	return "", nil
+}
+
+// handBack gives up a service that limps on the canary without failing over, because the standbys have a version that works.
+// It does so once, so that an operator can move the service here again.
+func (u *Updater) handBack(ctx context.Context, s handover.Service) {
+	if slices.Contains(u.handedBack, s.Name) {
 		return
 	}
-	for _, status := range u.Candidates.Shared(ctx) {
-		if status.FailedAt.After(u.journal.Updated) {
-			u.addToList(journal.Suspect, status.Name)
-		}
-	}
-	for _, unit := range failing {
-		if status, err := u.Candidates.Status(ctx, unit); err == nil && status.Name != "" {
-			u.addToList(journal.Suspect, status.Name)
-		}
-	}
+	u.handedBack = append(u.handedBack, s.Name)
+
+	u.Log.Info("handing back an elected service that has failed its soak", "service", s.Name)
+	u.Warn("cannot hand back an elected service", u.Candidates.HandOn(ctx, s.Unit))
 }
 
 // suspects returns the statuses of the services that must pass a soak on this machine. New packages need not be their fix.
-func (u *Updater) suspects(ctx context.Context) []standby.Status {
+func (u *Updater) suspects(ctx context.Context) []handover.Service {
 	names := u.journal.Packages(journal.Suspect)
 	if len(names) == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(u.Candidates.Shared(ctx), func(s standby.Status) bool { return !slices.Contains(names, s.Name) })
+	return slices.DeleteFunc(u.Candidates.Shared(ctx), func(s handover.Service) bool { return !slices.Contains(names, s.Name) })
 }
 
-func worksHere(s standby.Status) bool {
+func worksHere(s handover.Service) bool {
 	return s.State == standby.Leading && !s.IsDown && s.FailedAt.IsZero()
 }
 
-// checkSuspects fails in the soak of a canary that does not run a suspect. A drained machine could not take it over.
+// checkSuspects fails in the soak of a canary while no updated canary runs a suspect. A drained machine could not take it over.
 func (u *Updater) checkSuspects(ctx context.Context) error {
-	if u.IsUnverified() || !u.participant.IsCanary() {
+	if u.awaitsChecks() || !u.participant.IsCanary() {
 		return nil
 	}
 	for _, s := range u.suspects(ctx) {
-		if !worksHere(s) {
+		if !worksHere(s) && (s.State == standby.Leading || !u.isLedByUpdatedCanary(ctx, s)) {
 			return fmt.Errorf("%s has failed here; to soak its fix: locksmithctl service move %s --to %s",
 				s.Name, input.ShellWord(s.Name), input.ShellWord(u.Self.Hostname))
 		}
@@ -77,7 +114,7 @@ func (u *Updater) checkSuspects(ctx context.Context) error {
 	return nil
 }
 
-// acquitSuspects is for a machine whose soak is over.
+// acquitSuspects takes the services that work on this machine off the list of suspects. Its soak must be over.
 func (u *Updater) acquitSuspects(ctx context.Context) {
 	for _, s := range u.suspects(ctx) {
 		if worksHere(s) {

@@ -53,18 +53,17 @@ func (u *Updater) BeforeDrain(ctx context.Context) {
 	}
 }
 
-// AfterDrain notes the health and the packages of the drained machine.
-func (u *Updater) AfterDrain(ctx context.Context, now time.Time) {
+// AfterDrain notes the health, the daemons and the packages of the drained machine.
+func (u *Updater) AfterDrain(ctx context.Context) {
 	u.survey.afterDrain = u.runChecks(ctx)
-	u.noteBaseline(ctx, now)
+	u.noteDrain(ctx)
+	u.noteBaseline(ctx)
 }
 
-// noteBaseline notes the packages and services before an update. For a repair and after a relapse, those before the first
-// update count.
-func (u *Updater) noteBaseline(ctx context.Context, now time.Time) {
+// noteBaseline notes the packages before an update. For a repair and after a relapse, those before the first update count.
+func (u *Updater) noteBaseline(ctx context.Context) {
 	if !u.IsUnverified() && !u.participant.HasRelapsed() {
 		u.notePackages(ctx)
-		u.noteServices(ctx, now)
 	}
 }
 
@@ -105,6 +104,8 @@ func (u *Updater) recordStart(unit string) error {
 		return err
 	}
 	u.journal.Failed = ""
+	u.journal.TakenOver = nil
+	u.handedBack = nil
 	return u.journal.BeginUpdate(journal.Update{
 		Unit:          unit,
 		BootID:        u.BootID,
@@ -148,6 +149,7 @@ func (u *Updater) Recover(ctx context.Context, now time.Time) error {
 	if unit := u.participant.RunningUpdate(); unit != "" && u.Phase() == journal.NoUpdate { // the journal was damaged
 		u.journal.SetUpdate(journal.Update{Unit: unit, BootID: u.BootID, IsRunning: true})
 	}
+	u.adoptDaemons(ctx, now)
 	if u.Phase() != journal.UpdateRuns || u.BeganInThisBoot() {
 		return nil
 	}
@@ -181,10 +183,12 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
 		u.journal.SetPackages(journal.NotRestarted, report.OldCode)
-		u.watchServices(report.Restarted...)
+		u.saveDaemons(u.addEarlier(u.journal.Daemons(), report.Restarted))
 		findings = findingsOf(&report)
 	}
-	findings.OnStandby = u.standbyServices(ctx)
+	if u.BeganInThisBoot() {
+		u.noteNewDaemons(ctx, now)
+	}
 	u.participant.ReportFindings(findings)
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)
 	u.journal.Updated = now.UTC()

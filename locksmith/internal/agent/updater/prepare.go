@@ -259,7 +259,10 @@ func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	if u.needsRestarts() || u.mayNeedReboot(ctx) || u.journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
 		return
 	}
-	if isAnyBroken := u.noteServices(ctx, now); isAnyBroken {
+	if u.participant.NextUpdate(now).IsCanary && u.hasUntriedServices(ctx) {
+		return
+	}
+	if !u.recordIfAllPass(ctx, now) {
 		return
 	}
 	u.notePackages(ctx)

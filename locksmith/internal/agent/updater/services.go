@@ -7,88 +7,215 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/line"
 )
 
-// earlierCrashTime is how long before an update a crash shows that a service is failing already.
-const earlierCrashTime = time.Hour
+// The daemons that ran before an update must run after it, or one without a health check could die on all machines.
+// Package daemons has the steps, and this file says when they are due.
 
-// noteServices begins the lists of services for an update that is no repair. A watched service that is failing stays
-// watched: the last update has broken it, and a new rollout would bring that version to the other machines.
-// All stay watched while the last update soaks.
-func (u *Updater) noteServices(ctx context.Context, now time.Time) (isAnyBroken bool) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	failing, err := u.Machine.FailingServices(ctx, u.journal.Packages(journal.Broken), now.Add(-earlierCrashTime))
-	u.Warn("services that have failed before the update will count against it", err)
-	u.journal.SetPackages(journal.FailingBefore, failing)
-	hasRecovered := func(service string) bool { return err == nil && !slices.Contains(failing, service) }
-	broken := slices.DeleteFunc(u.journal.Packages(journal.Watched), hasRecovered)
-	if !u.isOnTrial(now) {
-		u.journal.SetPackages(journal.Watched, broken)
-	}
-	u.hasRecoveredOnce = false
-	return len(broken) > 0
+// retirePoll is how often the agent looks at the daemons that have not passed their last update.
+const retirePoll = time.Minute
+
+func (u *Updater) daemons() daemons.Machine {
+	return daemons.Machine{Systemd: u.Machine.Systemd(), Candidates: u.Candidates, BootID: u.BootID, IsDrained: u.awaitsUndrain()}
 }
 
-// watchServices adds to the services that must run, whatever their state was before the update.
-func (u *Updater) watchServices(services ...string) { u.addToList(journal.Watched, services...) }
+// awaitsUndrain reports whether hooks may keep daemons from running.
+func (u *Updater) awaitsUndrain() bool {
+	return u.journal.IsDrained() && len(u.Settings.HooksOf("before"))+len(u.Settings.HooksOf("after")) > 0
+}
 
-func (u *Updater) addToList(list journal.PackageList, names ...string) {
-	old := u.journal.Packages(list)
-	all := slices.Concat(old, names)
-	slices.Sort(all)
-	if all = slices.Compact(all); len(all) > len(old) {
-		u.journal.SetPackages(list, all)
+// RecordDaemons lists the daemons of a machine that is about to be drained for an update. After an error the update must not begin.
+func (u *Updater) RecordDaemons(ctx context.Context, now time.Time) (daemons.List, error) {
+	if !u.participant.RequestsUpdate() {
+		return nil, nil
 	}
+
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return u.daemons().Record(ctx, u.journal.Daemons(), now)
+}
+
+// KeepDaemons saves the list that RecordDaemons has made at a time. It follows the handover, and precedes the hooks.
+// After an error the update must not begin.
+func (u *Updater) KeepDaemons(ctx context.Context, list daemons.List, recordedAt time.Time) error {
+	if !u.participant.RequestsUpdate() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	list, err := u.daemons().NoteHandover(ctx, list, recordedAt)
+	if err != nil {
+		return err
+	}
+
+	u.hasRecoveredOnce = u.hasRecoveredOnce && u.participant.HasRelapsed()
+	return u.journal.SetDaemons(list)
+}
+
+// noteDrain notes which daemons the agent may start after the installation.
+func (u *Updater) noteDrain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	list := u.journal.Daemons()
+	u.Warn("cannot tell which services the drain has stopped", u.daemons().NoteDrain(ctx, list))
+	u.saveDaemons(list)
+}
+
+// noteNewDaemons adds the daemons that the installation has started.
+func (u *Updater) noteNewDaemons(ctx context.Context, now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	list, err := u.daemons().AddNew(ctx, u.journal.Daemons(), now)
+	u.Warn("cannot tell which services the update has added", err)
+	u.saveDaemons(list)
+}
+
+// reportDaemons warns of the services that are down although the machine has passed its checks.
+func (u *Updater) reportDaemons(ctx context.Context, now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	for _, warning := range u.daemons().Warnings(ctx, u.journal.Daemons(), now) {
+		u.participant.ReportWarning(line.Of(warning, maxError))
+	}
+}
+
+func (u *Updater) saveDaemons(list daemons.List) {
+	u.Warn("cannot save the list of services", u.journal.SetDaemons(list))
+}
+
+// recordIfAllPass records the daemons for an update that installs nothing. It reports false if the last update has broken one.
+func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	verdict, err := u.daemons().Review(ctx, u.journal.Daemons(), now)
+	if err != nil || len(verdict.Failing()) > 0 {
+		return false
+	}
+
+	list, err := u.daemons().Record(ctx, u.journal.Daemons(), now)
+	if err != nil {
+		return false
+	}
+
+	u.hasRecoveredOnce = false
+	u.saveDaemons(list)
+	u.noteDrain(ctx)
+	return true
+}
+
+// StartDaemons precedes each round of checks after an update. It starts what the update or its reboot has left down.
+func (u *Updater) StartDaemons(ctx context.Context) {
+	if !u.awaitsChecks() {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	list := u.journal.Daemons()
+	started, err := u.daemons().Start(ctx, list)
+	if len(started) > 0 {
+		u.Log.Info("starting services that ran before the update", "services", started)
+	}
+
+	u.Warn("cannot start all services that ran before the update", err)
+	u.saveDaemons(list)
+}
+
+// ChecksAfterUndrain reports whether [Updater.CheckServices] waits for the undrain. The checks must then run again after it.
+func (u *Updater) ChecksAfterUndrain(now time.Time) bool {
+	return u.awaitsUndrain() && u.isOnTrial(now)
+}
+
+// CheckServices is a health check that lasts from the undrain until the update has proved itself.
+func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
+	since := cmp.Or(u.servicesChecked, now).Add(-u.crashPeriod())
+	u.servicesChecked = now
+	if !u.isOnTrial(now) {
+		u.acquitSuspects(ctx)
+		return nil
+	}
+	if u.awaitsUndrain() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	electedErr := u.checkElected(ctx, since) // in any case, because it notes suspects
+	if err := u.checkDaemons(ctx, since, now); err != nil {
+		return err
+	}
+	return electedErr
+}
+
+func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error {
+	verdict, err := u.daemons().Judge(ctx, u.journal.Daemons(), since, now)
+	if err != nil {
+		return err
+	}
+	if failing := verdict.Failing(); len(failing) > 0 {
+		const advice = "restart, disable or mask it"
+		return fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
+	}
+
+	// In the soak, a restart by hand or a habit of restarting is no failure.
+	if pending := slices.Concat(verdict.Restarting, verdict.Unsettled); len(pending) > 0 && u.awaitsChecks() && !u.awaitsReboot() {
+		return fmt.Errorf("%s has yet to keep running after the update (journalctl -u %[1]s)", pending[0])
+	}
+	return nil
 }
 
 // crashPeriod is how long a crash fails the checks. After a second relapse it is a whole soak: a service that crashes every few
 // minutes would otherwise restart the soak for ever, and never fail the update.
 func (u *Updater) crashPeriod() time.Duration {
 	if u.hasRecoveredOnce && u.participant.HasRelapsed() {
-		return max(u.canary.Soak, u.Settings.Health.StableFor)
+		return max(u.canary.Soak, u.Settings.Health.StableFor, daemons.SettleTime)
 	}
-	return u.Settings.Health.StableFor
+	return max(u.Settings.Health.StableFor, daemons.SettleTime)
 }
 
-// CheckServices is a health check that lasts until the update has proved itself. It fails if a watched service fails, or
-// one that was not failing before. Otherwise a service without a check of its own could die on all machines.
-func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
-	since := cmp.Or(u.servicesChecked, now).Add(-u.crashPeriod())
-	u.servicesChecked = now
-	if !u.isOnTrial(now) || !u.journal.HasList(journal.FailingBefore) { // an earlier agent has begun an update without the list
-		u.acquitSuspects(ctx)
-		return nil
+// RetireDaemons takes the daemons that have passed off the list, once the last update is no longer on trial. An operator may then stop them.
+func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
+	if !u.canary.KnowsSoak() || u.isOnTrial(now) || now.Sub(u.daemonsRetired).Abs() < retirePoll {
+		return
 	}
+	u.daemonsRetired = now
+
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	watched := u.journal.Packages(journal.Watched)
-	failing, err := u.Machine.FailingServices(ctx, watched, since)
-	if err != nil {
-		return err
+	unpassed, err := u.daemons().Unpassed(ctx, u.journal.Daemons(), now)
+	u.Warn("cannot tell which services have passed the last update", err)
+	if err == nil {
+		u.saveDaemons(unpassed)
 	}
-	failing = slices.DeleteFunc(failing, func(service string) bool {
-		return !slices.Contains(watched, service) && slices.Contains(u.journal.Packages(journal.FailingBefore), service)
-	})
-	if !slices.Equal(failing, u.journal.Packages(journal.Broken)) {
-		u.journal.SetPackages(journal.Broken, failing)
-	}
-	u.suspectElected(ctx, failing)
-	if len(failing) == 0 {
-		return u.checkSuspects(ctx)
-	}
-	u.watchServices(failing...)
-	return fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); restart or disable it", failing[0])
 }
 
-// isOnTrial reports whether the last update is being verified, soaks or has relapsed. An update that has failed is
-// the operator's to judge.
+// awaitsChecks reports whether an update is installed, and the machine has yet to pass the checks after it or after its reboot.
+// An update that has failed is the operator's to judge.
+func (u *Updater) awaitsChecks() bool {
+	if u.IsUnverified() {
+		return !u.journal.Update.IsRunning && !u.journal.Update.HasFailed
+	}
+	return u.participant.AwaitsReturn()
+}
+
+// awaitsReboot reports whether the machine is back at work, and has yet to take the reboot of its update.
+func (u *Updater) awaitsReboot() bool { return !u.IsUnverified() && u.participant.AwaitsReboot() }
+
+// isOnTrial reports whether the last update is being verified, soaks or has relapsed.
 func (u *Updater) isOnTrial(now time.Time) bool {
 	if u.IsUnverified() {
-		return !u.journal.Update.HasFailed
+		return u.awaitsChecks()
 	}
+
 	// A cancelled rollout has no soak, but the next rollout must know what the update has broken.
 	isRecent := !u.journal.LastUpdate.HasFailed && now.Sub(u.journal.Updated) < u.canary.Soak
-	return isRecent || u.participant.HasRelapsed() || now.Sub(u.participant.SoakingSince()) < u.canary.Soak
+	isSoaking := now.Sub(u.participant.SoakingSince()) < u.canary.Soak
+	return u.awaitsChecks() || isRecent || isSoaking || u.participant.HasRelapsed()
 }

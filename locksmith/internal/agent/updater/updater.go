@@ -6,9 +6,12 @@
 //   - prepare.go has the steps on the machine that still serves. They record and download the versions to install.
 //   - install.go has the steps on the drained machine. They lead through [journal.UpdateRuns] to [journal.UpdateInstalled].
 //   - failure.go has the ways into and out of [journal.UpdateFailed], and the soak that follows [Updater.Finish].
+//   - services.go has the check of the daemons that ran before the update.
+//   - takeover.go moves the elected services to a canary, and elected.go checks them.
 package updater
 
 import (
+	"context"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/canary"
@@ -29,6 +32,8 @@ type Updater struct {
 	startErr         error     // why the unit of the running update may not have started
 	packagesListed   time.Time // when ReviewSoak last looked for a rollback
 	servicesChecked  time.Time // when CheckServices last ran
+	daemonsRetired   time.Time // when RetireDaemons last looked at the list
+	handedBack       []string  // the elected services that the canary has given up since its last update
 	hasRecoveredOnce bool      // a relapse of the last update has ended
 }
 
@@ -53,7 +58,12 @@ func (u *Updater) EndedAt() time.Time { return u.journal.Updated }
 func (u *Updater) UndrainsFirst() bool { return u.journal.Update.UndrainsFirst }
 
 // Finish records that the machine has passed its checks, and is in service again.
-func (u *Updater) Finish() { u.journal.FinishUpdate() }
+func (u *Updater) Finish(ctx context.Context, now time.Time) {
+	if u.awaitsChecks() && !u.participant.AwaitsReboot() {
+		u.reportDaemons(ctx, now)
+	}
+	u.journal.FinishUpdate()
+}
 
 // save records that the update is installed or has failed. The report is written first: after a crash between the two writes,
 // the journal makes the next agent repeat the step.

@@ -15,7 +15,6 @@ type Definition struct {
 	Dependencies     []string // the units that start with it
 	Dependents       []string // the units that restart with it
 	HasOwnView       bool     // it has a network, mounts or credentials that other services lack
-	IsTransient      bool     // made at run time, as by systemd-run
 }
 
 // EnvironmentFile is a value of EnvironmentFile=.
@@ -46,7 +45,6 @@ func (Systemd) Definition(ctx context.Context, name string) (Definition, error) 
 	}
 	var d Definition
 	d.Environment, _ = all["Environment"].Value().([]string)
-	d.IsTransient, _ = all["Transient"].Value().(bool)
 	for _, key := range []string{"Requires", "Wants", "BindsTo"} {
 		units, _ := all[key].Value().([]string)
 		d.Dependencies = append(d.Dependencies, units...)

@@ -235,26 +235,6 @@ func unlessUnloaded(err error) error {
 	return err
 }
 
-// HasFailed reports whether the unit has failed, or waits for its restart after a crash.
-func (u *Unit) HasFailed() bool {
-	isCrashing := u.Sub == "auto-restart" && u.Result != "success"
-	return u.Load == "loaded" && (u.Active == "failed" || isCrashing)
-}
-
-// HasEnded reports whether a daemon is down, and neither a trigger nor a condition explains that.
-func (s *Service) HasEnded() bool {
-	return s.Load == "loaded" && s.IsDown() && !s.OneShot && len(s.Triggers) == 0 && len(s.Needs) == 0
-}
-
-// HasLostDaemon reports whether a service that ran is still active without a process, as that of an init script remains.
-func (s *Service) HasLostDaemon() bool { return s.Sub == "exited" && !s.OneShot && !s.HasJob }
-
-// HasDied reports whether a service that ran has failed or lost its daemon, or has ended although another unit wants it.
-// systemd sees no failure if a daemon exits with 0, or has no main process.
-func (s *Service) HasDied() bool {
-	return s.HasFailed() || s.HasLostDaemon() || (s.IsWanted() && s.HasEnded())
-}
-
 // IsWanted reports whether another unit pulls this one in.
 func (u *Unit) IsWanted() bool { return len(u.WantedBy) > 0 || len(u.RequiredBy) > 0 }
 

@@ -29,6 +29,7 @@ type Unit struct {
 	WantedBy   []string
 	RequiredBy []string
 	Upholds    []string // empty before systemd 249
+	UpheldBy   []string // likewise
 
 	// Not all types of units have the following fields.
 
@@ -71,6 +72,7 @@ func readUnit(ctx context.Context, name string, values map[string]any) (u Unit, 
 	u.Invocation = hex.EncodeToString(id)
 	u.ID, _ = all["Id"].Value().(string)
 	u.Upholds, _ = all["Upholds"].Value().([]string)
+	u.UpheldBy, _ = all["UpheldBy"].Value().([]string)
 	u.Result, _ = all["Result"].Value().(string)
 	u.ExitStatus, _ = all["ExecMainStatus"].Value().(int32)
 	u.OneShot = all["Type"].Value() == "oneshot"
@@ -114,6 +116,11 @@ func (m Systemd) Restart(ctx context.Context, unit string) error {
 	return nil
 }
 
+// QueueRestart queues a job that restarts a unit, and does not wait for it.
+func (Systemd) QueueRestart(ctx context.Context, unit string) error {
+	return manager.call(ctx, "RestartUnit", []any{unit, "replace"})
+}
+
 // State returns the state of the whole system: running, starting, degraded, …
 func (Systemd) State(ctx context.Context) (state string, err error) {
 	err = manager.property(ctx, "SystemState", &state)
@@ -128,11 +135,6 @@ func (Systemd) Failed(ctx context.Context) (names []string, err error) {
 		names = append(names, u.Name)
 	}
 	return names, err
-}
-
-// RunningServices returns the names of the services that have started, and whose processes run.
-func (m Systemd) RunningServices(ctx context.Context) ([]string, error) {
-	return m.ServicesIn(ctx, "running")
 }
 
 // ServicesIn returns the names of the services that are in one of the states or substates.

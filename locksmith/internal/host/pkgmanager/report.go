@@ -32,6 +32,9 @@ const (
 type Request struct {
 	ID   string `json:"id"` // of the record
 	Step Step   `json:"step"`
+
+	// AgentJudges says that the agent checks the daemons after Install. Otherwise the unit does.
+	AgentJudges bool `json:"agent_judges,omitempty"`
 }
 
 // Outcome is how a step has ended.
@@ -63,7 +66,7 @@ type Report struct {
 	// Only Install sets the other fields.
 
 	KeptConfigs    []string `json:"kept_configs,omitempty"` // edited files whose new version was put beside them
-	Restarted      []string `json:"restarted,omitempty"`    // services that the update has restarted
+	Restarted      []string `json:"restarted,omitempty"`    // services that the update has restarted; only earlier releases tell
 	RemovedKernels []string `json:"removed_kernels,omitempty"`
 }
 

@@ -158,7 +158,7 @@ func (u Unit) RequestInstall(id string) error {
 	if u.Manager() == "" {
 		return nil
 	}
-	return InstallMailbox(u.Dir).putRequest(Request{ID: id, Step: Install})
+	return InstallMailbox(u.Dir).putRequest(Request{ID: id, Step: Install, AgentJudges: true})
 }
 
 // Installation returns the report of a unit that has ended. The operator's own units and those of earlier releases

@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -88,8 +89,14 @@ func (c Candidates) Status(ctx context.Context, unit string) (standby.Status, er
 	return c.dir.Ask(ctx, unit)
 }
 
-// Shared returns the statuses of the services that have other candidates too. It leaves out those that do not answer.
-func (c Candidates) Shared(ctx context.Context) (all []standby.Status) {
+// Service is an elected service, as its candidate on this machine sees it.
+type Service struct {
+	Unit string
+	standby.Status
+}
+
+// Shared returns the services that have other candidates too. It leaves out those that do not answer.
+func (c Candidates) Shared(ctx context.Context) (all []Service) {
 	if c.dir == nil {
 		return nil
 	}
@@ -97,10 +104,33 @@ func (c Candidates) Shared(ctx context.Context) (all []standby.Status) {
 	for _, unit := range units {
 		if status, err := c.Status(ctx, unit); err == nil && !status.IsSole {
 			status.Name = cmp.Or(status.Name, strings.TrimSuffix(unit, ".service"))
-			all = append(all, status)
+			all = append(all, Service{Unit: unit, Status: status})
 		}
 	}
 	return all
+}
+
+// SteadyUnits returns the unit of a service from Shared and the services among its parts, except those that are usually unsteady.
+func (c Candidates) SteadyUnits(s Service) []string {
+	return slices.DeleteFunc(append([]string{s.Unit}, c.dir.Parts(s.Unit)...), func(unit string) bool {
+		return !strings.HasSuffix(unit, ".service") || slices.Contains(strings.Fields(s.Usual), standby.UnsteadyName(unit))
+	})
+}
+
+// TakeOver is [standby.Dir.TakeOver] with a timeout, for a service from Shared.
+func (c Candidates) TakeOver(ctx context.Context, unit string) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	return c.dir.TakeOver(ctx, unit)
+}
+
+// HandOn moves a service from Shared to the first standby. This machine stays a candidate.
+func (c Candidates) HandOn(ctx context.Context, unit string) error {
+	withdrawal, err := c.dir.Withdraw(ctx, unit, standby.ForReboot)
+	if err != nil {
+		return err
+	}
+	return withdrawal.Resume(ctx)
 }
 
 // IsStandby reports whether a unit is known to be meant not to run here.

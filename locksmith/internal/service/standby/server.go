@@ -27,6 +27,8 @@ type Candidate interface {
 	Status(context.Context) Status
 	// Withdraw is that of [Dir.Withdraw]. end is nil after an error, and if the status has Needed. Otherwise it must be called once.
 	Withdraw(context.Context, Purpose) (_ Status, end func(atOnce bool), err error)
+	// TakeOver is that of [Dir.TakeOver].
+	TakeOver(context.Context) error
 }
 
 // Listen opens the socket of a unit. Its directory must exist.
@@ -73,7 +75,7 @@ func Serve(ctx context.Context, l net.Listener, c Candidate) {
 }
 
 // serve answers one request, or a withdrawal and its end.
-func serve(ctx context.Context, conn net.Conn, c Candidate, mayWithdraw bool) {
+func serve(ctx context.Context, conn net.Conn, c Candidate, isTrusted bool) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	requests := json.NewDecoder(io.LimitReader(conn, maxBytes))
@@ -87,10 +89,16 @@ func serve(ctx context.Context, conn net.Conn, c Candidate, mayWithdraw bool) {
 	switch {
 	case first.Do == ask:
 		answer(response{Status: c.Status(ctx)})
-	case first.Do != withdraw:
+	case first.Do != withdraw && first.Do != takeOver:
 		answer(response{Error: fmt.Sprintf("it does not know the request %.20q: restart it", first.Do)})
-	case !mayWithdraw:
-		answer(response{Error: "only root and the user " + agentUser + " may withdraw this machine"})
+	case !isTrusted:
+		answer(response{Error: "only root and the user " + agentUser + " may withdraw this machine, or move the service to it"})
+	case first.Do == takeOver:
+		var r response
+		if err := c.TakeOver(ctx); err != nil {
+			r.Error = err.Error()
+		}
+		answer(r)
 	default:
 		status, end, err := c.Withdraw(ctx, first.For)
 		if err != nil {

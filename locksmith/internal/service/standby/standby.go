@@ -67,6 +67,19 @@ type Status struct {
 	// FailedAt is when the service has last failed on this machine, or zero if it has been stable here since.
 	// An update may reset it too.
 	FailedAt time.Time `json:"failed_at,omitzero"`
+	// LeaderID and LeaderHost identify the machine that leads. Earlier releases do not tell them.
+	LeaderID   string `json:"leader_id,omitempty"`
+	LeaderHost string `json:"leader_host,omitempty"`
+	// Usual names the units that were unsteady on the machine from which this one has taken over since its update. Spaces separate them.
+	Usual string `json:"usual,omitempty"`
+}
+
+// UnsteadyName returns the name of a unit in a list of unsteady units, where a template stands for its instances.
+func UnsteadyName(unit string) string {
+	if template, _, isInstance := strings.Cut(unit, "@"); isInstance {
+		return template + "@"
+	}
+	return unit
 }
 
 // IsStandby reports whether the service is meant not to run here, and nothing is wrong with that.
@@ -87,6 +100,7 @@ const (
 	ask      verb = "status"
 	withdraw verb = "withdraw"
 	resume   verb = "resume"
+	takeOver verb = "take-over"
 )
 
 // Purpose is what a machine withdraws for. A candidate of an earlier release takes each for a reboot.
@@ -131,12 +145,17 @@ func (d Dir) WriteParts(unit string, parts []string) error {
 	return os.Rename(path+".new", path)
 }
 
+// Parts returns what WriteParts has recorded.
+func (d Dir) Parts(unit string) []string {
+	parts, _ := os.ReadFile(filepath.Join(d.Of(unit), partsName)) // most services have none
+	return strings.Fields(string(parts))
+}
+
 // serviceOf returns the service that a unit is a part of, or else the unit.
 func (d Dir) serviceOf(unit string) string {
 	services, _ := d.Units() // a call of the unit's own socket then fails with the reason
 	for _, service := range services {
-		parts, _ := os.ReadFile(filepath.Join(d.Of(service), partsName)) // most services have none
-		if slices.Contains(strings.Fields(string(parts)), unit) {
+		if slices.Contains(d.Parts(service), unit) {
 			return service
 		}
 	}
@@ -152,6 +171,19 @@ func (d Dir) Ask(ctx context.Context, unit string) (Status, error) {
 	}
 	defer c.Close()
 	return c.call(ctx, request{Do: ask})
+}
+
+// TakeOver moves the service of a unit to this machine, and returns when it runs here. The candidate goes on if ctx ends first.
+// Only root and the user locksmith may ask for that.
+func (d Dir) TakeOver(ctx context.Context, unit string) error {
+	c, err := d.dial(ctx, unit)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	_, err = c.call(ctx, request{Do: takeOver})
+	return err
 }
 
 // WithdrawTimeout is how long callers wait for [Dir.Withdraw]. The candidate goes on after that.

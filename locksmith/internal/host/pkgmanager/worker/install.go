@@ -11,7 +11,6 @@ import (
 )
 
 func (w *worker) install(ctx context.Context) error {
-	watch := w.watchServices(ctx)
 	before := offeredConfigs("/etc")
 	err := w.changePackages(ctx)
 	w.report.KeptConfigs = keptConfigs(before, offeredConfigs("/etc"))
@@ -22,10 +21,7 @@ func (w *worker) install(ctx context.Context) error {
 	if w.report.ID != "" {
 		w.warn("cannot remove the downloads", removeRecord())
 	}
-	if err := w.restartServices(ctx); err != nil {
-		return err
-	}
-	return w.checkServices(ctx, watch)
+	return w.restartServices(ctx)
 }
 
 func (w *worker) changePackages(ctx context.Context) error {

@@ -151,7 +151,7 @@ func (w *worker) download(ctx context.Context) error {
 	}
 	if len(needed) == 0 {
 		w.reportOldCode(ctx) // somebody may have installed the updates by hand
-		w.warnOfFailedServices(ctx)
+		w.warnOfServices(ctx, nil)
 		return nil
 	}
 	downloadErr := w.manager.download(ctx, recordedIndex)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -128,7 +127,7 @@ func interruptsJob(ctx context.Context, name string) (bool, error) {
 			if hasAnyPrefix(unit, "coordd", "etcd") {
 				return true, nil
 			}
-			if found, err := isJob(ctx, unit); err != nil || found {
+			if found, err := localMachine().IsJob(ctx, unit); err != nil || found {
 				return found, err
 			}
 		}
@@ -139,28 +138,4 @@ func interruptsJob(ctx context.Context, name string) (bool, error) {
 		restarted = append(restarted, without(definition.Dependents, restarted)...)
 	}
 	return false, nil
-}
-
-// isJob reports whether a restart would cut off work that ends by itself, or that runs under a lock.
-func isJob(ctx context.Context, name string) (bool, error) {
-	var systemd bus.Systemd
-	service, err := systemd.Service(ctx, name)
-	if err != nil {
-		return false, err
-	}
-	definition, err := systemd.Definition(ctx, name)
-	if err != nil {
-		return false, err
-	}
-	if service.IsJob() || definition.IsTransient {
-		return true, nil
-	}
-	if service.Cgroup == "" {
-		return false, nil
-	}
-	processes, err := systemd.Processes(ctx, name)
-	return slices.ContainsFunc(processes, func(p bus.Process) bool {
-		program, _, _ := strings.Cut(p.Command, " ")
-		return slices.Contains([]string{"coordctl", "locksmithctl"}, filepath.Base(program))
-	}), err
 }

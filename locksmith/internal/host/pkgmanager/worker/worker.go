@@ -121,7 +121,12 @@ func Install(ctx context.Context, managerName string, options []string, log io.W
 	if err != nil {
 		return err
 	}
-	return w.answer(ctx, pkgmanager.InstallMailbox(pkgmanager.RunDir), w.install)
+	return w.answer(ctx, pkgmanager.InstallMailbox(pkgmanager.RunDir), func(ctx context.Context) error {
+		if w.report.AgentJudges {
+			return w.install(ctx)
+		}
+		return w.installAndJudge(ctx)
+	})
 }
 
 func newWorker(ctx context.Context, managerName string, options []string, r *runner) (*worker, error) {
@@ -167,7 +172,11 @@ func (w *worker) warn(what string, err error) {
 	if err == nil {
 		return
 	}
-	warning := message(what + ": " + err.Error())
+	w.addWarning(what + ": " + err.Error())
+}
+
+func (w *worker) addWarning(text string) {
+	warning := message(text)
 	w.report.Warnings = append(w.report.Warnings, warning)
 	fmt.Fprintln(w.runner.log, "Warning:", warning)
 }
@@ -175,8 +184,8 @@ func (w *worker) warn(what string, err error) {
 // warnOfUninstallable names the updates that the last plan has left out.
 func (w *worker) warnOfUninstallable() {
 	if len(w.uninstallable) > 0 {
-		list := strings.Join(describe(w.uninstallable), ", ")
-		w.warn("these updates cannot be installed, because they need a missing package or a removal", errors.New(list))
+		w.addWarning("these updates cannot be installed, because they need a missing package or a removal: " +
+			strings.Join(describe(w.uninstallable), ", "))
 	}
 }
 

@@ -21,6 +21,9 @@ type State struct {
 	Lingering int // withdrawals that were closed without a resume; they never end
 
 	Purpose standby.Purpose // of the first withdrawal
+
+	TakeOvers   int
+	TakeOverErr error // without one, the candidate leads afterwards
 }
 
 // IsWithdrawn reports whether the machine is out of the election.
@@ -98,6 +101,18 @@ func (c *Candidate) Withdraw(ctx context.Context, purpose standby.Purpose) (stan
 		s.Purpose = cmp.Or(s.Purpose, purpose)
 	})
 	return c.Status(ctx), c.end, nil
+}
+
+// TakeOver implements [standby.Candidate].
+func (c *Candidate) TakeOver(context.Context) (err error) {
+	c.Set(func(s *State) {
+		s.TakeOvers++
+		err = s.TakeOverErr
+		if err == nil {
+			s.State = standby.Leading
+		}
+	})
+	return err
 }
 
 func (c *Candidate) end(atOnce bool) {

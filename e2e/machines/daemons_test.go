@@ -1,0 +1,99 @@
+//go:build long
+
+package machines_test
+
+import (
+	"strconv"
+	"testing"
+)
+
+const enabled = "[Install]\nWantedBy=multi-user.target\n"
+
+func (y patchYear) awaitStatus(pattern string) {
+	y.Helper()
+	y.await(y.a, "("+showUpdate+" || true) | grep '"+pattern+"'")
+}
+
+func (y patchYear) writeUnits(units map[string]string) {
+	for name, text := range units {
+		for _, m := range y.Machines {
+			m.WriteFile("/etc/systemd/system/"+name+".service", text)
+		}
+	}
+}
+
+// TestSecondDayOfDaemonsWithoutChecks has an application that requires a database and a driver, and no health check for it.
+func TestSecondDayOfDaemonsWithoutChecks(t *testing.T) {
+	y := patchYear{newPatchNight(t)}
+	y.writeUnits(map[string]string{
+		"db":     "[Service]\nExecStart=/bin/sleep infinity\n" + enabled,
+		"driver": "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/test ! -e /opt/bad-driver\n",
+		"app": "[Unit]\nRequires=db.service driver.service\nAfter=db.service driver.service\n" +
+			"[Service]\nExecStart=/bin/sh -c 'test ! -e /run/old-driver && exec sleep infinity'\nRestart=always\n" + enabled,
+	})
+	y.onAll("systemctl enable --now db app")
+
+	// The package stops the database, and with it the application. On the canary, that starts only after a reboot.
+	y.publish("2", "DEBIAN/postinst", "#!/bin/sh\nsystemctl stop db; systemctl start db\n"+
+		"[ $(hostname) != a ] || touch /run/old-driver /run/reboot-required\n")
+	y.sh(y.b, startUpdate+" --wait")
+	y.onAll("systemctl is-active app")
+
+	// The driver fails at the next boot, so systemd never starts the application.
+	y.setDeadline("3s")
+	for _, m := range y.Machines {
+		publishDeb(t, m, deb{"site", "3", "", map[string]string{
+			"opt/bad-driver": "", "DEBIAN/postinst": "#!/bin/sh\ntouch /run/reboot-required\n",
+		}})
+	}
+	y.sh(y.b, "code=0; "+startUpdate+" --wait || code=$?; test $code = 3")
+	y.wantStatus("app.service has failed")
+	y.sh(y.b, hasVersion("site", 2))
+	y.sh(y.c, hasVersion("site", 2))
+
+	// The fix restarts nothing.
+	y.setDeadline("5m")
+	y.publishSite(4)
+	y.sh(y.a, "locksmithctl rollout retry --group web; "+awaitUpdate)
+	y.onAll(hasVersion("site", 4) + "; systemctl is-active app")
+}
+
+// TestSecondDayOfAnElectedServiceOnTheCanary has a version that fails only when the test says so, and nobody who moves it.
+func TestSecondDayOfAnElectedServiceOnTheCanary(t *testing.T) {
+	y := patchYear{newPatchNight(t)}
+	publish := func(version int, script string) {
+		y.publish(strconv.Itoa(version), "opt/scheduler", "#!/bin/sh\n"+script+"\n")
+	}
+	leads := func(machine string) string {
+		return "locksmithctl service list scheduler | grep '^scheduler: " + machine + " leads since'"
+	}
+
+	publish(2, "exec sleep infinity")
+	y.writeUnits(map[string]string{"scheduler": "[Service]\nExecStart=/opt/scheduler\n"})
+	y.onAll("dpkg --install " + repository + "/site_2.deb; " +
+		"coordctl credentials new scheduler-$(hostname) --lock-prefix scheduler/ --dir /etc/locksmith/services/scheduler")
+	y.sh(y.b, "systemctl enable --now lock-leader@scheduler")
+	y.await(y.b, leads("b"))
+	y.onAll("systemctl enable --now lock-leader@scheduler")
+
+	publish(3, "until test -e /run/fail; do sleep 0.2; done; exit 1")
+	y.sh(y.a, "locksmithctl policy --group web --soak 1h; "+startUpdate)
+	y.awaitStatus("1 of 3 done")
+	y.sh(y.a, leads("a")+"; touch /run/fail")
+	y.awaitStatus("scheduler has failed here")
+	y.await(y.b, leads("[bc]"))
+	y.sh(y.b, hasVersion("site", 2))
+	y.sh(y.c, hasVersion("site", 2))
+
+	publish(4, "exec sleep infinity")
+	y.sh(y.a, "locksmithctl rollout cancel --group web; "+startUpdate)
+	y.await(y.a, hasVersion("site", 4))
+	y.awaitStatus("1 of 3 done")
+	y.await(y.a, "journalctl -u locksmithd | grep -c 'taking over' | grep -x 2; "+leads("a"))
+	y.sh(y.a, "locksmithctl policy --group web --soak 1s")
+	y.await(y.b, hasVersion("site", 4))
+	y.sh(y.a, awaitUpdate+"; "+leads("a"))
+
+	y.sh(y.a, "locksmithctl policy --group web --soak 0s")
+	y.expect(y.sh(y.a, startUpdate+" --wait 2>&1"), "no canary tries the elected service scheduler")
+}

@@ -1,0 +1,112 @@
+package updater
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/reason"
+)
+
+// A canary comes out of its update as a standby of its elected services. Its soak tries their new version only if it takes them over.
+
+// TakeOver moves one more elected service of a canary with a soak to this machine. Each is moved once for an update. The agent calls it
+// whenever the undrained machine has passed its checks, and releases the slot when the results are zero. After a move, the checks
+// must begin again. A reason says why the move has to wait.
+func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List, err error) {
+	if !u.participant.AwaitsReturn() || u.participant.AwaitsReboot() || !u.participant.IsCanary() {
+		return false, nil, nil
+	}
+
+	for _, s := range u.Candidates.Shared(ctx) {
+		if slices.Contains(u.journal.TakenOver, s.Name) {
+			continue
+		}
+		if err := u.canary.ReadPolicy(ctx); err != nil {
+			return false, nil, err
+		}
+
+		switch {
+		case s.State == standby.Leading, u.hasFailedHere(s), u.isLedByUpdatedCanary(ctx, s):
+		case u.canary.Soak == 0:
+			u.participant.ReportOnStandby(s.Name)
+		case len(u.participant.WhyPaused()) > 0: // the operator may know that the new version is bad
+			return false, u.participant.WhyPaused(), nil
+		default:
+			u.move(ctx, s)
+			hasMoved = true
+		}
+		if ctx.Err() != nil {
+			return false, nil, ctx.Err()
+		}
+
+		u.journal.AddTakenOver(s.Name)
+		if hasMoved {
+			return true, nil, nil
+		}
+	}
+
+	if len(u.journal.TakenOver) > 0 && !u.participant.IsOnStandby() {
+		u.journal.SetTriedPackages(u.digestPackages(ctx))
+	}
+	return false, nil, nil
+}
+
+// move takes a service over. A refusal is a warning, whereas a service that does not work here becomes a suspect.
+func (u *Updater) move(ctx context.Context, s handover.Service) {
+	u.Log.Info("taking over an elected service for the soak", "service", s.Name)
+	moveErr := u.Candidates.TakeOver(ctx, s.Unit)
+	if moveErr == nil || ctx.Err() != nil {
+		return
+	}
+	u.Log.Warn("cannot take over an elected service", "service", s.Name, "error", moveErr)
+
+	var err error
+	s.Status, err = u.Candidates.Status(ctx, s.Unit)
+	if err == nil && (u.hasFailedHere(s) || (s.State == standby.Leading && s.IsDown)) {
+		u.addSuspect(s.Name)
+		return
+	}
+
+	u.participant.ReportOnStandby(s.Name)
+	u.participant.ReportWarning(line.Of(fmt.Sprintf("the canary could not take over %s to try it: %v", s.Name, moveErr), maxError))
+}
+
+// isLedByUpdatedCanary reports false if it cannot tell: a needless move does less harm than an untried version.
+func (u *Updater) isLedByUpdatedCanary(ctx context.Context, s handover.Service) bool {
+	if s.LeaderID == "" || s.IsDown {
+		return false
+	}
+
+	isUpdated, err := u.participant.IsUpdatedCanary(ctx, machine.Identity{ID: s.LeaderID, Hostname: s.LeaderHost})
+	u.Warn("cannot tell whether another canary runs an elected service", err)
+	return isUpdated
+}
+
+// hasUntriedServices reports whether a canary with a soak has packages with which it has not taken over its elected services,
+// as after an upgrade by hand, a cancelled rollout or a refused move.
+func (u *Updater) hasUntriedServices(ctx context.Context) bool {
+	if len(u.Candidates.Shared(ctx)) == 0 || (u.canary.KnowsSoak() && u.canary.Soak == 0) {
+		return false
+	}
+	return u.journal.TriedPackages != u.digestPackages(ctx) || len(u.suspects(ctx)) > 0
+}
+
+func (u *Updater) digestPackages(ctx context.Context) string {
+	installed, err := u.Machine.Packages(ctx)
+	u.Warn("cannot tell with which packages the elected services run", err)
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(installed, "\n"))))
+}
+
+func (u *Updater) addSuspect(name string) {
+	if names := u.journal.Packages(journal.Suspect); !slices.Contains(names, name) {
+		u.journal.SetPackages(journal.Suspect, append(names, name))
+	}
+}

@@ -1,0 +1,212 @@
+package daemons_test
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/host/daemons/daemonstest"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
+)
+
+var (
+	recordedAt  = time.Date(2020, 1, 1, 2, 0, 0, 0, time.UTC)
+	installedAt = recordedAt.Add(time.Minute)
+	judgedAt    = recordedAt.Add(2 * time.Minute)
+)
+
+// night is a machine with the enabled daemons app and db.
+type night struct {
+	*testing.T
+	daemons.Machine
+	systemd *daemonstest.Systemd
+	app, db *daemonstest.Unit
+}
+
+type step func(*night)
+
+func (s step) take(n *night) {
+	if s != nil {
+		s(n)
+	}
+}
+
+func stop(n *night)       { n.app.Stop() }
+func breakApp(n *night)   { n.app.Break() }
+func disable(n *night)    { n.app.WantedBy = nil }
+func reboot(n *night)     { n.BootID = "second" }
+func requireDB(n *night)  { n.app.Requires = []string{n.db.ID} }
+func restartDB(n *night)  { n.db.Run(installedAt) }
+func crash(n *night)      { n.app.Restart("signal", judgedAt) }
+func crashed(n *night)    { n.app.Restart("signal", recordedAt.Add(-30*time.Minute)) }
+func exitAtOnce(n *night) { n.app.AwaitRestart("success") }
+
+func listen(n *night) {
+	n.systemd.Add("app.socket").Enable()
+	n.app.Triggers = []string{"app.socket"}
+}
+
+// elect makes app an elected service, in whose election the machine has a state.
+func elect(state standby.State) step {
+	return func(n *night) {
+		dir := standbytest.NewDir(n)
+		standbytest.Start(n, dir, n.app.ID, standby.Status{State: state})
+		n.Candidates = handover.In(dir)
+		n.app.Needs = []string{"/run/lock-leader/app/leading"}
+	}
+}
+
+func all(steps ...step) step {
+	return func(n *night) {
+		for _, s := range steps {
+			s(n)
+		}
+	}
+}
+
+func TestSituations(t *testing.T) {
+	app := []string{"app.service"}
+	dead, left := daemons.Verdict{Dead: app}, daemons.Verdict{Left: app}
+
+	for name, c := range map[string]struct {
+		before, handover, drain, update, afterHooks step
+		starts                                      int
+		want                                        daemons.Verdict
+	}{
+		"stopped with its database": {update: stop, starts: 1},
+		"cannot start":              {update: breakApp, starts: 1, want: dead},
+		"dies later":                {afterHooks: stop, want: dead},
+		"loses its forked daemon":   {update: func(n *night) { n.app.Sub = "exited" }, starts: 1},
+		"waits for its restart":     {update: func(n *night) { n.app.AwaitRestart("exit-code") }, want: daemons.Verdict{Crashing: app}},
+		"crashes":                   {update: crash, want: daemons.Verdict{Crashing: app}},
+		"has just started":          {update: func(n *night) { n.app.Run(judgedAt) }, want: daemons.Verdict{Unsettled: app}},
+
+		"worker ends a batch":        {update: func(n *night) { n.app.Restart("success", judgedAt) }},
+		"worker pauses as before":    {before: exitAtOnce},
+		"exits instead of starting":  {update: exitAtOnce, want: daemons.Verdict{Restarting: app}},
+		"was flaky, and crashes":     {before: crashed, update: crash, want: daemons.Verdict{Restarting: app}},
+		"was flaky, and dies":        {before: crashed, update: breakApp, starts: 1, want: dead},
+		"was crashing already":       {before: func(n *night) { n.app.Restart("signal", recordedAt) }, update: breakApp},
+		"had failed":                 {before: breakApp},
+		"crashes with the handover":  {handover: crash, update: breakApp, starts: 1, want: dead},
+		"fails with the handover":    {handover: func(n *night) { n.app.Fail() }, starts: 1},
+		"stops with the handover":    {handover: stop},
+		"drained, and not started":   {drain: stop, want: dead},
+		"drained with a queued stop": {drain: func(n *night) { n.app.HasJob = true }, update: all(func(n *night) { n.app.HasJob = false }, stop), want: dead},
+
+		"removed":  {update: all(stop, func(n *night) { n.app.Load = "not-found" }), want: left},
+		"masked":   {update: all(breakApp, func(n *night) { n.app.Load = "masked" }), want: left},
+		"disabled": {update: all(breakApp, disable), want: left},
+
+		"not enabled, and moved away":        {before: all(disable, requireDB), update: stop, want: left},
+		"not enabled, and fails":             {before: disable, update: breakApp, want: dead},
+		"not enabled, stopped with database": {before: all(disable, requireDB), update: all(stop, restartDB), starts: 1},
+		"not enabled, restarted, exits":      {before: disable, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop, want: dead},
+		"not enabled, after a reboot":        {before: all(disable, requireDB), update: all(reboot, stop, restartDB), want: left},
+		"not enabled, its hook fails":        {before: disable, drain: stop, update: reboot, afterHooks: breakApp, want: dead},
+		"enabled through another unit": {
+			before: func(n *night) { n.app.WantedBy = []string{n.db.ID} }, update: all(reboot, stop), starts: 1,
+		},
+
+		"idle after the update": {before: all(disable, listen), update: all(reboot, stop), starts: 1},
+		"idle later":            {before: listen, afterHooks: stop},
+		"loses its socket":      {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
+
+		"job of a timer":   {before: func(n *night) { n.app.Triggers = []string{"app.timer"} }, update: breakApp},
+		"from systemd-run": {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
+		"job under a lock": {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
+		"login":            {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
+
+		"elected, and fails here":   {before: elect(standby.BackingOff), update: breakApp, want: dead},
+		"elected, and runs nowhere": {before: all(disable, elect(standby.Leading)), update: all(reboot, stop), want: dead},
+		"elected, and stands by":    {before: elect(standby.Ready), update: stop},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			c.before.take(n)
+			list := must.Get(n.Record(t.Context(), nil, recordedAt))
+			c.handover.take(n)
+			list = must.Get(n.NoteHandover(t.Context(), list, recordedAt))
+			c.drain.take(n)
+			must.Succeed(n.NoteDrain(t.Context(), list))
+
+			c.update.take(n)
+			must.Get(n.Start(t.Context(), list))
+			c.afterHooks.take(n)
+			must.Get(n.Start(t.Context(), list))
+
+			got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt))
+			if !reflect.DeepEqual(got, c.want) || len(n.systemd.Started) != c.starts {
+				t.Errorf("the verdict is %+v after the starts %q, want %+v after %d", got, n.systemd.Started, c.want, c.starts)
+			}
+		})
+	}
+}
+
+func newNight(t *testing.T) *night {
+	systemd := &daemonstest.Systemd{}
+	return &night{
+		T:       t,
+		Machine: daemons.Machine{Systemd: systemd, BootID: "first"},
+		systemd: systemd,
+		app:     systemd.Add("app.service").Enable(),
+		db:      systemd.Add("db.service").Enable(),
+	}
+}
+
+// drainDB records the daemons, and stops db with a hook.
+func (n *night) drainDB() daemons.List {
+	list := must.Get(n.Record(n.Context(), nil, recordedAt))
+	n.IsDrained = true
+	n.db.Stop()
+	must.Succeed(n.NoteDrain(n.Context(), list))
+	return list
+}
+
+func TestStartsAroundTheHooks(t *testing.T) {
+	for name, c := range map[string]struct {
+		dependency                step
+		startsDrained, startsEver int
+	}{
+		"a start would undo the drain":          {requireDB, 0, 1},
+		"it needs the database, without a word": {nil, 1, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			c.dependency.take(n)
+			list := n.drainDB()
+			n.app.Break()
+
+			for _, want := range []int{c.startsDrained, c.startsEver} {
+				must.Get(n.Start(t.Context(), list))
+				must.Get(n.Start(t.Context(), list))
+				if got := n.systemd.Started; len(got) != want || slices.Contains(got, n.db.ID) {
+					t.Fatalf("the starts are %q, want %d of app", got, want)
+				}
+				n.IsDrained = false
+			}
+		})
+	}
+}
+
+func TestRecordOnADrainedMachine(t *testing.T) {
+	n := newNight(t)
+	list := n.drainDB()
+	page := n.systemd.Add("maintenance-page.service")
+	n.app.AwaitRestart("success")
+
+	list = must.Get(n.Record(t.Context(), list, installedAt))
+	must.Succeed(n.NoteDrain(t.Context(), list))
+	page.Fail()
+	must.Get(n.Start(t.Context(), list))
+
+	want := daemons.Verdict{Dead: []string{n.db.ID}, Restarting: []string{n.app.ID}}
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !reflect.DeepEqual(got, want) || len(n.systemd.Started) > 0 {
+		t.Errorf("the verdict is %+v after the starts %q, want %+v after none", got, n.systemd.Started, want)
+	}
+}

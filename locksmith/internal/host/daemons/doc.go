@@ -1,0 +1,10 @@
+// Package daemons keeps the rule that what ran before an update runs after it.
+//
+// A daemon is a service that is meant to keep running, unlike a job. An update takes these steps with one [List]:
+//
+//	Record ──► handover ──► NoteHandover ──► drain ──► NoteDrain ──► install ──► AddNew
+//	       ──► reboot, if any ──► Start ──► undrain ──► Judge, again and again
+//
+// The caller saves the list, and gives it to the next Record. So a daemon that an update has broken counts against the next update too.
+// Package unitstate says what the state of one unit means.
+package daemons

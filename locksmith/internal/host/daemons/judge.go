@@ -1,0 +1,164 @@
+package daemons
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+)
+
+const (
+	// SettleTime is how long a daemon must run after its start until that counts. Type=simple is active even if it exits at once.
+	SettleTime = 5 * time.Second
+	// minRun tells a daemon that exits with 0 instead of starting from one that has done some work.
+	minRun = time.Second
+)
+
+// Verdict names the daemons of a list that are not known to work.
+type Verdict struct {
+	Dead     []string // they are down, and systemd does not start them again
+	Crashing []string // they have crashed, and systemd restarts them
+	// Restarting daemons may do so by habit: they are flaky and have crashed, or have exited with 0 right after their start.
+	Restarting []string
+	Unsettled  []string // they start or stop, or have run for less than SettleTime
+	Left       []string // they are down, and need not run anymore
+}
+
+// Failing returns the daemons that are worse off than before the update.
+func (v Verdict) Failing() []string { return slices.Concat(v.Dead, v.Crashing) }
+
+// Judge looks at each daemon of a list once. A crash counts if the daemon has come back from it later than since.
+func (m Machine) Judge(ctx context.Context, list List, since, now time.Time) (Verdict, error) {
+	var v Verdict
+	for i := range list {
+		if err := m.judge(ctx, &v, &list[i], since, now); err != nil {
+			return Verdict{}, err
+		}
+	}
+	return v, nil
+}
+
+// judge adds one daemon to a verdict, unless it works.
+func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now time.Time) error {
+	if d.IsBroken {
+		return nil
+	}
+
+	c, err := m.read(ctx, d.Name)
+	if err != nil {
+		return err
+	}
+
+	isDead, err := m.isDead(ctx, c)
+	if err != nil {
+		return err
+	}
+
+	var group *[]string
+	switch hasCrashed := m.hasCrashed(ctx, c, since); {
+	case isDead:
+		group = &v.Dead
+	case hasCrashed && !d.IsFlaky:
+		group = &v.Crashing
+	case hasCrashed, !d.IsWorker && unitstate.Of(c) == unitstate.Pausing && c.LastRun < minRun:
+		group = &v.Restarting
+	case isUnsettled(c, now):
+		group = &v.Unsettled
+	default:
+		return nil
+	}
+
+	if (d.IsElected || isGated(c)) && m.runsElsewhere(ctx, d.Name) {
+		return nil
+	}
+
+	hasLeft, err := m.hasLeft(ctx, d, c)
+	if err != nil {
+		return err
+	}
+
+	if !hasLeft {
+		*group = append(*group, d.Name)
+	} else if isDead {
+		v.Left = append(v.Left, d.Name)
+	}
+	return nil
+}
+
+// HasFailed reports whether a service that is no job has failed, or has crashed as for Judge. It is for the units of an elected
+// service, which stop whenever the service moves.
+func (m Machine) HasFailed(ctx context.Context, name string, since time.Time) (bool, error) {
+	c, err := m.read(ctx, name)
+	if err != nil || c.IsJob() {
+		return false, err
+	}
+	return unitstate.Of(c) == unitstate.Failed || m.hasCrashed(ctx, c, since), nil
+}
+
+// isDown reports whether a daemon in this state has no process, and gets none by itself.
+func isDown(state unitstate.State) bool {
+	return state == unitstate.Failed || state == unitstate.Stopped || state == unitstate.Exited
+}
+
+// isDead is isDown, and also holds for an idle daemon whose sockets are all down.
+func (m Machine) isDead(ctx context.Context, c *bus.Component) (bool, error) {
+	state := unitstate.Of(c)
+	if state != unitstate.Idle || c.BusName != "" || c.StopsWhenUnneeded {
+		return isDown(state), nil
+	}
+
+	listens, err := m.hasAny(ctx, c.Triggers, func(trigger *bus.Component) bool { return !trigger.IsDown() })
+	return !listens, err
+}
+
+// isUnsettled leaves out a daemon that systemd has restarted, because a worker may never run for long.
+func isUnsettled(c *bus.Component, now time.Time) bool {
+	if c.Restarts > 0 {
+		return false
+	}
+
+	state := unitstate.Of(c)
+	isYoung := state == unitstate.Running && now.Sub(c.ActiveSince).Abs() < SettleTime
+	return isYoung || state == unitstate.Starting || state == unitstate.Stopping
+}
+
+// hasCrashed reports whether a service has yet to come back from a crash, or has done so later than since. With Restart=, a daemon
+// that keeps crashing is running at almost any moment.
+func (m Machine) hasCrashed(ctx context.Context, c *bus.Component, since time.Time) bool {
+	state := unitstate.Of(c)
+	isRecent := state == unitstate.Starting || (state == unitstate.Running && c.ActiveSince.After(since))
+	if c.Restarts > 0 && isRecent {
+		return !unitstate.IsEndByDesign(c, m.Systemd.LastResult(ctx, c.ID))
+	}
+	return state == unitstate.Crashed
+}
+
+// runsElsewhere reports whether this machine stands by for an elected service, or takes no part in its election.
+func (m Machine) runsElsewhere(ctx context.Context, name string) bool {
+	status, err := m.Candidates.Status(ctx, name)
+	return errors.Is(err, standby.ErrNoCandidate) || (err == nil && status.IsStandby())
+}
+
+// hasLeft reports whether a daemon is no longer meant to run on this machine.
+func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
+	if c.Load == "not-found" || c.Load == "masked" {
+		return true, nil
+	}
+	if isGated(c) {
+		return false, nil
+	}
+
+	startsAtBoot, err := m.startsAtBoot(ctx, c)
+	if err != nil || startsAtBoot {
+		return false, err
+	}
+
+	// A daemon that was never enabled may end cleanly, or with the boot. It counts again once something has started it.
+	hasEnded := c.Active == "inactive" && d.RestartedIn != m.BootID
+	isDisabled := d.StartsAtBoot
+	return isDisabled || hasEnded, nil
+}

@@ -1,0 +1,216 @@
+package daemons
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+)
+
+const (
+	crashLoopTime = time.Minute // a daemon that has crashed so shortly before an update is broken already
+	flakyTime     = time.Hour   // one that has crashed so shortly before an update is flaky
+)
+
+// List has the daemons that must run after an update. It is saved as JSON, and another release may read it.
+type List []Daemon
+
+// Daemon is a service that ran before an update.
+type Daemon struct {
+	Name       string    `json:"name"`
+	RecordedAt time.Time `json:"recorded_at"`
+	BootID     string    `json:"boot_id"` // in which it was recorded
+
+	// These say how it was then.
+
+	StartsAtBoot bool `json:"starts_at_boot,omitempty"`
+	IsElected    bool `json:"elected,omitempty"` // only lock-leader@ or lock-timer@ may start it
+	IsBroken     bool `json:"broken,omitempty"`  // it had failed or was crashing, so it is neither started nor judged
+	IsFlaky      bool `json:"flaky,omitempty"`   // it crashed now and then
+	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
+
+	// IsDrained says that the drain stops the daemon. From Record until NoteDrain, that is assumed.
+	IsDrained bool `json:"drained,omitempty"`
+	// StartedIn is the phase in which Start has dealt with the daemon since the last Record: see [Machine.phase].
+	StartedIn string `json:"started_in,omitempty"`
+	// RestartedIn is the boot in which the daemon is known to have been started since it was recorded.
+	RestartedIn string `json:"restarted_in,omitempty"`
+}
+
+func (l List) index(name string) int {
+	return slices.IndexFunc(l, func(d Daemon) bool { return d.Name == name })
+}
+
+// Has reports whether a service is on the list.
+func (l List) Has(name string) bool { return l.index(name) >= 0 }
+
+// Machine has the daemons of one boot.
+type Machine struct {
+	Systemd    Systemd
+	Candidates handover.Candidates
+	BootID     string
+	// IsDrained says that the hooks before an update have run, and those after it have not.
+	IsDrained bool
+}
+
+// Record returns the daemons of the machine, and those of an earlier list that have not passed.
+func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List, error) {
+	list, err := m.Unpassed(ctx, earlier, now)
+	if err != nil {
+		return nil, err
+	}
+	for i := range list {
+		list[i].StartedIn = ""
+	}
+
+	err = m.eachDaemon(ctx, now, func(d Daemon, c *bus.Component) {
+		state := unitstate.Of(c)
+		if i := list.index(d.Name); i >= 0 {
+			list[i].IsDrained = list[i].IsDrained || state != unitstate.Failed
+			return
+		}
+
+		// What has begun to run on a drained machine may be part of the drain, such as a maintenance page.
+		if m.IsDrained && !d.StartsAtBoot && !earlier.Has(d.Name) {
+			return
+		}
+
+		runs := state == unitstate.Running || state == unitstate.Pausing
+		d.IsBroken = !runs || m.hasCrashed(ctx, c, now.Add(-crashLoopTime))
+		d.IsFlaky = m.hasCrashed(ctx, c, now.Add(-flakyTime))
+		d.IsWorker = c.Restarts > 0 || state == unitstate.Pausing
+		d.IsDrained = true
+		list = append(list, d)
+	})
+	return list, err
+}
+
+// AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
+func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
+	err := m.eachDaemon(ctx, now, func(d Daemon, _ *bus.Component) {
+		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
+			d.IsWorker = true // nothing is known about its habits
+			list = append(list, d)
+		}
+	})
+	return list, err
+}
+
+// eachDaemon visits the daemons that run, start or have failed.
+func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemon, *bus.Component)) error {
+	names, err := m.Systemd.ServicesIn(ctx, "running", "reloading", "activating", "failed")
+	if err != nil {
+		return fmt.Errorf("list the services: %w", err)
+	}
+
+	slices.Sort(names)
+	for _, name := range names {
+		if strings.HasPrefix(name, "lock-") { // our own units also fail when the store does
+			continue
+		}
+
+		c, err := m.read(ctx, name)
+		if err != nil {
+			return err
+		}
+
+		startsAtBoot, err := m.startsAtBoot(ctx, c)
+		if err != nil {
+			return err
+		}
+
+		isDaemon, err := m.isDaemon(ctx, c, startsAtBoot)
+		if err != nil {
+			return err
+		}
+		if isDaemon {
+			visit(Daemon{Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: startsAtBoot, IsElected: isGated(c)}, c)
+		}
+	}
+	return nil
+}
+
+// NoteHandover returns a list without the daemons that have moved to another machine since they were recorded at a time:
+// elected services, and what stops with them.
+func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Time) (List, error) {
+	var rest List
+	for _, d := range list {
+		c, err := m.read(ctx, d.Name)
+		if err != nil {
+			return nil, err
+		}
+
+		state := unitstate.Of(c)
+		if state == unitstate.Stopped && d.RecordedAt.Equal(recordedAt) {
+			continue
+		}
+		if state == unitstate.Failed && d.RecordedAt.Equal(recordedAt) { // a client has not survived the move
+			d.IsDrained = false
+		}
+		rest = append(rest, d)
+	}
+	return rest, nil
+}
+
+// NoteDrain finds out which daemons of a list have outlasted the drain.
+func (m Machine) NoteDrain(ctx context.Context, list List) error {
+	for i := range list {
+		c, err := m.read(ctx, list[i].Name)
+		if err != nil {
+			return err
+		}
+
+		state := unitstate.Of(c)
+		runs := state == unitstate.Running && !c.HasJob // the job may be a stop
+		if runs || state == unitstate.Pausing || state == unitstate.Crashed {
+			list[i].IsDrained = false
+		}
+	}
+	return nil
+}
+
+// Review is Judge for a list whose update is over. A crash counts for as long as the next Record would take it for a habit.
+func (m Machine) Review(ctx context.Context, list List, now time.Time) (Verdict, error) {
+	return m.Judge(ctx, list, now.Add(-flakyTime), now)
+}
+
+// Unpassed returns the daemons of a list that must still run, and that Review does not find working.
+func (m Machine) Unpassed(ctx context.Context, list List, now time.Time) (List, error) {
+	v, err := m.Review(ctx, list, now)
+	if err != nil {
+		return nil, err
+	}
+
+	names := slices.Concat(v.Failing(), v.Restarting, v.Unsettled)
+	return slices.DeleteFunc(slices.Clone(list), func(d Daemon) bool { return !slices.Contains(names, d.Name) }), nil
+}
+
+// Warnings names the services that do not run after an update, and do not count against it.
+func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnings []string) {
+	verdict, err := m.Judge(ctx, list, now, now)
+	if err != nil {
+		return []string{"cannot tell which services run: " + err.Error()}
+	}
+	if len(verdict.Left) > 0 {
+		warnings = append(warnings, "services that are not enabled have ended with the update: "+strings.Join(verdict.Left, ", "))
+	}
+
+	failed, err := m.Systemd.ServicesIn(ctx, "failed")
+	if err != nil {
+		return append(warnings, "cannot list the failed services: "+err.Error())
+	}
+
+	slices.Sort(failed)
+	failed = slices.DeleteFunc(failed, func(name string) bool {
+		return strings.HasPrefix(name, "locksmith-") || slices.Contains(verdict.Left, name)
+	})
+	if len(failed) > 0 {
+		warnings = append(warnings, "failed services have not tried the update: "+strings.Join(failed, ", "))
+	}
+	return warnings
+}

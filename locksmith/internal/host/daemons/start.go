@@ -1,0 +1,121 @@
+package daemons
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+)
+
+// Start starts the daemons that are down, each once, and notes that in the list. It returns their names, and does not wait for them.
+// It starts neither what the drain has stopped nor an elected service. Call it again for those that must wait.
+func (m Machine) Start(ctx context.Context, list List) (started []string, failed error) {
+	phase := m.phase(list)
+	for i := range list {
+		d := &list[i]
+		c, err := m.read(ctx, d.Name)
+		if err != nil {
+			return started, errors.Join(failed, err)
+		}
+
+		if c.IsActive() && c.ActiveSince.After(d.RecordedAt) {
+			d.RestartedIn = m.BootID
+		}
+		if d.IsBroken || d.IsDrained || isGated(c) || d.StartedIn == phase {
+			continue
+		}
+
+		action, err := m.choose(ctx, d, c, list)
+		if err != nil {
+			return started, errors.Join(failed, err)
+		}
+		if action != postpone {
+			d.StartedIn = phase
+		}
+		if action != startNow {
+			continue
+		}
+
+		d.RestartedIn = m.BootID
+		if err := m.start(ctx, c); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("start %s: %w", d.Name, err))
+			continue
+		}
+		started = append(started, d.Name)
+	}
+	return started, failed
+}
+
+// phase names the time in which a daemon is started once. That is a boot, but a start does not count while the drain keeps another
+// daemon stopped: the first may need the second without saying so.
+func (m Machine) phase(list List) string {
+	if m.IsDrained && slices.ContainsFunc(list, func(d Daemon) bool { return d.IsDrained && !d.IsBroken }) {
+		return m.BootID + " drained"
+	}
+	return m.BootID
+}
+
+// action is what Start does with a daemon.
+type action int
+
+const (
+	leaveAlone action = iota
+	postpone
+	startNow
+)
+
+func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list List) (action, error) {
+	state := unitstate.Of(c)
+	if state == unitstate.Starting || state == unitstate.Stopping {
+		return postpone, nil
+	}
+
+	// Nobody may call an idle daemon in the soak, so only a start tries its new version.
+	isIdle := state == unitstate.Idle && !c.StopsWhenUnneeded
+	if c.Load != "loaded" || (!isDown(state) && !isIdle) {
+		return leaveAlone, nil
+	}
+
+	mayStart, err := m.mayStart(ctx, d, c)
+	if err != nil || !mayStart {
+		return leaveAlone, err
+	}
+
+	if m.IsDrained {
+		mustWait, err := m.pullsInDrained(ctx, c, list)
+		if err != nil || mustWait {
+			return postpone, err
+		}
+	}
+	return startNow, nil
+}
+
+// mayStart is careful with a daemon that is not enabled. A cluster manager may have moved it to another machine, or its work
+// may be done. So it is started only if the update is known to have ended it.
+func (m Machine) mayStart(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
+	startsAtBoot, err := m.startsAtBoot(ctx, c)
+	if err != nil || startsAtBoot {
+		return startsAtBoot, err
+	}
+
+	switch state := unitstate.Of(c); {
+	case d.StartsAtBoot: // somebody has disabled it
+		return false, nil
+	case d.BootID != m.BootID && state != unitstate.Failed:
+		return false, nil
+	case state == unitstate.Idle, state == unitstate.Failed && c.FileState == "static":
+		return true, nil
+	default:
+		return m.hasRestartedRequirement(ctx, c, d.RecordedAt)
+	}
+}
+
+func (m Machine) start(ctx context.Context, c *bus.Component) error {
+	if unitstate.Of(c) == unitstate.Exited { // systemd does not start an active unit
+		return m.Systemd.QueueRestart(ctx, c.ID)
+	}
+	return m.Systemd.Start(ctx, c.ID)
+}

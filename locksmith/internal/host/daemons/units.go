@@ -1,0 +1,146 @@
+package daemons
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
+)
+
+// This file tells what kind of service a unit is, and what starts it.
+
+func (m Machine) read(ctx context.Context, name string) (*bus.Component, error) {
+	c, err := m.Systemd.Component(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("state of %s: %w", name, err)
+	}
+	return &c, nil
+}
+
+// IsJob reports whether the work of a service ends by itself, or runs under a lock.
+func (m Machine) IsJob(ctx context.Context, name string) (bool, error) {
+	c, err := m.read(ctx, name)
+	if err != nil {
+		return false, err
+	}
+
+	if c.IsJob() || c.IsTransient {
+		return true, nil
+	}
+	return m.usesLock(ctx, c)
+}
+
+// isDaemon reports whether a service is neither a job nor a session. One that runs under a lock is a daemon if the boot starts it.
+func (m Machine) isDaemon(ctx context.Context, c *bus.Component, startsAtBoot bool) (bool, error) {
+	if c.IsJob() || c.IsTransient || isSession(c) {
+		return false, nil
+	}
+	if startsAtBoot {
+		return true, nil
+	}
+
+	usesLock, err := m.usesLock(ctx, c)
+	return !usesLock, err
+}
+
+// isSession reports whether a service ends with a login or with a connection.
+func isSession(c *bus.Component) bool {
+	hasSocket := slices.ContainsFunc(c.Triggers, func(unit string) bool { return strings.HasSuffix(unit, ".socket") })
+	return strings.HasPrefix(c.ID, "user@") || (hasSocket && strings.Contains(c.ID, "@") && !c.IsWanted())
+}
+
+func (m Machine) usesLock(ctx context.Context, c *bus.Component) (bool, error) {
+	if c.Cgroup == "" {
+		return false, nil
+	}
+
+	processes, err := m.Systemd.Processes(ctx, c.ID)
+	if err != nil {
+		return false, fmt.Errorf("processes of %s: %w", c.ID, err)
+	}
+
+	return slices.ContainsFunc(processes, func(p bus.Process) bool {
+		program, _, _ := strings.Cut(p.Command, " ")
+		return slices.Contains([]string{"coordctl", "locksmithctl"}, filepath.Base(program))
+	}), nil
+}
+
+// isGated reports whether a unit starts only with the permit of lock-leader@ or lock-timer@.
+func isGated(c *bus.Component) bool {
+	return slices.ContainsFunc(c.Needs, func(path string) bool { return strings.HasPrefix(path, standby.Dir("").Of("")+"/") })
+}
+
+// startsAtBoot reports whether a target of this boot or a device pulls a service in, also through other units.
+func (m Machine) startsAtBoot(ctx context.Context, service *bus.Component) (bool, error) {
+	starters := func(c *bus.Component) []string {
+		return slices.Concat(c.WantedBy, c.RequiredBy, c.BoundBy, c.UpheldBy, c.Triggers)
+	}
+
+	return m.reaches(ctx, service, starters, func(c *bus.Component) bool {
+		isTarget := strings.HasSuffix(c.ID, ".target") && !c.IsDown()
+		// multi-user.target is down if the update has broken a unit that it requires.
+		return isTarget || c.ID == "multi-user.target" || strings.HasSuffix(c.ID, ".device")
+	})
+}
+
+// pullsInDrained reports whether the start of a service would start a daemon that the drain has stopped.
+func (m Machine) pullsInDrained(ctx context.Context, service *bus.Component, list List) (bool, error) {
+	dependencies := func(c *bus.Component) []string {
+		return slices.Concat(c.Wants, c.Requires, c.BindsTo, c.Upholds)
+	}
+
+	return m.reaches(ctx, service, dependencies, func(c *bus.Component) bool {
+		i := list.index(c.ID)
+		return i >= 0 && list[i].IsDrained && !list[i].IsBroken && c.IsDown()
+	})
+}
+
+// hasRestartedRequirement reports whether a service has stopped with another one, which has been started since a time.
+func (m Machine) hasRestartedRequirement(ctx context.Context, service *bus.Component, since time.Time) (bool, error) {
+	requirements := func(c *bus.Component) []string { return slices.Concat(c.Requires, c.BindsTo, c.PartOf) }
+
+	return m.reaches(ctx, service, requirements, func(c *bus.Component) bool {
+		return strings.HasSuffix(c.ID, ".service") && !c.IsDown() && c.ActiveSince.After(since)
+	})
+}
+
+// hasAny reports whether one of the units meets a condition.
+func (m Machine) hasAny(ctx context.Context, names []string, isMet func(*bus.Component) bool) (bool, error) {
+	for _, name := range names {
+		c, err := m.read(ctx, name)
+		if err != nil {
+			return false, err
+		}
+		if isMet(c) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// reaches reports whether a chain of relations leads from a unit to another one that meets a condition.
+func (m Machine) reaches(ctx context.Context, from *bus.Component, next func(*bus.Component) []string, isGoal func(*bus.Component) bool) (bool, error) {
+	seen := map[string]bool{from.ID: true}
+	for queue := next(from); len(queue) > 0; queue = queue[1:] {
+		name := queue[0]
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+
+		c, err := m.read(ctx, name)
+		if err != nil {
+			return false, err
+		}
+		if isGoal(c) {
+			return true, nil
+		}
+		queue = append(queue, next(c)...)
+	}
+	return false, nil
+}
