@@ -48,7 +48,8 @@ type aptVerb []string
 var (
 	distUpgrade = aptVerb{"dist-upgrade"}
 	// safeUpgrade leaves out the updates that need a removal, for which distUpgrade refuses the whole upgrade.
-	safeUpgrade = aptVerb{"--with-new-pkgs", "upgrade"}
+	// The names of packages may follow, which it then prefers.
+	safeUpgrade = aptVerb{"--with-new-pkgs", "--only-upgrade", "upgrade"}
 )
 
 func (a *apt) upgradeCommand(verb aptVerb, in index, args ...string) []string {
@@ -127,10 +128,38 @@ func findPackages(pattern *regexp.Regexp, text string) []pkg {
 }
 
 func (a *apt) resolve(ctx context.Context, in index) (plan, error) {
+	p, _, err := a.solve(ctx, in)
+	return p, err
+}
+
+// solve returns a plan that leaves out only what cannot be installed, and the verb that carries it out.
+func (a *apt) solve(ctx context.Context, in index) (plan, aptVerb, error) {
 	verb, out, err := a.simulate(ctx, in)
 	if err != nil {
-		return plan{}, err
+		return plan{}, nil, err
 	}
+
+	p, err := a.planOf(ctx, verb, in, out)
+	if err != nil || slices.Equal(verb, distUpgrade) {
+		return p, verb, err
+	}
+
+	// Of an update and an installed package that it conflicts with, apt leaves out both. The second may have a fix of its own.
+	for _, left := range p.uninstallable {
+		wider := slices.Concat(verb, aptVerb{left.Name})
+		out, err := a.query(ctx, a.upgradeCommand(wider, in, "--simulate")...)
+		if install := findPackages(aptInstalls, out); err == nil && len(without(p.install, install)) == 0 {
+			verb = wider
+			p.install = install
+		}
+	}
+
+	p.uninstallable = without(p.uninstallable, p.install)
+	return p, verb, nil
+}
+
+// planOf reads the output of a dry run, and finds out why that leaves out the other updates.
+func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (plan, error) {
 	p := plan{install: findPackages(aptInstalls, out)}
 	removed := findPackages(aptRemoves, out) // the operator's options can allow that
 
@@ -175,7 +204,7 @@ func (a *apt) upgradable(ctx context.Context, in index) ([]pkg, error) {
 
 // download takes no lock: it writes only to the record, and must not keep the operator from using apt.
 func (a *apt) download(ctx context.Context, in index) error {
-	verb, _, err := a.simulate(ctx, in)
+	_, verb, err := a.solve(ctx, in)
 	if err != nil {
 		return err
 	}
@@ -206,7 +235,7 @@ func (a *apt) repair(ctx context.Context) error {
 }
 
 func (a *apt) upgrade(ctx context.Context, in index) error {
-	verb, _, err := a.simulate(ctx, in)
+	_, verb, err := a.solve(ctx, in)
 	if err != nil {
 		verb = distUpgrade // the real run may get further with a half-installed package, or else says why not
 	}
