@@ -99,6 +99,9 @@ func TestSituations(t *testing.T) {
 		"drained, and not started":   {drain: stop, want: dead},
 		"drained with a queued stop": {drain: func(n *night) { n.app.HasJob = true }, update: all(func(n *night) { n.app.HasJob = false }, stop), want: dead},
 
+		"new, and fails":    {before: stop, update: breakApp, starts: 1, want: dead},
+		"new, and finishes": {before: stop, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop},
+
 		"removed":  {update: all(stop, func(n *night) { n.app.Load = "not-found" }), want: left},
 		"masked":   {update: all(breakApp, func(n *night) { n.app.Load = "masked" }), want: left},
 		"disabled": {update: all(breakApp, disable), want: left},
@@ -136,6 +139,7 @@ func TestSituations(t *testing.T) {
 			must.Succeed(n.NoteDrain(t.Context(), list))
 
 			c.update.take(n)
+			list = must.Get(n.AddNew(t.Context(), list, installedAt))
 			must.Get(n.Start(t.Context(), list))
 			c.afterHooks.take(n)
 			must.Get(n.Start(t.Context(), list))

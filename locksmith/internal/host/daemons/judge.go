@@ -53,6 +53,10 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		return err
 	}
 
+	if d.mayHaveFinished(c) {
+		return nil
+	}
+
 	isDead, err := m.isDead(ctx, c)
 	if err != nil {
 		return err
@@ -97,6 +101,12 @@ func (m Machine) HasFailed(ctx context.Context, name string, since time.Time) (b
 		return false, err
 	}
 	return unitstate.Of(c) == unitstate.Failed || m.hasCrashed(ctx, c, since), nil
+}
+
+// mayHaveFinished reports whether a service has ended cleanly, and was never seen to be a daemon before the update.
+func (d *Daemon) mayHaveFinished(c *bus.Component) bool {
+	state := unitstate.Of(c)
+	return d.IsNew && (state == unitstate.Stopped || state == unitstate.Exited || state == unitstate.Pausing)
 }
 
 // isDown reports whether a daemon in this state has no process, and gets none by itself.

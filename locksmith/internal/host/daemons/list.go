@@ -33,6 +33,7 @@ type Daemon struct {
 	IsBroken     bool `json:"broken,omitempty"`  // it had failed or was crashing, so it is neither started nor judged
 	IsFlaky      bool `json:"flaky,omitempty"`   // it crashed now and then
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
+	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 
 	// IsDrained says that the drain stops the daemon. From Record until NoteDrain, that is assumed.
 	IsDrained bool `json:"drained,omitempty"`
@@ -94,7 +95,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
 	err := m.eachDaemon(ctx, now, func(d Daemon, _ *bus.Component) {
 		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
-			d.IsWorker = true // nothing is known about its habits
+			d.IsNew = true
 			list = append(list, d)
 		}
 	})

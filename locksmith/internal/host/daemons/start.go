@@ -75,7 +75,7 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list L
 
 	// Nobody may call an idle daemon in the soak, so only a start tries its new version.
 	isIdle := state == unitstate.Idle && !c.StopsWhenUnneeded
-	if c.Load != "loaded" || (!isDown(state) && !isIdle) {
+	if c.Load != "loaded" || d.mayHaveFinished(c) || (!isDown(state) && !isIdle) {
 		return leaveAlone, nil
 	}
 
