@@ -98,6 +98,29 @@ func TestCanaryLeavesTheServiceToAnUpdatedCanary(t *testing.T) {
 	}
 }
 
+func TestLaterStageNamesAServiceThatNoCanaryRuns(t *testing.T) {
+	for leaderID, warnings := range map[string]int{"first": 0, "two": 1} {
+		t.Run(leaderID, func(t *testing.T) {
+			withElectedService(t, func(w *leader) {
+				w.setPolicy(func(p *slots.Policy) { p.SoakSeconds = 0 })
+				w.stage = 1
+				w.allowUpdates()
+				first := w.peer("first", 0).allowUpdates()
+				r := first.updating()
+				first.endUpdate("")
+
+				w.become(standby.Status{State: standby.Ready, LeaderID: leaderID, LeaderHost: leaderID})
+				w.prepareAfter(time.Minute)
+				w.installs(r, "site 2")
+				w.tookOver(0)
+				if got := w.reported(r, rollout.Done, "").Update.Warnings; len(got) != warnings {
+					t.Errorf("the warnings are %q", got)
+				}
+			})
+		})
+	}
+}
+
 func TestRefusedMoveIsAWarningAndTheNextRolloutRepeatsIt(t *testing.T) {
 	withElectedService(t, func(w *leader) {
 		w.candidate.Set(func(s *standbytest.State) { s.TakeOverErr = errors.New("b keeps the service") })

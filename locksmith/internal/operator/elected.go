@@ -18,8 +18,8 @@ func (a *Actions) electedWarnings(ctx context.Context, v *rollout.View, fleet *s
 	}
 
 	services, err := recipes.ListServices(ctx, a.Reports.Client())
-	if err != nil {
-		return []string{"cannot tell whether a canary tries each elected service: " + err.Error()}
+	if err != nil { // the role operator may not read elections; the agents warn too, but only after their updates
+		return nil
 	}
 	return untriedServices(v, services, fleet.Rules(v.Group).Group.SoakSeconds > 0)
 }
@@ -31,7 +31,7 @@ func untriedServices(v *rollout.View, services []recipes.Service, hasSoak bool) 
 		for _, c := range s.Candidates {
 			if m := participants.Get(machine.Identity{ID: c.MachineID, Hostname: c.Host}); m != nil {
 				updated++
-				hasCanary = hasCanary || (v.IsCanary(&m.Target) && m.Stage < v.LastStage)
+				hasCanary = hasCanary || v.GoesFirst(&m.Target)
 			}
 		}
 

@@ -24,6 +24,9 @@ func (s *Store) retries(id string) string { return s.reports(id) + "retries/" }
 // IsCanary reports whether a machine is among the first to get the packages of an update.
 func (r *Rollout) IsCanary(t *Target) bool { return r.Update && t.Stage == r.FirstStage }
 
+// GoesFirst reports whether a machine is a canary for which a later stage waits.
+func (r *Rollout) GoesFirst(t *Target) bool { return r.IsCanary(t) && t.Stage < r.LastStage }
+
 // putRetry returns the write, if any, by which the pending machines follow the current attempt of a machine.
 func (s *Store) putRetry(r *Rollout, t *Target) []clientv3.Op {
 	if !r.IsCanary(t) || t.Attempt == 1 {

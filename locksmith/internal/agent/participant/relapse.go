@@ -54,9 +54,7 @@ func (p *Participant) SoakingSince() time.Time {
 // IsCanary reports whether the machine was in the first of several stages in its last update.
 func (p *Participant) IsCanary() bool { return p.lastUpdate().isCanary() }
 
-func (t *task) isCanary() bool {
-	return t.Target.Stage == t.Rollout.FirstStage && t.Target.Stage < t.Rollout.LastStage
-}
+func (t *task) isCanary() bool { return t.Rollout.GoesFirst(&t.Target) }
 
 // IsUpdatedCanary reports whether a machine is a canary in the rollout of this machine's last update, and has installed its update.
 func (p *Participant) IsUpdatedCanary(ctx context.Context, other machine.Identity) (isUpdated bool, err error) {
@@ -67,7 +65,7 @@ func (p *Participant) IsUpdatedCanary(ctx context.Context, other machine.Identit
 		}
 
 		m := v.Participants().Get(other)
-		isUpdated = m != nil && v.IsCanary(&m.Target) && m.Progress.Update.Result == rollout.UpdateSucceeded
+		isUpdated = m != nil && v.GoesFirst(&m.Target) && m.Progress.Update.Result == rollout.UpdateSucceeded
 		return nil
 	})
 	return isUpdated, err

@@ -21,7 +21,11 @@ import (
 // whenever the undrained machine has passed its checks, and releases the slot when the results are zero. After a move, the checks
 // must begin again. A reason says why the move has to wait.
 func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List, err error) {
-	if !u.participant.AwaitsReturn() || u.participant.AwaitsReboot() || !u.participant.IsCanary() {
+	if !u.participant.AwaitsReturn() || u.participant.AwaitsReboot() {
+		return false, nil, nil
+	}
+	if !u.participant.IsCanary() {
+		u.warnOfUntried(ctx)
 		return false, nil, nil
 	}
 
@@ -57,6 +61,15 @@ func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List
 		u.journal.SetTriedPackages(u.digestPackages(ctx))
 	}
 	return false, nil, nil
+}
+
+// warnOfUntried names the elected services that this machine has updated although no canary runs them.
+func (u *Updater) warnOfUntried(ctx context.Context) {
+	for _, s := range u.Candidates.Shared(ctx) {
+		if s.LeaderID != "" && !u.isLedByUpdatedCanary(ctx, s) { // the holder of an earlier release does not tell who leads
+			u.participant.ReportWarning(line.Of("no canary runs the elected service "+s.Name+" after its update", maxError))
+		}
+	}
 }
 
 // move takes a service over. A refusal is a warning, whereas a service that does not work here becomes a suspect.
