@@ -41,6 +41,7 @@ var startsGoroutines = []string{
 	"locksmith/internal/agent/participant/watch.go",
 	"locksmith/internal/service/candidate.go",
 	"locksmith/internal/service/lead.go",
+	"locksmith/internal/service/takeover.go",
 	"locksmith/internal/service/term.go",
 	"cmd/locksmithctl/serviceunits.go",
 	"locksmith/internal/service/standby/server.go",
