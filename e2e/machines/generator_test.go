@@ -67,6 +67,13 @@ func TestGates(t *testing.T) {
 	want("inactive", "by-alias", "vendor", "earlier")
 	want("active", "of-earlier")
 
+	// A lock-timer@ of release 6 relies on the job to use up its permit.
+	m.WriteFile("/run/lock-leader/job/serving", "")
+	m.WriteFile("/run/lock-leader/job/leading", "")
+	execute(t, m, "systemctl", "daemon-reload")
+	want("active", "job")
+	execute(t, m, "sh", "-ec", "systemctl stop job; test ! -e /run/lock-leader/job/leading")
+
 	m.WriteFile("/run/lock-leader/app/leading", "")
 	m.WriteFile(`/run/lock-leader/es\x2dcape/leading`, "")
 	want("active", "app", "worker@1", `in\x2dner`, `es\x2dcape`)

@@ -17,6 +17,7 @@ func TestSecondDayOfLateStarts(t *testing.T) {
 	j.outlastDueTimes("TimeoutStartSec=7", "")
 	j.outlastDueTimes("TimeoutStartSec=7\nRestart=on-abort", "") // which does not apply to a timeout
 	j.outlastDueTimes("TimeoutStartSec=7\nRestart=on-failure", "StartLimitBurst=2\nStartLimitIntervalSec=1h")
+	j.reachTheStartLimit()
 	j.startWhileRunning()
 	j.killAndStop()
 	j.moveToAnEarlierTime()
@@ -48,6 +49,15 @@ func (j jobs) outlastDueTimes(service, unit string) {
 	j.sh(j.a, "systemctl stop report.timer; rm /srv/shared/hangs")
 	j.await(j.a, "! systemctl is-active lock-timer@report")
 	j.sh(j.a, "! grep by-hand /srv/shared/runs")
+}
+
+// reachTheStartLimit has attempts that reach their limit only if each one begins promptly. The pause between two looks at a job
+// grows with its run, and the limit counts only the later attempts.
+func (j jobs) reachTheStartLimit() {
+	j.begin("ExecStartPost=/bin/sh -c '[ $$(wc -l < /srv/shared/runs) != 1 ] || sleep 12; exit 1'\nRestart=on-failure",
+		"StartLimitBurst=10\nStartLimitIntervalSec=8")
+	j.sh(j.a, "systemctl start report.timer; systemctl start --no-block report")
+	j.awaitJob("by hand .* failed")
 }
 
 // startWhileRunning starts a job that runs already. As under plain systemd, that adds no run.

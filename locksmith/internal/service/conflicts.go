@@ -10,7 +10,7 @@ import (
 // The gate of an elected service has two commands. An ExecStartPre= checks the permit, and an ExecStopPost= of the main unit
 // records its result. Both run with the settings of the unit, so the generator leaves them out where it sees a conflict.
 
-func (u *Unit) checksPermit(command bus.Command) bool {
+func (u *Unit) namesPermit(command bus.Command) bool {
 	return slices.Contains(command.Argv, u.path(permitFile))
 }
 
@@ -77,7 +77,7 @@ func conflictingSetting(c *bus.ExecContext) (setting, remedy string) {
 // of systemd's steps can fail for that command and succeed for the unit's own.
 func (u *Unit) whyCheckFails(c *bus.Component) string {
 	const exitChdir, exitExec = 200, 203 // see systemd.exec(5)
-	i := slices.IndexFunc(c.ExecStartPre, u.checksPermit)
+	i := slices.IndexFunc(c.ExecStartPre, u.namesPermit)
 	if i < 0 || c.Active != "failed" {
 		return ""
 	}

@@ -2,8 +2,11 @@ package service
 
 import (
 	"context"
+	"os"
+	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // attempts follows one run of a job. The run consists of its first start, and of those that Restart= adds after a failure. Only
@@ -17,6 +20,26 @@ type attempts struct {
 	invocation    string // of the service; it changes when that attempt begins
 	restarts      uint32 // by Restart=
 	targetStopped uint64 // see stoppedAt; each Restart= also restarts lock-run@
+}
+
+// noticeInterval is how soon a start in lock-wait@ is noticed. Delayed retries would no longer reach their StartLimitBurst=.
+const noticeInterval = 20 * time.Millisecond
+
+// awaitEnd reports whether the run has ended. If ctx ends first, it looks once more.
+func (a *attempts) awaitEnd(ctx context.Context) bool {
+	hasNewStart := func() bool { return os.Remove(a.job.path(waitingFile)) == nil }
+	for since := time.Now(); !a.hasEnded(ctx); {
+		pause, cancel := context.WithTimeout(ctx, pollPause(since))
+		if retry.Until(pause, noticeInterval, hasNewStart) {
+			since = time.Now()
+		}
+		cancel()
+
+		if ctx.Err() != nil {
+			return a.hasEnded(ctx)
+		}
+	}
+	return true
 }
 
 // hasEnded looks at the service once, and admits an attempt that waits. After the end of ctx, it still looks.

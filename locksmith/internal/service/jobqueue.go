@@ -18,6 +18,8 @@ const (
 	servingFile = "serving"
 	// servingMark is the content of that file. Holders of release 6 leave it empty, so that the permit ends the wait.
 	servingMark = "each start waits\n"
+	// waitingFile is made by lock-wait@ when it begins to wait.
+	waitingFile = "waiting"
 )
 
 func (u *Unit) waitUnit() string { return "lock-wait@" + u.Name }

@@ -150,8 +150,7 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 		return nil, err
 	}
 	run := &attempts{job: j, term: t, invocation: before.Invocation}
-	hasEnded := func() bool { return run.hasEnded(ctx) }
-	if !poll(ctx, hasEnded) && !hasEnded() {
+	if !run.awaitEnd(ctx) {
 		return nil, context.Cause(ctx)
 	}
 	if err := t.feed(); err != nil { // the guard may have ended it

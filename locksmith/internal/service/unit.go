@@ -155,12 +155,15 @@ func (u *Unit) isShuttingDown(ctx context.Context) bool {
 	return err != nil || state == "stopping"
 }
 
-// poll calls isDone until it returns true, and pauses for a tenth of the time so far. It returns false if ctx ends first.
+// poll calls isDone until it returns true. It returns false if ctx ends first.
 func poll(ctx context.Context, isDone func() bool) bool {
 	for began := time.Now(); !isDone(); {
-		if !retry.Sleep(ctx, min(max(time.Since(began)/10, minPoll), maxPoll)) {
+		if !retry.Sleep(ctx, pollPause(began)) {
 			return false
 		}
 	}
 	return true
 }
+
+// pollPause is a tenth of the time that a wait has lasted, within bounds.
+func pollPause(began time.Time) time.Duration { return min(max(time.Since(began)/10, minPoll), maxPoll) }
