@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	lockSampleInterval = time.Minute
+	// lockSampleInterval is out of step with cron. Otherwise each sample could miss the waiters that come once a minute.
+	lockSampleInterval = 53 * time.Second
 	// maxLockSampleBytes limits how much of the store one sample may read.
 	maxLockSampleBytes = 256 << 20
 )

@@ -56,15 +56,15 @@ func TestMetricsShowALockThatKeepsItsHolders(t *testing.T) {
 		mutex := recipes.NewMutex(session, "lock", &recipes.MutexOptions{BothLayouts: true})
 		first := hold(mutex.Lock(ctx))
 		wantAfter(0, lockSample{})
-		wantAfter(2*time.Minute, lockSample{holders: 1})
+		wantAfter(2*lockSampleInterval, lockSample{holders: 1})
 
 		// The time counts from the first sample of the holder, also for a waiter that comes later.
 		go func() { _, _ = mutex.Lock(ctx) }()
 		go func() { _, _ = recipes.NewMutex(session, "lock", &recipes.MutexOptions{EtcdLayout: true}).Lock(ctx) }()
-		wantAfter(time.Minute, lockSample{holders: 1, waiters: 2, blockedSeconds: 120})
+		wantAfter(lockSampleInterval, lockSample{holders: 1, waiters: 2, blockedSeconds: 2 * lockSampleInterval.Seconds()})
 		testenv.Must(t, first.Unlock(ctx))
-		wantAfter(time.Minute, lockSample{holders: 1, waiters: 1})
-		wantAfter(time.Minute, lockSample{holders: 1, waiters: 1, blockedSeconds: 60})
+		wantAfter(lockSampleInterval, lockSample{holders: 1, waiters: 1})
+		wantAfter(lockSampleInterval, lockSample{holders: 1, waiters: 1, blockedSeconds: lockSampleInterval.Seconds()})
 	})
 }
 
@@ -86,7 +86,7 @@ func TestSemaphoreIsBlockedOnlyWhileAllHoldersStay(t *testing.T) {
 		time.Sleep(150 * time.Second)
 		before := r.lockMetrics(t)
 		testenv.Must(t, second.Unlock(ctx))
-		time.Sleep(time.Minute)
+		time.Sleep(lockSampleInterval)
 		if after := r.lockMetrics(t); before != (lockSample{2, 2, 60}) || after != (lockSample{2, 1, 0}) {
 			t.Errorf("the metrics are %+v before one of the holders leaves, and %+v after that", before, after)
 		}
