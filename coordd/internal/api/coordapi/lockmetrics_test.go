@@ -83,11 +83,11 @@ func TestSemaphoreIsBlockedOnlyWhileAllHoldersStay(t *testing.T) {
 		go func() { _, _ = semaphore.Acquire(ctx, 1) }()
 		go func() { _, _ = semaphore.Acquire(ctx, 1) }()
 
-		time.Sleep(150 * time.Second)
+		time.Sleep(5 * lockSampleInterval / 2)
 		before := r.lockMetrics(t)
 		testenv.Must(t, second.Unlock(ctx))
 		time.Sleep(lockSampleInterval)
-		if after := r.lockMetrics(t); before != (lockSample{2, 2, 60}) || after != (lockSample{2, 1, 0}) {
+		if after := r.lockMetrics(t); before != (lockSample{2, 2, lockSampleInterval.Seconds()}) || after != (lockSample{2, 1, 0}) {
 			t.Errorf("the metrics are %+v before one of the holders leaves, and %+v after that", before, after)
 		}
 	})
