@@ -20,6 +20,12 @@ func TestSecondDayOfAnOutage(t *testing.T) {
 	}
 	s.awaitAllReady()
 
+	s.a.WriteFile("/etc/systemd/system/stranded.service", sleeper+dependent+"Requires=scheduler.service\n")
+	s.sh(s.a, "systemctl add-wants multi-user.target stranded.service")
+	s.awaitProblem("service_setting_conflict", "each handover stops stranded.service")
+	s.sh(s.a, "sed -i s/Requires=/Wants=/ /etc/systemd/system/stranded.service; systemctl daemon-reload")
+	s.await(s.c, servicesAreOK)
+
 	s.outlastAnOutage()
 	s.serveWithoutAQuorum()
 	s.shutDownAll()

@@ -274,7 +274,7 @@ func recipeKinds() []Kind {
 			ServicePartFailed, Services, Warning, "A part of a service has failed on the leader, and the service goes on without it.",
 			"Repair the part, and start it. To fail over instead, name the part in Requires= of the service.", nil,
 		}, {
-			ServiceSettingConflict, Services, Warning, "A setting of a service does not go with the commands that the election adds to it.",
+			ServiceSettingConflict, Services, Warning, "A setting of an elected service, or of a unit that requires it, does not go with the election.",
 			"Change the setting on each machine as the cause says, and run systemctl daemon-reload.", nil,
 		},
 	}

@@ -4,6 +4,8 @@ package agent
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -119,6 +121,24 @@ func TestLaterStageNamesAServiceThatNoCanaryRuns(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCanaryRestartsAHolderOfRelease6(t *testing.T) {
+	withElectedService(t, func(w *leader) {
+		mark := filepath.Join(w.dir.Of(scheduler), standby.LeaderFile)
+		testenv.Must(t, os.WriteFile(mark, []byte("parts\n"), 0o600))
+		w.candidate.Set(func(s *standbytest.State) { s.TakeOverErr = errors.New("it does not know the request") })
+		w.machine.update.systemd.Add("lock-leader@" + scheduler).OnStart = func() {
+			testenv.Must(t, os.WriteFile(mark, []byte(standby.Mark), 0o600))
+			w.candidate.Set(func(s *standbytest.State) { s.TakeOverErr = nil })
+		}
+
+		r := w.startPrepared()
+		w.installs(r, "site 2")
+		if u := w.reported(r, rollout.Done, "").Update; u.OnStandby.Count > 0 || len(u.Warnings) > 0 {
+			t.Errorf("the canary reports %+v", u)
+		}
+	})
 }
 
 func TestRefusedMoveIsAWarningAndTheNextRolloutRepeatsIt(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-const leaderTemplate = "lock-leader"
+const leaderTemplate = standby.LeaderFile
 
 // Why a turn ends without a failure.
 var (

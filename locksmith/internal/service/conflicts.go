@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -19,7 +20,7 @@ func (u *Unit) recordsResult(command bus.Command) bool {
 }
 
 // findConflicts says where a set behaves otherwise than without its gate. Each entry names the setting and a remedy.
-func (u *Unit) findConflicts(s *set) (conflicts []string) {
+func (u *Unit) findConflicts(ctx context.Context, s *set) (conflicts []string) {
 	main := s.main
 	setting, remedy := conflictingSetting(&main.ExecContext)
 	hasRecord := slices.ContainsFunc(main.ExecStopPost, u.recordsResult)
@@ -42,7 +43,27 @@ func (u *Unit) findConflicts(s *set) (conflicts []string) {
 			conflicts = append(conflicts, fmt.Sprintf("%s cannot start, because %s", c.ID, why))
 		}
 	}
+	for _, name := range u.strandedDependents(ctx, s) {
+		conflicts = append(conflicts, fmt.Sprintf("each handover stops %s because of its Requires= or BindsTo=, and nothing starts it again. "+
+			"If it belongs on the leader, give it PartOf=%s. If it belongs on every machine, write Wants= instead", name, u.Name))
+	}
 	return conflicts
+}
+
+// strandedDependents returns the enabled daemons that stop with the set, and are no part of it.
+func (u *Unit) strandedDependents(ctx context.Context, s *set) (names []string) {
+	for _, c := range s.owned() {
+		names = slices.Concat(names, c.RequiredBy, c.BoundBy)
+	}
+	slices.Sort(names)
+
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		if !isService(name) || slices.ContainsFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool { return c.ID == name }) {
+			return true
+		}
+		c, err := u.readOf(ctx, name) // after an error, the next survey asks again
+		return err != nil || c.OneShot || !startsAtBoot(&c) || u.hasAnyGate(&c)
+	})
 }
 
 // mayExitCleanly reports whether a service is meant to go on after it has exited with 0. Only then is its result needed.

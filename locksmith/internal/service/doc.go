@@ -12,7 +12,7 @@
 // A service is a set: its unit, and the parts that are PartOf= it. The set is gated, stopped and killed as a whole.
 //
 //	unit.go       the files of a unit; set.go for its parts, gate.go for what keeps them from starting
-//	conflicts.go  the settings of a service that do not go with the commands of its gate
+//	conflicts.go  the settings with which units behave otherwise than without the election
 //	stop.go       the planned stop, and the record of a failed cleanup; fence.go for the emergency
 //	term.go       the time in which the service may run; guard.go for the watchdog
 //	holder.go     what both holders do: claim the unit, and connect to the store

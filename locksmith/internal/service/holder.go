@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -19,10 +20,6 @@ const (
 	fullPause     = 30 * time.Second // between two tries of a job in a full store
 	reloadTimeout = time.Minute
 )
-
-// mark is the content of the file by which a holder claims a unit. Holders of release 5 leave that file empty. They do not start
-// parts, so the generator gates none while such a holder runs.
-const mark = "parts\n"
 
 // Holder is what lock-leader@ and lock-timer@ have in common.
 type Holder struct {
@@ -42,7 +39,7 @@ type Holder struct {
 
 // claim makes the generator gate the unit until release, however the holder was started, and even if it is disabled meanwhile.
 func (h *Holder) claim(ctx context.Context, template string) (release func(), err error) {
-	if err := os.WriteFile(h.path(template), []byte(mark), 0o600); err != nil {
+	if err := os.WriteFile(h.path(template), []byte(standby.Mark), 0o600); err != nil {
 		return nil, err
 	}
 	return func() { h.release(template) }, h.makeGate(ctx)

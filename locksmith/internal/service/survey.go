@@ -62,10 +62,11 @@ func (v *surveyor) survey(ctx context.Context) {
 			v.Unit.Name, leaderTemplate, v.short()))
 	}
 	lacksInstance := v.lacksInstance(ctx, s)
+	conflicts := v.findConflicts(ctx, s)
 	v.changeReport(func(r *recipes.ServiceReport) {
 		r.LacksInstance = lacksInstance
 		r.Hazard = reportText(strings.Join(hazards, "; "))
-		r.Conflict = reportText(strings.Join(v.findConflicts(s), "; "))
+		r.Conflict = reportText(strings.Join(conflicts, "; "))
 		r.FailedParts = reportText(strings.Join(failed, "; "))
 	})
 }

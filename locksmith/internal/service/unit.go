@@ -166,4 +166,6 @@ func poll(ctx context.Context, isDone func() bool) bool {
 }
 
 // pollPause is a tenth of the time that a wait has lasted, within bounds.
-func pollPause(began time.Time) time.Duration { return min(max(time.Since(began)/10, minPoll), maxPoll) }
+func pollPause(began time.Time) time.Duration {
+	return min(max(time.Since(began)/10, minPoll), maxPoll)
+}

@@ -161,7 +161,12 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 	}
 	if failing := verdict.Failing(); len(failing) > 0 {
 		const advice = "restart, disable or mask it"
-		return fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
+		err := fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
+		if others := failing[1:]; len(others) > 0 { // one of them may be the cause
+			const maxNames = 3
+			err = fmt.Errorf("%w; also failing: %s", err, line.Few(others, ", ", maxNames))
+		}
+		return err
 	}
 
 	// In the soak, a restart by hand or a habit of restarting is no failure.

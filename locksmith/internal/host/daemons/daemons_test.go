@@ -46,6 +46,11 @@ func crash(n *night)      { n.app.Restart("signal", judgedAt) }
 func crashed(n *night)    { n.app.Restart("signal", recordedAt.Add(-30*time.Minute)) }
 func exitAtOnce(n *night) { n.app.AwaitRestart("success") }
 
+func addTimer(n *night) {
+	n.systemd.Add("app.timer").Enable()
+	n.app.Triggers = []string{"app.timer"}
+}
+
 func listen(n *night) {
 	n.systemd.Add("app.socket").Enable()
 	n.app.Triggers = []string{"app.socket"}
@@ -108,7 +113,7 @@ func TestSituations(t *testing.T) {
 
 		"not enabled, and moved away":        {before: all(disable, requireDB), update: stop, want: left},
 		"not enabled, and fails":             {before: disable, update: breakApp, want: dead},
-		"not enabled, stopped with database": {before: all(disable, requireDB), update: all(stop, restartDB), starts: 1},
+		"not enabled, stopped with database": {before: all(disable, requireDB), update: all(stop, restartDB), want: left},
 		"not enabled, restarted, exits":      {before: disable, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop, want: dead},
 		"not enabled, after a reboot":        {before: all(disable, requireDB), update: all(reboot, stop, restartDB), want: left},
 		"not enabled, its hook fails":        {before: disable, drain: stop, update: reboot, afterHooks: breakApp, want: dead},
@@ -120,10 +125,12 @@ func TestSituations(t *testing.T) {
 		"idle later":            {before: listen, afterHooks: stop},
 		"loses its socket":      {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
 
-		"job of a timer":   {before: func(n *night) { n.app.Triggers = []string{"app.timer"} }, update: breakApp},
-		"from systemd-run": {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
-		"job under a lock": {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
-		"login":            {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
+		"job of a timer":               {before: all(disable, addTimer), update: breakApp},
+		"enabled, with a timer, fails": {before: addTimer, update: breakApp, want: dead},
+		"enabled, with a timer, ends":  {before: addTimer, update: stop},
+		"from systemd-run":             {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
+		"job under a lock":             {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
+		"login":                        {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
 
 		"elected, and fails here":   {before: elect(standby.BackingOff), update: breakApp, want: dead},
 		"elected, and runs nowhere": {before: all(disable, elect(standby.Leading)), update: all(reboot, stop), want: dead},
@@ -195,6 +202,18 @@ func TestStartsAroundTheHooks(t *testing.T) {
 				n.IsDrained = false
 			}
 		})
+	}
+}
+
+func TestDaemonThatStopsWithTheHandoverIsAWarning(t *testing.T) {
+	n := newNight(t)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	n.app.Stop()
+	list = must.Get(n.NoteHandover(t.Context(), list, recordedAt))
+
+	want := []string{"app.service has stopped with an elected service, and stays down; see coordctl status"}
+	if got := n.Warnings(t.Context(), list, judgedAt); !slices.Equal(got, want) {
+		t.Errorf("the warnings are %q, want %q", got, want)
 	}
 }
 

@@ -44,7 +44,7 @@ func (m Machine) Judge(ctx context.Context, list List, since, now time.Time) (Ve
 
 // judge adds one daemon to a verdict, unless it works.
 func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now time.Time) error {
-	if d.IsBroken {
+	if d.IsBroken || d.HasMoved {
 		return nil
 	}
 
@@ -103,10 +103,14 @@ func (m Machine) HasFailed(ctx context.Context, name string, since time.Time) (b
 	return unitstate.Of(c) == unitstate.Failed || m.hasCrashed(ctx, c, since), nil
 }
 
-// mayHaveFinished reports whether a service has ended cleanly, and was never seen to be a daemon before the update.
+// mayHaveFinished reports whether a service has ended cleanly, and may be meant to: it has a timer, or the update has brought it.
 func (d *Daemon) mayHaveFinished(c *bus.Component) bool {
 	state := unitstate.Of(c)
-	return d.IsNew && (state == unitstate.Stopped || state == unitstate.Exited || state == unitstate.Pausing)
+	hasEnded := state == unitstate.Stopped || state == unitstate.Exited || state == unitstate.Pausing
+	if c.IsJob() {
+		return hasEnded || state == unitstate.Idle
+	}
+	return d.IsNew && hasEnded
 }
 
 // isDown reports whether a daemon in this state has no process, and gets none by itself.

@@ -35,6 +35,9 @@ type Daemon struct {
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 
+	// HasMoved says that it has stopped with an elected service that it requires. It is neither started nor judged, because it
+	// may be meant to run only beside that service.
+	HasMoved bool `json:"moved,omitempty"`
 	// IsDrained says that the drain stops the daemon. From Record until NoteDrain, that is assumed.
 	IsDrained bool `json:"drained,omitempty"`
 	// StartedIn is the phase in which Start has dealt with the daemon since the last Record: see [Machine.phase].
@@ -136,8 +139,8 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 	return nil
 }
 
-// NoteHandover returns a list without the daemons that have moved to another machine since they were recorded at a time:
-// elected services, and what stops with them.
+// NoteHandover returns a list without the elected services that have moved to another machine since they were recorded at a
+// time. It marks the daemons that have stopped with them.
 func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Time) (List, error) {
 	var rest List
 	for _, d := range list {
@@ -147,7 +150,8 @@ func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Ti
 		}
 
 		state := unitstate.Of(c)
-		if state == unitstate.Stopped && d.RecordedAt.Equal(recordedAt) {
+		d.HasMoved = state == unitstate.Stopped && d.RecordedAt.Equal(recordedAt)
+		if d.HasMoved && isGated(c) {
 			continue
 		}
 		if state == unitstate.Failed && d.RecordedAt.Equal(recordedAt) { // a client has not survived the move
@@ -199,6 +203,15 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 	}
 	if len(verdict.Left) > 0 {
 		warnings = append(warnings, "services that are not enabled have ended with the update: "+strings.Join(verdict.Left, ", "))
+	}
+
+	for _, d := range list {
+		if !d.HasMoved {
+			continue
+		}
+		if c, err := m.read(ctx, d.Name); err == nil && c.IsDown() {
+			warnings = append(warnings, d.Name+" has stopped with an elected service, and stays down; see coordctl status")
+		}
 	}
 
 	failed, err := m.Systemd.ServicesIn(ctx, "failed")

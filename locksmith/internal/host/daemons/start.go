@@ -11,7 +11,7 @@ import (
 )
 
 // Start starts the daemons that are down, each once, and notes that in the list. It returns their names, and does not wait for them.
-// It starts neither what the drain has stopped nor an elected service. Call it again for those that must wait.
+// It never starts what the drain has stopped, a job or an elected service. Call it again for those that must wait.
 func (m Machine) Start(ctx context.Context, list List) (started []string, failed error) {
 	phase := m.phase(list)
 	for i := range list {
@@ -24,7 +24,7 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 		if c.IsActive() && c.ActiveSince.After(d.RecordedAt) {
 			d.RestartedIn = m.BootID
 		}
-		if d.IsBroken || d.IsDrained || isGated(c) || d.StartedIn == phase {
+		if d.IsBroken || d.IsDrained || d.HasMoved || isGated(c) || c.IsJob() || d.StartedIn == phase {
 			continue
 		}
 
@@ -93,8 +93,8 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list L
 	return startNow, nil
 }
 
-// mayStart is careful with a daemon that is not enabled. A cluster manager may have moved it to another machine, or its work
-// may be done. So it is started only if the update is known to have ended it.
+// mayStart is careful with a daemon that is not enabled. If it has stopped, also with a unit that it requires, a cluster
+// manager may have moved it to another machine, or its work may be done.
 func (m Machine) mayStart(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
 	startsAtBoot, err := m.startsAtBoot(ctx, c)
 	if err != nil || startsAtBoot {
@@ -106,10 +106,8 @@ func (m Machine) mayStart(ctx context.Context, d *Daemon, c *bus.Component) (boo
 		return false, nil
 	case d.BootID != m.BootID && state != unitstate.Failed:
 		return false, nil
-	case state == unitstate.Idle, state == unitstate.Failed && c.FileState == "static":
-		return true, nil
 	default:
-		return m.hasRestartedRequirement(ctx, c, d.RecordedAt)
+		return state == unitstate.Idle || (state == unitstate.Failed && c.FileState == "static"), nil
 	}
 }
 

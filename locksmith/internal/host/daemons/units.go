@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
@@ -35,10 +34,14 @@ func (m Machine) IsJob(ctx context.Context, name string) (bool, error) {
 	return m.usesLock(ctx, c)
 }
 
-// isDaemon reports whether a service is neither a job nor a session. One that runs under a lock is a daemon if the boot starts it.
+// isDaemon reports whether a service is neither a job nor a session. One that has a timer or runs under a lock may
+// be either. It counts as a daemon if the boot starts it too.
 func (m Machine) isDaemon(ctx context.Context, c *bus.Component, startsAtBoot bool) (bool, error) {
-	if c.IsJob() || c.IsTransient || isSession(c) {
+	if c.OneShot || c.IsTransient || isSession(c) {
 		return false, nil
+	}
+	if c.IsJob() { // startsAtBoot also counts the timer
+		return c.IsWanted(), nil
 	}
 	if startsAtBoot {
 		return true, nil
@@ -97,15 +100,6 @@ func (m Machine) pullsInDrained(ctx context.Context, service *bus.Component, lis
 	return m.reaches(ctx, service, dependencies, func(c *bus.Component) bool {
 		i := list.index(c.ID)
 		return i >= 0 && list[i].IsDrained && !list[i].IsBroken && c.IsDown()
-	})
-}
-
-// hasRestartedRequirement reports whether a service has stopped with another one, which has been started since a time.
-func (m Machine) hasRestartedRequirement(ctx context.Context, service *bus.Component, since time.Time) (bool, error) {
-	requirements := func(c *bus.Component) []string { return slices.Concat(c.Requires, c.BindsTo, c.PartOf) }
-
-	return m.reaches(ctx, service, requirements, func(c *bus.Component) bool {
-		return strings.HasSuffix(c.ID, ".service") && !c.IsDown() && c.ActiveSince.After(since)
 	})
 }
 

@@ -124,6 +124,9 @@ func (c Candidates) TakeOver(ctx context.Context, unit string) error {
 	return c.dir.TakeOver(ctx, unit)
 }
 
+// LacksTakeOver is [standby.Dir.LacksTakeOver], for a service from Shared.
+func (c Candidates) LacksTakeOver(unit string) bool { return c.dir.LacksTakeOver(unit) }
+
 // HandOn moves a service from Shared to the first standby. This machine stays a candidate.
 func (c Candidates) HandOn(ctx context.Context, unit string) error {
 	withdrawal, err := c.dir.Withdraw(ctx, unit, standby.ForReboot)

@@ -24,6 +24,7 @@ type Unit struct {
 	Command    string // of its process
 	LastResult string // of the run before a restart
 	FailsStart bool
+	OnStart    func() // may be nil
 }
 
 // Add adds a unit that has been running for a long time, and that nothing starts at a boot.
@@ -125,6 +126,9 @@ func (s *Systemd) QueueRestart(_ context.Context, name string) error {
 	u.Run(time.Time{})
 	if u.FailsStart {
 		u.Fail()
+	}
+	if u.OnStart != nil {
+		u.OnStart()
 	}
 	return nil
 }
