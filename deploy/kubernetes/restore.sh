@@ -4,13 +4,15 @@
 set -eu
 manifests=$(dirname "$0")
 
-usage='Usage: restore.sh [--at TIME | --rev REVISION] [--series DIRECTORY] [KUBECTL-FLAG...]
+usage='Usage: restore.sh [--at TIME | --rev REVISION] [--series NAME] [KUBECTL-FLAG...]
        restore.sh --file FILE [KUBECTL-FLAG...]
 
-  --at TIME           the state at a date and time with a zone, such as 2026-12-22T10:00:00Z (default: the newest state)
-  --rev REVISION      the last state with this revision
-  --series DIRECTORY  one of several series in the volume of the backup (default: /backup/coordd, which has all)
-  --file FILE         a file of coordctl snapshot save on this machine, instead of that volume'
+  --at TIME       restores the state at a date and time with a zone, such as 2026-12-22T10:00:00Z
+  --rev REVISION  restores the last state with this revision
+  --series NAME   chooses one series of the backup; alone, it restores the newest state of that series
+  --file FILE     restores a file of coordctl snapshot save on this machine
+
+Without any of these, it only lists what the backup has.'
 
 fail() {
 	echo "$*" >&2
@@ -32,8 +34,8 @@ while [ $# -gt 0 ]; do
 	esac
 
 	case $option in
-	--at) # "10 minutes ago" would be a later time in the restore than in its trial.
-		check --at "$value" '[0-9]{4}-[0-9-]+[T ][0-9A-Z:.+ -]+' 'a date and a time, such as 2026-12-22T10:00:00Z'
+	--at) # "10 minutes ago" would be later in the restore than in its trial, and the pod does not know your zone.
+		check --at "$value" '[0-9]{4}-[0-9-]+[T ][0-9:.]+ ?(Z|UTC|[+-][0-9:]+)' 'a date and a time with a zone, such as 2026-12-22T10:00:00Z'
 		moment="$moment, \"--at=$value\""
 		;;
 	--rev)
@@ -41,8 +43,8 @@ while [ $# -gt 0 ]; do
 		moment="$moment, \"--rev=$value\""
 		;;
 	--series)
-		check --series "$value" '/backup/[A-Za-z0-9_./-]+' 'a directory below /backup'
-		series=$value
+		check --series "$value" '(/backup/coordd/)?[0-9]+-[0-9a-f]+' 'the name of a series, as this script lists it'
+		series=/backup/coordd/${value##*/}
 		;;
 	--file)
 		if [ ! -f "$value" ] || [ ! -r "$value" ]; then fail "--file must be a file that you can read. Nothing was changed."; fi
@@ -58,6 +60,10 @@ for flag; do
 	--at | --at=* | --rev | --rev=* | --series | --series=* | --file | --file=*) fail "Give $flag before the flags of kubectl. Nothing was changed." ;;
 	esac
 done
+if [ "$series$moment$file" = /backup/coordd ]; then
+	kubectl "$@" exec coordd-backup-0 -- coordctl backup list /backup/coordd
+	fail "Nothing was changed. To restore, give --at, --rev, --series or --file; --help explains them."
+fi
 
 # await_start JOB [FLAG...] prints the pod of a Job when its container has started.
 await_start() {
@@ -79,16 +85,17 @@ await_start() {
 	return 1
 }
 
-# restore JOB VOLUME [FLAG...] runs restore.yaml with VOLUME as its data directory, and shows its output. A Job that fails stays.
+# restore JOB VOLUME NODE [FLAG...] runs restore.yaml with VOLUME as its data directory, and shows its output.
+# NODE may be empty. A Job that fails stays.
 restore() {
-	job=$1 volumes=$2
-	shift 2
+	job=$1 volumes=$2 node=$3
+	shift 3
 	input='"command": ["coordctl", "snapshot", "restore", "'$series'"'$moment']'
 	if [ -n "$file" ]; then
 		input='"command": ["coordctl", "snapshot", "restore", "/dev/stdin"], "stdin": true, "stdinOnce": true'
 		volumes=$volumes', {"name": "backup", "persistentVolumeClaim": null, "emptyDir": {}}'
 	fi
-	pod='{"containers": [{"name": "restore", "image": "'$image'", '$input'}], "volumes": ['$volumes']}'
+	pod='{"nodeName": "'$node'", "containers": [{"name": "restore", "image": "'$image'", '$input'}], "volumes": ['$volumes']}'
 	kubectl "$@" patch --local --filename "$manifests/restore.yaml" --output=json \
 		--patch '{"metadata": {"name": "'"$job"'"}, "spec": {"template": {"spec": '"$pod"'}}}' | kubectl "$@" create --filename - || return
 
@@ -125,19 +132,20 @@ kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found 
 echo '== Trying the restore. The members keep serving.'
 trap 'exit 1' INT TERM HUP
 trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
-	kubectl "$@" scale statefulset/coordd-backup --replicas=1
 	echo "The trial has not succeeded, for the reason above. No data were deleted." >&2' EXIT
-stop coordd-backup backup "$@" # so that the trial and the restore read the same files, on any node
-restore coordd-restore-trial '{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' "$@"
+node='' # the backup goes on, and only one node can have its volume
+[ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
+restore coordd-restore-trial '{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' "$node" "$@"
 
 echo '== The trial has succeeded. Replacing the members.'
 trap 'echo "The restore is not finished, and the members are stopped. Correct the cause, and run this command again." >&2' EXIT
 stop coordd member "$@"
+stop coordd-backup backup "$@" # only now, so that it has the last writes, and this restore can be undone
 kubectl "$@" delete pvc --selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
 labels='{"app.kubernetes.io/name": "coordd", "app.kubernetes.io/component": "member"}'
 echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-coordd-0", "labels": '"$labels"'}, "spec": '"$claim"'}' |
 	kubectl "$@" create --filename -
-restore coordd-restore '{"name": "data"}' "$@"
+restore coordd-restore '{"name": "data"}' '' "$@"
 
 echo '== The data are restored. Starting the members; if that is interrupted, apply.sh finishes it.'
 trap - EXIT

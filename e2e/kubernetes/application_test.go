@@ -96,14 +96,16 @@ func checkLossOfAllVolumes(t *testing.T, r *release, app *application) {
 	app.may("put /shop/stock 7")
 	r.awaitBackup("/shop/stock")
 	lost := strings.Fields(r.follow("cd " + nodeDir + "/volumes/$(kubectl get pvc backup-coordd-backup-0 -o jsonpath={.metadata.uid})/coordd; ls -d */"))
-	r.delete("pvc/data-coordd-0 pvc/data-coordd-1 pvc/data-coordd-2 pod/coordd-0 pod/coordd-1 pod/coordd-2")
+	r.run("scale statefulset/coordd --replicas=0") // a new pod that meets an old member would wait for its cluster
+	r.delete("pvc/data-coordd-0 pvc/data-coordd-1 pvc/data-coordd-2")
+	r.run("scale statefulset/coordd --replicas=3")
 	r.awaitReady(3)
 	app.mayNot("put /bank/a 1", needsUsers)
 	app.mayNot(certified+"put /bank/a 1", needsUsers)
 
 	r.coordctl("coordd-0", "put new cluster")
 	r.awaitBackup("new")
-	series := "/backup/coordd/" + strings.TrimSuffix(lost[0], "/")
+	series := strings.TrimSuffix(lost[0], "/")
 	checkRefusedRestore(t, r, "deploy/kubernetes/restore.sh", series)
 	r.follow("deploy/kubernetes/restore.sh --series " + series)
 

@@ -189,6 +189,7 @@ func testBackup(t *testing.T, r *release) {
 	restoreTime, restoreFile := example(t, "deploy/kubernetes/restore.sh --at"), example(t, "deploy/kubernetes/restore.sh --file")
 	checkRefusedRestore(t, r, restoreTime, "2026-12-22")
 	checkRefusedRestore(t, r, "head -c 5000 coordd.db > cut.db; "+strings.Replace(restoreFile, "coordd.db", "cut.db", 1), "Error:")
+	checkRefusedRestore(t, r, "deploy/kubernetes/restore.sh --at '"+strings.TrimSuffix(at, "Z")+"' 2>&1", "with a zone")
 
 	for _, restore := range []string{strings.Replace(restoreTime, "2026-12-22T10:00:00Z", at, 1), restoreFile} {
 		r.coordctl("coordd-0", "put mistake yes")
@@ -205,12 +206,12 @@ func testBackup(t *testing.T, r *release) {
 
 // checkRefusedRestore runs a restore that must show a reason, and leave the members and the backup running.
 func checkRefusedRestore(t *testing.T, r *release, script, reason string) {
-	before := r.identify("coordd-0 coordd-1 coordd-2")
+	const pods = "coordd-0 coordd-1 coordd-2 coordd-backup-0"
+	before := r.identify(pods)
 	if out, err := r.shell(script); err == nil || !strings.Contains(out, reason) {
 		t.Fatalf("%s: %v, want a failure with %q in:\n%s", script, err, reason, out)
 	}
-	if r.identify("coordd-0 coordd-1 coordd-2") != before {
-		t.Fatal("a restore that cannot succeed has stopped members")
+	if r.identify(pods) != before {
+		t.Fatal("a restore that cannot succeed has stopped a member or the backup")
 	}
-	r.coordctl("coordd-backup-0", "version")
 }
