@@ -124,7 +124,7 @@ test-systemd: test-systemd-bullseye test-systemd-trixie ## the tests of the unit
 test-systemd-%: RUN := ^Test($(UNIT_TESTS))$$
 test-systemd-%: build bin/_debian/%
 	@echo 'Machines boot Debian $*.'
-	@E2E_SYSTEM='$(CURDIR)/bin/_debian/$*' TEST_BIN='$(CURDIR)/bin' .ci/summarize env $(TEST) -timeout 30m -tags long ./e2e/machines
+	@E2E_SYSTEM='$(CURDIR)/bin/_debian/$*' TEST_BIN='$(CURDIR)/bin' .ci/summarize env $(TEST) -timeout 45m -tags long ./e2e/machines
 
 # Go does not look for packages in a directory whose name begins with an underscore.
 .PRECIOUS: bin/_debian/%

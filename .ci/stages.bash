@@ -60,6 +60,8 @@ race_pattern='^\./(recipes|locksmith/slots|locksmith/internal/agent)$'
 earlier_tests=EarlierRelease
 # The tests of booted machines that take many minutes.
 second_day_tests='SecondDay|TestServiceWithParts|TestFloatingAddress'
+# Those of them that are about lock-timer@ and lock-leader@.
+unit_tests='SecondDay.*(Job|Timer|LateStarts|UnitSettings|Outage|Hazards)|TestServiceWithParts|TestFloatingAddress'
 
 # tested_packages TAGS prints the packages of the main module that have tests.
 tested_packages() {
@@ -117,7 +119,10 @@ run_stage() {
         packages_of machines | test_packages test-long RUN=TestAnsibleSetup &&
         packages_of machines | test_packages test-long RUN=TestAnsible SKIP=TestAnsibleSetup
       ;;
-    second-day) packages_of machines | test_packages test-long RUN="$second_day_tests" ;;
+    second-day) # Each half gets the whole time limit of a package.
+      packages_of machines | test_packages test-long RUN="$second_day_tests" SKIP="$unit_tests" &&
+        packages_of machines | test_packages test-long RUN="$unit_tests"
+      ;;
     long) packages_of long | test_packages test-long ;;
     *) packages_of "$1" | test_packages test-long SKIP=$earlier_tests ;;
   esac
