@@ -3,6 +3,7 @@
 package machines_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/doccode"
@@ -18,6 +19,7 @@ func TestSecondDayOfLateStarts(t *testing.T) {
 	j.outlastDueTimes("TimeoutStartSec=7\nRestart=on-abort", "") // which does not apply to a timeout
 	j.outlastDueTimes("TimeoutStartSec=7\nRestart=on-failure", "StartLimitBurst=2\nStartLimitIntervalSec=1h")
 	j.reachTheStartLimit()
+	j.resetBetweenAttempts()
 	j.startWhileRunning()
 	j.killAndStop()
 	j.moveToAnEarlierTime()
@@ -58,6 +60,20 @@ func (j jobs) reachTheStartLimit() {
 		"StartLimitBurst=10\nStartLimitIntervalSec=8")
 	j.sh(j.a, "systemctl start report.timer; systemctl start --no-block report")
 	j.awaitJob("by hand .* failed")
+}
+
+// resetBetweenAttempts makes systemd forget the result and the count of attempts that have failed.
+func (j jobs) resetBetweenAttempts() {
+	j.begin("Restart=on-failure\nRestartSec=5", "")
+	j.sh(j.a, "touch /srv/shared/broken; systemctl start report.timer; systemctl start --no-block report")
+	for attempts := 1; attempts <= 2; attempts++ {
+		j.await(j.a, fmt.Sprintf("test $(wc -l < /srv/shared/runs) -ge %d; systemctl show report | grep -x SubState=auto-restart", attempts))
+		j.sh(j.a, "systemctl reset-failed")
+	}
+
+	j.sh(j.a, "rm /srv/shared/broken")
+	j.awaitJob("succeeded")
+	j.sh(j.a, "test $(wc -l < /srv/shared/runs) -ge 3; coordctl jobs report | grep -c '^by hand' | grep -x 1")
 }
 
 // startWhileRunning starts a job that runs already. As under plain systemd, that adds no run.

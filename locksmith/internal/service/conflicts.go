@@ -68,7 +68,7 @@ func (u *Unit) strandedDependents(ctx context.Context, s *set) (names []string) 
 
 // mayExitCleanly reports whether a service is meant to go on after it has exited with 0. Only then is its result needed.
 func mayExitCleanly(c *bus.Component) bool {
-	return c.Restart == "always" || c.Restart == "on-success" || isTask(c) || slices.ContainsFunc(c.Triggers, isSocket)
+	return restartsAfterSuccess(c) || isTask(c) || slices.ContainsFunc(c.Triggers, isSocket)
 }
 
 // conflictingSetting returns the setting with which a unit cannot have the gate's ExecStopPost=, or "". It follows the generator.

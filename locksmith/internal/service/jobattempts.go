@@ -60,8 +60,21 @@ func (a *attempts) look() (ok bool) {
 		return false
 	}
 
-	a.last = s.main
+	// systemctl reset-failed erases the result and the count of restarts, but the attempt has still failed.
+	now := *s.main
+	if a.last != nil && a.last.Invocation == now.Invocation && now.Result == "success" {
+		now.Result = a.last.Result
+	}
+	a.restarts = min(a.restarts, now.Restarts)
+	a.last = &now
 	return true
+}
+
+// followsSuccess reports whether the start that Restart= makes follows a success, and so belongs to no run.
+func followsSuccess(s *bus.Component) bool { return restartsAfterSuccess(s) && s.Result == "success" }
+
+func restartsAfterSuccess(s *bus.Component) bool {
+	return s.Restart == "always" || s.Restart == "on-success"
 }
 
 // isOver reports whether the state of the service leaves no attempt to come. With RemainAfterExit= or Restart=always, the
@@ -69,7 +82,7 @@ func (a *attempts) look() (ok bool) {
 func (a *attempts) isOver() bool {
 	s := a.last
 	awaitsRestart := s.Sub == "auto-restart" || s.Sub == restartQueued
-	return s.IsDown() || s.Sub == "exited" || (awaitsRestart && s.Result == "success")
+	return s.IsDown() || s.Sub == "exited" || (awaitsRestart && followsSuccess(s))
 }
 
 // restartQueued is the state of a service whose start by Restart= waits for other units. Before systemd 254, that is "dead".
@@ -88,7 +101,7 @@ func (a *attempts) isHeldBack() bool {
 func (a *attempts) decideOnStart(ctx context.Context) (hasEnded bool) {
 	s := a.last
 	isAdmitted := s.Invocation == a.invocation // but another start was merged with it, and has pulled in lock-wait@ again
-	isRetry := s.Restarts > a.restarts && s.Result != "success"
+	isRetry := s.Restarts > a.restarts && !followsSuccess(s)
 
 	switch {
 	case s.IsActive():
