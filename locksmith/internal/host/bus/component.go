@@ -24,7 +24,6 @@ type Component struct {
 	Before     []string
 	IsSpecial  bool // systemd itself defines the unit, as it does network-online.target
 
-	FileState         string // enabled, disabled, static, …
 	IsTransient       bool   // made at run time, as by systemd-run
 	StopsWhenUnneeded bool   // StopWhenUnneeded=
 	BusName           string // a call of that name starts the service
@@ -81,7 +80,6 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 		"BindsTo": &c.BindsTo, "BoundBy": &c.BoundBy, "Triggers": &c.Activates, "Documentation": &documentation,
 		"Conflicts":            &c.Conflicts,
 		"ActiveEnterTimestamp": &activeSinceMicros,
-		"UnitFileState":        &c.FileState,
 		"Transient":            &c.IsTransient,
 		"StopWhenUnneeded":     &c.StopsWhenUnneeded,
 	}

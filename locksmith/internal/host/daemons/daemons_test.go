@@ -26,6 +26,7 @@ type night struct {
 	daemons.Machine
 	systemd *daemonstest.Systemd
 	app, db *daemonstest.Unit
+	socket  *daemonstest.Unit // after listen
 }
 
 type step func(*night)
@@ -51,8 +52,11 @@ func addTimer(n *night) {
 	n.app.Triggers = []string{"app.timer"}
 }
 
+func disableSocket(n *night) { n.socket.WantedBy = nil }
+func stopSocket(n *night)    { n.socket.Stop() }
+
 func listen(n *night) {
-	n.systemd.Add("app.socket").Enable()
+	n.socket = n.systemd.Add("app.socket").Enable()
 	n.app.Triggers = []string{"app.socket"}
 }
 
@@ -112,6 +116,7 @@ func TestSituations(t *testing.T) {
 		"disabled": {update: all(breakApp, disable), want: left},
 
 		"not enabled, and moved away":        {before: all(disable, requireDB), update: stop, want: left},
+		"not enabled, with its socket":       {before: all(disable, listen, disableSocket), update: all(stop, stopSocket), want: left},
 		"not enabled, and fails":             {before: disable, update: breakApp, want: dead},
 		"not enabled, stopped with database": {before: all(disable, requireDB), update: all(stop, restartDB), want: left},
 		"not enabled, restarted, exits":      {before: disable, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop, want: dead},
@@ -125,12 +130,12 @@ func TestSituations(t *testing.T) {
 		"idle later":            {before: listen, afterHooks: stop},
 		"loses its socket":      {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
 
-		"job of a timer":               {before: all(disable, addTimer), update: breakApp},
-		"enabled, with a timer, fails": {before: addTimer, update: breakApp, want: dead},
-		"enabled, with a timer, ends":  {before: addTimer, update: stop},
-		"from systemd-run":             {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
-		"job under a lock":             {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
-		"login":                        {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
+		"oneshot":             {before: func(n *night) { n.app.OneShot = true }, update: breakApp},
+		"with a timer, fails": {before: all(disable, addTimer), update: breakApp, want: dead},
+		"with a timer, ends":  {before: addTimer, update: stop, want: left},
+		"from systemd-run":    {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
+		"job under a lock":    {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
+		"login":               {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
 
 		"elected, and fails here":   {before: elect(standby.BackingOff), update: breakApp, want: dead},
 		"elected, and runs nowhere": {before: all(disable, elect(standby.Leading)), update: all(reboot, stop), want: dead},

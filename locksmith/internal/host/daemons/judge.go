@@ -54,6 +54,9 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 	}
 
 	if d.mayHaveFinished(c) {
+		if !d.IsNew && !isGated(c) && c.IsDown() {
+			v.Left = append(v.Left, d.Name)
+		}
 		return nil
 	}
 

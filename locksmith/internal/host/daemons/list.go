@@ -202,7 +202,7 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		return []string{"cannot tell which services run: " + err.Error()}
 	}
 	if len(verdict.Left) > 0 {
-		warnings = append(warnings, "services that are not enabled have ended with the update: "+strings.Join(verdict.Left, ", "))
+		warnings = append(warnings, "services have ended with the update, and stay down because they are not enabled or have a timer: "+strings.Join(verdict.Left, ", "))
 	}
 
 	for _, d := range list {

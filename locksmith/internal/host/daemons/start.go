@@ -10,8 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 )
 
-// Start starts the daemons that are down, each once, and notes that in the list. It returns their names, and does not wait for them.
-// It never starts what the drain has stopped, a job or an elected service. Call it again for those that must wait.
+// Start starts the daemons that are down and that a boot would start, each once, and notes that in the list. It returns their
+// names, and does not wait for them. It never starts what the drain has stopped, a job or an elected service.
+// Call it again for those that must wait.
 func (m Machine) Start(ctx context.Context, list List) (started []string, failed error) {
 	phase := m.phase(list)
 	for i := range list {
@@ -79,8 +80,9 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list L
 		return leaveAlone, nil
 	}
 
-	mayStart, err := m.mayStart(ctx, d, c)
-	if err != nil || !mayStart {
+	// A cluster manager may have moved any other daemon to another machine, or its work may be done.
+	startsAtBoot, err := m.startsAtBoot(ctx, c)
+	if err != nil || !startsAtBoot {
 		return leaveAlone, err
 	}
 
@@ -91,24 +93,6 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list L
 		}
 	}
 	return startNow, nil
-}
-
-// mayStart is careful with a daemon that is not enabled. If it has stopped, also with a unit that it requires, a cluster
-// manager may have moved it to another machine, or its work may be done.
-func (m Machine) mayStart(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
-	startsAtBoot, err := m.startsAtBoot(ctx, c)
-	if err != nil || startsAtBoot {
-		return startsAtBoot, err
-	}
-
-	switch state := unitstate.Of(c); {
-	case d.StartsAtBoot: // somebody has disabled it
-		return false, nil
-	case d.BootID != m.BootID && state != unitstate.Failed:
-		return false, nil
-	default:
-		return state == unitstate.Idle || (state == unitstate.Failed && c.FileState == "static"), nil
-	}
 }
 
 func (m Machine) start(ctx context.Context, c *bus.Component) error {

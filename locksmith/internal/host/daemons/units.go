@@ -34,14 +34,11 @@ func (m Machine) IsJob(ctx context.Context, name string) (bool, error) {
 	return m.usesLock(ctx, c)
 }
 
-// isDaemon reports whether a service is neither a job nor a session. One that has a timer or runs under a lock may
-// be either. It counts as a daemon if the boot starts it too.
+// isDaemon reports whether a service is neither certainly a job nor a session. One that runs under a lock is a daemon if the
+// boot starts it. Nothing tells what one with a timer is, so it is watched, but it may end and is never started.
 func (m Machine) isDaemon(ctx context.Context, c *bus.Component, startsAtBoot bool) (bool, error) {
 	if c.OneShot || c.IsTransient || isSession(c) {
 		return false, nil
-	}
-	if c.IsJob() { // startsAtBoot also counts the timer
-		return c.IsWanted(), nil
 	}
 	if startsAtBoot {
 		return true, nil

@@ -32,7 +32,6 @@ func (s *Systemd) Add(name string) *Unit {
 	u := &Unit{}
 	u.ID = name
 	u.Load = "loaded"
-	u.FileState = "disabled"
 	u.Cgroup = "/" + name
 	u.Run(time.Time{})
 
