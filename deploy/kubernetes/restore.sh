@@ -61,7 +61,8 @@ for flag; do
 	esac
 done
 if [ "$series$moment$file" = /backup/coordd ]; then
-	kubectl "$@" exec coordd-backup-0 -- coordctl backup list /backup/coordd
+	kubectl "$@" exec coordd-backup-0 -- coordctl backup list /backup/coordd ||
+		fail "The list needs the pod of the backup. If that is stopped, run: kubectl scale statefulset/coordd-backup --replicas=1"
 	fail "Nothing was changed. To restore, give --at, --rev, --series or --file; --help explains them."
 fi
 
@@ -123,6 +124,27 @@ stop() {
 	kubectl "$@" wait pods --for=delete --selector="$selector" --timeout=10m
 }
 
+# save_present [FLAG...] saves the data that the restore replaces, because the backup may be stopped or behind.
+# It fails if the members serve and none can be saved. Without a quorum, the restore may be the only way out.
+save_present() {
+	saved=coordd-before-restore-$(date -u +%Y%m%dT%H%M%SZ).db
+	selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
+	columns='{.status.conditions[?(@.type=="Ready")].status},{.metadata.name}'
+	pods=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
+	ready=$(echo "$pods" | sed -n 's/^True,//p')
+
+	for pod in ${ready:-$(echo "$pods" | sed 's/.*,//')}; do
+		if (umask 077 && kubectl "$@" exec "$pod" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved"); then
+			echo "The present data of $pod are in $saved. To go back to them: restore.sh --file $saved"
+			return
+		fi
+	done
+
+	rm -f "$saved"
+	[ -z "$ready" ] || fail "Cannot save the present data as $PWD/$saved."
+	echo 'Warning: no member could be saved, so only the backup has earlier data.' >&2
+}
+
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
 [ -n "$claim" ] || fail "coordd is not installed in this namespace. Give --namespace, or first run apply.sh. Nothing was changed."
 objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.template.spec.containers[0].image}{"\n"}')
@@ -132,15 +154,18 @@ kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found 
 echo '== Trying the restore. The members keep serving.'
 trap 'exit 1' INT TERM HUP
 trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
-	echo "The trial has not succeeded, for the reason above. No data were deleted." >&2' EXIT
+	echo "The restore has not begun, for the reason above. No data were deleted." >&2' EXIT
 node='' # the backup goes on, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
 restore coordd-restore-trial '{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' "$node" "$@"
 
-echo '== The trial has succeeded. Replacing the members.'
+echo '== The trial has succeeded. Saving the present data.'
+save_present "$@"
+
+echo '== Replacing the members.'
 trap 'echo "The restore is not finished, and the members are stopped. Correct the cause, and run this command again." >&2' EXIT
 stop coordd member "$@"
-stop coordd-backup backup "$@" # only now, so that it has the last writes, and this restore can be undone
+stop coordd-backup backup "$@" # only now, so that it follows the members to their end
 kubectl "$@" delete pvc --selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
 labels='{"app.kubernetes.io/name": "coordd", "app.kubernetes.io/component": "member"}'
 echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-coordd-0", "labels": '"$labels"'}, "spec": '"$claim"'}' |

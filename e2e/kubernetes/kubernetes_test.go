@@ -202,6 +202,13 @@ func testBackup(t *testing.T, r *release) {
 		later := l.awaitWrite(t)
 		r.awaitBackup(later[len(later)-1])
 	}
+
+	// Only the file that the last restore has saved is needed to undo it.
+	r.run("scale statefulset/coordd-backup --replicas=0")
+	r.follow("deploy/kubernetes/restore.sh --file $(ls coordd-before-restore-*.db | tail -1)")
+	if got := r.coordctl("coordd-0", "get mistake --print-value-only"); got != "yes" {
+		t.Errorf("after the undo, the key has %q", got)
+	}
 }
 
 // checkRefusedRestore runs a restore that must show a reason, and leave the members and the backup running.
