@@ -56,6 +56,7 @@ type object struct {
 type callOptions struct {
 	identity string // replaces that of the session, unless it is ""
 	onWait   func() // is called when the store has said that the acquisition must wait
+	onLoss   func() // is called when a try goes on although the store has given several grants to others
 }
 
 // newObject returns an object. invalid is the error of its options.

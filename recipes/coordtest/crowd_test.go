@@ -227,3 +227,25 @@ func TestLockersWithOtherIdentitiesShareASession(t *testing.T) {
 		}
 	})
 }
+
+// Each grant of a semaphore makes the other tries of that moment lose their race.
+func TestTriesOfManyProcessesAllSucceed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const processes = 100
+		server := coordtest.Start(t)
+		var transactions atomic.Int64
+		inCrowd(processes, func(int) {
+			client, sent := newSlowClient(t, server, 50*time.Millisecond)
+			work := func(context.Context, fence.Token) error { return nil }
+			if err := (recipes.Locker{Try: true}).WithSemaphore(t.Context(), client.Client, "roomy", 1000, work); err != nil {
+				t.Error(err)
+			}
+			transactions.Add(sent.Load())
+		})
+
+		time.Sleep(time.Hour) // the idle sessions end
+		if n := transactions.Load(); n > 30*processes {
+			t.Errorf("%d tries have sent %d transactions", processes, n)
+		}
+	})
+}
