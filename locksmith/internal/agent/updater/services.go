@@ -160,7 +160,7 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 	if failing := verdict.Failing(); len(failing) > 0 {
-		const advice = "restart, disable or mask it"
+		const advice = "restart, disable or mask it; if it has moved away, run systemctl reset-failed"
 		err := fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
 		if others := failing[1:]; len(others) > 0 { // one of them may be the cause
 			const maxNames = 3
