@@ -5,6 +5,7 @@ package upgrade
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -18,12 +19,12 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-const lastCoordctl = "bin/released/coordctl"
-
 // lockUsers are the clients of a cluster in which one member is upgraded.
 type lockUsers struct {
 	*testing.T
 	client *clientv3.Client
+	// coordctl is that of the earlier release.
+	coordctl string
 	// earlier and upgraded are members as Python and Node call them, with one session.
 	earlier, upgraded coordv1.SessionsClient
 	session           string
@@ -78,9 +79,20 @@ func (u lockUsers) withEndpoint(args ...string) []string {
 // TestLocksBesideTheLastRelease lets old and new clients wait for, release and break each other's locks, at old and new members.
 func TestLocksBesideTheLastRelease(t *testing.T) {
 	t.Parallel()
-	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3})
+	upgradeUnderLocks(t, harness.Released)
+}
+
+// TestLocksBesideAnEarlierRelease also goes back to release 5, which cannot continue the sessions of later ones.
+func TestLocksBesideAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	u, c := upgradeUnderLocks(t, harness.FifthReleased)
+	u.checkRollback(c.Members[1])
+}
+
+func upgradeUnderLocks(t *testing.T, release string) (lockUsers, *cluster.Cluster) {
+	c := harness.StartSpec(t, cluster.Spec{Program: release, Size: 3})
 	harness.Upgrade(t, c.Members[0])
-	u := lockUsers{T: t, client: harness.NewClient(t, c.Members[0].ClientURL)}
+	u := lockUsers{T: t, client: harness.NewClient(t, c.Members[0].ClientURL), coordctl: filepath.Dir(release) + "/coordctl"}
 	u.upgraded = coordv1.NewSessionsClient(u.client.ActiveConnection())
 	u.earlier = coordv1.NewSessionsClient(harness.NewClient(t, c.Members[1].ClientURL).ActiveConnection())
 	u.session = u.open()
@@ -102,7 +114,7 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 		renewed, err := u.upgraded.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
 		return err == nil && len(renewed.GetLost()) == 0
 	})
-	u.checkRollback(c.Members[1])
+	return u, c
 }
 
 // checkRollback has a client that waits behind one of etcd's tools, and continues at a member that has gone back meanwhile.
@@ -112,7 +124,7 @@ func (u lockUsers) checkRollback(m *cluster.Member) {
 	if u.acquire(u.upgraded, name) != nil {
 		u.Fatal("the lock has two holders")
 	}
-	harness.RestartWith(u.T, m, harness.Released)
+	harness.RestartWith(u.T, m, harness.FifthReleased)
 	earlier := coordv1.NewSessionsClient(harness.NewClient(u.T, m.ClientURL).ActiveConnection())
 	harness.Await(u.T, "the earlier member does not say that the session has ended", func() bool {
 		answer, err := earlier.Acquire(harness.Context(u), u.request(name))
@@ -131,7 +143,7 @@ func (u lockUsers) checkRollback(m *cluster.Member) {
 func (u lockUsers) checkEarlierClientsWait() {
 	_, hold := u.lock("prices", recipes.LayoutBoth)
 	u.deleteData("prices")
-	waiter := harness.Command(u.T, lastCoordctl, u.withEndpoint("run", "--lock", "prices", "--", "true")...)
+	waiter := harness.Command(u.T, u.coordctl, u.withEndpoint("run", "--lock", "prices", "--", "true")...)
 	testenv.Must(u, waiter.Start())
 	harness.AwaitKeys(u.T, u.client, "prices/", 1)
 	if u.acquire(u.earlier, "prices") != nil {
@@ -151,14 +163,14 @@ func (u lockUsers) checkBreaks() {
 		harness.AwaitKeys(u.T, u.client, name+"/", 0)
 	}
 	u.lock("hung", recipes.LayoutBoth)
-	breakAndRun("hung", lastCoordctl, lastCoordctl)
+	breakAndRun("hung", u.coordctl, u.coordctl)
 
 	session, _ := u.lock("dead", recipes.LayoutBoth)
 	session.Detach()
-	breakAndRun("dead", lastCoordctl, harness.Coordctl)
+	breakAndRun("dead", u.coordctl, harness.Coordctl)
 
 	u.acquire(u.earlier, "earlier")
-	breakAndRun("earlier", harness.Coordctl, lastCoordctl)
+	breakAndRun("earlier", harness.Coordctl, u.coordctl)
 }
 
 // checkAttemptMoves has a client that waits behind one of etcd's tools, and continues at another member.

@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// inMixedPair runs a test with an agent of the last release and a new one, on both stores. A file "broken" fails their checks.
+// inMixedPair runs a test with an agent of release 5 and a new one, on both stores. A file "broken" fails their checks.
 func inMixedPair(t *testing.T, test func(g *mixedGroup, old, current *agenttest.Machine)) {
 	t.Parallel()
 	for name, program := range map[string]string{"coordd": harness.Coordd, "etcd": harness.Etcd} {
@@ -23,7 +23,7 @@ func inMixedPair(t *testing.T, test func(g *mixedGroup, old, current *agenttest.
 			g := &mixedGroup{T: t, store: harness.StartSpec(t, cluster.Spec{Program: program, Plain: true}).Endpoints()[0]}
 			g.run(harness.Locksmithctl, "policy", "--count-missing", "--soak", "1s")
 			old, current := agenttest.New(t, "old"), agenttest.New(t, "new")
-			old.Program = filepath.Dir(harness.Released) + "/locksmithd"
+			old.Program = filepath.Dir(harness.FifthReleased) + "/locksmithd"
 			for _, m := range []*agenttest.Machine{old, current} {
 				m.Set("store.endpoints", "['"+g.store+"']")
 				m.Configure(`{rollouts: {reboot: true, without_users: true}, health: {exec: [[test, "!", -e, DIR/broken]]}}`)
@@ -43,7 +43,7 @@ func (g *mixedGroup) awaitOutput(text string, args ...string) {
 	})
 }
 
-func TestUnhealthyMachineOfTheReleaseCounts(t *testing.T) {
+func TestUnhealthyMachineOfAnEarlierReleaseCounts(t *testing.T) {
 	inMixedPair(t, func(g *mixedGroup, old, current *agenttest.Machine) {
 		out, _ := harness.Command(g.T, harness.Coordctl, "--endpoints", g.store, "status", "machines").Output() // a warning exits with 1
 		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), "until you upgrade them: old") {
@@ -58,8 +58,8 @@ func TestUnhealthyMachineOfTheReleaseCounts(t *testing.T) {
 	})
 }
 
-// TestReleaseObeysARelapse writes the key of a machine that has relapsed. The tests of the agent check that it has this form.
-func TestReleaseObeysARelapse(t *testing.T) {
+// TestEarlierReleaseObeysARelapse writes the key of a machine that has relapsed. The tests of the agent check that it has this form.
+func TestEarlierReleaseObeysARelapse(t *testing.T) {
 	inMixedPair(t, func(g *mixedGroup, old, _ *agenttest.Machine) {
 		g.run(harness.Locksmithctl, "lock", "new")
 		id := regexp.MustCompile(`Started rollout (\w+)`).FindStringSubmatch(g.run(harness.Locksmithctl, "rollout", "start"))[1]
