@@ -33,8 +33,6 @@ var elsewhere = map[string]string{
 	"install Compile": "e2e/operations TestInstall",
 	"migration yaml":  "e2e/migration TestKured",
 
-	"kubernetes Credentials for an application": "e2e/kubernetes TestKubernetes",
-
 	"jobs With cron":                     "e2e/machines TestSecondDayOfACronJob",
 	"jobs An existing systemd timer":     "e2e/machines TestServiceAndTimerRunOnce",
 	"first-service":                      "e2e/machines TestServiceAndTimerRunOnce",
@@ -73,8 +71,7 @@ var elsewhere = map[string]string{
 	"install Install a package":                 "e2e/release TestRelease",
 	"install Unpack an archive":                 "e2e/release TestRelease",
 	"install Run the container image":           "e2e/release TestRelease",
-	"kubernetes Install the cluster":            "e2e/kubernetes TestKubernetes",
-	"kubernetes Restore a backup":               "e2e/kubernetes TestKubernetes",
+	"kubernetes":                                "e2e/kubernetes TestKubernetes",
 	"maintenance text":                          "e2e/disks TestAnotherProgramFillsVolumes",
 	"restore Restore the cluster":               "e2e/machines TestWorstNight",
 }
