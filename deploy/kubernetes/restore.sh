@@ -124,6 +124,8 @@ stop() {
 	kubectl "$@" wait pods --for=delete --selector="$selector" --timeout=10m
 }
 
+scratch='{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' # the volume of a trial
+
 # save_present [FLAG...] saves the data that the restore replaces, because the backup may be stopped or behind.
 # It fails if the members serve and none can be saved. Without a quorum, the restore may be the only way out.
 save_present() {
@@ -135,6 +137,10 @@ save_present() {
 
 	for pod in ${ready:-$(echo "$pods" | sed 's/.*,//')}; do
 		if (umask 077 && kubectl "$@" exec "$pod" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved"); then
+			# kubectl also succeeds if it has written only a part of the file.
+			(file=$saved && restore coordd-restore-trial "$scratch" '' "$@") ||
+				fail "$PWD/$saved is no complete copy of the present data. Check the room on this disk." \
+					"To restore without such a copy, first run: kubectl scale statefulset/coordd --replicas=0"
 			echo "The present data of $pod are in $saved. To go back to them: restore.sh --file $saved"
 			return
 		fi
@@ -157,7 +163,7 @@ trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=
 	echo "The restore has not begun, for the reason above. No data were deleted." >&2' EXIT
 node='' # the backup goes on, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
-restore coordd-restore-trial '{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' "$node" "$@"
+restore coordd-restore-trial "$scratch" "$node" "$@"
 
 echo '== The trial has succeeded. Saving the present data.'
 save_present "$@"

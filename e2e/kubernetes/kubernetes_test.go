@@ -191,6 +191,10 @@ func testBackup(t *testing.T, r *release) {
 	checkRefusedRestore(t, r, "head -c 5000 coordd.db > cut.db; "+strings.Replace(restoreFile, "coordd.db", "cut.db", 1), "Error:")
 	checkRefusedRestore(t, r, "deploy/kubernetes/restore.sh --at '"+strings.TrimSuffix(at, "Z")+"' 2>&1", "with a zone")
 
+	const onFullDisk = `mkdir full; mount -t tmpfs -o size=4k tmpfs full; trap 'umount full' EXIT
+		(cd full; ../deploy/kubernetes/restore.sh --file ../coordd.db 2>&1)`
+	checkRefusedRestore(t, r, onFullDisk, "is no complete copy")
+
 	for _, restore := range []string{strings.Replace(restoreTime, "2026-12-22T10:00:00Z", at, 1), restoreFile} {
 		r.coordctl("coordd-0", "put mistake yes")
 		r.follow(restore)
