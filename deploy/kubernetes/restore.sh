@@ -86,13 +86,13 @@ await_start() {
 	return 1
 }
 
-# restore JOB VOLUME NODE [FLAG...] runs restore.yaml with VOLUME as its data directory, and shows its output.
-# NODE may be empty. A Job that fails stays.
+# restore JOB VOLUME NODE FILE [FLAG...] runs restore.yaml with VOLUME as its data directory, and shows its output.
+# NODE and FILE may be empty. A Job that fails stays.
 restore() {
-	job=$1 volumes=$2 node=$3
-	shift 3
+	job=$1 volumes=$2 node=$3 upload=$4
+	shift 4
 	input='"command": ["coordctl", "snapshot", "restore", "'$series'"'$moment']'
-	if [ -n "$file" ]; then
+	if [ -n "$upload" ]; then
 		input='"command": ["coordctl", "snapshot", "restore", "/dev/stdin"], "stdin": true, "stdinOnce": true'
 		volumes=$volumes', {"name": "backup", "persistentVolumeClaim": null, "emptyDir": {}}'
 	fi
@@ -101,9 +101,9 @@ restore() {
 		--patch '{"metadata": {"name": "'"$job"'"}, "spec": {"template": {"spec": '"$pod"'}}}' | kubectl "$@" create --filename - || return
 
 	pod=$(await_start "$job" "$@") || return
-	if [ -n "$file" ] && ! kubectl "$@" attach --stdin --quiet "$pod" <"$file" >/dev/null 2>&1; then
+	if [ -n "$upload" ] && ! kubectl "$@" attach --stdin --quiet "$pod" <"$upload" >/dev/null 2>&1; then
 		kubectl "$@" logs "$pod"
-		echo "$file did not reach the pod. You need the permission for 'kubectl attach'." >&2
+		echo "$upload did not reach the pod. You need the permission for 'kubectl attach'." >&2
 		return 1
 	fi
 	kubectl "$@" logs --follow "$pod" | sed '/Next steps:$/,$d' # this script takes those steps
@@ -127,28 +127,29 @@ stop() {
 scratch='{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' # the volume of a trial
 
 # save_present [FLAG...] saves the data that the restore replaces, because the backup may be stopped or behind.
-# It fails if the members serve and none can be saved. Without a quorum, the restore may be the only way out.
+# Only an operator who has stopped all members goes without that copy.
 save_present() {
-	saved=coordd-before-restore-$(date -u +%Y%m%dT%H%M%SZ).db
 	selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
 	columns='{.status.conditions[?(@.type=="Ready")].status},{.metadata.name}'
-	pods=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
-	ready=$(echo "$pods" | sed -n 's/^True,//p')
+	members=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
+	if [ -z "$members" ]; then
+		echo 'The members are stopped, so their data are not saved.'
+		return
+	fi
 
-	for pod in ${ready:-$(echo "$pods" | sed 's/.*,//')}; do
-		if (umask 077 && kubectl "$@" exec "$pod" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved"); then
-			# kubectl also succeeds if it has written only a part of the file.
-			(file=$saved && restore coordd-restore-trial "$scratch" '' "$@") ||
-				fail "$PWD/$saved is no complete copy of the present data. Check the room on this disk." \
-					"To restore without such a copy, first run: kubectl scale statefulset/coordd --replicas=0"
-			echo "The present data of $pod are in $saved. To go back to them: restore.sh --file $saved"
-			return
-		fi
+	saved=coordd-before-restore-$(date -u +%Y%m%dT%H%M%SZ).db
+	ready=$(echo "$members" | sed -n 's/^True,//p') # these are up to date
+	for member in ${ready:-$(echo "$members" | sed 's/.*,//')}; do
+		(umask 077 && kubectl "$@" exec "$member" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved") || continue
+		# kubectl also succeeds if it has written only a part of the file.
+		restore coordd-restore-trial "$scratch" '' "$saved" "$@" || break
+		echo "The present data of $member are in $saved. To go back to them: restore.sh --file $saved"
+		return
 	done
 
 	rm -f "$saved"
-	[ -z "$ready" ] || fail "Cannot save the present data as $PWD/$saved."
-	echo 'Warning: no member could be saved, so only the backup has earlier data.' >&2
+	fail "There is no complete copy of the present data in $PWD, for the reason above." \
+		"To restore without such a copy, first run: kubectl scale statefulset/coordd --replicas=0"
 }
 
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
@@ -163,7 +164,7 @@ trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=
 	echo "The restore has not begun, for the reason above. No data were deleted." >&2' EXIT
 node='' # the backup goes on, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
-restore coordd-restore-trial "$scratch" "$node" "$@"
+restore coordd-restore-trial "$scratch" "$node" "$file" "$@"
 
 echo '== The trial has succeeded. Saving the present data.'
 save_present "$@"
@@ -176,7 +177,7 @@ kubectl "$@" delete pvc --selector=app.kubernetes.io/name=coordd,app.kubernetes.
 labels='{"app.kubernetes.io/name": "coordd", "app.kubernetes.io/component": "member"}'
 echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-coordd-0", "labels": '"$labels"'}, "spec": '"$claim"'}' |
 	kubectl "$@" create --filename -
-restore coordd-restore '{"name": "data"}' '' "$@"
+restore coordd-restore '{"name": "data"}' '' "$file" "$@"
 
 echo '== The data are restored. Starting the members; if that is interrupted, apply.sh finishes it.'
 trap - EXIT
