@@ -59,6 +59,7 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 		c.rpc.Stop(0)
 		return nil, err
 	}
+	handler = httpapi.GuardMarked(handler, c.rpc.Server)
 	origins, unusable := httpapi.ParseOrigins(cfg.CORS)
 	if len(unusable) > 0 {
 		r.Logger.Warn("ignoring --cors values that match no origin: give scheme, host and port, such as https://console.example.com:8443", "values", unusable)

@@ -99,9 +99,9 @@ func NewHandler(cfg Config) http.Handler {
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	}
 	if cfg.FleetLock != nil {
-		return guardMarked(withFleetLock(mux, cfg.FleetLock), cfg.Server)
+		return withFleetLock(mux, cfg.FleetLock)
 	}
-	return guardMarked(mux, cfg.Server)
+	return mux
 }
 
 // markTLS tells the services whether a request has arrived over TLS.

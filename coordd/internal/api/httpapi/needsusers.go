@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 )
 
-// guardMarked serves a client whose certificate needs users only while they are enabled: see rpc.NeedsUsers. The services
+// GuardMarked serves a client whose certificate needs users only while they are enabled: see rpc.NeedsUsers. The services
 // cannot see to that themselves, because over HTTP they do not learn the certificate.
-func guardMarked(next http.Handler, s *rpc.Server) http.Handler {
+func GuardMarked(next http.Handler, s *rpc.Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !rpc.NeedsUsers(r.TLS) {
 			next.ServeHTTP(w, r)
