@@ -111,10 +111,6 @@ func (c *caller) awaitSilence(ctx context.Context) {
 // wait waits in the process and then in the store. If limit ends first, the error is its cause. limit does not interrupt
 // the request that enters the store's queue: the key of that request could make the next try fail.
 func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
-	if c.queue.hasWaiter() {
-		c.notifyWaiting()
-	}
-
 	waiting, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	onWait := func() {
@@ -123,7 +119,7 @@ func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
 	}
 
 	hasAsked := false
-	hold, err := c.queue.wait(ctx, limit, func() (*Hold, error) {
+	hold, err := c.queue.wait(ctx, limit, c.notifyWaiting, func() (*Hold, error) {
 		hasAsked = true
 		return c.ask(waiting, false, onWait)
 	})

@@ -26,13 +26,10 @@ func newCallerQueue(target) *callerQueue {
 	return &callerQueue{waitTurn: make(chan struct{}, 1), tryTurn: make(chan struct{}, 1)}
 }
 
-// wait calls acquire in the caller's turn, unless ctx or limit ends before.
-func (q *callerQueue) wait(ctx, limit context.Context, acquire func() (*Hold, error)) (*Hold, error) {
-	select {
-	case q.waitTurn <- struct{}{}:
+// wait calls acquire in the caller's turn, unless ctx or limit ends before. It calls onWait if another caller has the turn.
+func (q *callerQueue) wait(ctx, limit context.Context, onWait func(), acquire func() (*Hold, error)) (*Hold, error) {
+	if q.awaitTurn(ctx, limit, onWait) {
 		defer func() { <-q.waitTurn }()
-	case <-limit.Done():
-	case <-ctx.Done():
 	}
 
 	if ctx.Err() != nil {
@@ -66,8 +63,23 @@ func (q *callerQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*
 	return hold, err
 }
 
-// hasWaiter reports whether a caller has the turn to wait in the store.
-func (q *callerQueue) hasWaiter() bool { return len(q.waitTurn) > 0 }
+// awaitTurn takes the turn to wait in the store. It reports false if ctx or limit ends first.
+func (q *callerQueue) awaitTurn(ctx, limit context.Context, onWait func()) bool {
+	select {
+	case q.waitTurn <- struct{}{}:
+		return true
+	default:
+		onWait()
+	}
+
+	select {
+	case q.waitTurn <- struct{}{}:
+		return true
+	case <-limit.Done():
+	case <-ctx.Done():
+	}
+	return false
+}
 
 // noteAnswer records that the store has just answered a caller.
 func (q *callerQueue) noteAnswer() {
