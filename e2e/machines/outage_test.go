@@ -46,7 +46,7 @@ func (s *services) outlastAnOutage() {
 func (s *services) serveWithoutAQuorum() {
 	s.onAll("systemctl stop coordd")
 	for _, m := range s.others(s.b) {
-		s.sh(m, s.block("systemctl mask lock-leader"))
+		s.sh(m, s.block("systemctl --now mask"))
 	}
 	s.sh(s.b, s.block("systemctl --now disable")+"systemctl is-active scheduler")
 	s.await(s.b, "systemctl is-active mailer")
