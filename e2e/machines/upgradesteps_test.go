@@ -317,6 +317,7 @@ func TestAptUpgradeUnitRestartsServices(t *testing.T) {
 		u.sh("systemctl start --no-block " + name)
 		await(t, u.m, "grep /opt/site /proc/$(systemctl show --value -p MainPID "+name+")/maps")
 	}
+	u.sh("systemctl add-wants multi-user.target site.service") // or nothing would start it after its repair
 	spared := []string{"backup.service", "coordd.service", "db.service", "lock-guard@site.service", "locksmithd.service", "scheduled.service"}
 	all := slices.Concat(spared, []string{"site.service"})
 
