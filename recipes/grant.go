@@ -174,7 +174,7 @@ func (p *grantRequest) giveWay(ctx context.Context, losses int, roundTrip time.D
 
 	const maxDoublings = 10
 	bound := max(roundTrip, time.Millisecond) << min(losses, maxDoublings)
-	return retry.Sleep(ctx, rand.N(min(bound, maxRacePause))) //nolint:gosec // it only spreads the racers
+	return retry.Sleep(ctx, rand.N(min(bound, maxRacePause)))
 }
 
 func (p *grantRequest) granted() bool { return p.holding.revision != 0 }
