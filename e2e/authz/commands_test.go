@@ -55,7 +55,7 @@ var commands = []command{
 	{"app", "coordctl locks", outcome{}},
 	{"app", "coordctl run --lock app/job --schedule daily true", outcome{}},
 	{"app", "coordctl jobs", outcome{}},
-	{"app", "coordctl run --lock app/failed --schedule daily false", outcome{fails: "exit status 1"}},
+	{"app", "coordctl run --lock app/failed --schedule daily cat /missing", outcome{fails: "cat: /missing"}},
 	{"app", "coordctl jobs retry app/failed", outcome{}},
 	{"app", "coordctl jobs cancel app/failed", outcome{}},
 	{"app", "coordctl jobs forget app/failed", outcome{}},

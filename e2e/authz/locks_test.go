@@ -68,7 +68,7 @@ func (s site) hold(t *testing.T, user, name string, options *recipes.MutexOption
 
 func (s site) testOwnNames(t *testing.T) {
 	for name, user := range map[string]string{"shop/own": "shop", "blog": "blog", "any": "all"} {
-		s.expect(t, "! coordctl --credentials "+user+" run --lock "+name+" --schedule daily false", "exit status 1")
+		s.expect(t, "! coordctl --credentials "+user+" run --lock "+name+" --schedule daily cat /missing", "cat: /missing")
 		for _, line := range recipeCommands {
 			line = strings.Replace(line, "NAME", name, 1)
 			if _, stderr, err := s.as(t, user, line); err != nil || stderr != "" {
