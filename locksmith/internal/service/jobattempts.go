@@ -22,7 +22,8 @@ type attempts struct {
 	targetStopped uint64 // see stoppedAt; each Restart= also restarts lock-run@
 }
 
-// noticeInterval is how soon a start in lock-wait@ is noticed. Delayed retries would no longer reach their StartLimitBurst=.
+// noticeInterval is how soon the holder notices a start that waits in lock-wait@. It is short because each wait
+// delays a retry, and a job whose retries are slow never reaches its StartLimitBurst=.
 const noticeInterval = 20 * time.Millisecond
 
 // awaitEnd reports whether the run has ended. If ctx ends first, it looks once more.

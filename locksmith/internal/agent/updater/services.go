@@ -185,7 +185,8 @@ func (u *Updater) crashPeriod() time.Duration {
 	return max(u.Settings.Health.StableFor, daemons.SettleTime)
 }
 
-// RetireDaemons takes the daemons that have passed off the list, once the last update is no longer on trial. An operator may then stop them.
+// RetireDaemons removes the daemons that have passed from the list when the trial of the last update is over.
+// An operator may then stop them.
 func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
 	if !u.canary.KnowsSoak() || u.isOnTrial(now) || now.Sub(u.daemonsRetired).Abs() < retirePoll {
 		return

@@ -85,7 +85,7 @@ func saveDaemons(list daemons.List) error {
 	return stateDir.Write(daemonsFile, string(text))
 }
 
-// awaitDaemons starts the daemons that are down, and returns those that fail. It tries again while systemd executes itself anew.
+// awaitDaemons starts the daemons that are down, and returns those that fail. It retries during a daemon-reexec.
 func (w *worker) awaitDaemons(ctx context.Context, list daemons.List) (failing []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, judgeTimeout+busTimeout)
 	defer cancel()
