@@ -58,6 +58,33 @@ func TestSecondDayOfDaemonsWithoutChecks(t *testing.T) {
 	y.onAll(hasVersion("site", 4) + "; systemctl is-active app")
 }
 
+// TestSecondDayOfDaemonsThatTheAgentMayNotStart has a daemon that is not enabled, and one that a timer starts once after the boot.
+func TestSecondDayOfDaemonsThatTheAgentMayNotStart(t *testing.T) {
+	y := patchYear{newPatchNight(t)}
+	const daemon = "[Service]\nExecStart=/bin/sleep infinity\n"
+	y.writeUnits(map[string]string{"manual": daemon, "delayed": daemon, "report": daemon})
+	for _, m := range y.Machines {
+		m.WriteFile("/etc/systemd/system/delayed.timer", "[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n"+enabled)
+		m.WriteFile("/etc/systemd/system/report.timer", "[Timer]\nOnCalendar=yearly\n"+enabled)
+	}
+	y.onAll("systemctl enable --now delayed.timer report.timer; systemctl start manual report")
+	y.await(y.a, "systemctl is-active delayed")
+
+	y.setDeadline("3s")
+	y.publish("2", "DEBIAN/postinst", "#!/bin/sh\nsystemctl stop manual delayed report\n")
+	y.sh(y.b, "code=0; "+startUpdate+" --wait || code=$?; test $code = 3")
+	y.wantStatus("delayed.service has failed", "also failing: manual.service")
+	y.sh(y.b, hasVersion("site", 1))
+	y.sh(y.c, hasVersion("site", 1))
+
+	// The timer of the report is due again, so the report may stay down.
+	y.setDeadline("5m")
+	y.publishSite(3)
+	y.sh(y.a, "systemctl start delayed; rm /etc/systemd/system/manual.service; systemctl daemon-reload")
+	y.sh(y.a, "locksmithctl rollout retry --group web; "+awaitUpdate)
+	y.onAll(hasVersion("site", 3))
+}
+
 // TestSecondDayOfAnElectedServiceOnTheCanary has a version that fails only when the test says so, and nobody who moves it.
 func TestSecondDayOfAnElectedServiceOnTheCanary(t *testing.T) {
 	y := patchYear{newPatchNight(t)}

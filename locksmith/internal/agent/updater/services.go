@@ -160,7 +160,11 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 	if failing := verdict.Failing(); len(failing) > 0 {
-		const advice = "restart, disable or mask it; if it has moved away, run systemctl reset-failed"
+		advice := "restart it; to go on without it, mask it, or disable it if it is enabled"
+		if u.journal.Daemons().IsStranded(failing[0]) {
+			advice = "it has stopped with an elected service that it requires: make it a part of that service, or use Wants= and restart it"
+		}
+
 		err := fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
 		if others := failing[1:]; len(others) > 0 { // one of them may be the cause
 			const maxNames = 3

@@ -27,6 +27,7 @@ type night struct {
 	systemd *daemonstest.Systemd
 	app, db *daemonstest.Unit
 	socket  *daemonstest.Unit // after listen
+	timer   *daemonstest.Unit // after addTimer
 }
 
 type step func(*night)
@@ -48,7 +49,7 @@ func crashed(n *night)    { n.app.Restart("signal", recordedAt.Add(-30*time.Minu
 func exitAtOnce(n *night) { n.app.AwaitRestart("success") }
 
 func addTimer(n *night) {
-	n.systemd.Add("app.timer").Enable()
+	n.timer = n.systemd.Add("app.timer").Enable()
 	n.app.Triggers = []string{"app.timer"}
 }
 
@@ -68,6 +69,12 @@ func elect(state standby.State) step {
 		n.Candidates = handover.In(dir)
 		n.app.Needs = []string{"/run/lock-leader/app/leading"}
 	}
+}
+
+// followDB makes db an elected service that starts app.
+func followDB(n *night) {
+	n.db.Needs = []string{"/run/lock-leader/db/leading"}
+	n.app.WantedBy = []string{n.db.ID}
 }
 
 func all(steps ...step) step {
@@ -95,18 +102,20 @@ func TestSituations(t *testing.T) {
 		"crashes":                   {update: crash, want: daemons.Verdict{Crashing: app}},
 		"has just started":          {update: func(n *night) { n.app.Run(judgedAt) }, want: daemons.Verdict{Unsettled: app}},
 
-		"worker ends a batch":        {update: func(n *night) { n.app.Restart("success", judgedAt) }},
-		"worker pauses as before":    {before: exitAtOnce},
-		"exits instead of starting":  {update: exitAtOnce, want: daemons.Verdict{Restarting: app}},
-		"was flaky, and crashes":     {before: crashed, update: crash, want: daemons.Verdict{Restarting: app}},
-		"was flaky, and dies":        {before: crashed, update: breakApp, starts: 1, want: dead},
-		"was crashing already":       {before: func(n *night) { n.app.Restart("signal", recordedAt) }, update: breakApp},
-		"had failed":                 {before: breakApp},
-		"crashes with the handover":  {handover: crash, update: breakApp, starts: 1, want: dead},
-		"fails with the handover":    {handover: func(n *night) { n.app.Fail() }, starts: 1},
-		"stops with the handover":    {handover: stop},
-		"drained, and not started":   {drain: stop, want: dead},
-		"drained with a queued stop": {drain: func(n *night) { n.app.HasJob = true }, update: all(func(n *night) { n.app.HasJob = false }, stop), want: dead},
+		"worker ends a batch":         {update: func(n *night) { n.app.Restart("success", judgedAt) }},
+		"worker pauses as before":     {before: exitAtOnce},
+		"exits instead of starting":   {update: exitAtOnce, want: daemons.Verdict{Restarting: app}},
+		"was flaky, and crashes":      {before: crashed, update: crash, want: daemons.Verdict{Restarting: app}},
+		"was flaky, and dies":         {before: crashed, update: breakApp, starts: 1, want: dead},
+		"was crashing already":        {before: func(n *night) { n.app.Restart("signal", recordedAt) }, update: breakApp},
+		"had failed":                  {before: breakApp},
+		"crashes with the handover":   {handover: crash, update: breakApp, starts: 1, want: dead},
+		"fails with the handover":     {handover: func(n *night) { n.app.Fail() }, starts: 1},
+		"stops with the handover":     {handover: stop, want: dead},
+		"not enabled, stops with it":  {before: disable, handover: stop, want: dead},
+		"follows the elected service": {before: followDB, handover: stop},
+		"drained, and not started":    {drain: stop, want: dead},
+		"drained with a queued stop":  {drain: func(n *night) { n.app.HasJob = true }, update: all(func(n *night) { n.app.HasJob = false }, stop), want: dead},
 
 		"new, and fails":    {before: stop, update: breakApp, starts: 1, want: dead},
 		"new, and finishes": {before: stop, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop},
@@ -115,13 +124,13 @@ func TestSituations(t *testing.T) {
 		"masked":   {update: all(breakApp, func(n *night) { n.app.Load = "masked" }), want: left},
 		"disabled": {update: all(breakApp, disable), want: left},
 
-		"not enabled, and moved away":        {before: all(disable, requireDB), update: stop, want: left},
-		"not enabled, with its socket":       {before: all(disable, listen, disableSocket), update: all(stop, stopSocket), want: left},
-		"not enabled, and fails":             {before: disable, update: breakApp, want: dead},
-		"not enabled, stopped with database": {before: all(disable, requireDB), update: all(stop, restartDB), want: left},
-		"not enabled, restarted, exits":      {before: disable, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop, want: dead},
-		"not enabled, after a reboot":        {before: all(disable, requireDB), update: all(reboot, stop, restartDB), want: left},
-		"not enabled, its hook fails":        {before: disable, drain: stop, update: reboot, afterHooks: breakApp, want: dead},
+		"not enabled, and moved by the drain": {before: disable, drain: stop, want: left},
+		"not enabled, with its socket":        {before: all(disable, listen, disableSocket), update: all(stop, stopSocket), want: dead},
+		"not enabled, and fails":              {before: disable, update: breakApp, want: dead},
+		"not enabled, stopped with database":  {before: all(disable, requireDB), update: all(stop, restartDB), want: dead},
+		"not enabled, restarted, exits":       {before: disable, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop, want: dead},
+		"not enabled, after a reboot":         {before: all(disable, requireDB), update: all(reboot, stop, restartDB), want: left},
+		"not enabled, its hook fails":         {before: disable, drain: stop, update: reboot, afterHooks: breakApp, want: dead},
 		"enabled through another unit": {
 			before: func(n *night) { n.app.WantedBy = []string{n.db.ID} }, update: all(reboot, stop), starts: 1,
 		},
@@ -130,12 +139,13 @@ func TestSituations(t *testing.T) {
 		"idle later":            {before: listen, afterHooks: stop},
 		"loses its socket":      {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
 
-		"oneshot":             {before: func(n *night) { n.app.OneShot = true }, update: breakApp},
-		"with a timer, fails": {before: all(disable, addTimer), update: breakApp, want: dead},
-		"with a timer, ends":  {before: addTimer, update: stop, want: left},
-		"from systemd-run":    {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
-		"job under a lock":    {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
-		"login":               {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
+		"oneshot":                     {before: func(n *night) { n.app.OneShot = true }, update: breakApp},
+		"with a timer, fails":         {before: all(disable, addTimer), update: breakApp, want: dead},
+		"with a timer, ends":          {before: addTimer, update: stop},
+		"with an elapsed timer, ends": {before: addTimer, update: all(stop, func(n *night) { n.timer.Sub = "elapsed" }), want: dead},
+		"from systemd-run":            {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
+		"job under a lock":            {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
+		"login":                       {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
 
 		"elected, and fails here":   {before: elect(standby.BackingOff), update: breakApp, want: dead},
 		"elected, and runs nowhere": {before: all(disable, elect(standby.Leading)), update: all(reboot, stop), want: dead},
@@ -210,15 +220,30 @@ func TestStartsAroundTheHooks(t *testing.T) {
 	}
 }
 
-func TestDaemonThatStopsWithTheHandoverIsAWarning(t *testing.T) {
-	n := newNight(t)
-	list := must.Get(n.Record(t.Context(), nil, recordedAt))
-	n.app.Stop()
-	list = must.Get(n.NoteHandover(t.Context(), list, recordedAt))
+func TestRetryRemembersADaemonThatItMayNotStart(t *testing.T) {
+	for name, c := range map[string]struct{ before, handover, update step }{
+		"not enabled":               {before: disable, update: stop},
+		"stopped with the handover": {handover: stop},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			c.before.take(n)
 
-	want := []string{"app.service has stopped with an elected service, and stays down; see coordctl status"}
-	if got := n.Warnings(t.Context(), list, judgedAt); !slices.Equal(got, want) {
-		t.Errorf("the warnings are %q, want %q", got, want)
+			var list daemons.List
+			for _, at := range []time.Time{recordedAt, installedAt} {
+				list = must.Get(n.Record(t.Context(), list, at))
+				c.handover.take(n)
+				list = must.Get(n.NoteHandover(t.Context(), list, at))
+				must.Succeed(n.NoteDrain(t.Context(), list))
+				c.update.take(n)
+				must.Get(n.Start(t.Context(), list))
+			}
+
+			want := daemons.Verdict{Dead: []string{n.app.ID}}
+			if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !reflect.DeepEqual(got, want) || len(n.systemd.Started) > 0 {
+				t.Errorf("the verdict is %+v after the starts %q, want %+v after none", got, n.systemd.Started, want)
+			}
+		})
 	}
 }
 

@@ -44,7 +44,7 @@ func (m Machine) Judge(ctx context.Context, list List, since, now time.Time) (Ve
 
 // judge adds one daemon to a verdict, unless it works.
 func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now time.Time) error {
-	if d.IsBroken || d.HasMoved {
+	if d.IsBroken {
 		return nil
 	}
 
@@ -53,11 +53,9 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		return err
 	}
 
-	if d.mayHaveFinished(c) {
-		if !d.IsNew && !isGated(c) && c.IsDown() {
-			v.Left = append(v.Left, d.Name)
-		}
-		return nil
+	hasFinished, err := m.hasFinished(ctx, d, c)
+	if err != nil || hasFinished {
+		return err
 	}
 
 	isDead, err := m.isDead(ctx, c)
@@ -106,30 +104,40 @@ func (m Machine) HasFailed(ctx context.Context, name string, since time.Time) (b
 	return unitstate.Of(c) == unitstate.Failed || m.hasCrashed(ctx, c, since), nil
 }
 
-// mayHaveFinished reports whether a service has ended cleanly, and may be meant to: it has a timer, or the update has brought it.
-func (d *Daemon) mayHaveFinished(c *bus.Component) bool {
+// hasFinished reports whether a service has ended cleanly, and is not missed: the update has brought it, or a timer starts it again.
+func (m Machine) hasFinished(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
 	state := unitstate.Of(c)
 	hasEnded := state == unitstate.Stopped || state == unitstate.Exited || state == unitstate.Pausing
-	if c.IsJob() {
-		return hasEnded || state == unitstate.Idle
+	if !c.IsJob() {
+		return d.IsNew && hasEnded, nil
 	}
-	return d.IsNew && hasEnded
+	if !hasEnded && state != unitstate.Idle {
+		return false, nil
+	}
+
+	if d.IsNew || isGated(c) || c.OneShot {
+		return true, nil
+	}
+	return m.hasAny(ctx, c.Triggers, canTrigger)
 }
+
+// canTrigger reports whether a socket, a path or a timer can still start its service. A timer with only OnBootSec= elapses once.
+func canTrigger(trigger *bus.Component) bool { return !trigger.IsDown() && trigger.Sub != "elapsed" }
 
 // isDown reports whether a daemon in this state has no process, and gets none by itself.
 func isDown(state unitstate.State) bool {
 	return state == unitstate.Failed || state == unitstate.Stopped || state == unitstate.Exited
 }
 
-// isDead is isDown, and also holds for an idle daemon whose sockets are all down.
+// isDead is isDown, and also holds for an idle daemon that none of its triggers can start.
 func (m Machine) isDead(ctx context.Context, c *bus.Component) (bool, error) {
 	state := unitstate.Of(c)
 	if state != unitstate.Idle || c.BusName != "" || c.StopsWhenUnneeded {
 		return isDown(state), nil
 	}
 
-	listens, err := m.hasAny(ctx, c.Triggers, func(trigger *bus.Component) bool { return !trigger.IsDown() })
-	return !listens, err
+	canStart, err := m.hasAny(ctx, c.Triggers, canTrigger)
+	return !canStart, err
 }
 
 // isUnsettled leaves out a daemon that systemd has restarted, because a worker may never run for long.
@@ -174,8 +182,11 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool
 		return false, err
 	}
 
-	// A daemon that was never enabled may end cleanly, or with the boot. It counts again once something has started it.
-	hasEnded := c.Active == "inactive" && d.RestartedIn != m.BootID
-	isDisabled := d.StartsAtBoot
-	return isDisabled || hasEnded, nil
+	if d.StartsAtBoot { // somebody has disabled it
+		return true, nil
+	}
+
+	// The drain and the reboot end a daemon that was never enabled, whatever the update is. It counts again once it was started.
+	hasEndedAnyway := d.IsDrained || d.BootID != m.BootID
+	return hasEndedAnyway && c.Active == "inactive" && d.RestartedIn != m.BootID, nil
 }

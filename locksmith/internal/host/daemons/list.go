@@ -35,9 +35,9 @@ type Daemon struct {
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 
-	// HasMoved says that it has stopped with an elected service that it requires. It is neither started nor judged, because it
-	// may be meant to run only beside that service.
-	HasMoved bool `json:"moved,omitempty"`
+	// IsStranded says that it has stopped with the handover of an elected service, which does not start it on the next leader.
+	// Start leaves it alone, because it may be meant to run only beside that service.
+	IsStranded bool `json:"stranded,omitempty"`
 	// IsDrained says that the drain stops the daemon. From Record until NoteDrain, that is assumed.
 	IsDrained bool `json:"drained,omitempty"`
 	// StartedIn is the phase in which Start has dealt with the daemon since the last Record: see [Machine.phase].
@@ -48,6 +48,12 @@ type Daemon struct {
 
 func (l List) index(name string) int {
 	return slices.IndexFunc(l, func(d Daemon) bool { return d.Name == name })
+}
+
+// IsStranded reports whether a service on the list has stopped with the handover of an elected service.
+func (l List) IsStranded(name string) bool {
+	i := l.index(name)
+	return i >= 0 && l[i].IsStranded
 }
 
 // Has reports whether a service is on the list.
@@ -139,8 +145,8 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 	return nil
 }
 
-// NoteHandover returns a list without the elected services that have moved to another machine since they were recorded at a
-// time. It marks the daemons that have stopped with them.
+// NoteHandover returns a list without the daemons that have moved to another machine since they were recorded at a time:
+// elected services, and what they start. It marks the other daemons that have stopped with them.
 func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Time) (List, error) {
 	var rest List
 	for _, d := range list {
@@ -150,12 +156,19 @@ func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Ti
 		}
 
 		state := unitstate.Of(c)
-		d.HasMoved = state == unitstate.Stopped && d.RecordedAt.Equal(recordedAt)
-		if d.HasMoved && isGated(c) {
-			continue
-		}
-		if state == unitstate.Failed && d.RecordedAt.Equal(recordedAt) { // a client has not survived the move
+		if d.RecordedAt.Equal(recordedAt) && (state == unitstate.Stopped || state == unitstate.Failed) {
 			d.IsDrained = false
+			d.IsStranded = state == unitstate.Stopped // a client that has failed may work with the next leader
+		}
+
+		if d.IsStranded {
+			hasMoved, err := m.followsElection(ctx, c)
+			if err != nil {
+				return nil, err
+			}
+			if hasMoved {
+				continue
+			}
 		}
 		rest = append(rest, d)
 	}
@@ -202,16 +215,7 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		return []string{"cannot tell which services run: " + err.Error()}
 	}
 	if len(verdict.Left) > 0 {
-		warnings = append(warnings, "services have ended with the update, and stay down because they are not enabled or have a timer: "+strings.Join(verdict.Left, ", "))
-	}
-
-	for _, d := range list {
-		if !d.HasMoved {
-			continue
-		}
-		if c, err := m.read(ctx, d.Name); err == nil && c.IsDown() {
-			warnings = append(warnings, d.Name+" has stopped with an elected service, and stays down; see coordctl status")
-		}
+		warnings = append(warnings, "services have ended with the update, and stay down because they are not enabled: "+strings.Join(verdict.Left, ", "))
 	}
 
 	failed, err := m.Systemd.ServicesIn(ctx, "failed")

@@ -25,7 +25,7 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 		if c.IsActive() && c.ActiveSince.After(d.RecordedAt) {
 			d.RestartedIn = m.BootID
 		}
-		if d.IsBroken || d.IsDrained || d.HasMoved || isGated(c) || c.IsJob() || d.StartedIn == phase {
+		if d.IsBroken || d.IsDrained || d.IsStranded || isGated(c) || c.IsJob() || d.StartedIn == phase {
 			continue
 		}
 
@@ -76,8 +76,13 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list L
 
 	// Nobody may call an idle daemon in the soak, so only a start tries its new version.
 	isIdle := state == unitstate.Idle && !c.StopsWhenUnneeded
-	if c.Load != "loaded" || d.mayHaveFinished(c) || (!isDown(state) && !isIdle) {
+	if c.Load != "loaded" || (!isDown(state) && !isIdle) {
 		return leaveAlone, nil
+	}
+
+	hasFinished, err := m.hasFinished(ctx, d, c)
+	if err != nil || hasFinished {
+		return leaveAlone, err
 	}
 
 	// A cluster manager may have moved any other daemon to another machine, or its work may be done.

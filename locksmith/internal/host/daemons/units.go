@@ -35,7 +35,8 @@ func (m Machine) IsJob(ctx context.Context, name string) (bool, error) {
 }
 
 // isDaemon reports whether a service is neither certainly a job nor a session. One that runs under a lock is a daemon if the
-// boot starts it. Nothing tells what one with a timer is, so it is watched, but it may end and is never started.
+// boot starts it. Nothing tells what one with a timer is, so it is watched, but it may end while its timer waits, and is
+// never started.
 func (m Machine) isDaemon(ctx context.Context, c *bus.Component, startsAtBoot bool) (bool, error) {
 	if c.OneShot || c.IsTransient || isSession(c) {
 		return false, nil
@@ -75,12 +76,21 @@ func isGated(c *bus.Component) bool {
 	return slices.ContainsFunc(c.Needs, func(path string) bool { return strings.HasPrefix(path, standby.Dir("").Of("")+"/") })
 }
 
+// starters returns the units that start a unit.
+func starters(c *bus.Component) []string {
+	return slices.Concat(c.WantedBy, c.RequiredBy, c.BoundBy, c.UpheldBy, c.Triggers)
+}
+
+// followsElection reports whether a service is elected, or an elected one pulls it in. It then starts on each new leader.
+func (m Machine) followsElection(ctx context.Context, service *bus.Component) (bool, error) {
+	if isGated(service) {
+		return true, nil
+	}
+	return m.reaches(ctx, service, starters, isGated)
+}
+
 // startsAtBoot reports whether a target of this boot or a device pulls a service in, also through other units.
 func (m Machine) startsAtBoot(ctx context.Context, service *bus.Component) (bool, error) {
-	starters := func(c *bus.Component) []string {
-		return slices.Concat(c.WantedBy, c.RequiredBy, c.BoundBy, c.UpheldBy, c.Triggers)
-	}
-
 	return m.reaches(ctx, service, starters, func(c *bus.Component) bool {
 		isTarget := strings.HasSuffix(c.ID, ".target") && !c.IsDown()
 		// multi-user.target is down if the update has broken a unit that it requires.
