@@ -126,30 +126,65 @@ stop() {
 
 scratch='{"name": "data", "persistentVolumeClaim": null, "emptyDir": {}}' # the volume of a trial
 
-# save_present [FLAG...] saves the data that the restore replaces, because the backup may be stopped or behind.
-# Only an operator who has stopped all members goes without that copy.
-save_present() {
-	selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
-	columns='{.status.conditions[?(@.type=="Ready")].status},{.metadata.name}'
-	members=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
-	if [ -z "$members" ]; then
-		echo 'The members are stopped, so their data are not saved.'
+all_members=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
+
+# ready_members [FLAG...] prints the members that reach a majority. Those have every acknowledged write.
+ready_members() {
+	kubectl "$@" get pods --selector="$all_members" \
+		--output='jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.name}{"\n"}{end}' | sed -n 's/^True,//p'
+}
+
+# save MEMBER [FLAG...] saves the data of a member to a new file, whose name it leaves in $saved, and tries that file.
+save() {
+	member=$1
+	shift
+	saved=coordd-before-restore-$(date -u +%Y%m%dT%H%M%SZ)-$member.db
+
+	# kubectl also succeeds if it has written only a part of the file.
+	if (umask 077 && kubectl "$@" exec "$member" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved") &&
+		restore coordd-restore-trial "$scratch" '' "$saved" "$@"; then
+		echo "The data of $member are in $saved."
 		return
 	fi
 
-	saved=coordd-before-restore-$(date -u +%Y%m%dT%H%M%SZ).db
-	ready=$(echo "$members" | sed -n 's/^True,//p') # these are up to date
-	for member in ${ready:-$(echo "$members" | sed 's/.*,//')}; do
-		(umask 077 && kubectl "$@" exec "$member" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved") || continue
-		# kubectl also succeeds if it has written only a part of the file.
-		restore coordd-restore-trial "$scratch" '' "$saved" "$@" || break
-		echo "The present data of $member are in $saved. To go back to them: restore.sh --file $saved"
-		return
+	rm -f "$saved"
+	kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
+	return 1
+}
+
+# save_present [FLAG...] saves the data that the restore replaces, because the backup may be stopped or behind. It exits unless
+# the copy is that of a ready member.
+save_present() {
+	ready=$(ready_members "$@")
+	for name in $ready; do
+		if save "$name" "$@"; then return; fi
 	done
 
-	rm -f "$saved"
+	if [ -z "$ready" ]; then
+		echo 'No member is ready, so each may lack some writes. Saving those that answer.'
+		for name in $(kubectl "$@" get pods --selector="$all_members" --output='jsonpath={.items[*].metadata.name}'); do
+			save "$name" "$@" || true
+		done
+	fi
 	fail "There is no complete copy of the present data in $PWD, for the reason above." \
 		"To restore without such a copy, first run: kubectl scale statefulset/coordd --replicas=0"
+}
+
+# shut_out_clients [FLAG...] restarts the members so that only kubectl exec reaches them. apply.sh undoes that.
+shut_out_clients() {
+	args=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.spec.template.spec.containers[?(@.name=="coordd")].args}')
+	args=$(printf '%s' "$args" | sed 's|"--listen-client-urls=[^"]*"|"--listen-client-urls=https://127.0.0.1:2379"|')
+	kubectl "$@" patch statefulset/coordd --patch '{"spec": {"template": {"spec": {"containers": [{"name": "coordd", "args": '"$args"'}]}}}}'
+
+	# A pod that is created before the controller has seen the patch would serve clients again.
+	generation=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.metadata.generation}')
+	kubectl "$@" wait statefulset/coordd --for="jsonpath={.status.observedGeneration}=$generation" --timeout=5m >/dev/null
+	kubectl "$@" delete pods --selector="$all_members" --timeout=10m
+
+	for _ in $(seq 300); do
+		if [ -n "$(ready_members "$@")" ]; then return; fi
+		sleep 1
+	done
 }
 
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
@@ -166,14 +201,26 @@ node='' # the backup goes on, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
 restore coordd-restore-trial "$scratch" "$node" "$file" "$@"
 
-echo '== The trial has succeeded. Saving the present data.'
-save_present "$@"
+# Only an operator who has scaled the members to 0 goes without a copy. Pods are also absent if they cannot be created.
+replicas=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.spec.replicas}')
+if [ "$replicas" = 0 ]; then
+	echo '== The trial has succeeded. The members are scaled to 0, so their data are not saved.'
+else
+	echo '== The trial has succeeded. Saving the present data, while the members keep serving.'
+	save_present "$@"
+
+	echo '== Shutting out the clients, and saving the data again with their last writes.'
+	trap 'echo "No data were deleted, but clients cannot reach the members. Run this command again, or apply.sh to give up the restore." >&2' EXIT
+	shut_out_clients "$@"
+	save_present "$@"
+	echo "To undo this restore, run: restore.sh --file $saved"
+fi
 
 echo '== Replacing the members.'
 trap 'echo "The restore is not finished, and the members are stopped. Correct the cause, and run this command again." >&2' EXIT
 stop coordd member "$@"
-stop coordd-backup backup "$@" # only now, so that it follows the members to their end
-kubectl "$@" delete pvc --selector=app.kubernetes.io/name=coordd,app.kubernetes.io/component=member
+stop coordd-backup backup "$@"
+kubectl "$@" delete pvc --selector="$all_members"
 labels='{"app.kubernetes.io/name": "coordd", "app.kubernetes.io/component": "member"}'
 echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-coordd-0", "labels": '"$labels"'}, "spec": '"$claim"'}' |
 	kubectl "$@" create --filename -

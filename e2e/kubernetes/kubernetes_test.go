@@ -195,9 +195,12 @@ func testBackup(t *testing.T, r *release) {
 		(cd full; ../deploy/kubernetes/restore.sh --file ../coordd.db 2>&1)`
 	checkRefusedRestore(t, r, onFullDisk, "is no complete copy")
 
+	var replaced, undo string // a key of the cluster that the last restore has replaced, and the output from the undo's command on
 	for _, restore := range []string{strings.Replace(restoreTime, "2026-12-22T10:00:00Z", at, 1), restoreFile} {
 		r.coordctl("coordd-0", "put mistake yes")
-		r.follow(restore)
+		written := l.awaitWrite(t)
+		replaced = written[len(written)-1]
+		_, undo, _ = strings.Cut(r.follow(restore), "To undo this restore, run: ")
 		r.awaitReady(3)
 		if got := r.coordctl("coordd-0", "get mistake"); got != "" {
 			t.Fatal("the old cluster still runs")
@@ -209,10 +212,40 @@ func testBackup(t *testing.T, r *release) {
 
 	// Only the file that the last restore has saved is needed to undo it.
 	r.run("scale statefulset/coordd-backup --replicas=0")
-	r.follow("deploy/kubernetes/restore.sh --file $(ls coordd-before-restore-*.db | tail -1)")
+	undo, _, _ = strings.Cut(undo, "\n")
+	r.follow("deploy/kubernetes/" + undo)
+	r.have(l.writtenWith(replaced), 3)
 	if got := r.coordctl("coordd-0", "get mistake --print-value-only"); got != "yes" {
 		t.Errorf("after the undo, the key has %q", got)
 	}
+
+	checkRestoreWithoutReadyMember(t, r, restoreFile)
+}
+
+// checkRestoreWithoutReadyMember expects a restore to keep the volumes until the operator has scaled the members to 0.
+func checkRestoreWithoutReadyMember(t *testing.T, r *release, restore string) {
+	const listVolumes = "get pvc --output=jsonpath={.items[*].metadata.uid}"
+	volumes := r.run(listVolumes)
+	refused := func(reason string) {
+		t.Helper()
+		out, err := r.shell("exec 2>&1; " + restore)
+		if err == nil || !strings.Contains(out, reason) || !strings.Contains(out, "--replicas=0") || r.run(listVolumes) != volumes {
+			t.Fatalf("%v, want a failure with %q that keeps the volumes:\n%s", err, reason, out)
+		}
+	}
+
+	r.run("scale statefulset/coordd --replicas=1")
+	r.run("wait pod/coordd-0 --for=condition=Ready=false --timeout=" + waitTimeout.String())
+	refused("The data of coordd-0 are in")
+
+	r.run("set serviceaccount statefulset/coordd missing") // no pod can be created
+	r.delete("pod coordd-0")
+	refused("No member is ready")
+
+	r.run("set serviceaccount statefulset/coordd default")
+	r.run("scale statefulset/coordd --replicas=0")
+	r.follow(restore)
+	r.awaitReady(3)
 }
 
 // checkRefusedRestore runs a restore that must show a reason, and leave the members and the backup running.

@@ -224,6 +224,7 @@ func (r *release) clientTLS(own, trusted string) *tls.Config {
 // load is an application that writes keys through the Service, until the test ends.
 type load struct {
 	mu           sync.Mutex
+	clusterOf    map[string]uint64 // the ID of the cluster that has acknowledged a key
 	acknowledged []string
 }
 
@@ -237,15 +238,16 @@ func (r *release) startLoad() *load {
 		})},
 	})
 	testenv.Must(r.t, err)
-	l := new(load)
+	l := &load{clusterOf: map[string]uint64{}}
 	var writing sync.WaitGroup
 	r.t.Cleanup(func() { writing.Wait(); client.Close() })
 	writing.Go(func() {
 		for i := 0; retry.Sleep(r.t.Context(), pollEvery/5); i++ {
 			key := fmt.Sprint("load/", i)
-			if _, err := client.Put(r.t.Context(), key, ""); err == nil {
+			if resp, err := client.Put(r.t.Context(), key, ""); err == nil {
 				l.mu.Lock()
 				l.acknowledged = append(l.acknowledged, key)
+				l.clusterOf[key] = resp.Header.ClusterId
 				l.mu.Unlock()
 			}
 		}
@@ -270,6 +272,13 @@ func (l *load) awaitWrite(t *testing.T) (keys []string) {
 		return nil
 	})
 	return keys
+}
+
+// writtenWith returns all keys that were acknowledged by the same cluster as one key.
+func (l *load) writtenWith(key string) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.acknowledged), func(other string) bool { return l.clusterOf[other] != l.clusterOf[key] })
 }
 
 // works checks that so many pods become ready, that the application can write, and that each pod has all that it wrote.
