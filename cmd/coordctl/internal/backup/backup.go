@@ -51,8 +51,6 @@ command reads only the names of the files; backup verify checks their content.`,
 	}},
 }
 
-var backupDirectory = cli.OneNonEmpty("the directory of the backup")
-
 // positiveAge reads the value of a flag that says how old something may be. "7 days ago" is as good as 7d.
 func positiveAge(flag, text string, parse func(string) (time.Duration, error)) (time.Duration, error) {
 	age, err := parse(strings.TrimSuffix(text, " ago"))
@@ -84,9 +82,9 @@ func backupRunCommand(f *pflag.FlagSet) cli.Command {
 	return cli.Command{
 		Use:   "run <directory>",
 		Short: "Save every change within a second, until interrupted",
-		Long: `Save a base, and then every change within a second. Files never change, so any tool can copy them elsewhere; leave out
-*.part. Without writes, a small file says each minute that nothing has changed. A new base follows daily, when the logs outgrow
-the last one, and when a file is missing or damaged.
+		Long: `Save a base, and then every change within a second. The directory is a local one; docs/guides/lost-site.md says how backups leave
+the site. Without writes, a small file says each minute that nothing has changed. A new base follows daily, when the logs
+outgrow the last one, and when a file is missing or damaged.
 
 Name all members in --endpoints: if one fails, the backup continues with the next. A restart continues where the directory
 ends. If the members no longer have the log from there, they send only the newer revisions. A cluster that was restored or

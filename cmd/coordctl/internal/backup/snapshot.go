@@ -43,8 +43,6 @@ format (empty before 3.6). The file can also be the store of a stopped member: m
 	}},
 }
 
-var oneFile = cli.OneNonEmpty("a file name")
-
 func inspectSnapshot(r cli.Request) (output.Result, error) {
 	defer r.ShowElapsed("Reading " + r.Args[0])()
 	s, err := datatool.InspectSnapshot(r.Args[0])
@@ -61,15 +59,17 @@ func inspectSnapshot(r cli.Request) (output.Result, error) {
 
 func snapshotSaveCommand(f *pflag.FlagSet) cli.Command {
 	forEtcd := f.String("for-etcd", "", "release of etcd that must start on the backup: 3.5, 3.6 or 3.7")
+	requireCurrent := f.Bool("require-current", false, "save the first of the endpoints that is up to date, and fail if none is")
 	var release kvcore.Release
 	return cli.Command{
 		Use:   "save <filename>",
 		Short: "Save a member's state to a file",
 		Long: `Save the state of the member in --endpoints to a file. The file gets its name only when it is complete, on the disk, and
 its checksum is correct. With a pipe or /dev/stdout, check that the exit code is 0. This command has no time limit unless
-you set --command-timeout. With --credentials and no --endpoints, it saves the first member that is up to date.
+you set --command-timeout. With --require-current, or with --credentials and no --endpoints, it saves the first member
+that is up to date.
 
-A member in --endpoints that reaches no majority is saved too, with a warning about the age of its state. Whenever the file
+Otherwise a member that reaches no majority is saved too, with a warning about the age of its state. Whenever the file
 has a later revision than the saved member, its content is kept as FILE.revision-N. One that cannot be read is kept as
 FILE.unreadable.
 
@@ -93,7 +93,7 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
 		},
 		Run: func(r cli.Request) error {
 			path := r.Args[0]
-			version, err := saveSnapshot(r, path, release)
+			version, err := saveSnapshot(r, path, release, *requireCurrent)
 			if err != nil {
 				return exit.WithCode(exit.Interrupted, r.Explain(err))
 			}
@@ -119,8 +119,8 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
 
 // saveSnapshot saves to path, for an etcd release unless it is "". It returns the version of the store's layout, or "" if
 // the server does not report it.
-func saveSnapshot(r cli.Request, path string, release kvcore.Release) (version string, err error) {
-	if len(r.Addresses) > 1 && r.Folder != "" && !r.Changed("endpoints") {
+func saveSnapshot(r cli.Request, path string, release kvcore.Release, requireCurrent bool) (version string, err error) {
+	if requireCurrent || (len(r.Addresses) > 1 && r.Folder != "" && !r.Changed("endpoints")) {
 		endpoint, err := findCurrentMember(r)
 		if err != nil {
 			return "", err
@@ -168,7 +168,7 @@ func findCurrentMember(r cli.Request) (endpoint string, err error) {
 		}
 		r.Notef("Warning: skipping %s: %v", endpoint, err)
 	}
-	r.Notef("Note: to save a member that reaches no majority, name it in --endpoints, and use --secret-file instead of --credentials.")
+	r.Notef("Note: to save a member that reaches no majority, name it in --endpoints, without --require-current or --credentials.")
 	return "", err
 }
 

@@ -16,8 +16,9 @@ import (
 // Arity says which arguments a command needs. The zero value allows none.
 type Arity struct {
 	minArgs, limit int
-	what           string // such as "a key"
-	nonEmpty       bool   // no argument may be empty
+	what           string                      // such as "a key"
+	nonEmpty       bool                        // no argument may be empty
+	checkEach      func(argument string) error // may be nil
 }
 
 // Exactly needs n arguments. what describes them in an error, such as "a key and a value".
@@ -38,6 +39,12 @@ func OptionalNonEmpty(what string) Arity { return Arity{limit: 1, what: what, no
 // AnyArguments is for a command that checks its arguments itself.
 var AnyArguments = AtLeast(0, "")
 
+// Checking returns an arity that also passes each argument to a check.
+func (a Arity) Checking(check func(argument string) error) Arity {
+	a.checkEach = check
+	return a
+}
+
 func (a Arity) check(r Request) error {
 	name := strings.TrimPrefix(r.Cmd.CommandPath(), r.Cmd.Root().Name()+" ")
 	switch n := len(r.Args); {
@@ -47,6 +54,14 @@ func (a Arity) check(r Request) error {
 		return exit.BadArguments("%s needs %s; it has %d arguments", name, a.what, n)
 	case a.nonEmpty && slices.Contains(r.Args, ""):
 		return exit.BadArguments("%s needs %s, but its argument is empty", name, a.what)
+	case a.checkEach == nil:
+		return nil
+	}
+
+	for _, argument := range r.Args {
+		if err := a.checkEach(argument); err != nil {
+			return err
+		}
 	}
 	return nil
 }
