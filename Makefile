@@ -291,7 +291,7 @@ NATIVE  := $(BIN)
 to      := $(DESTDIR)$(PREFIX)
 systemd := $(to)/lib/systemd
 # The programs' folder is named in the units.
-place = install -d $(dir $(2)) && sed 's|/usr/bin/|$(PREFIX)/bin/|; s|/usr/lib/locksmith/|$(PREFIX)/lib/locksmith/|' $(1) > $(2) && chmod 644 $(2)
+place = install -d $(dir $(2)) && sed 's|/usr/bin/|$(PREFIX)/bin/|; s|/usr/lib/locksmith/|$(PREFIX)/lib/locksmith/|; s|/usr/lib/coordd/|$(PREFIX)/lib/coordd/|' $(1) > $(2) && chmod 644 $(2)
 # What an operator has changed is not written over.
 keep  = test -e $(2) || install -D -m $(3) $(1) $(2)
 # The program itself writes its man pages, and its completions for bash, zsh and fish.
@@ -309,7 +309,9 @@ install-coordd:
 	install -D -m 755 -t $(to)/bin $(BIN)/coordd $(BIN)/coordctl
 	$(call place,deploy/systemd/coordd.service,$(systemd)/system/coordd.service)
 	$(call place,deploy/systemd/coordd-backup.service,$(systemd)/system/coordd-backup.service)
-	install -D -m 644 -t $(systemd)/system deploy/systemd/coordd.socket
+	$(call place,deploy/systemd/coordd-upload.service,$(systemd)/system/coordd-upload.service)
+	$(call place,deploy/systemd/coordd-upload,$(to)/lib/coordd/upload) && chmod 755 $(to)/lib/coordd/upload
+	install -D -m 644 -t $(systemd)/system deploy/systemd/coordd.socket deploy/systemd/coordd-upload.timer
 	install -D -m 644 -t $(systemd)/system-preset deploy/systemd/90-coordd.preset
 	install -D -m 644 deploy/systemd/coordd-sysusers.conf $(to)/lib/sysusers.d/coordd.conf
 	install -D -m 644 deploy/systemd/coordd-tmpfiles.conf $(to)/lib/tmpfiles.d/coordd.conf

@@ -20,6 +20,7 @@ contents:
   # RPM packages own only the directories that are named here. systemd-tmpfiles sets the owner and mode of /etc/coordd.
   - {src: "${STAGE}/usr/", dst: /usr, expand: true}
   - {src: "${STAGE}/etc/", dst: /etc, type: config|noreplace, expand: true}
+  - {dst: /usr/lib/coordd, type: dir}
   - {dst: /usr/share/doc/coordd, type: dir}
   - {dst: /usr/share/doc/coordd/docs, type: dir}
   - {dst: /usr/share/doc/coordd/docs/contributing, type: dir}
@@ -41,8 +42,10 @@ scripts:
 overrides:
   deb:
     depends: [systemd | systemd-standalone-sysusers, systemd | systemd-standalone-tmpfiles]
+    suggests: [rclone]
   rpm:
     depends: [systemd]
+    suggests: [rclone]
 
 deb:
   compression: gzip:5

@@ -119,14 +119,7 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string, adju
 	t.Helper()
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	for i, name := range []string{"a", "b", "c"} {
-		spec := machines.Spec{
-			Name: name, Programs: packages, Disk: "/var/lib/locksmith",
-			Files: map[string]string{
-				"/var/lib/dpkg/status": status, "/var/lib/dpkg/available": "", "/var/lib/dpkg/info/format": "1\n",
-				"/usr/local/bin/hook": hookProgram, "/usr/local/bin/selftest": selftest, "/usr/local/bin/ssh": ssh,
-				"/etc/systemd/system/locksmithd.service.d/50-container.conf": deployed(t, "locksmithd-container.conf"),
-			},
-		}
+		spec := guideMachine(t, name, status, packages)
 		for _, change := range adjust {
 			change(&spec)
 		}
@@ -135,6 +128,18 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string, adju
 	}
 	r.boot()
 	return r
+}
+
+// guideMachine describes a machine on which the packages can be installed.
+func guideMachine(t *testing.T, name, status string, packages map[string]string) machines.Spec {
+	return machines.Spec{
+		Name: name, Programs: packages, Disk: "/var/lib/locksmith",
+		Files: map[string]string{
+			"/var/lib/dpkg/status": status, "/var/lib/dpkg/available": "", "/var/lib/dpkg/info/format": "1\n",
+			"/usr/local/bin/hook": hookProgram, "/usr/local/bin/selftest": selftest, "/usr/local/bin/ssh": ssh,
+			"/etc/systemd/system/locksmithd.service.d/50-container.conf": deployed(t, "locksmithd-container.conf"),
+		},
+	}
 }
 
 // buildPackages builds the two Debian packages, and returns their paths here by their paths in a machine.

@@ -75,6 +75,7 @@ var elsewhere = map[string]string{
 	"install Unpack an archive":                 "e2e/release TestRelease",
 	"install Run the container image":           "e2e/release TestRelease",
 	"kubernetes":                                "e2e/kubernetes TestKubernetes",
+	"lost-site":                                 "e2e/machines TestSecondDayOfALostSite",
 	"maintenance text":                          "e2e/disks TestAnotherProgramFillsVolumes",
 	"restore Restore the cluster":               "e2e/machines TestWorstNight",
 }

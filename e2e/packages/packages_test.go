@@ -131,7 +131,7 @@ func (s system) checkInstalled(t *testing.T) {
 		}
 	}
 	for _, unit := range []string{
-		"coordd.service", "coordd.socket", "coordd-backup.service", "locksmithd.service",
+		"coordd.service", "coordd.socket", "coordd-backup.service", "coordd-upload.timer", "locksmithd.service",
 		"lock-restart@.service", "lock-leader@.service", "lock-timer@.service", "lock-run@.target", "lock-guard@.service", "lock-wait@.service",
 		"locksmith-update@.service", "locksmith-prepare@.service", "locksmith-apt-upgrade.service", "locksmith-dnf-upgrade.service",
 	} {
