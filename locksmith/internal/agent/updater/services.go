@@ -160,9 +160,9 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 	if failing := verdict.Failing(); len(failing) > 0 {
-		advice := "restart it; to go on without it, mask it, or disable it if it is enabled"
+		advice := "restart, disable, mask or remove it"
 		if u.journal.Daemons().IsStranded(failing[0]) {
-			advice = "it has stopped with an elected service that it requires: make it a part of that service, or use Wants= and restart it"
+			advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
 		}
 
 		err := fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
