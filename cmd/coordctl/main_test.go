@@ -18,14 +18,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/coordd/coordd/cmd/internal/supervisor"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestMain(m *testing.M) {
-	supervisor.Main()
 	testenv.SetParallel(2 * runtime.GOMAXPROCS(0))
 	testscript.Main(m, map[string]func(){"coordctl": main, "process-tree": processTree})
 }

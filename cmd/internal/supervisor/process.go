@@ -20,9 +20,10 @@ const (
 // selfLink is this program's executable, even if an upgrade has replaced the file.
 const selfLink = "/proc/self/exe"
 
-// Main does the work of the supervisor or the witness and exits, if this package has started the process. Otherwise it
-// returns at once.
-func Main() {
+// init does the work of the supervisor or the witness and exits, if this package has started the process. From main, that would
+// first initialize all packages of the program again, for each command that runs under a lock. Go initializes a package soon
+// after its imports, so this package imports only the standard library and x/sys.
+func init() {
 	switch {
 	case len(os.Args) == 2 && os.Args[0] == processName:
 		fd, err := strconv.Atoi(os.Args[1])

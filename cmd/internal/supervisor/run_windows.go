@@ -5,9 +5,6 @@ import "errors"
 // Without signals and process groups, nothing could end a command when its lease is lost.
 var errWindows = errors.New("coordctl cannot run commands on Windows: use Linux, WSL or macOS")
 
-// Main does nothing on Windows.
-func Main() {}
-
 // LookPath fails on Windows.
 func LookPath(string) (string, error) { return "", errWindows }
 

@@ -19,8 +19,6 @@
 //
 // On other Unix systems, and on Linux without /proc, the supervisor is a goroutine of the caller. It then knows only the
 // command and the command's own process group, and Ctrl-Z has no effect. On Windows, no command runs.
-//
-// A program that calls Run or OpenTerminal must call Main first.
 package supervisor
 
 import (

@@ -24,7 +24,6 @@ import (
 
 // No test is parallel, because Run wants to be the only one that starts processes.
 func TestMain(m *testing.M) {
-	Main()
 	if signal.Ignored(syscall.SIGHUP) { // under nohup, the scripts would ignore it too
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
