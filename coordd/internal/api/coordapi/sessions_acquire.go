@@ -194,12 +194,20 @@ func (s *sessionsServer) Release(ctx context.Context, r *coordv1.ReleaseAttemptR
 
 // borrow calls f with the caller's session and permissions. mirrored says whether its locks outlive their key in etcd's
 // layout: see sessionID.
+//
+// Only one read asks the leader. The later ones get this member's state, which has all writes from before the call and the
+// call's own, and never goes back. So each shows a moment within the call, in order, as if its answer had been slow. recipes
+// must bear slow answers anyway: its writes compare what it has read, and the client times a grant from its own renewals.
 func (s *sessionsServer) borrow(
 	ctx context.Context, id sessionID, options *recipes.SessionOptions, f func(session *recipes.Session, mirrored bool) error,
 ) error {
 	ctx, cancel := s.whileServing(s.LongCall(ctx), s.RequestTimeout)
 	defer cancel()
-	client, leases := s.etcd.ClientFor(ctx)
+	if err := s.ReadIndex(ctx); err != nil {
+		return rpc.WithCause(ctx, err)
+	}
+
+	client, leases := s.etcd.ClientFor(rpc.CaughtUp(ctx))
 	defer client.Close()
 	options.Leases = leases
 	epoch := min(id.epoch, ^id.epoch) // the greater one is the epoch only if somebody has set it by hand
