@@ -99,7 +99,7 @@ func (s *Systemd) reply(call *dbus.Message) *dbus.Message {
 		reply.Body = []any{":1.1"}
 	case "GetId":
 		reply.Body = []any{"1"}
-	case "LoadUnit":
+	case "LoadUnit": // of the released agents
 		reply.Body = []any{dbus.ObjectPath("/unit")}
 	case "GetAll":
 		reply.Body = []any{s.unitProperties()}

@@ -3,11 +3,13 @@ package host
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	sddbus "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
@@ -49,22 +51,10 @@ func startSystemd(t *testing.T) *fakeSystemd {
 	if err := f.conn.Export(fakeProperties{f}, systemdPath, "org.freedesktop.DBus.Properties"); err != nil {
 		t.Fatal(err)
 	}
+	if err := f.conn.ExportSubtree(fakeUnits{f}, systemdPath+"/unit", "org.freedesktop.DBus.Properties"); err != nil {
+		t.Fatal(err)
+	}
 	return f
-}
-
-// LoadUnit returns a path for every name, like systemd.
-func (f *fakeSystemd) LoadUnit(name string) (dbus.ObjectPath, *dbus.Error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	properties, ok := f.units[name]
-	if !ok {
-		properties = inState("inactive", "dead", "LoadState", "not-found")
-	}
-	path := dbus.ObjectPath(systemdPath + "/unit/" + fmt.Sprintf("%x", name))
-	if err := f.conn.Export(fakeUnit(properties), path, "org.freedesktop.DBus.Properties"); err != nil {
-		return "", dbus.MakeFailedError(err)
-	}
-	return path, nil
 }
 
 func (f *fakeSystemd) ListUnitsFiltered(states []string) ([]listed, *dbus.Error) {
@@ -90,14 +80,18 @@ func (p fakeProperties) Get(iface, name string) (dbus.Variant, *dbus.Error) {
 	return dbus.Variant{}, dbus.MakeFailedError(fmt.Errorf("no property %s.%s", iface, name))
 }
 
-type fakeUnit map[string]any
+// fakeUnits has an object for every name, like systemd.
+type fakeUnits struct{ f *fakeSystemd }
 
-func (u fakeUnit) GetAll(string) (map[string]dbus.Variant, *dbus.Error) {
-	all := map[string]dbus.Variant{}
-	for name, value := range u {
-		all[name] = dbus.MakeVariant(value)
+func (u fakeUnits) GetAll(call dbus.Message, _ string) (map[string]any, *dbus.Error) {
+	u.f.mu.Lock()
+	defer u.f.mu.Unlock()
+	for name, properties := range u.f.units {
+		if call.Headers[dbus.FieldPath].Value() == systemdPath+"/unit/"+dbus.ObjectPath(sddbus.PathBusEscape(name)) {
+			return maps.Clone(properties), nil
+		}
 	}
-	return all, nil
+	return inState("inactive", "dead", "LoadState", "not-found"), nil
 }
 
 func inState(active, sub string, more ...any) map[string]any {

@@ -12,13 +12,19 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-const surveyInterval = 5 * time.Second
+const (
+	surveyInterval = 5 * time.Second
+	// auditInterval is how often a survey includes the audit, which asks systemd much more, while that finds nothing.
+	auditInterval = 30 * time.Second
+)
 
 // surveyor looks for what the election does not cover, on the leader and on standbys. It also keeps the candidate's report in the
 // store up to date, so that no start or stop waits for that.
 type surveyor struct {
 	*Candidate
 	strays []string // the units that the last survey has found active without the permit
+
+	nextAudit time.Time // zero while the last audit has found something
 }
 
 // run ends with ctx.
@@ -56,6 +62,15 @@ func (v *surveyor) survey(ctx context.Context) {
 		v.strays = nil
 		failed = describeFailed(s.parts)
 	}
+	v.changeReport(func(r *recipes.ServiceReport) { r.FailedParts = reportText(strings.Join(failed, "; ")) })
+
+	if !time.Now().Before(v.nextAudit) {
+		v.audit(ctx, s)
+	}
+}
+
+// audit reports the hazards and conflicts of a set.
+func (v *surveyor) audit(ctx context.Context, s *set) {
 	hazards := v.findHazards(ctx, s)
 	if v.isDisabled(ctx, leaderTemplate) {
 		hazards = append(hazards, fmt.Sprintf("%s has no gate after the next boot. Run 'systemctl enable %s@%s'",
@@ -67,8 +82,12 @@ func (v *surveyor) survey(ctx context.Context) {
 		r.LacksInstance = lacksInstance
 		r.Hazard = reportText(strings.Join(hazards, "; "))
 		r.Conflict = reportText(strings.Join(conflicts, "; "))
-		r.FailedParts = reportText(strings.Join(failed, "; "))
 	})
+
+	v.nextAudit = time.Time{}
+	if len(hazards) == 0 && len(conflicts) == 0 {
+		v.nextAudit = time.Now().Add(auditInterval)
+	}
 }
 
 func describeFailed(units []*bus.Component) (failed []string) {

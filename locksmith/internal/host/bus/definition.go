@@ -35,11 +35,7 @@ type execCommand struct {
 
 // Definition reads the definition of a service. A setting that this version of systemd lacks counts as empty.
 func (Systemd) Definition(ctx context.Context, name string) (Definition, error) {
-	var at dbus.ObjectPath
-	if err := manager.call(ctx, "LoadUnit", []any{name}, &at); err != nil {
-		return Definition{}, err
-	}
-	all, err := allProperties(ctx, systemd1, at, nil)
+	all, err := unitProperties(ctx, name, nil)
 	if err != nil {
 		return Definition{}, err
 	}

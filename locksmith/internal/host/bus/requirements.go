@@ -3,8 +3,6 @@ package bus
 import (
 	"context"
 	"slices"
-
-	"github.com/godbus/dbus/v5"
 )
 
 // Requirements returns the units whose restart may restart this one: itself, its sockets, and all that it requires, also
@@ -12,12 +10,8 @@ import (
 func (Systemd) Requirements(ctx context.Context, unit string) ([]string, error) {
 	found := []string{unit}
 	for i := 0; i < len(found); i++ {
-		var at dbus.ObjectPath
-		if err := manager.call(ctx, "LoadUnit", []any{found[i]}, &at); err != nil {
-			return nil, err
-		}
 		var requires, requisite, bindsTo, partOf, triggeredBy []string
-		_, err := allProperties(ctx, systemd1, at, map[string]any{
+		_, err := unitProperties(ctx, found[i], map[string]any{
 			"Requires": &requires, "Requisite": &requisite, "BindsTo": &bindsTo, "PartOf": &partOf, "TriggeredBy": &triggeredBy,
 		})
 		if err != nil {

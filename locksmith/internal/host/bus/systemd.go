@@ -57,18 +57,25 @@ func (Systemd) Unit(ctx context.Context, name string) (Unit, error) {
 	return readUnit(ctx, name, map[string]any{})
 }
 
+// unitProperties is allProperties for a unit. systemd loads a unit when its object is used, so no call has to ask for that.
+// A unit without a file has an object too.
+func unitProperties(ctx context.Context, name string, values map[string]any) (map[string]dbus.Variant, error) {
+	path := manager.path + "/unit/" + dbus.ObjectPath(systemd.PathBusEscape(name))
+	all, err := allProperties(ctx, systemd1, path, values)
+	if IsRefused(err, UnknownObject) {
+		return nil, fmt.Errorf("%q is no valid name of a unit, or lacks its instance", name)
+	}
+	return all, err
+}
+
 // readUnit also stores further properties in values, by name.
 func readUnit(ctx context.Context, name string, values map[string]any) (u Unit, err error) {
-	var at dbus.ObjectPath
-	if err := manager.call(ctx, "LoadUnit", []any{name}, &at); err != nil {
-		return Unit{}, err
-	}
 	var id []byte // empty for some units
 	maps.Copy(values, map[string]any{
 		"LoadState": &u.Load, "ActiveState": &u.Active, "SubState": &u.Sub, "InvocationID": &id,
 		"WantedBy": &u.WantedBy, "RequiredBy": &u.RequiredBy,
 	})
-	all, err := allProperties(ctx, systemd1, at, values)
+	all, err := unitProperties(ctx, name, values)
 	u.Invocation = hex.EncodeToString(id)
 	u.ID, _ = all["Id"].Value().(string)
 	u.Upholds, _ = all["Upholds"].Value().([]string)

@@ -64,6 +64,9 @@ func startSystemd1(t *testing.T) *fake {
 	if err := s.conn.Export(allProperties{s.unit}, unitPath, "org.freedesktop.DBus.Properties"); err != nil {
 		t.Fatal(err)
 	}
+	if err := s.conn.Export(template{}, path+"/unit/web_40_2eservice", "org.freedesktop.DBus.Properties"); err != nil {
+		t.Fatal(err)
+	}
 	if reply, err := s.conn.RequestName(service, dbus.NameFlagDoNotQueue); err != nil || reply != dbus.RequestNameReplyPrimaryOwner {
 		t.Fatalf("RequestName returned %v, %v", reply, err)
 	}
@@ -81,11 +84,11 @@ func (p allProperties) GetAll(string) (map[string]dbus.Variant, *dbus.Error) {
 	return all, err
 }
 
-func (s *fake) LoadUnit(name string) (dbus.ObjectPath, *dbus.Error) {
-	if name != unit {
-		return "", dbus.NewError("org.freedesktop.systemd1.NoSuchUnit", []any{"Unit " + name + " not found."})
-	}
-	return unitPath, nil
+// template answers as systemd does for a name that it cannot load.
+type template struct{}
+
+func (template) GetAll(string) (map[string]dbus.Variant, *dbus.Error) {
+	return nil, dbus.NewError(bus.UnknownObject, []any{"Unknown object."})
 }
 
 // job is a job of systemd. After its end it is an unknown object.
@@ -152,8 +155,8 @@ func TestRestart(t *testing.T) {
 	if err := m.Restart(short, unit); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Restart with an endless job returned %v, want DeadlineExceeded", err)
 	}
-	if err := m.Restart(ctx, "no.service"); err == nil || !strings.Contains(err.Error(), "Unit no.service not found.") {
-		t.Errorf("Restart of a missing unit returned %v", err)
+	if err := m.Restart(ctx, "web@.service"); err == nil || !strings.Contains(err.Error(), `"web@.service" is no valid name`) {
+		t.Errorf("Restart of a template returned %v", err)
 	}
 }
 
@@ -168,7 +171,7 @@ func TestUnit(t *testing.T) {
 	if got.String() != "failed, exit-code, status 7" {
 		t.Errorf("the unit's text is %q", got)
 	}
-	if _, err := m.Unit(t.Context(), "no.service"); err == nil || !strings.Contains(err.Error(), "not found") {
-		t.Errorf("Unit returned %v for a missing unit", err)
+	if _, err := m.Unit(t.Context(), "web@.service"); err == nil || !strings.Contains(err.Error(), "lacks its instance") {
+		t.Errorf("Unit returned %v for a template", err)
 	}
 }

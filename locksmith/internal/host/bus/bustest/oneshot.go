@@ -1,10 +1,10 @@
 package bustest
 
 import (
-	"encoding/hex"
 	"fmt"
 	"sync"
 
+	sddbus "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
 )
 
@@ -25,7 +25,7 @@ type oneshot struct {
 }
 
 func oneshotPath(name string) dbus.ObjectPath {
-	return systemdPath + "/unit/" + dbus.ObjectPath(hex.EncodeToString([]byte(name)))
+	return systemdPath + "/unit/" + dbus.ObjectPath(sddbus.PathBusEscape(name))
 }
 
 // start does nothing while the service runs.

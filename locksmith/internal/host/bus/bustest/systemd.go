@@ -55,13 +55,6 @@ func (*systemd) ListUnitsByPatterns(_, _ []string) ([]sddbus.UnitStatus, *dbus.E
 	return nil, nil
 }
 
-func (s *systemd) LoadUnit(name string) (dbus.ObjectPath, *dbus.Error) {
-	if at := oneshotPath(name); s.oneshots[at] != nil {
-		return at, nil
-	}
-	return systemdPath + "/unit", nil
-}
-
 func (s *systemd) StartUnit(name, _ string) (dbus.ObjectPath, *dbus.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
