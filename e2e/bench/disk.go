@@ -21,21 +21,21 @@ func diskSetup(shrink int, released string) setup {
 	locks, puts, kubernetes := typicalLoads(shrink)
 	for _, l := range []fixedLoad{locks, puts, kubernetes} {
 		all.workloads = append(all.workloads, &workload{
-			Name: "disk: " + l.name, measure: besideRelease(released, l.on.fresh(diskWrites(l.measure))),
+			Name: "disk: " + l.name, measure: besideRelease(released, syncTime, syncRatio, l.on.fresh(diskWrites(l.measure))),
 			targets: []target{atMost(deviceWrites, 1), atMost(countedWrites, 1.25), alone(syncRatio, 1)},
 		})
 	}
 	return all
 }
 
-// besideRelease repeats each measurement of coordd with a released program, and compares their syncs.
-func besideRelease(program string, m measure) measure {
+// besideRelease repeats each measurement of coordd with a released program, and adds the ratio of one metric.
+func besideRelease(program string, compared, ratio metric, m measure) measure {
 	return func(t *experiment.T, s *system) result {
 		r := m.apart(t, s)
 		if s.name == "coordd" {
 			released := *s
 			released.program = program
-			r[syncRatio] = r[syncTime] / m.apart(t, &released)[syncTime]
+			r[ratio] = r[compared] / m.apart(t, &released)[compared]
 		}
 		return r
 	}

@@ -8,9 +8,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
@@ -28,21 +31,40 @@ func lockClientSetup(released string) setup {
 	var all []*workload
 	for _, contenders := range []int{1, 4} {
 		suffix := fmt.Sprintf(", %d contenders", contenders)
-		var targets []target
+		var targets, commandTargets []target
 		if contenders == 1 {
 			suffix = ", alone"
 			targets = []target{alone(twoPuts, 2.2)}
+			commandTargets = []target{atMost(commandCPU, 2)}
 		}
 		all = append(all,
 			&workload{Name: "lock: Go" + suffix, measure: takeTurns(contenders, goClient), targets: targets},
 			&workload{Name: "lock: Python" + suffix, measure: inChildren(takeTurns(contenders, pythonClient)), etcd: never},
 			&workload{Name: "lock: Node" + suffix, measure: inChildren(takeTurns(contenders, nodeClient)), etcd: never},
-			&workload{Name: "lock: command" + suffix, measure: inChildren(takeTurns(contenders, commandClient))},
+			&workload{Name: "lock: command" + suffix, measure: ofCommands(contenders, commandClient), targets: commandTargets},
 		)
 	}
 	releasedClient := func(t *experiment.T, s *system) func(int) { return coordctlRun(t, s, filepath.Dir(released)) }
-	all = append(all, &workload{Name: "lock: command of the last release, alone", measure: inChildren(takeTurns(1, releasedClient)), etcd: never})
+	all = append(all, &workload{Name: "lock: command of the last release, alone", measure: ofCommands(1, releasedClient), etcd: never})
 	return setup{members: 3, secure: true, workloads: all}
+}
+
+// distantLockSetup returns a lock of Python on members that are 10 ms apart, where each read that asks the leader counts.
+func distantLockSetup(released string) setup {
+	distant := func(t *experiment.T, s *system) result {
+		front := func(listen string) string { // each member sends its messages as requests, so a round trip has two delays
+			link := must.Get(local.StartProxyAt("127.0.0.1:0", strings.TrimPrefix(listen, "https://"), delayedBy(5*time.Millisecond)))
+			t.Cleanup(link.Close)
+			return "https://" + link.Address()
+		}
+
+		s = s.start(t, cluster.Spec{Size: 3, PeerFront: front})
+		return driveCalls(t, s, []func(int){pythonClient(t, s.only(s.followers(t)[0]))}, s.duration)
+	}
+
+	return setup{workloads: []*workload{
+		{Name: "lock: Python, 10 ms between the members", measure: inChildren(besideRelease(released, p50, ofRelease, distant)), etcd: never},
+	}}
 }
 
 // lockClient starts a contender, and returns the call that takes and releases the lock once.
@@ -78,6 +100,25 @@ func inChildren(m measure) measure {
 	return func(t *experiment.T, s *system) result {
 		r := m(t, s)
 		delete(r, clientCPU)
+		return r
+	}
+}
+
+// ofCommands is takeTurns for clients that start a command for each lock. It adds the CPU time of a command.
+func ofCommands(contenders int, start lockClient) measure {
+	return func(t *experiment.T, s *system) result {
+		var calls atomic.Int64
+		counted := func(t *experiment.T, s *system) func(int) {
+			call := start(t, s)
+			return func(i int) {
+				call(i)
+				calls.Add(1)
+			}
+		}
+
+		before := cpuOfEndedChildren(t)
+		r := inChildren(takeTurns(contenders, counted))(t, s)
+		r[commandCPU] = (cpuOfEndedChildren(t) - before).Seconds() * 1000 / float64(calls.Load())
 		return r
 	}
 }

@@ -65,8 +65,8 @@ func run(t *experiment.T) {
 	flag.Parse()
 	b.etcd.duration = b.coordd.duration
 	setups := append([]setup{
-		production(b.shrink), lockClientSetup(*released), equalWorkSetup(b.shrink), memorySetup(b.shrink),
-		diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
+		production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
+		memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
 	}, plainSetups(b.shrink)...)
 	switch {
 	case *list:

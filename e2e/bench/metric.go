@@ -25,7 +25,9 @@ const (
 	slower     metric = "p99 ÷ before"
 	lost       metric = "rate lost, %"
 	received   metric = "received ÷ store, %"
-	clientCPU  metric = "client CPU/op, µs" // of this program
+	clientCPU  metric = "client CPU/op, µs"  // of this program
+	commandCPU metric = "command CPU/op, ms" // with the processes that the command starts
+	ofRelease  metric = "p50 ÷ last release's"
 	commits    metric = "commits/op"
 	twoPuts    metric = "p50 ÷ that of two puts"
 	listed     metric = "listed keys per second"
@@ -52,6 +54,7 @@ const (
 
 // metrics defines the order of output.
 var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
+	commandCPU, ofRelease,
 	segments, membersCPU, deviceWrites, countedWrites, syncTime, syncRatio,
 	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
 

@@ -30,6 +30,13 @@ func (s *system) usage(t *experiment.T) usage {
 	return u
 }
 
+// cpuOfEndedChildren leaves out the members, which still run.
+func cpuOfEndedChildren(t *experiment.T) time.Duration {
+	var children syscall.Rusage
+	t.Check(syscall.Getrusage(syscall.RUSAGE_CHILDREN, &children))
+	return time.Duration(children.Utime.Nano() + children.Stime.Nano())
+}
+
 // since returns what each of n operations used between two moments.
 func (u usage) since(begin usage, n int) result {
 	each := func(d time.Duration) float64 { return d.Seconds() * 1e6 / float64(n) }
