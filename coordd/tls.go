@@ -219,6 +219,10 @@ func (s security) collectors() (all []prometheus.Collector) {
 			Name: "coordd_certificate_not_after_seconds", Help: "Unix time at which the certificate expires, for connections of clients or peers.",
 			ConstLabels: prometheus.Labels{"tls": side},
 		}, func() float64 { return float64(source.NotAfter().Unix()) }))
+		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "coordd_certificate_life_left_ratio", Help: "Part of its validity that the certificate has left, from 1 to 0, for connections of clients or peers.",
+			ConstLabels: prometheus.Labels{"tls": side},
+		}, func() float64 { return source.LifeLeft(time.Now()) }))
 	}
 	return append(all,
 		maintenance.Gauge("coordd_ca_not_after_seconds", s.caExpirySeconds,
@@ -242,6 +246,7 @@ func (s security) caExpirySeconds() int64 {
 func (s security) reportFiles(state *coordv1.MemberState) {
 	state.CertificateExpiresSeconds = s.earliestSeconds((*tlsconfig.Source).NotAfter)
 	state.CaExpiresSeconds = s.caExpirySeconds()
+	state.Certificates = s.validities()
 	if err := s.peer.Untrusted(); err != nil {
 		state.CertificateError = "its own peer port would refuse " + err.Error()
 	}
@@ -253,6 +258,19 @@ func (s security) reportFiles(state *coordv1.MemberState) {
 			state.CertificateError = err.Error()
 		}
 	}
+}
+
+// validities returns the validity of each certificate of both sides.
+func (s security) validities() (all []*coordv1.Validity) {
+	for _, source := range []*tlsconfig.Source{s.client, s.peer} {
+		if source == nil {
+			continue
+		}
+		for _, leaf := range source.Leaves() {
+			all = append(all, &coordv1.Validity{NotBeforeSeconds: leaf.NotBefore.Unix(), NotAfterSeconds: leaf.NotAfter.Unix()})
+		}
+	}
+	return all
 }
 
 // earliestSeconds returns the earliest time of both sides as a Unix time, or 0 if neither has one.

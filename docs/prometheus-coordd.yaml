@@ -201,7 +201,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: The members do not have the same data
-          action: coordctl alarm list names the member. Rebuild it with --rebuild-from-peers.
+          action: coordctl alarm list names the member. If it was restored beside empty members, keep its data and restore the others. Otherwise rebuild it with --rebuild-from-peers.
       - alert: CoorddMembersNotCompared
         expr: etcd_server_proposals_applied_total - coordd_chain_agreed_index > 100000 and etcd_server_is_leader == 1
         for: 10m
@@ -230,7 +230,7 @@ groups:
           summary: Requests to {{ $labels.instance }} are slow
           action: The lines "slow request" in its log say which, and where the time went.
       - alert: CoorddCertificateExpires
-        expr: coordd_certificate_not_after_seconds - time() < 7 * 86400
+        expr: coordd_certificate_not_after_seconds - time() < 7 * 86400 unless coordd_certificate_life_left_ratio > 1 / 4
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} for connections of {{ $labels.tls }}s expires in less than a week"

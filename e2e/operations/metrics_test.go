@@ -55,6 +55,7 @@ var lateMetrics = []string{
 	"etcd_server_healthcheck", "etcd_server_healthchecks_total", "etcd_network_peer_round_trip_time_seconds",
 	"etcd_network_peer_sent_bytes_total", "etcd_network_peer_received_bytes_total", "etcd_network_active_peers",
 	"etcd_server_client_requests_total", "etcd_server_range_duration_seconds", "coordd_certificate_not_after_seconds",
+	"coordd_certificate_life_left_ratio",
 	"coordd_observer_has_source",
 }
 

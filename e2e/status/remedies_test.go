@@ -40,7 +40,7 @@ func TestKnownCorruptMemberNeedsNoRestore(t *testing.T) {
 	corrupt := s.Members[1]
 	s.raiseCorrupt(harness.MemberID(t, s.rootClient(), corrupt))
 	s.raiseCorrupt(0)
-	s.pasteAll(awaitAdvice(t, s.with(append(s.AsRoot(), "members")...), "Do not restore from "+corrupt.Name))
+	s.pasteAll(awaitAdvice(t, s.with(append(s.AsRoot(), "members")...), "do not restore from "+corrupt.Name))
 	corrupt.Stop()
 	s.Coordctl(t, "alarm", "disarm")
 	harness.StartReady(t, corrupt, harness.RebuildFlag)
@@ -166,6 +166,17 @@ func TestOneCAForBothPorts(t *testing.T) {
 	harness.WriteFile(t, ca.File, append(harness.ReadFile(t, ending.CertFile), lasting...))
 	await(t, protection, "unprotected ca_expires")
 	harness.WriteFile(t, ca.File, lasting)
+	await(t, protection, "unprotected")
+
+	renew := func(age time.Duration) { // a certificate for one day
+		ca.CA.Issue(t, ca.Dir, "peer", "peer", func(cert *x509.Certificate) {
+			cert.NotBefore = time.Now().Add(-age)
+			cert.NotAfter = cert.NotBefore.Add(24 * time.Hour)
+		})
+	}
+	renew(20 * time.Hour)
+	await(t, protection, "unprotected certificate_expires")
+	renew(time.Hour)
 	await(t, protection, "unprotected")
 
 	key := harness.ReadFile(t, served.KeyFile)

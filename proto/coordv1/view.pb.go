@@ -581,8 +581,8 @@ type MemberState struct {
 	// limit_use_percent is the highest quota utilization of any prefix, in keys, bytes or history, rounded up. It is 0 without
 	// limits, and for earlier releases.
 	LimitUsePercent uint32 `protobuf:"varint,25,opt,name=limit_use_percent,json=limitUsePercent,proto3" json:"limit_use_percent,omitempty"`
-	// claimed_by has the peer URLs of a member of another cluster that counts this sole voter as one of its own. This member
-	// was erased or restored, and serves beside that cluster.
+	// claimed_by has the peer URLs of a member of another cluster that counts this member as one of its own. This member
+	// was erased or restored, or that cluster was started with another --initial-cluster.
 	ClaimedBy []string `protobuf:"bytes,26,rep,name=claimed_by,json=claimedBy,proto3" json:"claimed_by,omitempty"`
 	// missing_files has paths of data that the member uses, and that were deleted or replaced; of many, some. The member loses
 	// these data when it stops.
@@ -597,8 +597,10 @@ type MemberState struct {
 	// certificate_error says why the member cannot use the present content of its files of certificates, keys, CAs and
 	// revocation lists. It keeps serving, but may fail to start again or to make new connections with other members.
 	CertificateError string `protobuf:"bytes,31,opt,name=certificate_error,json=certificateError,proto3" json:"certificate_error,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// certificates has the validity of each certificate that the member presents. Earlier releases leave it empty.
+	Certificates  []*Validity `protobuf:"bytes,32,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberState) Reset() {
@@ -855,6 +857,66 @@ func (x *MemberState) GetCertificateError() string {
 	return ""
 }
 
+func (x *MemberState) GetCertificates() []*Validity {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+// Validity is the time in which a certificate is valid, in seconds since 1970.
+type Validity struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	NotBeforeSeconds int64                  `protobuf:"varint,1,opt,name=not_before_seconds,json=notBeforeSeconds,proto3" json:"not_before_seconds,omitempty"`
+	NotAfterSeconds  int64                  `protobuf:"varint,2,opt,name=not_after_seconds,json=notAfterSeconds,proto3" json:"not_after_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Validity) Reset() {
+	*x = Validity{}
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Validity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Validity) ProtoMessage() {}
+
+func (x *Validity) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Validity.ProtoReflect.Descriptor instead.
+func (*Validity) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Validity) GetNotBeforeSeconds() int64 {
+	if x != nil {
+		return x.NotBeforeSeconds
+	}
+	return 0
+}
+
+func (x *Validity) GetNotAfterSeconds() int64 {
+	if x != nil {
+		return x.NotAfterSeconds
+	}
+	return 0
+}
+
 // DiskState is what a machine reports about the file system of its store, or about that of its log if that has less room.
 type DiskState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -880,7 +942,7 @@ type DiskState struct {
 
 func (x *DiskState) Reset() {
 	*x = DiskState{}
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +954,7 @@ func (x *DiskState) String() string {
 func (*DiskState) ProtoMessage() {}
 
 func (x *DiskState) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +967,7 @@ func (x *DiskState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskState.ProtoReflect.Descriptor instead.
 func (*DiskState) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DiskState) GetFreeBytes() int64 {
@@ -998,7 +1060,7 @@ type SecretState struct {
 
 func (x *SecretState) Reset() {
 	*x = SecretState{}
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1072,7 @@ func (x *SecretState) String() string {
 func (*SecretState) ProtoMessage() {}
 
 func (x *SecretState) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1085,7 @@ func (x *SecretState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretState.ProtoReflect.Descriptor instead.
 func (*SecretState) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SecretState) GetFingerprints() []string {
@@ -1116,7 +1178,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1190,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1203,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BackupState) GetRevision() int64 {
@@ -1171,7 +1233,7 @@ type Contacts struct {
 
 func (x *Contacts) Reset() {
 	*x = Contacts{}
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1245,7 @@ func (x *Contacts) String() string {
 func (*Contacts) ProtoMessage() {}
 
 func (x *Contacts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1258,7 @@ func (x *Contacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contacts.ProtoReflect.Descriptor instead.
 func (*Contacts) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Contacts) GetTerm() uint64 {
@@ -1235,7 +1297,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1309,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1322,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Contact) GetId() uint64 {
@@ -1301,7 +1363,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1375,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1388,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ConfirmRequest) GetTimeoutMillis() uint32 {
@@ -1361,7 +1423,7 @@ type ConfirmResponse struct {
 
 func (x *ConfirmResponse) Reset() {
 	*x = ConfirmResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1435,7 @@ func (x *ConfirmResponse) String() string {
 func (*ConfirmResponse) ProtoMessage() {}
 
 func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1448,7 @@ func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConfirmResponse) GetMemberId() uint64 {
@@ -1469,7 +1531,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1543,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1556,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MoveLeaderRequest) GetTargetId() uint64 {
@@ -1512,7 +1574,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1586,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1599,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
 }
 
 type DefragmentRequest struct {
@@ -1550,7 +1612,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1624,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1637,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DefragmentRequest) GetMemberId() uint64 {
@@ -1593,7 +1655,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1667,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1680,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
 }
 
 // VoterPolicy says which machines the cluster makes voters. Without one, members change only on request.
@@ -1638,7 +1700,7 @@ type VoterPolicy struct {
 
 func (x *VoterPolicy) Reset() {
 	*x = VoterPolicy{}
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1712,7 @@ func (x *VoterPolicy) String() string {
 func (*VoterPolicy) ProtoMessage() {}
 
 func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1725,7 @@ func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPolicy.ProtoReflect.Descriptor instead.
 func (*VoterPolicy) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *VoterPolicy) GetVoters() uint32 {
@@ -1711,7 +1773,7 @@ type KeepRequest struct {
 
 func (x *KeepRequest) Reset() {
 	*x = KeepRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1785,7 @@ func (x *KeepRequest) String() string {
 func (*KeepRequest) ProtoMessage() {}
 
 func (x *KeepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1798,7 @@ func (x *KeepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepRequest.ProtoReflect.Descriptor instead.
 func (*KeepRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *KeepRequest) GetVoters() uint32 {
@@ -1783,7 +1845,7 @@ type KeepResponse struct {
 
 func (x *KeepResponse) Reset() {
 	*x = KeepResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1857,7 @@ func (x *KeepResponse) String() string {
 func (*KeepResponse) ProtoMessage() {}
 
 func (x *KeepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1870,7 @@ func (x *KeepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepResponse.ProtoReflect.Descriptor instead.
 func (*KeepResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeepResponse) GetPolicy() *VoterPolicy {
@@ -1829,7 +1891,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1903,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1916,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PlanRequest) GetUser() string {
@@ -1896,7 +1958,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1970,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +1983,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PlanResponse) GetPolicy() *VoterPolicy {
@@ -2001,7 +2063,7 @@ type VoterPlan struct {
 
 func (x *VoterPlan) Reset() {
 	*x = VoterPlan{}
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2075,7 @@ func (x *VoterPlan) String() string {
 func (*VoterPlan) ProtoMessage() {}
 
 func (x *VoterPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2088,7 @@ func (x *VoterPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPlan.ProtoReflect.Descriptor instead.
 func (*VoterPlan) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *VoterPlan) GetStep() string {
@@ -2093,7 +2155,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2167,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2180,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PlannedMember) GetId() uint64 {
@@ -2192,7 +2254,7 @@ type ObservePlacesRequest struct {
 
 func (x *ObservePlacesRequest) Reset() {
 	*x = ObservePlacesRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2266,7 @@ func (x *ObservePlacesRequest) String() string {
 func (*ObservePlacesRequest) ProtoMessage() {}
 
 func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2279,7 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
 }
 
 type ObservePlacesResponse struct {
@@ -2239,7 +2301,7 @@ type ObservePlacesResponse struct {
 
 func (x *ObservePlacesResponse) Reset() {
 	*x = ObservePlacesResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2313,7 @@ func (x *ObservePlacesResponse) String() string {
 func (*ObservePlacesResponse) ProtoMessage() {}
 
 func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2326,7 @@ func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesResponse.ProtoReflect.Descriptor instead.
 func (*ObservePlacesResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ObservePlacesResponse) GetRevision() int64 {
@@ -2325,7 +2387,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2399,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2412,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Listing) GetKind() Kind {
@@ -2410,7 +2472,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2484,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2497,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -2474,7 +2536,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2548,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2561,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
 }
 
 type ListJobsRequest struct {
@@ -2510,7 +2572,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2584,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2597,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
 }
 
 type ListJobsResponse struct {
@@ -2552,7 +2614,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2564,7 +2626,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2577,7 +2639,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -2620,7 +2682,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2694,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2707,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Job) GetName() string {
@@ -2703,7 +2765,7 @@ type JobRun struct {
 
 func (x *JobRun) Reset() {
 	*x = JobRun{}
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2777,7 @@ func (x *JobRun) String() string {
 func (*JobRun) ProtoMessage() {}
 
 func (x *JobRun) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2790,7 @@ func (x *JobRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
 func (*JobRun) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobRun) GetDue() string {
@@ -2795,7 +2857,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2869,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2882,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -2857,7 +2919,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2931,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +2944,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -2918,7 +2980,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +2992,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3005,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -3003,7 +3065,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3015,7 +3077,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3028,7 +3090,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -3060,7 +3122,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3134,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3147,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
 }
 
 type GetRetentionRequest struct {
@@ -3096,7 +3158,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[37]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3108,7 +3170,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[37]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3121,7 +3183,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
 }
 
 type SetRetentionRequest struct {
@@ -3134,7 +3196,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[38]
+	mi := &file_coordv1_view_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3208,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[38]
+	mi := &file_coordv1_view_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3221,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetRetentionRequest) GetSeconds() uint32 {
@@ -3189,7 +3251,7 @@ type RetentionResponse struct {
 
 func (x *RetentionResponse) Reset() {
 	*x = RetentionResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[39]
+	mi := &file_coordv1_view_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3263,7 @@ func (x *RetentionResponse) String() string {
 func (*RetentionResponse) ProtoMessage() {}
 
 func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[39]
+	mi := &file_coordv1_view_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3276,7 @@ func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionResponse.ProtoReflect.Descriptor instead.
 func (*RetentionResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{39}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RetentionResponse) GetSeconds() uint32 {
@@ -3270,7 +3332,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_coordv1_view_proto_msgTypes[40]
+	mi := &file_coordv1_view_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3344,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[40]
+	mi := &file_coordv1_view_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3357,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{40}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AutoCompaction) GetMode() string {
@@ -3322,7 +3384,7 @@ type GetLoginRequest struct {
 
 func (x *GetLoginRequest) Reset() {
 	*x = GetLoginRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[41]
+	mi := &file_coordv1_view_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3396,7 @@ func (x *GetLoginRequest) String() string {
 func (*GetLoginRequest) ProtoMessage() {}
 
 func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[41]
+	mi := &file_coordv1_view_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3409,7 @@ func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
 func (*GetLoginRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{41}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetLoginRequest) GetUser() string {
@@ -3374,7 +3436,7 @@ type GetLoginResponse struct {
 
 func (x *GetLoginResponse) Reset() {
 	*x = GetLoginResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[42]
+	mi := &file_coordv1_view_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3448,7 @@ func (x *GetLoginResponse) String() string {
 func (*GetLoginResponse) ProtoMessage() {}
 
 func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[42]
+	mi := &file_coordv1_view_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3461,7 @@ func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
 func (*GetLoginResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{42}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetLoginResponse) GetLogin() string {
@@ -3455,7 +3517,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12%\n" +
-	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\xcd\v\n" +
+	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\x85\f\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -3490,14 +3552,18 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\areaches\x18\x1c \x03(\v2\".coord.v1.MemberState.ReachesEntryR\areaches\x12,\n" +
 	"\x12ca_expires_seconds\x18\x1d \x01(\x03R\x10caExpiresSeconds\x12(\n" +
 	"\rhistory_bytes\x18\x1e \x01(\x03H\x00R\fhistoryBytes\x88\x01\x01\x12+\n" +
-	"\x11certificate_error\x18\x1f \x01(\tR\x10certificateError\x1a?\n" +
+	"\x11certificate_error\x18\x1f \x01(\tR\x10certificateError\x126\n" +
+	"\fcertificates\x18  \x03(\v2\x12.coord.v1.ValidityR\fcertificates\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a:\n" +
 	"\fReachesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01B\x10\n" +
-	"\x0e_history_bytes\"\x98\x02\n" +
+	"\x0e_history_bytes\"d\n" +
+	"\bValidity\x12,\n" +
+	"\x12not_before_seconds\x18\x01 \x01(\x03R\x10notBeforeSeconds\x12*\n" +
+	"\x11not_after_seconds\x18\x02 \x01(\x03R\x0fnotAfterSeconds\"\x98\x02\n" +
 	"\tDiskState\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x01 \x01(\x03R\tfreeBytes\x12\x1f\n" +
@@ -3740,7 +3806,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -3748,117 +3814,119 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Observer)(nil),                    // 3: coord.v1.Observer
 	(*MemberView)(nil),                  // 4: coord.v1.MemberView
 	(*MemberState)(nil),                 // 5: coord.v1.MemberState
-	(*DiskState)(nil),                   // 6: coord.v1.DiskState
-	(*SecretState)(nil),                 // 7: coord.v1.SecretState
-	(*BackupState)(nil),                 // 8: coord.v1.BackupState
-	(*Contacts)(nil),                    // 9: coord.v1.Contacts
-	(*Contact)(nil),                     // 10: coord.v1.Contact
-	(*ConfirmRequest)(nil),              // 11: coord.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),             // 12: coord.v1.ConfirmResponse
-	(*MoveLeaderRequest)(nil),           // 13: coord.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),          // 14: coord.v1.MoveLeaderResponse
-	(*DefragmentRequest)(nil),           // 15: coord.v1.DefragmentRequest
-	(*DefragmentResponse)(nil),          // 16: coord.v1.DefragmentResponse
-	(*VoterPolicy)(nil),                 // 17: coord.v1.VoterPolicy
-	(*KeepRequest)(nil),                 // 18: coord.v1.KeepRequest
-	(*KeepResponse)(nil),                // 19: coord.v1.KeepResponse
-	(*PlanRequest)(nil),                 // 20: coord.v1.PlanRequest
-	(*PlanResponse)(nil),                // 21: coord.v1.PlanResponse
-	(*VoterPlan)(nil),                   // 22: coord.v1.VoterPlan
-	(*PlannedMember)(nil),               // 23: coord.v1.PlannedMember
-	(*ObservePlacesRequest)(nil),        // 24: coord.v1.ObservePlacesRequest
-	(*ObservePlacesResponse)(nil),       // 25: coord.v1.ObservePlacesResponse
-	(*Listing)(nil),                     // 26: coord.v1.Listing
-	(*BreakRequest)(nil),                // 27: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 28: coord.v1.BreakResponse
-	(*ListJobsRequest)(nil),             // 29: coord.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),            // 30: coord.v1.ListJobsResponse
-	(*Job)(nil),                         // 31: coord.v1.Job
-	(*JobRun)(nil),                      // 32: coord.v1.JobRun
-	(*GetUsageRequest)(nil),             // 33: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 34: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 35: coord.v1.Folder
-	(*LimitRequest)(nil),                // 36: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 37: coord.v1.LimitResponse
-	(*GetRetentionRequest)(nil),         // 38: coord.v1.GetRetentionRequest
-	(*SetRetentionRequest)(nil),         // 39: coord.v1.SetRetentionRequest
-	(*RetentionResponse)(nil),           // 40: coord.v1.RetentionResponse
-	(*AutoCompaction)(nil),              // 41: coord.v1.AutoCompaction
-	(*GetLoginRequest)(nil),             // 42: coord.v1.GetLoginRequest
-	(*GetLoginResponse)(nil),            // 43: coord.v1.GetLoginResponse
-	nil,                                 // 44: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 45: coord.v1.MemberState.ReachesEntry
-	nil,                                 // 46: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 47: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 48: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 49: coord.v1.Place
+	(*Validity)(nil),                    // 6: coord.v1.Validity
+	(*DiskState)(nil),                   // 7: coord.v1.DiskState
+	(*SecretState)(nil),                 // 8: coord.v1.SecretState
+	(*BackupState)(nil),                 // 9: coord.v1.BackupState
+	(*Contacts)(nil),                    // 10: coord.v1.Contacts
+	(*Contact)(nil),                     // 11: coord.v1.Contact
+	(*ConfirmRequest)(nil),              // 12: coord.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),             // 13: coord.v1.ConfirmResponse
+	(*MoveLeaderRequest)(nil),           // 14: coord.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),          // 15: coord.v1.MoveLeaderResponse
+	(*DefragmentRequest)(nil),           // 16: coord.v1.DefragmentRequest
+	(*DefragmentResponse)(nil),          // 17: coord.v1.DefragmentResponse
+	(*VoterPolicy)(nil),                 // 18: coord.v1.VoterPolicy
+	(*KeepRequest)(nil),                 // 19: coord.v1.KeepRequest
+	(*KeepResponse)(nil),                // 20: coord.v1.KeepResponse
+	(*PlanRequest)(nil),                 // 21: coord.v1.PlanRequest
+	(*PlanResponse)(nil),                // 22: coord.v1.PlanResponse
+	(*VoterPlan)(nil),                   // 23: coord.v1.VoterPlan
+	(*PlannedMember)(nil),               // 24: coord.v1.PlannedMember
+	(*ObservePlacesRequest)(nil),        // 25: coord.v1.ObservePlacesRequest
+	(*ObservePlacesResponse)(nil),       // 26: coord.v1.ObservePlacesResponse
+	(*Listing)(nil),                     // 27: coord.v1.Listing
+	(*BreakRequest)(nil),                // 28: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 29: coord.v1.BreakResponse
+	(*ListJobsRequest)(nil),             // 30: coord.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),            // 31: coord.v1.ListJobsResponse
+	(*Job)(nil),                         // 32: coord.v1.Job
+	(*JobRun)(nil),                      // 33: coord.v1.JobRun
+	(*GetUsageRequest)(nil),             // 34: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 35: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 36: coord.v1.Folder
+	(*LimitRequest)(nil),                // 37: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 38: coord.v1.LimitResponse
+	(*GetRetentionRequest)(nil),         // 39: coord.v1.GetRetentionRequest
+	(*SetRetentionRequest)(nil),         // 40: coord.v1.SetRetentionRequest
+	(*RetentionResponse)(nil),           // 41: coord.v1.RetentionResponse
+	(*AutoCompaction)(nil),              // 42: coord.v1.AutoCompaction
+	(*GetLoginRequest)(nil),             // 43: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 44: coord.v1.GetLoginResponse
+	nil,                                 // 45: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 46: coord.v1.MemberState.ReachesEntry
+	nil,                                 // 47: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 48: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 49: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 50: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
-	17, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
-	7,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
-	6,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
+	18, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
+	8,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
+	7,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
 	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	47, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	48, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	48, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	49, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
-	22, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
-	9,  // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	44, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
-	8,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
-	7,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	41, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
-	6,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
-	45, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
-	10, // 17: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	17, // 18: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	17, // 19: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	22, // 20: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 21: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	3,  // 22: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
-	23, // 23: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	26, // 24: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 25: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	49, // 26: coord.v1.Listing.places:type_name -> coord.v1.Place
-	31, // 27: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
-	32, // 28: coord.v1.Job.runs:type_name -> coord.v1.JobRun
-	35, // 29: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	46, // 30: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	41, // 31: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
-	1,  // 32: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	13, // 33: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	15, // 34: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	11, // 35: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
-	18, // 36: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	20, // 37: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	38, // 38: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	39, // 39: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	42, // 40: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	24, // 41: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	27, // 42: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	29, // 43: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
-	33, // 44: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	36, // 45: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 46: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	14, // 47: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	16, // 48: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	12, // 49: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
-	19, // 50: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	21, // 51: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	40, // 52: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	40, // 53: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	43, // 54: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	25, // 55: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	28, // 56: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	30, // 57: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
-	34, // 58: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	37, // 59: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	46, // [46:60] is the sub-list for method output_type
-	32, // [32:46] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	23, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
+	10, // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
+	45, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	9,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
+	8,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
+	42, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	7,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
+	46, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
+	6,  // 17: coord.v1.MemberState.certificates:type_name -> coord.v1.Validity
+	11, // 18: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	18, // 19: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	18, // 20: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	23, // 21: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 22: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	3,  // 23: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
+	24, // 24: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	27, // 25: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 26: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	50, // 27: coord.v1.Listing.places:type_name -> coord.v1.Place
+	32, // 28: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
+	33, // 29: coord.v1.Job.runs:type_name -> coord.v1.JobRun
+	36, // 30: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	47, // 31: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	42, // 32: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 33: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	14, // 34: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	16, // 35: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	12, // 36: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
+	19, // 37: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	21, // 38: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	39, // 39: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	40, // 40: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	43, // 41: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	25, // 42: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	28, // 43: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	30, // 44: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
+	34, // 45: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	37, // 46: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 47: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	15, // 48: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	17, // 49: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	13, // 50: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
+	20, // 51: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	22, // 52: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	41, // 53: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	41, // 54: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	44, // 55: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	26, // 56: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	29, // 57: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	31, // 58: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
+	35, // 59: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	38, // 60: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	47, // [47:61] is the sub-list for method output_type
+	33, // [33:47] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -3868,17 +3936,17 @@ func file_coordv1_view_proto_init() {
 	}
 	file_coordv1_coord_proto_init()
 	file_coordv1_view_proto_msgTypes[4].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[17].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[25].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[35].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[38].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[18].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[26].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[36].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[39].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

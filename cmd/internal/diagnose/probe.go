@@ -19,21 +19,34 @@ import (
 )
 
 const (
-	probeTimeout = 500 * time.Millisecond // for one endpoint
+	probeTimeout = 500 * time.Millisecond // for one endpoint, unless WithProbeTimeout allows more
 	maxProbes    = 5                      // endpoints that ProbeAll probes
 )
+
+type probeTimeoutKey struct{}
+
+// WithProbeTimeout returns a context in which each probe may take this long, if that is longer than usual.
+func WithProbeTimeout(ctx context.Context, timeout time.Duration) context.Context {
+	return context.WithValue(ctx, probeTimeoutKey{}, timeout)
+}
 
 // Probe connects to an endpoint as a client does; secure is the configuration if the endpoint uses TLS. It returns nil
 // if the server speaks HTTP/2, which gRPC needs, and otherwise an error that says what to do.
 func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	allowed, _ := ctx.Value(probeTimeoutKey{}).(time.Duration)
+	timeout := max(allowed, probeTimeout)
+
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	conn, err := Dial(ctx, endpoint, secure, "h2")
+	conn, err := Dial(dialing, endpoint, secure, "h2")
 	if err != nil {
 		return err
 	}
 	defer conn.Close() // nothing else is sent on it
-	return adviseTLS(handshake(conn, Address(endpoint)))
+
+	greeting, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return adviseTLS(handshake(greeting, conn, Address(endpoint)))
 }
 
 // Dial connects to an endpoint as a client does. secure is as for Probe, and protocol is offered in the TLS handshake, which
@@ -140,10 +153,10 @@ const clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00
 var errNeedsTLS = errors.New("the server does not accept connections without TLS")
 
 // handshake starts HTTP/2 with the server at address and reads the first byte of the response.
-func handshake(conn net.Conn, address string) error {
-	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
-		return err
-	}
+func handshake(ctx context.Context, conn net.Conn, address string) error {
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) }) // it fails only for a closed connection
+	defer stop()
+
 	if _, err := conn.Write([]byte(clientPreface)); err != nil {
 		return err
 	}

@@ -2,10 +2,12 @@ package diagnose
 
 import (
 	"crypto/tls"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 )
@@ -49,5 +51,27 @@ func TestProbe(t *testing.T) {
 		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
 			t.Errorf("Probe(%s) = %v, want %q", c.endpoint, err, c.want)
 		}
+	}
+}
+
+func TestProbeWaitsAsLongAsAllowed(t *testing.T) {
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	go func() {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		time.Sleep(2 * probeTimeout)
+		_, _ = conn.Write([]byte{0}) // the probe reports a failure
+		<-t.Context().Done()
+	}()
+
+	if err := Probe(WithProbeTimeout(t.Context(), time.Minute), listener.Addr().String(), nil); err != nil {
+		t.Errorf("Probe of a slow server = %v, want nil", err)
 	}
 }

@@ -50,7 +50,7 @@ func TestProxies(t *testing.T) {
 		}
 		conn, err := dialThrough(t.Context(), u, server)
 		if err == nil {
-			err = handshake(conn, server)
+			err = handshake(t.Context(), conn, server)
 			conn.Close()
 		}
 		switch {

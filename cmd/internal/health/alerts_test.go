@@ -78,7 +78,7 @@ func TestEachCriticalProblemPages(t *testing.T) {
 func TestThresholdsAreThoseOfTheAlerts(t *testing.T) {
 	alerts := shippedAlerts(t)
 	for name, want := range map[string]string{
-		"CoorddCertificateExpires": fmt.Sprintf("< %v * 86400", certificateNotice.Hours()/24),
+		"CoorddCertificateExpires": fmt.Sprintf("< %v * 86400 unless coordd_certificate_life_left_ratio > 1 / %d", certificateNotice.Hours()/24, certificateLifeDivisor),
 		"CoorddCAExpires":          fmt.Sprintf("< %v * 86400", certificateNotice.Hours()/24),
 		"CoorddJobOverdue":         fmt.Sprintf("> %v * 60", jobMaxDelay.Minutes()),
 		"CoorddBackupOld":          fmt.Sprintf("> %v", 3*backupMaxAge.Seconds()), // an alert can wait longer

@@ -34,6 +34,8 @@ type Cluster struct {
 	Probe func(ctx context.Context, url string) error
 	// Rejects reports whether an endpoint answers, and disagrees with the caller about TLS. It may be nil.
 	Rejects func(ctx context.Context, endpoint string) bool
+	// Timeout is how long the check may take, if that is longer than DefaultTimeout.
+	Timeout time.Duration
 
 	LocksmithPrefix string
 	InPod           bool // remedies use kubectl instead of systemd's commands

@@ -15,6 +15,12 @@ import (
 
 const rebuildPage = "docs/guides/rebuild-member.md"
 
+// keepRestored begins each remedy that would give up the data of a member. Members that start empty beside a restored one are the
+// majority, so the alarm names the only member that has the data.
+func keepRestored(member string) string {
+	return "If " + member + " was restored, keep its data and restore the others. That applies only if they started without data. "
+}
+
 func (v memberView) addSecondClusters(found *findings) {
 	signs := safety.SecondClusters(v.ObserveMembersResponse)
 	if len(signs) == 0 {
@@ -24,8 +30,8 @@ func (v memberView) addSecondClusters(found *findings) {
 	if len(v.GetOtherClusters()) > 0 {
 		p.Commands = []string{"coordctl member plan"}
 	} else {
-		p.Remedy = "That machine was erased or restored. Decide which cluster to keep, and remove no member while both run. " +
-			"See " + rebuildPage + "#the-first-member-has-lost-its-data."
+		p.Remedy = "A machine was erased or restored, or new members were started without 'member add'. " +
+			"Decide which cluster to keep, and remove no member while both run. See " + rebuildPage + "#two-clusters-count-the-same-member."
 	}
 	found.add(p)
 }
@@ -67,7 +73,8 @@ func (v memberView) allDiffer(alarmed []uint64) Problem {
 		Code:    MembersDiffer,
 		Summary: "The members have different data, and serve no keys.",
 		Cause:   "the alarm CORRUPT is active, and no majority agrees",
-		Remedy:  "Save a snapshot of each member, find the right one, and restore the cluster from it. See docs/guides/restore.md.",
+		Remedy: keepRestored("a member") +
+			"Otherwise save a snapshot of each member, find the right one, and restore the cluster from it. See docs/guides/restore.md.",
 	}
 	var wrong []string
 	for _, m := range sortedMembers(v) {
@@ -79,7 +86,8 @@ func (v memberView) allDiffer(alarmed []uint64) Problem {
 	}
 	if len(wrong) > 0 {
 		p.Cause = "the alarm CORRUPT is active for all members, and a majority has found other data on " + few(wrong)
-		p.Remedy = "Do not restore from " + few(wrong) + ". If the other members are a majority and have equal hashes, you need no restore: " +
+		p.Remedy = keepRestored(few(wrong)) + "Otherwise do not restore from " + few(wrong) + ". " +
+			"If the other members are a majority and have equal hashes, you need no restore: " +
 			"stop " + few(wrong) + ", run 'coordctl alarm disarm', and then rebuild as in " + rebuildPage + ". Otherwise see docs/guides/restore.md."
 		p.Commands = append(p.Commands, commented("coordctl endpoint hashkv --cluster", "shows the hashes"))
 	}
@@ -106,11 +114,12 @@ func (v memberView) oneDiffers(id uint64, now time.Time) Problem {
 	}
 	switch why := safety.WhyNotRestart(v.ObserveMembersResponse, m, now); {
 	case why != "":
-		p.Remedy = "Do not rebuild it yet, because " + why + ". See " + rebuildPage + "."
+		p.Remedy = keepRestored("this member") + "Do not rebuild it yet, because " + why + ". See " + rebuildPage + "."
 	case v.isEtcd:
-		p.Remedy = "Replace the member with an empty one, and then end the alarm."
+		p.Remedy = keepRestored("this member") + "Otherwise replace the member with an empty one, and then end the alarm."
 	case !m.GetState().GetJoins(): // its flags are unknown, and a damaged store may not name the other members
-		p.Remedy = "Check its disk and memory. Make sure that its --initial-cluster names the other members too, " +
+		p.Remedy = keepRestored("this member") + "Otherwise check its disk and memory. " +
+			"Make sure that its --initial-cluster names the other members too, " +
 			"and then start it once with --rebuild-from-peers. The others keep the quorum. See " + rebuildPage + "."
 		p.Commands = []string{commented("coordctl member list", "shows the names and peer URLs")}
 	default:

@@ -83,13 +83,14 @@ const (
 
 // The thresholds. None lets a problem show later than its alert.
 const (
-	certificateNotice  = 7 * 24 * time.Hour
-	backupMaxAge       = 5 * time.Minute
-	jobMaxDelay        = 15 * time.Minute
-	nearlyFullPercent  = 90 // of a quota or a limit
-	minDiskRoomBytes   = 16_000_000
-	diskRoomDivisor    = 4 // a disk needs room for this part of the data in use
-	minFragmentedBytes = 100_000_000
+	certificateNotice      = 7 * 24 * time.Hour
+	certificateLifeDivisor = 4 // a certificate is fresh until only this part of its life is left
+	backupMaxAge           = 5 * time.Minute
+	jobMaxDelay            = 15 * time.Minute
+	nearlyFullPercent      = 90 // of a quota or a limit
+	minDiskRoomBytes       = 16_000_000
+	diskRoomDivisor        = 4 // a disk needs room for this part of the data in use
+	minFragmentedBytes     = 100_000_000
 )
 
 // Kind describes the problems with one code.
@@ -138,7 +139,8 @@ func memberKinds() []Kind {
 			[]string{"CoorddDataFilesGone"},
 		}, {
 			MembersDiffer, Members, Critical, "The alarm CORRUPT is active: the members do not have the same data.",
-			"Check the member's disk and memory, and start it once with --rebuild-from-peers. That also ends the alarm.", []string{"CoorddMembersDiffer"},
+			keepRestored("this member") + "Otherwise check its disk and memory, and start it once with --rebuild-from-peers. That also ends the alarm.",
+			[]string{"CoorddMembersDiffer"},
 		}, {
 			MemberDown, Members, Warning, "A member does not answer the member that was asked.",
 			"Start it, or repair the network. If it does not start, the last line of its log says why.", []string{"CoorddMemberDown"},
@@ -203,7 +205,7 @@ func protectionKinds() []Kind {
 			"Correct the file, and restart no member before that. The member reads the file again by itself.",
 			[]string{"CoorddTLSFilesUnusable"},
 		}, {
-			CertificateExpires, Protection, Warning, "A certificate of a member expires in less than a week, or has expired.",
+			CertificateExpires, Protection, Warning, "A certificate of a member has less than a week and at most a quarter of its life left, or has expired.",
 			"Replace the file of --cert-file or --peer-cert-file. The member reads it again without a restart.", []string{"CoorddCertificateExpires"},
 		}, {
 			CAExpires, Protection, Warning, "A CA that a member trusts, or an intermediate of its certificate, expires in less than a week, or has expired.",

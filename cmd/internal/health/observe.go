@@ -205,7 +205,7 @@ func observeAt(ctx context.Context, r *route) (memberView, error) {
 		return memberView{}, err
 	}
 	if isEtcd {
-		return observeEtcd(ctx, member.Client, r.endpoint)
+		return observeEtcd(ctx, member.Client, r.endpoint, r.etcdTimeout())
 	}
 	return awaitLeader(ctx, member.Conn, &coordv1.ObserveMembersRequest{})
 }
@@ -245,11 +245,11 @@ func awaitLeader(ctx context.Context, conn grpc.ClientConnInterface, question *c
 	}
 }
 
-// etcdTimeout is for each step with the members of etcd.
-const etcdTimeout = 700 * time.Millisecond
+// etcdTimeout returns the time for each step with the members of etcd: 700 ms by default.
+func (c Cluster) etcdTimeout() time.Duration { return max(c.Timeout, DefaultTimeout) * 28 / 100 }
 
 // observeEtcd asks each member of etcd itself. Some releases tell their status only to root.
-func observeEtcd(ctx context.Context, c *clientv3.Client, endpoint string) (memberView, error) {
+func observeEtcd(ctx context.Context, c *clientv3.Client, endpoint string, stepTimeout time.Duration) (memberView, error) {
 	view := memberView{isEtcd: true}
 	if _, err := c.Status(ctx, endpoint); err != nil {
 		return view, err
@@ -258,7 +258,7 @@ func observeEtcd(ctx context.Context, c *clientv3.Client, endpoint string) (memb
 	if err != nil {
 		return view, err
 	}
-	view.ObserveMembersResponse = connection.AskMembers(ctx, c, list.Members, etcdTimeout)
+	view.ObserveMembersResponse = connection.AskMembers(ctx, c, list.Members, stepTimeout)
 	view.AskedId = list.Header.GetMemberId()
 	leader := view.Leader()
 	if leader == nil || !view.hasMajority() {

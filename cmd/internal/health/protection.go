@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/secrets"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -129,6 +130,23 @@ func addStage(report *secrets.Report, found *findings) string {
 	return summary
 }
 
+// firstExpirySeconds returns when the first certificate of a member expires that is in the last part of its life, or 0 without
+// one. A short-lived certificate is always near its end, and its issuer renews it before that part.
+func firstExpirySeconds(state *coordv1.MemberState, now time.Time) (first int64) {
+	if len(state.GetCertificates()) == 0 { // an earlier release tells only the end
+		return state.GetCertificateExpiresSeconds()
+	}
+
+	for _, c := range state.GetCertificates() {
+		end := c.GetNotAfterSeconds()
+		isFresh := end-now.Unix() > (end-c.GetNotBeforeSeconds())/certificateLifeDivisor
+		if !isFresh && (first == 0 || end < first) {
+			first = end
+		}
+	}
+	return first
+}
+
 func addCertificates(f *facts, found *findings) {
 	add := func(code Code, what, member string, seconds int64) {
 		expires := time.Unix(seconds, 0)
@@ -157,7 +175,7 @@ func addCertificates(f *facts, found *findings) {
 				Cause:   why,
 			})
 		}
-		add(CertificateExpires, "A certificate", m.Label(), m.GetState().GetCertificateExpiresSeconds())
+		add(CertificateExpires, "A certificate", m.Label(), firstExpirySeconds(m.GetState(), f.now))
 		add(CAExpires, "A CA", m.Label(), m.GetState().GetCaExpiresSeconds())
 	}
 }

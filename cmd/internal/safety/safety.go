@@ -20,7 +20,7 @@ func SecondClusters(view *coordv1.ObserveMembersResponse) []string {
 			signs = append(signs, "the machine of "+m.Label()+" serves a cluster of its own")
 		}
 		if urls := m.GetState().GetClaimedBy(); len(urls) > 0 {
-			signs = append(signs, m.Label()+" serves alone, but the cluster of "+strings.Join(urls, ", ")+" counts it as a member")
+			signs = append(signs, m.Label()+" serves this cluster, but the cluster of "+strings.Join(urls, ", ")+" counts it as a member")
 		}
 	}
 	return signs

@@ -301,6 +301,26 @@ tests:
             exp_annotations:
               summary: a does not reach member b, although both run
               action: coordctl status names the members. Check the firewall, the routes and the certificates of their peer ports. Stop no member meanwhile.
+  # A certificate for one day counts only in its last quarter. An earlier release does not tell that part.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_certificate_not_after_seconds{instance="fresh", tls="peer"}', values: '86400x5'}
+      - {series: 'coordd_certificate_life_left_ratio{instance="fresh", tls="peer"}', values: '0.9x5'}
+      - {series: 'coordd_certificate_not_after_seconds{instance="late", tls="peer"}', values: '8640x5'}
+      - {series: 'coordd_certificate_life_left_ratio{instance="late", tls="peer"}', values: '0.1x5'}
+      - {series: 'coordd_certificate_not_after_seconds{instance="earlier", tls="peer"}', values: '86400x5'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: CoorddCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: late, tls: peer}
+            exp_annotations:
+              summary: A certificate of late for connections of peers expires in less than a week
+              action: Replace the file. The member reads it again without a restart.
+          - exp_labels: {severity: warning, instance: earlier, tls: peer}
+            exp_annotations:
+              summary: A certificate of earlier for connections of peers expires in less than a week
+              action: Replace the file. The member reads it again without a restart.
   # Each of these troubles begins at minute 5. A member without a CA reports 0.
   - interval: 1m
     input_series:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -133,6 +134,9 @@ func exitWith(state health.State) error {
 	return nil
 }
 
+// timeBesideProbe is the part of the timeout that a probe leaves for finding the members. It may take all the rest.
+const timeBesideProbe = 2 * time.Second
+
 // askHealth returns the report. It fails if this command's own settings keep it from the cluster.
 func askHealth(r cli.Request, locksmithPrefix string) (*health.Report, error) {
 	cfg, err := r.Config()
@@ -149,7 +153,10 @@ func askHealth(r cli.Request, locksmithPrefix string) (*health.Report, error) {
 	cfg.DialTimeout = timeout
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Ctx), timeout) // refused connections are a finding
 	defer cancel()
+	ctx = diagnose.WithProbeTimeout(ctx, timeout-timeBesideProbe)
+
 	report, err := health.Check(ctx, health.Cluster{
+		Timeout:   timeout,
 		Endpoints: r.Addresses, User: cfg.Username, Password: cfg.Password, LocksmithPrefix: locksmithPrefix, InPod: health.InPod(),
 		Probe: func(ctx context.Context, url string) error { return diagnose.Probe(ctx, url, cfg.TLS) },
 		Rejects: func(ctx context.Context, endpoint string) bool {

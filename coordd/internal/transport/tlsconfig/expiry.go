@@ -10,9 +10,22 @@ import (
 
 // NotAfter returns when the first certificate expires that this side presents, as a server or as a client. It is zero without
 // a certificate.
-func (s *Source) NotAfter() time.Time {
+func (s *Source) NotAfter() time.Time { return firstExpiry(s.Leaves()) }
+
+// Leaves returns the certificates that this side presents, as a server or as a client.
+func (s *Source) Leaves() []*x509.Certificate {
 	leaves, _ := s.load().presented()
-	return firstExpiry(leaves)
+	return leaves
+}
+
+// LifeLeft returns the least part of its validity that one of these certificates has left: 1 when it is new, 0 when it has expired.
+func (s *Source) LifeLeft(now time.Time) float64 {
+	least := 1.0
+	for _, leaf := range s.Leaves() {
+		life := max(leaf.NotAfter.Unix()-leaf.NotBefore.Unix(), 1)
+		least = min(least, float64(leaf.NotAfter.Unix()-now.Unix())/float64(life))
+	}
+	return max(least, 0)
 }
 
 // CANotAfter returns when the first CA expires on which connections may depend: one of the trusted file, or an intermediate in
