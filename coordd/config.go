@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/api/token"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -132,11 +133,11 @@ type Config struct {
 // Defaults returns the settings of a one-member cluster on loopback.
 func Defaults() Config {
 	return Config{
-		Name:                        "default",
+		Name:                        member.DefaultName,
 		ListenClientURLs:            []string{"http://127.0.0.1:2379"},
 		AdvertiseClientURLs:         []string{"http://127.0.0.1:2379"},
 		ListenPeerURLs:              []string{"http://127.0.0.1:2380"},
-		InitialAdvertisePeerURLs:    []string{"http://127.0.0.1:2380"},
+		InitialAdvertisePeerURLs:    []string{member.DefaultPeerURL},
 		InitialClusterToken:         "etcd-cluster",
 		InitialClusterState:         "new",
 		StrictReconfigCheck:         true,

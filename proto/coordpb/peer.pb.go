@@ -349,8 +349,8 @@ func (*HasRunRequest) Descriptor() ([]byte, []int) {
 type HasRunResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	HasRun bool                   `protobuf:"varint,1,opt,name=has_run,json=hasRun,proto3" json:"has_run,omitempty"`
-	// cluster_has_run says that any member has run. Then a new one needs a snapshot of the cluster: its first state may come
-	// from a backup.
+	// cluster_has_run says that any member has run or was restored. Then a new one needs a snapshot of the cluster: its first state
+	// may come from a backup.
 	ClusterHasRun bool `protobuf:"varint,2,opt,name=cluster_has_run,json=clusterHasRun,proto3" json:"cluster_has_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

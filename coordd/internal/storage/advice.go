@@ -86,12 +86,17 @@ func (s *Storage) adviseSetAside(seen identity.Sighting) string {
 
 // moveAside returns the commands that empty a stopped machine. The data stay within their directory, which may be a mount point.
 func (s *Storage) moveAside(at time.Time) string {
-	aside := input.ShellWord(filepath.Join(s.Dir.Data, "aside-"+at.UTC().Format("20060102T150405Z")))
+	aside := input.ShellWord(s.asideDir(at))
 	move := fmt.Sprintf("mv %s %s", input.ShellWord(s.Dir.Member()), aside)
 	if s.Dir.WAL != "" && s.MemberID != 0 {
 		move += fmt.Sprintf(" && mv %s/*.wal %s", input.ShellWord(s.Dir.WAL), aside)
 	}
 	return move
+}
+
+// asideDir returns where moveAside puts the directory of the member.
+func (s *Storage) asideDir(at time.Time) string {
+	return filepath.Join(s.Dir.Data, "aside-"+at.UTC().Format("20060102T150405Z"))
 }
 
 // adviseOneStart says how to give a flag for one start.

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/damage"
@@ -47,12 +50,7 @@ func (s *Storage) bootstrap() error {
 	if err := s.checkSightingsWithoutJoin(); err != nil {
 		return err
 	}
-	cluster, err := member.Bootstrap(member.Config{
-		Name:                     s.Name,
-		InitialAdvertisePeerURLs: s.PeerURLs,
-		InitialCluster:           s.InitialCluster,
-		InitialClusterToken:      s.InitialClusterToken,
-	})
+	cluster, err := s.initialCluster()
 	if err != nil {
 		return err
 	}
@@ -78,6 +76,16 @@ func (s *Storage) bootstrap() error {
 	return s.createLog(cluster, first)
 }
 
+// initialCluster returns the cluster that the flags describe.
+func (c *Config) initialCluster() (*member.Cluster, error) {
+	return member.Bootstrap(member.Config{
+		Name:                     c.Name,
+		InitialAdvertisePeerURLs: c.PeerURLs,
+		InitialCluster:           c.InitialCluster,
+		InitialClusterToken:      c.InitialClusterToken,
+	})
+}
+
 // checkNeverRan fails if another member remembers this one. It would have lost entries that it acknowledged; with its vote the
 // cluster could lose them too. No answer counts as a no: when a cluster starts, no member answers. But a yes is stored, and holds
 // until that member says no. The result is the position after which the log begins.
@@ -85,7 +93,8 @@ func (s *Storage) checkNeverRan(cluster *member.Cluster) (first wal.Position, er
 	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
 	defer cancel()
 	first, self := datadir.Beginning, peer.Self{ClusterID: cluster.ID, MemberID: cluster.Self, TLS: s.TLS}
-	var denying []string // peer URLs
+	var denying []string           // peer URLs
+	var refusing []*coordpb.Member // they run, with other IDs than the flags yield
 	for a := range self.AskHasRun(ctx, cluster.Members) {
 		saw := identity.Sightings{{Kind: identity.HasRun, At: time.Now(), Where: a.From.PeerUrls[0], Cluster: cluster.ID, Holders: a.From.PeerUrls}}
 		switch {
@@ -97,6 +106,8 @@ func (s *Storage) checkNeverRan(cluster *member.Cluster) (first wal.Position, er
 			return first, errors.Join(hasRunError(cluster.Self, "according to "+a.From.Name), s.Remember(saw))
 		case a.Response.GetClusterHasRun():
 			first = wal.Position{}
+		case status.Code(a.Err) == codes.FailedPrecondition:
+			refusing = append(refusing, a.From)
 		}
 		if a.Err == nil {
 			denying = append(denying, a.From.PeerUrls...)
@@ -108,7 +119,45 @@ func (s *Storage) checkNeverRan(cluster *member.Cluster) (first wal.Position, er
 				hasRunError(cluster.Self, "because "+seen.String()))
 		}
 	}
+	if err := s.checkNoOtherCluster(cluster, refusing); err != nil {
+		return first, err
+	}
 	return first, s.forgetSightings()
+}
+
+// checkNoOtherCluster fails if one of the listed members answers for a cluster that has served, and that does not expect this
+// member. The refusal is not stored: it may come from a wrong address, or from a cluster that is about to be replaced.
+func (s *Storage) checkNoOtherCluster(cluster *member.Cluster, listed []*coordpb.Member) error {
+	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
+	defer cancel()
+
+	for _, a := range peer.Handshake(ctx, s.TLS, listed, &coordpb.MembersRequest{}) {
+		other := a.Response
+		if !hasServed(other.GetMembers(), other.GetMachine().GetRevision()) {
+			continue
+		}
+		if other.GetClusterId() != cluster.ID {
+			return s.otherClusterError(a.From, other)
+		}
+		// A rebuild has given that member another ID.
+		if record := member.ByID(other.GetMembers(), cluster.Self); record == nil || len(record.GetClientUrls()) > 0 {
+			return hasRunError(cluster.Self, "according to "+a.From.Name)
+		}
+	}
+	return nil
+}
+
+func (s *Storage) otherClusterError(listed *coordpb.Member, other *coordpb.MembersResponse) error {
+	join := fmt.Sprintf("To join that cluster, run 'coordctl member add %s --peer-urls=%s' there, and start this member with the settings that it prints",
+		s.Name, strings.Join(s.PeerURLs, ","))
+	if at := member.IndexByURLs(other.GetMembers(), s.PeerURLs); at >= 0 {
+		join = "That cluster has a member at this address. If it was restored, restore this member in the same way. " +
+			"If the member was only just added, start it with --initial-cluster-state existing. " +
+			"If it has lost its data, add " + damage.RebuildFlag + " to the flags for one start"
+	}
+	return fmt.Errorf("coordd: this member has no data, and does not begin an empty cluster: %s at %s answers for cluster %x, which has served. "+
+		"Its members are %s. %s. To begin an empty cluster instead, stop %[1]s first, or correct --initial-cluster",
+		listed.GetName(), strings.Join(listed.GetPeerUrls(), ","), other.GetClusterId(), member.Describe(other.GetMembers()), join)
 }
 
 func hasRunError(id uint64, evidence string) error {

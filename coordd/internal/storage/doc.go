@@ -5,7 +5,7 @@
 //	storage.go   Open, which chooses among the cases below
 //	create.go    the first start of a member with etcd's flags
 //	recover.go   every later start; damage
-//	owner.go     whether the data are those of this machine
+//	owner.go     whether the data are those of this machine; restored.go for a restore without flags
 //	move.go      a member with --join at another address; machine.go what it tells the others
 //	sightings.go what a machine that waits has seen; advice.go the commands that end its wait
 //	force.go     --force-new-cluster
@@ -57,4 +57,7 @@
 //   - A member without data starts while another one answers: it refuses to start if it has run before.
 //   - A member starts for the first time in a cluster that runs: its log is empty, and the leader sends a snapshot.
 //   - The member from which a cluster has grown is erased: it begins a cluster alone, and ends when an authenticated member calls.
+//     If it was written to since, the caller must know its earlier log.
+//   - A member without data lists one that answers for another cluster that has served: it refuses to start.
+//   - A member without data starts beside a restored one: its log is empty, and the leader sends a snapshot.
 package storage

@@ -25,6 +25,12 @@ func (s *Storage) BeganEmpty() (bool, error) {
 	return s.Dir.HasNote(s.FS, datadir.BeganEmpty)
 }
 
+// WasWrittenTo reports whether the store has ever had a key, or has a lease, a user or a role.
+func (s *Storage) WasWrittenTo() bool {
+	users := s.Store.Auth()
+	return s.Store.Revision() > 1 || s.Store.Leases().Len() > 0 || len(users.Users()) > 0 || len(users.Roles()) > 0
+}
+
 // StopErased records that the member at peerURL knows this running one with other data, so that every later Open fails. It returns
 // the reason for which this member must end.
 func (s *Storage) StopErased(peerURL string, cluster uint64) error {

@@ -36,12 +36,27 @@ func (s *Storage) checkOwner() error {
 	if err := s.forgetSightings(); err != nil {
 		return err
 	}
+
+	if s.isFreshlyRestored() && s.isUnnamed() {
+		return s.adoptFlags(stored)
+	}
 	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
 		return nil
 	}
+	if s.isFreshlyRestored() {
+		return s.restoredForOtherFlagsError(stored)
+	}
+	return s.otherOwnerError(stored)
+}
+
+func (s *Storage) otherOwnerError(stored *coordpb.Member) error {
 	urls := strings.Join(s.PeerURLs, ",")
-	return fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
+	err := fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
 		s.Dir.Data, stored.Name, strings.Join(stored.PeerUrls, ","), s.Name, urls, stored.Name, stored.Id, urls)
+	if s.isUnnamed() {
+		return fmt.Errorf("%w. If the data were restored, and you need no write since then, %s", err, s.adviseRestoreAgain())
+	}
+	return err
 }
 
 // isAt reports whether the flags have a peer URL of m. No two members of a cluster share one.

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 var (
@@ -245,6 +246,19 @@ func (s *Storage) Self() peer.Self {
 // HasRun reports whether a member was ever ready: a ready member has published its client URLs.
 func (s *Storage) HasRun(id uint64) bool {
 	return len(member.ByID(s.Store.Members(), id).GetClientUrls()) > 0
+}
+
+// ClusterHasRun reports whether the cluster has another state than the one that a new member would derive from its flags. That is
+// so after a restore too, and for a member that has been told so and still waits for its snapshot.
+func (s *Storage) ClusterHasRun() bool {
+	// The order matters: a snapshot brings the due epoch, and raising that makes a revision.
+	applied, _ := s.Store.Applied()
+	return applied == 0 || s.Store.EpochDue() || hasServed(s.Store.Members(), s.Store.Revision())
+}
+
+// hasServed reports whether a store with these members and this revision has served clients, perhaps before a restore.
+func hasServed(members []*coordpb.Member, revision int64) bool {
+	return revision > 1 || slices.ContainsFunc(members, func(m *coordpb.Member) bool { return len(m.GetClientUrls()) > 0 })
 }
 
 // History reports whether this member has served clients before. If not, joins reports whether it

@@ -36,7 +36,8 @@ func snapshotRestoreCommand(f *pflag.FlagSet) cli.Command {
 		Long: `Create the data directory of one member of a new cluster from a backup of coordd or of etcd 3.5 to 3.7. Start coordd with
 the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
 --initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other. If you give neither
---initial-cluster nor a token, the token is random. With --join, restore only one machine.
+--initial-cluster nor a token, the token is random. With --join, restore only one machine. A cluster of one member needs
+only --data-dir: at its first start, the member takes its name and peer URLs from its own flags.
 
 Run by root, the command gives the files to the owner of the directory, and those in /var/lib/coordd* to the user coordd.
 A backup contains neither the secret nor certificates: give them to the member again.
@@ -144,7 +145,7 @@ func printNextSteps(r cli.Request, cfg datatool.RestoreConfig) {
 	r.Notef("  1. Make sure that all members of the old cluster are stopped, and their data moved away.")
 	r.Notef("  2. Start this member with its settings, and with the secret or certificates if it had any: %s", start)
 	if hasOthers(cfg) {
-		r.Notef("  3. Start the other restored members. The cluster serves when a majority runs.")
+		r.Notef("  3. Start the other restored members, and only then any without data. The cluster serves when a majority runs.")
 	} else {
 		r.Notef("  3. With --join, start the other machines when this one serves: without data, and with the same secret.")
 	}

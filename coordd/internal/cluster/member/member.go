@@ -29,6 +29,12 @@ var (
 	ErrMismatch = errors.New("member: this member and --initial-cluster disagree")
 )
 
+// The name and the peer URL of a member whose flags give none, also those of a restore.
+const (
+	DefaultName    = "default"
+	DefaultPeerURL = "http://127.0.0.1:2380"
+)
+
 // Config has the flags for a new cluster.
 type Config struct {
 	Name                     string   // --name: name of this member

@@ -5,7 +5,7 @@
 //	requests.go    answers to the other machines
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
-//	claims.go      a sole voter that another cluster counts as its member
+//	claims.go      a member that another cluster counts as its own
 //	join.go        a machine with --join; presence.go how it stays in touch, address.go after a move
 //	health.go      when a new machine is healthy; newest.go for the observer with the newest data
 //	rebuild.go     the last steps of --rebuild-from-peers

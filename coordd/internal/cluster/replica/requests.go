@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -39,10 +38,7 @@ type requests struct {
 }
 
 func (r requests) HasRun(ctx context.Context, _ *coordpb.HasRunRequest) (*coordpb.HasRunResponse, error) {
-	return &coordpb.HasRunResponse{
-		HasRun:        r.replica.HasRun(peer.Caller(ctx)),
-		ClusterHasRun: slices.ContainsFunc(r.replica.Store.Members(), func(m *coordpb.Member) bool { return len(m.ClientUrls) > 0 }),
-	}, nil
+	return &coordpb.HasRunResponse{HasRun: r.replica.HasRun(peer.Caller(ctx)), ClusterHasRun: r.replica.ClusterHasRun()}, nil
 }
 
 func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {

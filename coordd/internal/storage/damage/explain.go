@@ -60,6 +60,9 @@ func (r *Report) Remedy() string {
 		return fmt.Sprintf("If all is lost, start coordd once with %s beside its flags: it comes back as a new member with what the others have", RebuildFlag)
 	case r.Contents != nil && len(r.Contents.Members) == 1:
 		return fmt.Sprintf("There is no other member: restore a backup with 'coordctl snapshot restore'; or, without what only the log had, 'coordctl snapshot restore %s --skip-hash-check'", r.Store.File)
+	case v == Differs:
+		return fmt.Sprintf("If this member was restored and the others started without data, keep its data and restore the others. "+
+			"Otherwise start coordd once with %s beside its flags: it gets the store from another member, and keeps its own beside it", RebuildFlag)
 	case v == LogLost:
 		return fmt.Sprintf("Start coordd once with %s beside its flags: it comes back as a new member with what the others have, and keeps what is damaged beside it. Without other members, restore a backup with 'coordctl snapshot restore'", RebuildFlag)
 	}

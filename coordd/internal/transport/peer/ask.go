@@ -24,9 +24,8 @@ var (
 // method is one of the service, such as coordpb.PeerClient.HasRun.
 type method[Q, R any] func(coordpb.PeerClient, context.Context, Q, ...grpc.CallOption) (R, error)
 
-// ask makes one request on a connection of its own. It tells no logs, so no member refuses it because of them.
+// ask makes one request on a connection of its own.
 func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call method[Q, R], request Q) Result[R] {
-	self.Logs = nil
 	conn, err := self.dial(m.Id, m.PeerUrls)
 	if err != nil {
 		return Result[R]{From: m, Err: err}

@@ -142,13 +142,15 @@ func (s *Server) Check(cluster, from, to uint64, logs member.Logs) (err error) {
 		err = fmt.Errorf("this is member %x, but the caller %x expects member %x: check the peer URLs", s.MemberID, from, to)
 	case from == s.MemberID || from == raft.None || raft.IsLocalMsgTarget(from):
 		err = fmt.Errorf("the caller's id is %x, which no other member can have", from)
-	case s.Removed(from):
-		return ErrRemoved
 	case len(logs) > 0:
 		err = s.OnHandshake(from, logs)
 	}
 	if err != nil {
 		return refusal(err)
+	}
+
+	if s.Removed(from) { // after the logs: an erased cluster has the same IDs, and its removals say nothing about the caller
+		return ErrRemoved
 	}
 	return nil
 }

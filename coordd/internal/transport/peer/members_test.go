@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -58,5 +59,27 @@ func TestMemberRemovedWhileConnectedIsTold(t *testing.T) {
 	case m := <-r.stepped:
 		t.Errorf("raft got %v from a removed member", m)
 	default:
+	}
+}
+
+// An erased cluster has the IDs of the old one, so its removals are not about a caller with other logs.
+func TestRemovalNeedsTheSameLogs(t *testing.T) {
+	server := &peer.Server{
+		Self:    peer.Self{ClusterID: cluster, MemberID: bob},
+		Removed: func(uint64) bool { return true },
+		OnHandshake: func(_ uint64, logs member.Logs) error {
+			if logs.Differ(member.Logs{bob: 1}) != 0 {
+				return errors.New("other logs")
+			}
+			return nil
+		},
+	}
+	for _, c := range []struct {
+		logs   member.Logs
+		isTold bool
+	}{{nil, true}, {member.Logs{eve: 7}, true}, {member.Logs{bob: 1}, true}, {member.Logs{bob: 2}, false}} {
+		if err := server.Check(cluster, eve, bob, c.logs); err == nil || errors.Is(err, peer.ErrRemoved) != c.isTold {
+			t.Errorf("a removed caller with the logs %v gets %v", c.logs, err)
+		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 // a gRPC server that has [ServerOptions], and make it the handler of an HTTP server on the same port.
 //
 // It rejects calls from another cluster or for another member with FailedPrecondition, calls from removed
-// members with PermissionDenied, and invalid messages with InvalidArgument.
+// members with PermissionDenied unless OnHandshake refuses them, and invalid messages with InvalidArgument.
 type Server struct {
 	Self
 	// PeerServer answers the requests that are not about snapshots or streams. [Caller] returns the member that sent a

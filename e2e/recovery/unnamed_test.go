@@ -1,0 +1,97 @@
+//go:build long
+
+package recovery
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+// restoreUnnamed replaces the data of all members as Kubernetes' documentation teaches: with only --data-dir, and these flags.
+func restoreUnnamed(t *testing.T, c *cluster.Cluster, flags ...string) {
+	t.Helper()
+	harness.Put(t, harness.NewClient(t, c.Endpoints()...), "kept", "1")
+	backup := harness.SaveSnapshot(t, harness.Coordctl, c.Members[0])
+	for _, m := range c.Members {
+		erase(t, m)
+		harness.MustRun(t, harness.Coordctl, append([]string{"snapshot", "restore", backup, "--data-dir", m.DataDir}, flags...)...)
+	}
+}
+
+func restoreAsAdvised(t *testing.T, m *cluster.Member) {
+	t.Helper()
+	shell := exec.CommandContext(t.Context(), "sh", "-c", advised(t, m, "`(mv .*?)`"))
+	shell.Env = append(os.Environ(), "PATH="+filepath.Dir(harness.Program(t, harness.Coordctl))+":"+os.Getenv("PATH"))
+	if out, err := shell.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", shell, err, out)
+	}
+}
+
+func TestRestoredMemberAdoptsItsFlags(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{NoUsers: true, Flags: []string{"--strict-reconfig-check=false"}})
+	m := c.Members[0]
+	restoreUnnamed(t, c)
+	harness.StartReady(t, m)
+	client := harness.NewClient(t, m.ClientURL)
+	if got := harness.ListMembers(t, client); len(got) != 1 || got[0].Name != m.Name || !slices.Equal(got[0].PeerURLs, []string{m.PeerURL}) {
+		t.Errorf("the members are %v, want only %s at %s", got, m.Name, m.PeerURL)
+	}
+
+	added, _ := harness.AddMember(t, c, client, false)
+	harness.StartReady(t, added)
+	harness.WantKeys(t, harness.NewClient(t, added.ClientURL), "kept", 1)
+	harness.CheckHashes(t, c)
+}
+
+func TestRestoreForOtherFlagsPrintsTheCommand(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		size  int
+		flags []string // of the restore
+	}{
+		"the flags list three members": {3, nil},
+		"a bumped revision":            {3, []string{"--bump-revision", "1000", "--mark-compacted"}},
+		"restored with a name":         {1, []string{"--name", "other"}},
+		"restored with a URL":          {1, []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.StartSpec(t, cluster.Spec{Size: test.size, NoUsers: true})
+			restoreUnnamed(t, c, test.flags...)
+			for _, m := range c.Members {
+				harness.ExpectRefusal(t, m, "were restored for member")
+				restoreAsAdvised(t, m)
+			}
+
+			harness.StartAll(t, c.Members...)
+			client := harness.NewClient(t, c.Endpoints()...)
+			harness.WantKeys(t, client, "kept", 1)
+			if got := harness.ListMembers(t, client); len(got) != test.size {
+				t.Errorf("the members are %v, want %d", got, test.size)
+			}
+			harness.CheckHashes(t, c)
+		})
+	}
+}
+
+func TestRestoredMemberThatHasRunAdoptsNothing(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Plain: true})
+	m := c.Members[0]
+	restoreUnnamed(t, c)
+	const defaultURL = "http://127.0.0.1:2380" // nobody listens or calls there
+	harness.StartReady(t, m, "--name", "default", "--initial-advertise-peer-urls", defaultURL, "--initial-cluster", "default="+defaultURL)
+	m.Stop()
+
+	harness.ExpectRefusal(t, m, "belong to member default")
+	restoreAsAdvised(t, m)
+	harness.StartReady(t, m)
+	harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "kept", 1)
+}
