@@ -179,12 +179,19 @@ shut_out_clients() {
 	# A pod that is created before the controller has seen the patch would serve clients again.
 	generation=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.metadata.generation}')
 	kubectl "$@" wait statefulset/coordd --for="jsonpath={.status.observedGeneration}=$generation" --timeout=5m >/dev/null
-	kubectl "$@" delete pods --selector="$all_members" --timeout=10m
 
-	for _ in $(seq 300); do
-		if [ -n "$(ready_members "$@")" ]; then return; fi
+	# kubectl's own wait can take a new pod for the old one of the same name.
+	uids='jsonpath={range .items[*]}{.metadata.uid}{"\n"}{end}'
+	old=$(kubectl "$@" get pods --selector="$all_members" --output="$uids")
+	kubectl "$@" delete pods --selector="$all_members" --wait=false
+	for _ in $(seq 600); do
+		present=$(kubectl "$@" get pods --selector="$all_members" --output="$uids")
+		if ! echo "$present" | grep -qxF "$old" && [ -n "$(ready_members "$@")" ]; then return; fi
 		sleep 1
 	done
+
+	kubectl "$@" get pods --selector="$all_members" >&2
+	fail 'After ten minutes, an old pod is still there, or no new one is ready.'
 }
 
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
