@@ -50,15 +50,7 @@ func TestPlaygroundLeader(t *testing.T) {
 	t.Parallel()
 	p := openPlayground(t, "3")
 	p.await(leader + ` && ` + acknowledged + ` > 0`)
-	console := eval[string](p, `document.querySelector("#member a").href`)
-	answer, err := http.Get(console)
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer.Body.Close()
-	if answer.StatusCode != http.StatusOK || !strings.HasSuffix(console, "/console/") {
-		t.Errorf("the member's console at %s has status %s", console, answer.Status)
-	}
+	checkConsoleLink(p)
 	p.press("Kill the leader")
 	p.await(`document.querySelector(".node.stopped")`)
 	killed := eval[string](p, `document.querySelector(".node.stopped .name").textContent`)
@@ -66,6 +58,10 @@ func TestPlaygroundLeader(t *testing.T) {
 	p.await(`(`+leader+` ?? $1) !== $1`, killed)
 	before := eval[int](p, acknowledged)
 	p.await(acknowledged+` > $1`, before+20)
+	p.sees("1 of 3 members is missing")
+	p.await(`document.querySelector("#state.warn") && /^[\d,]+ behind$/.test(document.querySelector(".node.stopped .index").textContent)`)
+	checkConsoleLink(p)
+	p.saveForReadme()
 	replayElection(p, killed)
 
 	const goTo = `{
@@ -78,6 +74,20 @@ func TestPlaygroundLeader(t *testing.T) {
 	p.press("Back to now")
 	p.await(acknowledged+` > $1`, before)
 	p.inspect("playground")
+}
+
+// checkConsoleLink follows the link in the details of the selected member.
+func checkConsoleLink(p *page) {
+	p.Helper()
+	console := eval[string](p, `document.querySelector("#member a").href`)
+	answer, err := http.Get(console)
+	if err != nil {
+		p.Fatal(err)
+	}
+	answer.Body.Close()
+	if answer.StatusCode != http.StatusOK || !strings.HasSuffix(console, "/console/") {
+		p.Errorf("the member's console at %s has status %s", console, answer.Status)
+	}
 }
 
 // replayElection goes through the election after a kill. The ring must show a request, a vote and the winner, in this order.

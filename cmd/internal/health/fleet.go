@@ -20,7 +20,7 @@ func judgeMachines(f *facts, found *findings) (State, string) {
 		return Unused, "no reboot agents"
 	}
 	return OK, list(count(fleet.Machines, "machine")+" in "+count(fleet.Groups, "group"),
-		some(fleet.Down, "down for up to "+human.Age(f.now.Sub(fleet.DownSince))), some(fleet.Waiting, "waiting for a reboot"), some(fleet.Absent, "not responding"))
+		some(fleet.Down, "down for up to "+human.Age(f.now.Sub(fleet.DownSince))), some(fleet.Waiting, "waiting for a turn"), some(fleet.Absent, "not responding"))
 }
 
 func judgeRollouts(f *facts, found *findings) (State, string) {

@@ -35,7 +35,7 @@ function draw() {
   document.body.classList.toggle('past', selected !== null);
   for (const part of document.querySelectorAll('.live')) part.inert = Boolean(selected ?? replayed);
   write($('state'), stateOf(moment, leader));
-  set($('state'), 'class', leader && moment.writes.since < 1000 ? 'good' : 'bad');
+  set($('state'), 'class', moodOf(moment, leader));
   write($('endpoints'), `export COORDCTL_ENDPOINTS=${moment.members.map((m) => m.url.replace('http://', '')).join(',')}\ncoordctl get --prefix play/`);
 
   drawCluster(moment, replayed);
@@ -71,11 +71,21 @@ function nextStep({ step, reason }) {
   return step ? `The leader’s next step is to ${step}: ${reason}.` : `The leader changes nothing now: ${reason}.`;
 }
 
+/** The number of voters that are dead, frozen or cut off. */
+const missingVoters = (moment) => votersOf(moment).filter((m) => m.role !== 'leader' && m.role !== 'follower').length;
+
+function moodOf(moment, leader) {
+  if (!leader || moment.writes.since >= 1000) return 'bad';
+  return missingVoters(moment) > 0 ? 'warn' : 'good';
+}
+
 function stateOf(moment, leader) {
   const voters = votersOf(moment).length;
   if (moment.writes.total[0] === 0) return voters === 1 ? 'The member starts.' : 'The members start.';
   if (moment.writes.since >= 1000) return `No write has succeeded for ${Math.round(moment.writes.since / 1000)} s.`;
   if (!leader) return 'There is no leader.';
+  const missing = missingVoters(moment);
+  if (missing > 0) return `${leader.name} leads, and ${missing} of ${voters} members ${missing === 1 ? 'is' : 'are'} missing. Writes succeed.`;
   return `${leader.name} ${voters === 1 ? 'is the only member' : `leads ${voters} members`}. Writes succeed.`;
 }
 

@@ -77,7 +77,7 @@ function drawNode(node, m, moment, place, selected) {
   set(node, 'aria-pressed', String(selected));
   write(node.querySelector('.role'), text);
   write(node.querySelector('.term'), `term ${m.term}`);
-  write(node.querySelector('.index'), lag > tolerance ? `−${number(lag)} entries` : `${number(m.index)} entries`);
+  write(node.querySelector('.index'), lag > tolerance ? `${number(lag)} behind` : `${number(m.index)} entries`);
   const last = Math.floor(newest / perCell);
   node.querySelectorAll('.cell').forEach((cell, i) => {
     const entry = (last - cells + 1 + i) * perCell;
