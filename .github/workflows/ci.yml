@@ -40,9 +40,10 @@ jobs:
     timeout-minutes: 90
     # .ci/run needs root and the packages of Debian 12. Tests mount file systems, make network namespaces and start
     # containers, so this container is privileged, and /tmp and /var/lib/containers are not on its overlay file system.
+    # The stage quick runs programs from /dev/shm, which Docker would mount with noexec.
     container:
       image: golang:1.26.8-bookworm@sha256:a688600ca24f8a4d3ca77f95b0dd40704a9fc787c826660eb7ba0b641b8b175d
-      options: --privileged --init --shm-size=1g --volume /tmp --volume /var/lib/containers
+      options: --privileged --init --tmpfs /dev/shm:rw,exec,nosuid,nodev,size=4g --volume /tmp --volume /var/lib/containers
     env:
       GOTOOLCHAIN: auto
     steps:
