@@ -29,4 +29,4 @@ recipes/node/node_modules/.bin/tsc --project recipes/node --outDir "$work/node/d
 chmod -R u+w,go=rX "$work"/*
 
 (cd "$work/python" && $python -m flit_core.wheel --outdir "$out" >/dev/null)
-(cd "$work/node" && npm pack --silent --pack-destination "$out" >/dev/null)
+(cd "$work/node" && npm pack --ignore-scripts --silent --pack-destination "$out" >/dev/null)

@@ -106,6 +106,21 @@ func install(t *testing.T) []language {
 	return []language{py, node}
 }
 
+// The manual builds the package with npm alone.
+func TestNpmPackCompilesTheLibrary(t *testing.T) {
+	source, err := filepath.Abs("../../recipes/node")
+	testenv.Must(t, err)
+	testenv.NeedProgram(t, source+"/node_modules/.bin/tsc")
+
+	clone, app := t.TempDir(), t.TempDir()
+	run(t, source, "cp", "-R", "package.json", "tsconfig.json", "src", clone)
+	testenv.Must(t, os.Symlink(source+"/node_modules", clone+"/node_modules"))
+	run(t, clone, "npm", "pack")
+
+	run(t, app, "npm", "install", "--offline", "--no-audit", "--prefix", ".", clone+"/coordd-0.0.0.tgz")
+	run(t, app, "node", "--eval", `require("node:assert").equal(typeof require("coordd").Client, "function")`)
+}
+
 // testOwnTests runs the tests that are written in each language, on the installed packages.
 func testOwnTests(t *testing.T, s *site, py, node language) {
 	root, err := filepath.Abs("../..")
