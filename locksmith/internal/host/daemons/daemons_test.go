@@ -126,6 +126,7 @@ func TestSituations(t *testing.T) {
 
 		"not enabled, and moved by the drain": {before: disable, drain: stop, want: left},
 		"not enabled, with its socket":        {before: all(disable, listen, disableSocket), update: all(stop, stopSocket), want: dead},
+		"not enabled, and finishes later":     {before: disable, afterHooks: stop, want: left},
 		"not enabled, and fails":              {before: disable, update: breakApp, want: dead},
 		"not enabled, stopped with database":  {before: all(disable, requireDB), update: all(stop, restartDB), want: dead},
 		"not enabled, restarted, exits":       {before: disable, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop, want: dead},
@@ -135,9 +136,10 @@ func TestSituations(t *testing.T) {
 			before: func(n *night) { n.app.WantedBy = []string{n.db.ID} }, update: all(reboot, stop), starts: 1,
 		},
 
-		"idle after the update": {before: all(disable, listen), update: all(reboot, stop), starts: 1},
-		"idle later":            {before: listen, afterHooks: stop},
-		"loses its socket":      {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
+		"idle after the update":        {before: all(disable, listen), update: all(reboot, stop), starts: 1},
+		"idle, and lacks a dependency": {before: listen, update: all(stop, func(n *night) { n.app.LacksDependency = true }), starts: 1, want: dead},
+		"idle later":                   {before: listen, afterHooks: stop},
+		"loses its socket":             {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
 
 		"oneshot":                     {before: func(n *night) { n.app.OneShot = true }, update: breakApp},
 		"with a timer, fails":         {before: all(disable, addTimer), update: breakApp, want: dead},

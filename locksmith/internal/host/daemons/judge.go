@@ -58,7 +58,7 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		return err
 	}
 
-	isDead, err := m.isDead(ctx, c)
+	isDead, err := m.isDead(ctx, d, c)
 	if err != nil {
 		return err
 	}
@@ -129,9 +129,12 @@ func isDown(state unitstate.State) bool {
 	return state == unitstate.Failed || state == unitstate.Stopped || state == unitstate.Exited
 }
 
-// isDead is isDown, and also holds for an idle daemon that none of its triggers can start.
-func (m Machine) isDead(ctx context.Context, c *bus.Component) (bool, error) {
+// isDead is isDown, and also holds for an idle daemon that has not followed the call of Start, or that no trigger can start.
+func (m Machine) isDead(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
 	state := unitstate.Of(c)
+	if state == unitstate.Idle && d.QueuedAfter == m.lastRun(c) {
+		return true, nil
+	}
 	if state != unitstate.Idle || c.BusName != "" || c.StopsWhenUnneeded {
 		return isDown(state), nil
 	}
@@ -186,7 +189,8 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool
 		return true, nil
 	}
 
-	// The drain and the reboot end a daemon that was never enabled, whatever the update is. It counts again once it was started.
-	hasEndedAnyway := d.IsDrained || d.BootID != m.BootID
-	return hasEndedAnyway && c.Active == "inactive" && d.RestartedIn != m.BootID, nil
+	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if the
+	// installation has caused it, or if it has been started since.
+	hasOtherCause := d.IsDrained || d.HasOutlasted || d.BootID != m.BootID
+	return hasOtherCause && c.Active == "inactive" && d.RestartedIn != m.BootID, nil
 }

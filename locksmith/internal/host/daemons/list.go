@@ -42,6 +42,10 @@ type Daemon struct {
 	IsDrained bool `json:"drained,omitempty"`
 	// StartedIn is the phase in which Start has dealt with the daemon since the last Record: see [Machine.phase].
 	StartedIn string `json:"started_in,omitempty"`
+	// HasOutlasted says that the installation has neither stopped nor restarted the daemon.
+	HasOutlasted bool `json:"outlasted,omitempty"`
+	// QueuedAfter is the daemon's last run when Start queued its start: see [Machine.lastRun].
+	QueuedAfter string `json:"queued_after,omitempty"`
 	// RestartedIn is the boot in which the daemon is known to have been started since it was recorded.
 	RestartedIn string `json:"restarted_in,omitempty"`
 }
@@ -215,7 +219,7 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		return []string{"cannot tell which services run: " + err.Error()}
 	}
 	if len(verdict.Left) > 0 {
-		warnings = append(warnings, "services have ended with the update, and stay down because they are not enabled: "+strings.Join(verdict.Left, ", "))
+		warnings = append(warnings, "services have ended with the update, and stay down because they are removed, masked or not enabled: "+strings.Join(verdict.Left, ", "))
 	}
 
 	failed, err := m.Systemd.ServicesIn(ctx, "failed")
