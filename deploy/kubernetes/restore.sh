@@ -4,15 +4,16 @@
 set -eu
 manifests=$(dirname "$0")
 
-usage='Usage: restore.sh [--at TIME | --rev REVISION] [--series NAME] [KUBECTL-FLAG...]
-       restore.sh --file FILE [KUBECTL-FLAG...]
+usage='Usage: restore.sh [--at TIME | --rev REVISION] [--series NAME] [--without-copy] [KUBECTL-FLAG...]
+       restore.sh --file FILE [--without-copy] [KUBECTL-FLAG...]
 
   --at TIME       restores the state at a date and time with a zone, such as 2026-12-22T10:00:00Z
   --rev REVISION  restores the last state with this revision
   --series NAME   chooses one series of the backup; alone, it restores the newest state of that series
   --file FILE     restores a file of coordctl snapshot save on this machine
+  --without-copy  deletes the present data without first saving them to a file
 
-Without any of these, it only lists what the backup has.'
+Without one of the first four, it only lists what the backup has.'
 
 fail() {
 	echo "$*" >&2
@@ -24,10 +25,11 @@ check() {
 	if [ "$(printf '%s\n' "$2" | grep -Ex -- "$3")" != "$2" ] || [ -z "$2" ]; then fail "$1 must be $4. Nothing was changed."; fi
 }
 
-series=/backup/coordd moment='' file=''
+series=/backup/coordd moment='' file='' needs_copy=true
 while [ $# -gt 0 ]; do
 	case $1 in
 	-h | --help) echo "$usage" && exit ;;
+	--without-copy) needs_copy=false && shift && continue ;;
 	--at=* | --rev=* | --series=* | --file=*) option=${1%%=*} value=${1#*=} && shift ;;
 	--at | --rev | --series | --file) option=$1 value=${2:-} && shift $(($# > 1 ? 2 : 1)) ;;
 	*) break ;;
@@ -57,12 +59,14 @@ if [ -n "$file" ] && [ "$series$moment" != /backup/coordd ]; then
 fi
 for flag; do
 	case $flag in
-	--at | --at=* | --rev | --rev=* | --series | --series=* | --file | --file=*) fail "Give $flag before the flags of kubectl. Nothing was changed." ;;
+	--at | --at=* | --rev | --rev=* | --series | --series=* | --file | --file=* | --without-copy)
+		fail "Give $flag before the flags of kubectl. Nothing was changed."
+		;;
 	esac
 done
 if [ "$series$moment$file" = /backup/coordd ]; then
 	kubectl "$@" exec coordd-backup-0 -- coordctl backup list /backup/coordd ||
-		fail "The list needs the pod of the backup. If that is stopped, run: kubectl scale statefulset/coordd-backup --replicas=1"
+		fail "The list needs the pod of the backup. If that is stopped, run: kubectl scale statefulset/coordd-backup --replicas=1 $*"
 	fail "Nothing was changed. To restore, give --at, --rev, --series or --file; --help explains them."
 fi
 
@@ -167,7 +171,7 @@ save_present() {
 		done
 	fi
 	fail "There is no complete copy of the present data in $PWD, for the reason above." \
-		"To restore without such a copy, first run: kubectl scale statefulset/coordd --replicas=0"
+		"If an interrupted run has saved them, or if you need no copy, repeat this command with --without-copy."
 }
 
 # shut_out_clients [FLAG...] restarts the members so that only kubectl exec reaches them. apply.sh undoes that.
@@ -191,7 +195,8 @@ shut_out_clients() {
 	done
 
 	kubectl "$@" get pods --selector="$all_members" >&2
-	fail 'After ten minutes, an old pod is still there, or no new one is ready.'
+	fail 'After ten minutes, an old pod is still there, or no new one is ready.' \
+		'The pod of a lost node goes only when you delete that Node.'
 }
 
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
@@ -208,23 +213,19 @@ node='' # the backup goes on, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
 restore coordd-restore-trial "$scratch" "$node" "$file" "$@"
 
-# Only an operator who has scaled the members to 0 goes without a copy. Pods are also absent if they cannot be created.
-replicas=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.spec.replicas}')
-if [ "$replicas" = 0 ]; then
-	echo '== The trial has succeeded. The members are scaled to 0, so their data are not saved.'
-else
+if $needs_copy; then
 	echo '== The trial has succeeded. Saving the present data, while the members keep serving.'
 	save_present "$@"
 
 	echo '== Shutting out the clients, and saving the data again with their last writes.'
-	trap 'echo "No data were deleted, but clients cannot reach the members. Run this command again, or apply.sh to give up the restore." >&2' EXIT
+	trap 'echo "No data were deleted, but clients cannot reach the members. Run this command again, or apply.sh $* to give up." >&2' EXIT
 	shut_out_clients "$@"
 	save_present "$@"
-	echo "To undo this restore, run: restore.sh --file $saved"
+	echo "To undo this restore, run: $0 --file $saved $*"
 fi
 
 echo '== Replacing the members.'
-trap 'echo "The restore is not finished, and the members are stopped. Correct the cause, and run this command again." >&2' EXIT
+trap 'echo "The restore is not finished, and the members are stopped. Correct the cause, and run this command again with --without-copy." >&2' EXIT
 stop coordd member "$@"
 stop coordd-backup backup "$@"
 kubectl "$@" delete pvc --selector="$all_members"

@@ -213,7 +213,7 @@ func testBackup(t *testing.T, r *release) {
 	// Only the file that the last restore has saved is needed to undo it.
 	r.run("scale statefulset/coordd-backup --replicas=0")
 	undo, _, _ = strings.Cut(undo, "\n")
-	r.follow("deploy/kubernetes/" + undo)
+	r.follow(undo)
 	r.have(l.writtenWith(replaced), 3)
 	if got := r.coordctl("coordd-0", "get mistake --print-value-only"); got != "yes" {
 		t.Errorf("after the undo, the key has %q", got)
@@ -222,14 +222,14 @@ func testBackup(t *testing.T, r *release) {
 	checkRestoreWithoutReadyMember(t, r, restoreFile)
 }
 
-// checkRestoreWithoutReadyMember expects a restore to keep the volumes until the operator has scaled the members to 0.
+// checkRestoreWithoutReadyMember expects a restore to keep the volumes until the operator says that no copy is needed.
 func checkRestoreWithoutReadyMember(t *testing.T, r *release, restore string) {
 	const listVolumes = "get pvc --output=jsonpath={.items[*].metadata.uid}"
 	volumes := r.run(listVolumes)
 	refused := func(reason string) {
 		t.Helper()
 		out, err := r.shell("exec 2>&1; " + restore)
-		if err == nil || !strings.Contains(out, reason) || !strings.Contains(out, "--replicas=0") || r.run(listVolumes) != volumes {
+		if err == nil || !strings.Contains(out, reason) || !strings.Contains(out, "--without-copy") || r.run(listVolumes) != volumes {
 			t.Fatalf("%v, want a failure with %q that keeps the volumes:\n%s", err, reason, out)
 		}
 	}
@@ -238,13 +238,11 @@ func checkRestoreWithoutReadyMember(t *testing.T, r *release, restore string) {
 	r.run("wait pod/coordd-0 --for=condition=Ready=false --timeout=" + waitTimeout.String())
 	refused("The data of coordd-0 are in")
 
-	r.run("set serviceaccount statefulset/coordd missing") // no pod can be created
-	r.delete("pod coordd-0")
+	r.run("scale statefulset/coordd --replicas=0")
+	r.run("wait pod/coordd-0 --for=delete --timeout=" + waitTimeout.String())
 	refused("No member is ready")
 
-	r.run("set serviceaccount statefulset/coordd default")
-	r.run("scale statefulset/coordd --replicas=0")
-	r.follow(restore)
+	r.follow(strings.TrimSpace(restore) + " --without-copy")
 	r.awaitReady(3)
 }
 
