@@ -148,9 +148,12 @@ Before --at, the machines do not reboot for their own updates either. A restart 
 
 With --update, each machine drains, runs the unit in its setting rollouts.update, reboots if its triggers then ask for
 that, and passes its health checks. Nothing interrupts an update. After a failed one, the machine keeps its slot.
+--unless-failed is for timers: it refuses the update while a machine of the group has failed in its last one, also
+if that rollout has expired. A retry, a skip, a cancel or a later update of that machine ends the refusal.
 
 A time is 02:00 or 'sat 2am' (the next one), 'in 2 hours', '2027-01-02 02:00' or RFC 3339. It is in this machine's
-time zone, unless another follows: '02:00 Europe/Berlin'.
+time zone, unless another follows: '02:00 Europe/Berlin'. In a job, '--at due' is its due time, $COORDD_DUE, so
+that a late start does not move --expires. Without that variable, it is now.
 
 ` + rolloutExitCodes,
 		Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
@@ -162,7 +165,7 @@ time zone, unless another follows: '02:00 Europe/Berlin'.
 		ValidArgsFunction: s.completeMachines(anyMachine),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Group, o.Names, o.By = s.groupName(), args, operator()
-			if err := o.resolve(cmd, time.Now()); err != nil {
+			if err := o.resolve(cmd, s.due, time.Now()); err != nil {
 				return err
 			}
 			return s.withRollouts(cmd, "starting the rollout", args, func() error { return s.startRollout(&o) })
@@ -173,6 +176,7 @@ time zone, unless another follows: '02:00 Europe/Berlin'.
 	f.StringVar(&o.Reason, "reason", "", "reason, shown to users of the machines and in the history")
 	f.StringVar(&o.Unit, "restart", "", "restart this `unit` instead of rebooting")
 	f.BoolVar(&o.Update, "update", false, "run each machine's update, and reboot it only if it then needs that")
+	f.BoolVar(&o.UnlessFailed, "unless-failed", false, "with --update: refuse while a failure in an earlier update has not been answered")
 	f.BoolVar(&o.Needed, "needed", false, "only machines that need a reboot now, as 'locksmithctl plan' shows")
 	f.StringSliceVar(&o.Zones, "zone", nil, "only machines of these `zones`, separated by commas")
 	f.StringVar(&o.Kernel, "kernel", "", "only machines that do not run this `release`, such as 6.12; they fail unless they run it afterwards")
@@ -184,10 +188,17 @@ time zone, unless another follows: '02:00 Europe/Berlin'.
 	return cmd
 }
 
-// resolve sets the times of the request, and checks it.
-func (o *startFlags) resolve(cmd *cobra.Command, now time.Time) (err error) {
+// resolve sets the times of the request, and checks it. due is that of the job, or "".
+func (o *startFlags) resolve(cmd *cobra.Command, due string, now time.Time) (err error) {
 	begins := now
-	if cmd.Flags().Changed("at") && o.at != "now" {
+	switch {
+	case !cmd.Flags().Changed("at"), o.at == "now", o.at == "due" && due == "":
+	case o.at == "due":
+		if begins, err = time.Parse(time.RFC3339, due); err != nil {
+			return fmt.Errorf("locksmithctl: --at due: COORDD_DUE: %w", err)
+		}
+		o.NotBefore, o.Expires = begins, begins.Add(app.DefaultLifetime)
+	default:
 		if begins, err = input.Future(o.at, now); err != nil {
 			return fmt.Errorf("locksmithctl: --at: %w", err)
 		}
@@ -199,6 +210,9 @@ func (o *startFlags) resolve(cmd *cobra.Command, now time.Time) (err error) {
 		}
 	}
 	switch {
+	case begins.Before(now) && !o.Expires.After(now):
+		return &failure{text: "Error: it is too late for the rollout that was due at " + human.Time(begins) + ": it would have expired at " +
+			human.Time(o.Expires) + "."}
 	case o.StuckAfter < time.Second:
 		return fmt.Errorf("locksmithctl: --stuck-after %v: it must be at least 1s", human.Duration(o.StuckAfter))
 	case cmd.Flags().Changed("wait-timeout") && !o.wait:
@@ -253,7 +267,7 @@ func newRolloutListCommand(s *session) *cobra.Command {
 		Use:   "list",
 		Short: "List the rollouts",
 		Long: `list shows the rollouts, the newest first. Of those that are over, the store keeps the last 20 of each group,
-and all that have expired while they were paused and are not canceled.`,
+and all that have expired with a pause or a failed update that nobody has answered.`,
 		Example: `  locksmithctl rollout list --group web -o json`,
 		Args:    cobra.NoArgs,
 	}, "listing the rollouts", func(ctx context.Context, _ []string) error {

@@ -74,7 +74,8 @@ machine that was skipped. A failed drain or restart is repeated only after retry
 after its reboot is done as soon as it recovers; to reboot it again, 'unlock' it first.
 
 In an update, a retried machine records the versions that its repositories have now. If it is of the first
-stage, so do all machines that have yet to update.`,
+stage, so do all machines that have yet to update. If the update has expired, no machine acts: the retry only lets
+'rollout start --unless-failed' begin the next one.`,
 		Example:           `  locksmithctl rollout retry web-3`,
 		ValidArgsFunction: s.completeMachines(anyMachine),
 	}, "retrying", func(ctx context.Context, args []string) error {

@@ -105,6 +105,11 @@ func (s *session) configure(cmd *cobra.Command, args, environ []string) error {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return nil // the flags of the line to complete override the environment, and are not read yet
 	}
+	for _, variable := range environ {
+		if due, ok := strings.CutPrefix(variable, "COORDD_DUE="); ok {
+			s.due = due
+		}
+	}
 	applicable := s.applicableVariables(environ)
 	unknown, err := environment.Set(cmd.Flags(), variablePrefix, applicable)
 	for _, name := range unknown {

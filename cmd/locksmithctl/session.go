@@ -46,6 +46,7 @@ type session struct {
 	withheld   string       // why the agent's credentials are not used; "": they are, or it has none
 
 	serviceName string // of the election or lock under which a unit runs
+	due         string // COORDD_DUE of the job that runs this command; "": there is none
 
 	cmd   *cobra.Command   // that runs
 	store *clientv3.Client // in connected

@@ -43,6 +43,9 @@ type RolloutRequest struct {
 	NotBefore  time.Time     // zero: now
 	Expires    time.Time     // zero: after DefaultLifetime
 	StuckAfter time.Duration // 0: DefaultStuckAfter
+
+	// UnlessFailed refuses an update while a machine of the group has failed in its last one, and no operator has answered that.
+	UnlessFailed bool
 }
 
 // Check returns what is wrong with the request, as an [ErrInvalid], or nil. It does not need the store.

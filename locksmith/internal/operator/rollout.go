@@ -117,6 +117,11 @@ func (a *Actions) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 		return nil, err
 	}
 	c := changeOf(r, machines)
+	if now := time.Now(); v.Ended(now) != "" {
+		c.Warnings = []string{"the rollout is over, so the machines try again only in the next update. To start one now, run: " +
+			report.UpdateCommand(r.Group)}
+		return c, a.Reports.Store().Retry(ctx, v, machines, now)
+	}
 	c.Slots = slices.DeleteFunc(keptSlots(r, machines, fleet), func(s KeptSlot) bool { return s.servesRetry })
 	c.Warnings = slices.Concat(slotWarnings(c.Slots), failedPackages(v, machines), plan.Of(fleet, r.Group, time.Now()).HealthWarnings())
 	c.Warnings = append(c.Warnings, retriedWithoutCanary(v, machines)...)
@@ -162,10 +167,14 @@ func (a *Actions) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 
 // failedPackages warns that the rest of a rollout may get the packages with which some of its machines have failed.
 func failedPackages(v *rollout.View, machines []rollout.Machine) (warnings []string) {
+	remedy := "To stop them, run: locksmithctl rollout pause " + v.ID
+	if v.Ended(time.Now()) != "" {
+		remedy = "To keep the next update from that, see docs/guides/updates.md#go-back-to-the-last-good-version"
+	}
 	for _, m := range machines {
 		if u := m.Progress.Update; u.Result == rollout.UpdateFailed && u.Packages != nil && u.Packages.Count > 0 && v.Pending > len(machines) {
 			warnings = append(warnings, fmt.Sprintf("%s has failed with %s. The other machines may get the same, "+
-				"whatever you have rolled back or held on %[1]s. To stop them, run: locksmithctl rollout pause %[3]s", m.Name(), u.Packages, v.ID))
+				"whatever you have rolled back or held on %[1]s. %[3]s", m.Name(), u.Packages, remedy))
 		}
 	}
 	return warnings

@@ -78,6 +78,9 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 		warnings = append(warnings, updateWarnings(v, fleet.Groups[v.Group])...)
 		warnings = append(warnings, repairWarnings(v, fleet.Groups[v.Group])...)
 	}
+	if warning := soakWarning(v, fleet); warning != "" {
+		warnings = append(warnings, warning)
+	}
 	if warning := canaryWarning(v, fleet.Groups[v.Group]); warning != "" {
 		warnings = append(warnings, warning)
 	}
@@ -109,6 +112,17 @@ func repairWarnings(v *rollout.View, g *slots.GroupView) []string {
 	}
 	return []string{"these machines keep the slot of a failed update, so they do not wait for the canaries: " +
 		strings.Join(names, ", ") + ". To make one wait, repair and unlock it before the rollout begins"}
+}
+
+// soakWarning says that later stages follow the canaries at once, or is "".
+func soakWarning(v *rollout.View, fleet *slots.Snapshot) string {
+	hasSoak := func(group string) bool { return fleet.Rules(group).Group.SoakSeconds > 0 }
+	if v.FirstStage >= v.LastStage || hasSoak(v.Group) || hasSoak(report.SlotGroup(&v.Rollout)) {
+		return ""
+	}
+
+	return "the group has no soak time, so the other machines follow the canaries within seconds. To make them wait, run: " +
+		"locksmithctl policy --group " + input.ShellWord(v.Group) + " --soak 1h"
 }
 
 // canaryWarning says that a rollout passes a canary which would otherwise go first, or is "".

@@ -81,3 +81,19 @@ func TestStartNamesElectedServicesThatNoCanaryTries(t *testing.T) {
 		}
 	}
 }
+
+func TestStartWarnsOfCanariesWithoutASoak(t *testing.T) {
+	for _, test := range []struct {
+		lastStage   int
+		soakSeconds int64
+		warns       bool
+	}{{1, 0, true}, {1, 60, false}, {0, 0, false}} {
+		v := &rollout.View{Rollout: rollout.Rollout{Group: "web", Update: true, LastStage: test.lastStage}}
+		fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
+			"web": {Terms: slots.Terms{Policy: slots.Policy{SoakSeconds: test.soakSeconds}}},
+		}}
+		if got := strings.Join(startWarnings(v, fleet), "\n"); strings.Contains(got, "policy --group web --soak 1h") != test.warns {
+			t.Errorf("with %+v, the warnings are %q", test, got)
+		}
+	}
+}

@@ -40,6 +40,7 @@ func (r *Rollout) checkActive(now time.Time) error {
 }
 
 // Cancel ends a rollout permanently, and is idempotent. A machine that has asked for its reboot or restart goes on.
+// A rollout that has ended can be canceled while its pause lasts, or while a failure in it is open.
 func (s *Store) Cancel(ctx context.Context, id string, d Decision) (*Rollout, error) {
 	if err := d.check(); err != nil {
 		return nil, err
@@ -48,8 +49,8 @@ func (s *Store) Cancel(ctx context.Context, id string, d Decision) (*Rollout, er
 		if r.Canceled != nil {
 			return nil
 		}
-		if !r.IsInEffect(d.At) {
-			return r.checkActive(d.At)
+		if err := s.checkCancelable(ctx, r, d.At); err != nil {
+			return err
 		}
 		r.Canceled = &d
 		return nil
@@ -113,14 +114,16 @@ func (s *Store) Skip(ctx context.Context, v *View, machines []Machine, d Decisio
 		}
 		m.Skipped = &d
 	}
-	if err := v.checkNotEnded(d.At); err != nil && !v.AwaitsCancel(d.At) { // a skip frees a machine from its pause
+	hasEffectAfterEnd := v.AwaitsCancel(d.At) || v.closesFailures(machines) // a skip frees a machine from its pause
+	if err := v.checkNotEnded(d.At); err != nil && !hasEffectAfterEnd {
 		return err
 	}
 	return s.putMachines(coordv1.WithReserve(ctx), v, machines)
 }
 
 // Retry lets machines of v.Targets that have failed act once more, and takes back those that were skipped. It returns
-// [ErrConflict] for any other machine, also for one that has recovered since v was read.
+// [ErrConflict] for any other machine, also for one that has recovered since v was read. After the end of an update, a
+// retry only closes the failures: no machine acts before the next update.
 func (s *Store) Retry(ctx context.Context, v *View, machines []Machine, now time.Time) error {
 	machines = distinct(machines)
 	for i := range machines {
@@ -133,7 +136,7 @@ func (s *Store) Retry(ctx context.Context, v *View, machines []Machine, now time
 			return errorf(ErrConflict, "%s has neither failed nor been skipped: its state is %s", m.Name(), m.Progress.State)
 		}
 	}
-	if err := v.checkNotEnded(now); err != nil {
+	if err := v.checkNotEnded(now); err != nil && !v.closesFailures(machines) {
 		return err
 	}
 	return s.putMachines(ctx, v, machines)

@@ -29,7 +29,7 @@ func (v *View) ToRetry(names ...string) ([]Machine, error) {
 	if len(names) > 0 {
 		return v.Named(names...)
 	}
-	failed := slices.DeleteFunc(slices.Clone(v.Targets), func(m Machine) bool { return m.Progress.State != Failed || m.Skipped != nil })
+	failed := slices.DeleteFunc(slices.Clone(v.Targets), func(m Machine) bool { return !m.hasFailed() })
 	if len(failed) == 0 {
 		return nil, errorf(ErrConflict, "no machine of rollout %s has failed", v.ID)
 	}

@@ -41,6 +41,9 @@ type Request struct {
 	NotBefore  time.Time     // zero: now
 	Expires    time.Time     // zero: after DefaultLifetime
 	StuckAfter time.Duration // 0: DefaultStuckAfter
+
+	// UnlessFailed refuses an update while a machine of the group has failed in its last one, and no operator has answered that.
+	UnlessFailed bool
 }
 
 // Check returns what is wrong with the request, as an [ErrInvalid], or nil. It does not need the store.
@@ -56,6 +59,7 @@ func (q *Request) Check(now time.Time) error {
 	f.If(q.Unit != "" && q.Kernel != "", "kernel", "a restart does not change the kernel")
 	f.If(q.Update && q.Unit != "", "update", "a rollout either updates or restarts a unit")
 	f.If(q.Update && q.Kernel != "", "kernel", "an update installs the kernel that the repositories have")
+	f.If(q.UnlessFailed && !q.Update, "unless failed", "it applies only to an update")
 	f.If(q.Needed && q.Update, "needed", "an update reboots the machines that need it anyway")
 	f.If(q.Needed && q.Unit != "", "needed", "it chooses the machines that need a reboot, not a restart")
 	f.If(q.StuckAfter != 0 && q.StuckAfter < time.Second, "stuck after", "%v must be at least 1s", human.Duration(q.StuckAfter))

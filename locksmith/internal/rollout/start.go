@@ -32,7 +32,8 @@ func newID() string {
 func isID(id string) bool { return id != "" && strings.Trim(id, "0123456789abcdef") == "" }
 
 // Start selects machines from the fleet, and stores a rollout for them. The view names those that refuse it. Start returns
-// [ErrConflict] if one of them has yet to do the same for another rollout, which has begun or begins at the same time.
+// [ErrConflict] if one of them has yet to do the same for another rollout, which has begun or begins at the same time,
+// and for [Request.UnlessFailed].
 func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now time.Time) (*View, error) {
 	if err := q.Check(now); err != nil {
 		return nil, err
@@ -42,7 +43,7 @@ func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now
 		return nil, err
 	}
 	v.ID = newID()
-	others, err := s.admit(ctx, v, now)
+	others, err := s.admit(ctx, &q, v, now)
 	if err != nil {
 		return nil, err
 	}
@@ -53,20 +54,25 @@ func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now
 	if err := s.cleanUp(ctx, others.rollouts, now); err != nil {
 		return nil, err
 	}
-	if err := s.create(ctx, v, others, now); err != nil {
+	if err := s.create(ctx, &q, v, others, now); err != nil {
 		return nil, s.abandon(ctx, v.ID, err)
 	}
 	return v, nil
 }
 
 // admit checks a new rollout against the others of its group, and returns those.
-func (s *Store) admit(ctx context.Context, v *View, now time.Time) (*listing, error) {
+func (s *Store) admit(ctx context.Context, q *Request, v *View, now time.Time) (*listing, error) {
 	others, err := s.list(ctx, s.records(v.Group))
 	if err != nil {
 		return nil, err
 	}
 	if err := s.countPending(ctx, others.rollouts); err != nil {
 		return nil, err
+	}
+	if q.UnlessFailed {
+		if err := s.refuseAfterFailure(ctx, others.rollouts); err != nil {
+			return nil, err
+		}
 	}
 	active := 0
 	for _, other := range others.rollouts {
@@ -113,7 +119,7 @@ func (s *Store) checkOverlap(ctx context.Context, machines []Machine, other *Rol
 
 // create writes a draft, the targets, and last the record, if no record of the group has changed since others were read. Each
 // write requires the draft. So a late one leaves nothing behind, and a clean-up cannot take targets from a record.
-func (s *Store) create(ctx context.Context, v *View, others *listing, now time.Time) error {
+func (s *Store) create(ctx context.Context, q *Request, v *View, others *listing, now time.Time) error {
 	draft := s.drafts() + v.ID
 	if _, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.recordKey(&v.Rollout), 0)}, clientv3.OpPut(draft, encode(now.UTC()))); err != nil {
 		return err
@@ -136,7 +142,7 @@ func (s *Store) create(ctx context.Context, v *View, others *listing, now time.T
 		case first(resp, 1) == nil:
 			return errorf(ErrConflict, "another start has deleted this one as too old: check the clocks, and try again")
 		}
-		if others, err = s.admit(ctx, v, now); err != nil {
+		if others, err = s.admit(ctx, q, v, now); err != nil {
 			return err
 		}
 	}
@@ -175,10 +181,31 @@ func (s *Store) deletes(key, id string) []clientv3.Op {
 	}
 }
 
-// cleanUp deletes the oldest rollouts of a group that have no effect anymore, and old drafts.
-func (s *Store) cleanUp(ctx context.Context, rollouts []*Rollout, now time.Time) error {
+// obsolete returns the oldest rollouts of a group that have no effect anymore, and no open failure.
+func (s *Store) obsolete(ctx context.Context, rollouts []*Rollout, now time.Time) ([]*Rollout, error) {
 	over := slices.DeleteFunc(slices.Clone(rollouts), func(r *Rollout) bool { return r.IsInEffect(now) })
-	for _, r := range over[:max(0, len(over)-keptInactive)] {
+	oldest := over[:max(0, len(over)-keptInactive)]
+	if !slices.ContainsFunc(oldest, (*Rollout).mayHaveOpenFailure) {
+		return oldest, nil
+	}
+
+	open, err := s.openFailures(ctx, rollouts)
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(oldest, func(r *Rollout) bool {
+		return slices.ContainsFunc(open, func(f openFailure) bool { return f.rollout == r })
+	}), nil
+}
+
+// cleanUp deletes the obsolete rollouts of a group, and old drafts.
+func (s *Store) cleanUp(ctx context.Context, rollouts []*Rollout, now time.Time) error {
+	obsolete, err := s.obsolete(ctx, rollouts, now)
+	if err != nil {
+		return err
+	}
+	for _, r := range obsolete {
 		if _, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.recordKey(r), r.modified)}, s.deletes(s.recordKey(r), r.ID)...); err != nil {
 			return err
 		}

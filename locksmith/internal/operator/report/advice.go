@@ -66,6 +66,11 @@ func LimitAdvice(group string) Advice {
 // ForgetCommand returns the command after which nobody waits for a machine.
 func ForgetCommand(group, name string) string { return command("--group "+word(group)+" forget", name) }
 
+// UpdateCommand returns the command that updates a group now.
+func UpdateCommand(group string) string {
+	return "locksmithctl rollout start --group " + word(group) + " --update"
+}
+
 // UnlockCommand returns the command that releases a slot.
 func UnlockCommand(r *slots.Record) string {
 	return command("--group "+word(r.Group)+" unlock", r.Name())
