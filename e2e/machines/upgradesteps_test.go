@@ -21,6 +21,7 @@ type stepReport struct {
 	Outcome, Error     string
 	Interrupted        bool
 	Packages, Warnings []string
+	Uninstallable      []string
 	KeptBack           []string `json:"kept_back"`
 	KeptConfigs        []string `json:"kept_configs"`
 	OldCode            []string `json:"old_code"`

@@ -49,13 +49,15 @@ type deb struct {
 	files         map[string]string // by path, such as "etc/app.conf" or "DEBIAN/postinst"; all are executable
 }
 
+func (d deb) controlFile() string {
+	return "Package: " + d.name + "\nVersion: " + d.version + "\nArchitecture: all\nMaintainer: m\nDescription: d\n" + d.control
+}
+
 // publishDeb builds a package on a machine, and adds it to the repository of [createAptRepository]. It returns its file.
 func publishDeb(t *testing.T, m *machines.Machine, d deb) string {
 	t.Helper()
 	base := d.name + "_" + d.version
-	files := map[string]string{
-		"DEBIAN/control": "Package: " + d.name + "\nVersion: " + d.version + "\nArchitecture: all\nMaintainer: m\nDescription: d\n" + d.control,
-	}
+	files := map[string]string{"DEBIAN/control": d.controlFile()}
 	maps.Copy(files, d.files)
 	for path, text := range files {
 		m.WriteFile("/srv/build/"+base+"/"+path, text)

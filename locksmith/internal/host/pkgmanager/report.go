@@ -60,6 +60,9 @@ type Report struct {
 	NewKernel   string   `json:"new_kernel,omitempty"`  // the newest installed kernel, if the machine runs another
 	Warnings    []string `json:"warnings,omitempty"`
 
+	// Uninstallable lists the updates that are left out although the operator does not keep them back. Warnings names them too.
+	Uninstallable []string `json:"uninstallable,omitempty"`
+
 	// OldCode lists the services that use replaced files: after Install, and after a Download with no packages.
 	OldCode []string `json:"old_code,omitempty"`
 

@@ -53,7 +53,7 @@ var (
 )
 
 func (a *apt) upgradeCommand(verb aptVerb, in index, args ...string) []string {
-	return slices.Concat(a.command("apt-get", in, a.options.upgrade, args...), []string{"--fix-broken"}, verb)
+	return slices.Concat(a.command("apt-get", in, a.options.upgrade, a.preferences()...), args, []string{"--fix-broken"}, verb)
 }
 
 // simulate returns the first verb with which apt finds a solution, and the output of its dry run.
@@ -81,17 +81,23 @@ func (a *apt) setting(ctx context.Context, key string) (string, error) {
 // refresh always updates the system's index, from which apt needs only the differences.
 func (a *apt) refresh(ctx context.Context, in index) error {
 	err := a.fetch(ctx, a.command("apt-get", systemIndex, a.options.refresh, "update")...)
-	if err != nil || in == systemIndex {
+	if err != nil {
 		return err
+	}
+	dir, err := a.setting(ctx, "Dir::State::Lists/d")
+	if err != nil {
+		return err
+	}
+	if a.options.security && !hasSecurityRepository(os.DirFS(dir)) {
+		return errNoSecurityRepository
+	}
+	if in == systemIndex {
+		return nil
 	}
 	for _, dir := range []string{"lists/partial", "archives/partial"} {
 		if err := os.MkdirAll(filepath.Join(string(in), dir), 0o755); err != nil {
 			return err
 		}
-	}
-	dir, err := a.setting(ctx, "Dir::State::Lists/d")
-	if err != nil {
-		return err
 	}
 	lists, err := filepath.Glob(filepath.Join(dir, "*_*")) // each is named after its URL, with underscores for slashes
 	if err != nil {
@@ -129,6 +135,10 @@ func findPackages(pattern *regexp.Regexp, text string) []pkg {
 
 func (a *apt) resolve(ctx context.Context, in index) (plan, error) {
 	p, _, err := a.solve(ctx, in)
+	if err == nil && a.options.security {
+		p.needs = a.ordinaryNeeds(ctx, in, &p)
+	}
+
 	return p, err
 }
 
@@ -164,11 +174,14 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 	removed := findPackages(aptRemoves, out) // the operator's options can allow that
 
 	// An update is kept back on purpose if apt would install it without holds, pins and phasing.
-	out, _ = a.query(ctx, a.upgradeCommand(verb, in, "--simulate", "--ignore-hold", "--allow-change-held-packages", // a failure excuses no update
+	unrestricted, err := a.query(ctx, a.upgradeCommand(verb, in, append(a.withoutPins(), // a failure excuses no update
+		"--simulate", "--ignore-hold", "--allow-change-held-packages",
 		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
-		"-o", "APT::Get::Never-Include-Phased-Updates=false",
-		"-o", "Dir::Etc::Preferences=/dev/null", "-o", "Dir::Etc::PreferencesParts=/dev/null")...)
-	p.keptBack = without(findPackages(aptUpgrades, out), p.install)
+		"-o", "APT::Get::Never-Include-Phased-Updates=false")...)...)
+	p.keptBack = without(findPackages(aptUpgrades, unrestricted), p.install)
+	if err == nil && a.options.security {
+		p.pinned = without(findPackages(aptUpgrades, out), findPackages(aptUpgrades, unrestricted))
+	}
 
 	candidates, err := a.upgradable(ctx, in)
 	if err != nil {
@@ -198,7 +211,8 @@ func (a *apt) upgradable(ctx context.Context, in index) ([]pkg, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := a.query(ctx, append(a.command("apt-cache", in, a.options.general, "policy"), strings.Fields(installed)...)...)
+	policy := append(a.command("apt-cache", in, a.options.general, a.preferences()...), "policy")
+	out, err := a.query(ctx, append(policy, strings.Fields(installed)...)...)
 	return without(findPackages(aptCandidate, out), findPackages(aptInstalled, out)), err
 }
 

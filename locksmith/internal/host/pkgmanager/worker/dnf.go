@@ -43,6 +43,9 @@ func unrestricted(args ...string) []string {
 	return append([]string{"--setopt=disable_excludes=all,*", "--disableplugin=versionlock"}, args...)
 }
 
+// configure does nothing: dnf knows all its options, also --security.
+func (*dnf) configure(context.Context) error { return nil }
+
 func (d *dnf) refresh(ctx context.Context, in index) error {
 	return d.fetch(ctx, d.command("makecache", in, d.options.refresh, "--assumeyes", "--refresh")...)
 }

@@ -44,7 +44,7 @@ func (w *worker) changePackages(ctx context.Context) error {
 	// A package manager can succeed although it has left out an update.
 	rest, err := w.manager.resolve(ctx, in)
 	w.report.KeptBack = describe(rest.keptBack)
-	w.uninstallable = rest.uninstallable
+	w.lastPlan = rest
 	return err
 }
 

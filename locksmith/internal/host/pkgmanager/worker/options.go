@@ -13,6 +13,7 @@ type options struct {
 	upgrade []string
 
 	autoremove bool // a command of its own, because apt's upgrade may remove nothing
+	security   bool // apt has no such option: see security.go
 }
 
 func (o *options) addToAll(words []string) {
@@ -57,6 +58,8 @@ func sortAptOptions(words []string) options {
 			o.addToAll(option)
 		case option[0] == "--autoremove", option[0] == "--auto-remove":
 			o.autoremove = true
+		case slices.Equal(option, []string{"--security"}):
+			o.security = true
 		case hasAnyPrefix(option[0], "-t", "--target-release", "--default-release"): // it changes the candidates
 			o.addToAll([]string{"-o", "APT::Default-Release=" + optionValue(option)})
 		case hasAnyPrefix(option[0], "--allow-releaseinfo-change", "--allow-insecure-repositories", "--allow-weak-repositories",

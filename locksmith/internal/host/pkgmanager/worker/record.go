@@ -71,6 +71,9 @@ func (w *worker) exclusively(ctx context.Context, step func(context.Context) err
 	if err != nil {
 		return err
 	}
+	if err := w.manager.configure(ctx); err != nil {
+		return err
+	}
 	if w.report.Interrupted, err = w.manager.isInterrupted(ctx); err != nil {
 		return err
 	}

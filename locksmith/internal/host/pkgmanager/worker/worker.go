@@ -27,6 +27,8 @@ const systemIndex index = ""
 
 // manager is apt or dnf. Only repair, removeKernels, upgrade and autoremove change packages.
 type manager interface {
+	// configure writes the files that the operator's options need. It precedes all other calls of a step.
+	configure(ctx context.Context) error
 	// refresh fills an index from the repositories. It fails if one of them does not answer.
 	refresh(ctx context.Context, in index) error
 	// resolve returns what upgrade would do. Both leave out the updates that cannot be installed.
@@ -57,6 +59,11 @@ type plan struct {
 	install       []pkg
 	keptBack      []pkg // on purpose: by a hold, a pin or an exclusion
 	uninstallable []pkg // they lack a dependency, or need a removal
+
+	// Only apt with --security sets the other fields.
+
+	needs  map[pkg][]pkg // the ordinary updates with which an uninstallable one could be installed
+	pinned []pkg         // of install: the operator's pins choose them, and they are not the latest security updates
 }
 
 // describe returns packages as reports name them.
@@ -102,7 +109,8 @@ type worker struct {
 	manager manager
 	report  pkgmanager.Report
 
-	uninstallable []pkg // by the last plan
+	lastPlan plan
+	pinned   []pkg // by the plan before the installation
 }
 
 // Prepare takes the step Record or Download, as the agent has requested. It changes no package.
@@ -153,7 +161,7 @@ func (w *worker) answer(ctx context.Context, mailbox pkgmanager.Mailbox, step fu
 	}
 	w.report = pkgmanager.Report{Request: request, Outcome: pkgmanager.Succeeded}
 	err = w.exclusively(ctx, step)
-	w.warnOfUninstallable()
+	w.reportPlan()
 	if err != nil {
 		w.report.Outcome = pkgmanager.Failed
 		w.report.Error = message(err.Error())
@@ -181,11 +189,29 @@ func (w *worker) addWarning(text string) {
 	fmt.Fprintln(w.runner.log, "Warning:", warning)
 }
 
-// warnOfUninstallable names the updates that the last plan has left out.
-func (w *worker) warnOfUninstallable() {
-	if len(w.uninstallable) > 0 {
+// reportPlan names the updates that the last plan has left out, and those that pins have let in.
+func (w *worker) reportPlan() {
+	w.report.Uninstallable = describe(w.lastPlan.uninstallable)
+
+	var broken []pkg
+	var dependent []string
+	for _, p := range w.lastPlan.uninstallable {
+		if needs := w.lastPlan.needs[p]; len(needs) > 0 {
+			dependent = append(dependent, summary([]pkg{p})+" needs "+summary(needs))
+		} else {
+			broken = append(broken, p)
+		}
+	}
+
+	if len(broken) > 0 {
 		w.addWarning("these updates cannot be installed, because they need a missing package or a removal: " +
-			strings.Join(describe(w.uninstallable), ", "))
+			strings.Join(describe(broken), ", "))
+	}
+	if len(dependent) > 0 {
+		w.addWarning("these security updates are left out, because they need ordinary updates: " + strings.Join(dependent, "; "))
+	}
+	if len(w.pinned) > 0 {
+		w.addWarning("in spite of --security, your pins or apt's default release choose " + strings.Join(describe(w.pinned), ", "))
 	}
 }
 
@@ -204,7 +230,8 @@ func (w *worker) resolve(ctx context.Context, in index) ([]pkg, error) {
 	}
 	w.report.Packages = describe(p.install)
 	w.report.KeptBack = describe(p.keptBack)
-	w.uninstallable = p.uninstallable
+	w.lastPlan = p
+	w.pinned = p.pinned
 	w.logList("To install", w.report.Packages)
 	w.logList("Kept back", w.report.KeptBack)
 	return p.install, nil
