@@ -39,8 +39,11 @@ groups:
           summary: A machine of group {{ $labels.group }} is missing, and not for a reboot
           action: locksmithctl --group {{ $labels.group }} plan shows which. Repair it, or remove it with 'locksmithctl forget'.
       - alert: RebootMachineLost
-        # Also for a machine that does not return from its reboot, which does not count as missing.
-        expr: up == 0 and on (job, instance) last_over_time(locksmithd_slot_held_seconds[1d])
+        # Also for a machine that does not return from its reboot, which does not count as missing. A target is an agent if it
+        # has had an agent's metrics, or this alert. So the alert lasts until the target answers or is removed.
+        expr: >-
+          up == 0 and on (job, instance)
+          (last_over_time(locksmithd_slot_held_seconds[1d]) or last_over_time(ALERTS{alertname="RebootMachineLost"}[1d]))
         for: 20m
         labels: {severity: page}
         annotations:
@@ -84,6 +87,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has needed a reboot for two weeks"
           action: locksmithctl explain shows why it waits.
+      - alert: RebootUpdatesOverdue
+        # That leaves room for a monthly patch night. Lower the 40 days if yours are more frequent.
+        expr: time() - locksmithd_up_to_date_timestamp_seconds > 40 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had no complete update for 40 days"
+          action: locksmithctl rollout status on the machine shows why its last update failed, or what it left out. If no update was started, look at the job locksmith-night@GROUP in coordctl jobs.
       - alert: RebootTriggerFails
         # locksmithd_reboot_wanted has no value while a trigger gives no answer.
         expr: locksmithd_state{state="idle"} == 1 unless on (job, instance) locksmithd_reboot_wanted

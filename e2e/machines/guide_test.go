@@ -290,6 +290,9 @@ func (r *rollout) checkAlertMetrics() {
 		if name == "locksmithd_blocked" { // only a blocked machine has it: see TestNeededMachineWaitsWithoutSlot
 			continue
 		}
+		if name == "locksmithd_up_to_date_timestamp_seconds" { // only an agent that updates has it: see TestAnsibleNights
+			continue
+		}
 		harness.Await(r.T, "an alert uses "+name+", which no agent exports", func() bool { // a scrape leaves out a slow store
 			return regexp.MustCompile(`(?m)^` + name + `[ {]`).MatchString(harness.Scrape(r.T, "http://"+r.Machines[0].IP+":"+string(port[1])))
 		})

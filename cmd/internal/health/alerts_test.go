@@ -21,8 +21,8 @@ var trends = []string{
 	"CoorddMemberLost", "RebootMachineLost",
 }
 
-// onlyInMetrics are the alerts about what a member tells only to Prometheus.
-var onlyInMetrics = []string{"CoorddFewFileDescriptors", "CoorddJobsNotChecked", "CoorddLockStuck"}
+// onlyInMetrics are the alerts about what a member or an agent tells only to Prometheus.
+var onlyInMetrics = []string{"CoorddFewFileDescriptors", "CoorddJobsNotChecked", "CoorddLockStuck", "RebootUpdatesOverdue"}
 
 type alert struct {
 	Alert, Expr string

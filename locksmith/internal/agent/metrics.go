@@ -22,7 +22,8 @@ type Metrics struct {
 	lastContact   prometheus.Gauge
 	unhealthy     prometheus.Gauge
 	rolloutFailed prometheus.Gauge
-	taken         atomic.Int64 // when the slot was taken, in ns since 1970; 0: no slot
+	upToDate      *prometheus.GaugeVec // without labels; it has no value without rollouts.update
+	taken         atomic.Int64         // when the slot was taken, in ns since 1970; 0: no slot
 
 	schedule atomic.Pointer[window.Schedule] // of the current settings
 }
@@ -46,6 +47,9 @@ func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 			"Whether the health checks fail without a slot: 1 or 0. They run only with a soak time or --count-missing.")),
 		rolloutFailed: in.NewGauge(gauge("locksmithd_rollout_failed",
 			"Whether this machine has failed in an open rollout, and was neither retried nor skipped: 1 or 0.")),
+		upToDate: in.NewGaugeVec(gauge("locksmithd_up_to_date_timestamp_seconds",
+			"Unix time of the last update that succeeded or found nothing, and left nothing uninstallable; before that, of the agent's "+
+				"first start with rollouts.update. Absent without that setting."), nil),
 		reboots: in.NewCounterVec(prometheus.CounterOpts{
 			Name: "locksmithd_reboots_total", Help: "Reboots by result: started, refused (by logind or in the drain), returned, failed.",
 		}, []string{"result"}),
@@ -93,6 +97,16 @@ func (m *Metrics) became(was, next State, holds bool) {
 func (m *Metrics) wants(wanted bool) {
 	m.blocked.Reset()
 	m.wanted.WithLabelValues().Set(number(wanted))
+}
+
+// wasUpToDate records when the machine last had all its updates. With the zero time, the metric is absent.
+func (m *Metrics) wasUpToDate(at time.Time) {
+	if at.IsZero() {
+		m.upToDate.Reset()
+		return
+	}
+
+	m.upToDate.WithLabelValues().Set(float64(at.Unix()))
 }
 
 // isBlockedBy counts the reasons against a reboot. All schedules have one label.

@@ -51,3 +51,75 @@ func TestMetricsShowAFailureInTheSoak(t *testing.T) {
 		})
 	}
 }
+
+func (w *world) upToDate() float64 {
+	w.Helper()
+	w.settle()
+	values := w.values(w.agent.Metrics.upToDate)
+	if len(values) != 1 {
+		w.Fatalf("locksmithd_up_to_date_timestamp_seconds has the values %v", values)
+	}
+	return values[0]
+}
+
+func TestMetricsShowTheLastCompleteUpdate(t *testing.T) {
+	install := func(w *world) { w.installs(w.startPrepared(), "site 2") }
+	findNothing := func(w *world) {
+		w.manager().installed = 2
+		w.reported(w.startPrepared(), rollout.Done, "nothing to install")
+	}
+	for name, test := range map[string]struct {
+		night         func(*world)
+		uninstallable []string
+		counts        bool
+	}{
+		"no rollout":                 {night: func(*world) {}},
+		"success":                    {night: install, counts: true},
+		"nothing but a held package": {night: findNothing, counts: true},
+		"success with a rest":        {night: install, uninstallable: []string{"app 2"}},
+		"nothing installable":        {night: findNothing, uninstallable: []string{"app 2"}},
+		"mirror is down": {night: func(w *world) {
+			w.manager().repository.isDown = true
+			w.startPrepared()
+		}},
+		"accepted failure": {night: func(w *world) {
+			w.startPrepared()
+			w.endUpdate("exit status 1")
+			w.unlock()
+			w.later(time.Minute)
+		}},
+		"unhealthy afterwards": {night: func(w *world) {
+			w.startPrepared()
+			w.machine.sick = "nginx is down"
+			w.endUpdate("")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRepository(t, func(w *world, _ *repository) {
+				w.manager().uninstallable = test.uninstallable
+				first := w.upToDate()
+				w.later(time.Hour)
+				test.night(w)
+				got := w.upToDate()
+				if hasAdvanced := got > first; hasAdvanced != test.counts || first == 0 {
+					w.Errorf("the time was %v, and is %v", first, got)
+				}
+
+				w.later(time.Minute)
+				w.boot()
+				if after := w.upToDate(); after != got {
+					w.Errorf("a boot has changed the time from %v to %v", got, after)
+				}
+			})
+		})
+	}
+}
+
+func TestNoTimeOfUpdatesWithoutTheSetting(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		w.settle()
+		if values := w.values(w.agent.Metrics.upToDate); len(values) > 0 {
+			w.Errorf("an agent that does not update exports %v", values)
+		}
+	})
+}

@@ -24,6 +24,7 @@ type simulatedManager struct {
 	installed     int
 	isInterrupted bool
 	oldCode       []string
+	uninstallable []string
 	unanswered    error // of systemd
 
 	recordID     string
@@ -59,6 +60,7 @@ func (m *simulatedManager) Preparation(context.Context) (pkgmanager.Report, erro
 		return pkgmanager.Report{Outcome: pkgmanager.Running}, nil
 	}
 	report := pkgmanager.Report{Request: m.running, Interrupted: m.isInterrupted, KeptBack: []string{"held"}, OldCode: m.oldCode}
+	report.Uninstallable = m.uninstallable
 	m.running = pkgmanager.Request{}
 	if report.Step == pkgmanager.Record {
 		report.Outcome, report.Error = m.record(report.ID)
@@ -129,5 +131,6 @@ func (m *simulatedManager) install(packages []string) []string {
 }
 
 func (m *simulatedManager) Installation() (pkgmanager.Report, bool) {
+	m.installation.Uninstallable = m.uninstallable
 	return m.installation, m.repository != nil
 }

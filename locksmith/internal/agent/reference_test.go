@@ -20,6 +20,7 @@ func TestReferenceOfMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	metrics := NewMetrics(registry, always)
 	metrics.wants(true)
+	metrics.wasUpToDate(time.Now())
 	metrics.blocked.WithLabelValues("inhibitor")
 	scrape := httptest.NewRecorder()
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(scrape, httptest.NewRequest(http.MethodGet, "/metrics", nil))

@@ -112,6 +112,7 @@ func (a *Agent) report(ctx context.Context, now time.Time) error {
 	}
 	a.Metrics.unhealthy.Set(number(a.state.isWithoutSlot() && a.journal.IsUnhealthy()))
 	a.Metrics.rolloutFailed.Set(number(a.participant.HasFailed()))
+	a.Metrics.wasUpToDate(a.journal.UpToDateAt(now))
 	a.BeginReport()
 	if err := a.presence.CheckGroupName(ctx); err != nil {
 		return err

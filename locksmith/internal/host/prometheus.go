@@ -62,7 +62,7 @@ func below(serverURL, path string, parameters url.Values) string {
 var ownAlerts = []string{
 	"RebootFailed", "RebootMachineMissing", "RebootsPaused", "RebootSlotHeldForLong", "RebootQueueStands",
 	"RebootOverdue", "RebootTriggerFails", "RebootRefused", "RebootAgentCutOff",
-	"RebootRolloutFailed", "RebootMachineUnhealthy", "RebootMachineLost", "RebootBlockedByService",
+	"RebootRolloutFailed", "RebootMachineUnhealthy", "RebootMachineLost", "RebootBlockedByService", "RebootUpdatesOverdue",
 	"CoorddJobFailed", "CoorddJobOverdue", "CoorddJobsNotChecked", "CoorddServiceWithoutLeader",
 	"CoorddServiceCleanupFailed", "CoorddLockStuck",
 }

@@ -31,6 +31,7 @@ type Journal struct {
 	IsFirst bool   // no earlier agent has run in this boot
 	Claim   string // of the last slot that the agent requested, see slots.Record; "": none
 
+	isLoaded   bool         // State is that of the disk
 	isCounted  bool         // the coming reboot is among those in a row
 	daemons    daemons.List // that must run after the last update
 	hasDaemons bool         // their file has them
@@ -55,6 +56,8 @@ type State struct {
 	Need    Need      `json:"need,omitzero"`
 	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks
 	Updated time.Time `json:"updated,omitzero"` // when the last one ended
+	// UpToDate is when the machine last had all its updates: see [Journal.UpToDateAt].
+	UpToDate time.Time `json:"up_to_date,omitzero"`
 	// LastUpdate is the last one whose machine has passed its checks.
 	LastUpdate Update `json:"last_update,omitzero"`
 	// TakenOver has the elected services that the canary need not move to itself again after its last update.
@@ -111,6 +114,7 @@ func (j *Journal) Load() {
 		j.Warn("cannot read the state of this machine", err)
 		j.State = State{Drained: UnknownBoot}
 	}
+	j.isLoaded = true
 	j.loadDaemons()
 	if !slices.Contains(j.Boots, j.BootID) {
 		j.IsFirst = true

@@ -36,6 +36,8 @@ type Update struct {
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 	// HasFailed says that this update has failed, even if an operator has accepted the failure.
 	HasFailed bool `json:"has_failed,omitempty"`
+	// IsIncomplete says that the package manager has left out updates that cannot be installed.
+	IsIncomplete bool `json:"is_incomplete,omitempty"`
 }
 
 // UpdatePhase is how far an update is. Package updater has the transitions.
@@ -101,14 +103,39 @@ func (j *Journal) FinishUpdate() {
 	if j.Update.Phase() != NoUpdate {
 		j.LastUpdate = j.Update
 		j.LastUpdate.NeedsRepair = false
+		j.noteUpToDate()
 		j.SetUpdate(Update{})
 	}
 }
 
+// noteUpToDate counts the last update, if it has succeeded and is complete.
+func (j *Journal) noteUpToDate() {
+	if !j.LastUpdate.HasFailed && !j.LastUpdate.IsIncomplete {
+		j.UpToDate = j.Updated
+	}
+}
+
+// UpToDateAt returns when the machine last had all its updates. Until that has happened, the time of the first call counts,
+// so that a machine which never updates becomes overdue too. The result is zero if the agent does not update its machine.
+func (j *Journal) UpToDateAt(now time.Time) time.Time {
+	if !j.isLoaded || j.Settings.Rollouts.Update == "" {
+		return time.Time{}
+	}
+
+	const maxSkew = 24 * time.Hour // a time from a clock that was far ahead would keep the alert silent
+	if j.UpToDate.IsZero() || j.UpToDate.Sub(now) > maxSkew {
+		j.UpToDate = now.UTC()
+		j.Save()
+	}
+
+	return j.UpToDate
+}
+
 // FinishEmptyUpdate saves an update that had nothing to install, and for which the machine has stayed in service.
-func (j *Journal) FinishEmptyUpdate(unit string, now time.Time) {
-	j.LastUpdate = Update{Unit: unit, BootID: j.BootID, UndrainsFirst: j.LastUpdate.UndrainsFirst}
+func (j *Journal) FinishEmptyUpdate(unit string, isIncomplete bool, now time.Time) {
+	j.LastUpdate = Update{Unit: unit, BootID: j.BootID, UndrainsFirst: j.LastUpdate.UndrainsFirst, IsIncomplete: isIncomplete}
 	j.Updated = now.UTC()
+	j.noteUpToDate()
 	j.Save()
 }
 

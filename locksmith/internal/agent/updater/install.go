@@ -182,6 +182,7 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	var findings rollout.Findings
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
+		record.IsIncomplete = len(report.Uninstallable) > 0
 		u.journal.SetPackages(journal.NotRestarted, report.OldCode)
 		u.saveDaemons(u.addEarlier(u.journal.Daemons(), report.Restarted))
 		findings = findingsOf(&report)

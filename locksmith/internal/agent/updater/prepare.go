@@ -267,7 +267,7 @@ func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	}
 	u.notePackages(ctx)
 	u.journal.SetPackages(journal.ByUpdate, nil)
-	u.journal.FinishEmptyUpdate(p.unit, now)
+	u.journal.FinishEmptyUpdate(p.unit, len(p.plan.Uninstallable) > 0, now)
 	u.participant.FinishUpToDate(p.rolloutID, p.unit, findingsOf(&p.plan), now)
 }
 
