@@ -336,6 +336,8 @@ install-locksmith:
 	$(call place,deploy/systemd/locksmith-apt-upgrade.service,$(systemd)/system/locksmith-apt-upgrade.service)
 	$(call place,deploy/systemd/locksmith-dnf-upgrade.service,$(systemd)/system/locksmith-dnf-upgrade.service)
 	$(call place,deploy/systemd/locksmith-prepare@.service,$(systemd)/system/locksmith-prepare@.service)
+	$(call place,deploy/systemd/locksmith-night@.service,$(systemd)/system/locksmith-night@.service)
+	$(call place,deploy/systemd/locksmith-night@.timer,$(systemd)/system/locksmith-night@.timer)
 	$(call place,deploy/systemd/locksmith-upgrade,$(to)/lib/locksmith/upgrade) && chmod 755 $(to)/lib/locksmith/upgrade
 	install -D -m 755 -t $(systemd)/system-generators deploy/systemd/locksmith-generator
 	$(call keep,deploy/needrestart-locksmith.conf,$(DESTDIR)/etc/needrestart/conf.d/locksmith.conf,644)

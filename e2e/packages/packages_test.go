@@ -134,6 +134,7 @@ func (s system) checkInstalled(t *testing.T) {
 		"coordd.service", "coordd.socket", "coordd-backup.service", "coordd-upload.timer", "locksmithd.service",
 		"lock-restart@.service", "lock-leader@.service", "lock-timer@.service", "lock-run@.target", "lock-guard@.service", "lock-wait@.service",
 		"locksmith-update@.service", "locksmith-prepare@.service", "locksmith-apt-upgrade.service", "locksmith-dnf-upgrade.service",
+		"locksmith-night@.service", "locksmith-night@.timer",
 	} {
 		s.wantFile(t, "usr/lib/systemd/system/"+unit, harness.RunInRoot(t, "cat", "deploy/systemd/"+unit))
 	}

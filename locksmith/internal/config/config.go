@@ -205,6 +205,7 @@ type Health struct {
 	// default target. Then everything has been started.
 	BootComplete bool `yaml:"boot_complete"`
 	// SystemRunning requires the system state `running`: nothing is being started, and no unit has failed.
+	// A failed `locksmith-night@` does not count.
 	SystemRunning bool `yaml:"system_running"`
 	// Units lists units that must be active, by their full names. A oneshot service needs `RemainAfterExit=yes`.
 	Units []string `yaml:"units"`

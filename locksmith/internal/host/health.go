@@ -205,7 +205,8 @@ func checkBootComplete(ctx context.Context) error {
 	return nil
 }
 
-// checkSystem passes the failed unit of a standby: the loss of a leadership kills the service.
+// checkSystem passes the failed unit of a standby: the loss of a leadership kills the service. It also passes a patch
+// night that was refused, or the machine would keep the group from the update that ends the refusal.
 func (h *Host) checkSystem(ctx context.Context) error {
 	state, err := bus.Systemd{}.State(ctx)
 	if err != nil || state == "running" {
@@ -216,7 +217,9 @@ func (h *Host) checkSystem(ctx context.Context) error {
 		return fmt.Errorf("is %s; list the failed units: %w", state, err)
 	}
 	hasFailed := len(failed) > 0
-	failed = slices.DeleteFunc(failed, func(unit string) bool { return h.Candidates.IsStandby(ctx, unit) })
+	failed = slices.DeleteFunc(failed, func(unit string) bool {
+		return strings.HasPrefix(unit, "locksmith-night@") || h.Candidates.IsStandby(ctx, unit)
+	})
 	switch {
 	case len(failed) == 0 && hasFailed && state == "degraded":
 		return nil

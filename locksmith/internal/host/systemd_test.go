@@ -167,6 +167,7 @@ func TestSystemd(t *testing.T) {
 		"system running":    {config: system},
 		"system starting":   {config: system, state: "starting", why: "system: is starting"},
 		"system degraded":   {config: system, state: "degraded", failed: []listed{{Name: "a.service"}, {Name: "b.mount"}}, why: "system: is degraded; failed units: a.service, b.mount"},
+		"refused night":     {config: system, state: "degraded", failed: []listed{{Name: "locksmith-night@web.service"}}},
 		"many failed units": {config: system, state: "degraded", failed: make([]listed, 7), why: "system: is degraded; failed units: , , , ,  and 2 more"},
 		"invalid state":     {config: system, state: []string{"running"}, why: "system: bus: org.freedesktop.DBus.Properties.Get: read the answer: dbus.Store: type mismatch: slice: cannot store a value of []string into string"},
 		"unit active":       {config: nginx, units: map[string]map[string]any{"nginx.service": inState("active", "running")}},
