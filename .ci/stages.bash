@@ -38,8 +38,8 @@ declare -A needs=(
   [cluster]="$programs make:released iproute2 mount patroni postgresql python3-etcd"
   [compatibility]="$programs make:released make:nfpm etcd-server lintian rpm systemd"
   [libraries]="$programs $libraries make:released curl jq sqlite3 python3-eventlet python3-gevent python3-gunicorn python3-uvicorn"
-  [ansible]="$booting ansible-core ansible-lint needrestart openssh-client openssh-server python3-apt"
-  [second-day]="$booting $guests make:released conda:seaweedfs rclone"
+  [ansible]="$booting ansible-core ansible-lint gpg gpg-agent needrestart openssh-client openssh-server prometheus python3-apt"
+  [second-day]="$booting $guests make:released conda:seaweedfs gpg gpg-agent rclone unattended-upgrades"
   [simulation]=''
   [systemd]="$booting debian-archive-keyring mmdebstrap nginx"
   [store]="$programs make:released curl jq openssl strace"
@@ -117,7 +117,8 @@ run_stage() {
     ansible) # Each test gets the whole time limit of a package.
       env --chdir=deploy/ansible ansible-lint --offline site.yml &&
         packages_of machines | test_packages test-long RUN=TestAnsibleSetup &&
-        packages_of machines | test_packages test-long RUN=TestAnsible SKIP=TestAnsibleSetup
+        packages_of machines | test_packages test-long RUN=TestAnsibleNights &&
+        packages_of machines | test_packages test-long RUN=TestAnsible SKIP='TestAnsible(Setup|Nights)'
       ;;
     second-day) # Each half gets the whole time limit of a package.
       packages_of machines | test_packages test-long RUN="$second_day_tests" SKIP="$unit_tests" &&

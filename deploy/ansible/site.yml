@@ -75,6 +75,10 @@
       ansible.builtin.import_tasks: tasks/credentials.yml
       when: not coordd_is_member
 
+    - name: Set the options of updates
+      ansible.builtin.import_tasks: tasks/options.yml
+      when: locksmith_upgrade_options is defined
+
     - name: Start the agent
       ansible.builtin.import_tasks: tasks/agent.yml
 
@@ -89,6 +93,16 @@
   tasks:
     - name: Apply new settings or a new release
       ansible.builtin.import_tasks: tasks/restart.yml
+
+- name: Schedule the patch nights
+  hosts: coordd_members:&coordd_installed
+  strategy: linear
+  become: true
+  gather_facts: false
+  vars_files: [vars.yml]
+  tasks:
+    - name: Start and end the timers
+      ansible.builtin.import_tasks: tasks/nights.yml
 
 - name: Report
   hosts: coordd_installed

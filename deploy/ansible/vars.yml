@@ -26,3 +26,19 @@ locksmith_config: >-
 
 # For commands on a member whose agent may have no settings yet.
 locksmith_ctl: locksmithctl --secret-file /etc/coordd/secret --endpoint {{ coordd_endpoints | join(',') }} --output json
+
+locksmith_night_units: [locksmith-night@%s.timer, lock-timer@locksmith-night@%s.service] # %s is the group
+
+# The variables that an inventory may set.
+coordd_inputs:
+  - coordd_address
+  - coordd_allow_downgrade
+  - coordd_backup
+  - coordd_backup_settings
+  - coordd_package
+  - coordd_settings
+  - locksmith_nights
+  - locksmith_package
+  - locksmith_policies
+  - locksmith_settings
+  - locksmith_upgrade_options

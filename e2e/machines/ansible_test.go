@@ -21,7 +21,7 @@ const (
 locksmith_agents:
   hosts:
     web: {ansible_host: %s, locksmith_settings: {machine: {group: web}}}
-all: {vars: {locksmith_policies: {web: --max 2}}}
+all: {vars: {locksmith_policies: {default: --soak 1s, web: --max 2}}}
 `
 )
 
@@ -40,6 +40,7 @@ func TestAnsibleSetup(t *testing.T) {
 	f.expect(f.sh(f.a, "coordctl status"), "OK", "3 of 3 voters")
 	f.sh(f.a, "coordctl backup verify /var/lib/coordd-backup")
 	f.sh(f.a, `locksmithctl policy -o json | grep '"count_missing": true'; locksmithctl members -o json | grep '"required": true'`)
+	f.sh(f.a, `locksmithctl policy -o json | grep '"soak_seconds": 3600'; ! systemctl list-timers --all | grep locksmith-night`)
 	f.await(f.a, "locksmithctl plan | grep '3 waiting for a rollout'")
 	f.refuses("unknown flag: --zoen", "--limit", "b", "-e", "{coordd_settings: {COORDD_ZOEN: r1}}")
 	f.checkAddedHosts()
@@ -72,6 +73,8 @@ func TestAnsibleChanges(t *testing.T) {
 func (f *ansibleFleet) checkBadInventories() {
 	f.refuses("does not support", "-e", "{coordd_settings: {COORDD_DATA_DIR: /srv}}")
 	f.refuses("as machine.group: wbe.", "--limit", "a", "-e", "{locksmith_policies: {wbe: --max 2}}")
+	f.refuses("as machine.group: wbe.", "--limit", "a", "-e", "{locksmith_nights: {wbe: {start: daily}}}")
+	f.refuses("does not support", "--limit", "a", "-e", "{locksmith_nights: {default: {start: daily, expires: 1h}}}")
 
 	f.c.WriteFile("/etc/machine-id", f.b.ID+"\n")
 	f.refuses("with another host: b, c.")
@@ -157,6 +160,11 @@ func (f *ansibleFleet) checkRefusals() {
 	f.sh(f.b, "systemctl stop coordd")
 	f.refuses("stopped by hand on b.", "--limit", "b")
 	f.sh(f.b, "systemctl start coordd")
+
+	const ownOptions = "/etc/systemd/system/" + aptUpgrade + ".d/override.conf"
+	f.b.WriteFile(ownOptions, "[Service]\nEnvironment=UPGRADE_OPTIONS=--autoremove\n")
+	f.refuses("and lacks --security.", "--limit", "b", "-e", "locksmith_upgrade_options=--security")
+	f.sh(f.b, "rm "+ownOptions)
 
 	f.b.WriteFile(agentSettings, "strategy: etcd-lock\n")
 	f.sh(f.b, "locksmithctl set-max 0")

@@ -28,6 +28,16 @@ type ansibleFleet struct {
 }
 
 func newAnsibleFleet(t *testing.T) *ansibleFleet {
+	f := newAnsibleMembers(t)
+	f.d = f.addMachine("d")
+	f.web = f.addMachine("web")
+	f.firstBoot(f.d)
+	f.firstBoot(f.web)
+	return f
+}
+
+// newAnsibleMembers boots only the machines of the example inventory.
+func newAnsibleMembers(t *testing.T) *ansibleFleet {
 	testenv.Need(t, lacking)
 	testenv.NeedProgram(t, "ansible-playbook")
 	testenv.NeedProgram(t, "sshd")
@@ -43,8 +53,6 @@ func newAnsibleFleet(t *testing.T) *ansibleFleet {
 	f.a = f.addMachine("a")
 	f.b = f.addMachine("b")
 	f.c = f.addMachine("c")
-	f.d = f.addMachine("d")
-	f.web = f.addMachine("web")
 	for _, m := range f.Machines {
 		f.firstBoot(m)
 	}

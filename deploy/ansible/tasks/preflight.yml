@@ -1,4 +1,14 @@
 ---
+# Ansible has no module that warns. A failure that is ignored stands out, and the recap counts it.
+# This task comes first, because later ones add variables with these prefixes.
+- name: Warn of unknown variables
+  ansible.builtin.fail:
+    msg: "Warning: the playbook ignores {{ unknown | join(', ') }}. It knows only {{ coordd_inputs | join(', ') }}."
+  vars:
+    unknown: "{{ hostvars[inventory_hostname] | select('match', '(?i)coordd|locksmith') | difference(coordd_inputs) | sort }}"
+  when: unknown != []
+  ignore_errors: true # noqa: ignore-errors
+
 - name: Check the inventory
   ansible.builtin.assert:
     that:
@@ -11,16 +21,22 @@
       - locksmith_config.strategy is undefined
       - locksmith_config.store.prefix is undefined
       - locksmith_config.store.endpoints == coordd_endpoints
+      - locksmith_upgrade_options | default('') is string
+      - locksmith_nights | default({}) is mapping
+      - locksmith_nights | default({}) | reject('match', '[A-Za-z0-9_.-]+$') | list == []
+      - (locksmith_nights | default({})).values() | rejectattr('start', 'string') | list == []
+      - (locksmith_nights | default({})).values() | map('list') | flatten | difference(['start', 'length']) == []
     fail_msg: The playbook does not support this host or inventory. docs/guides/ansible.md says what it needs.
     quiet: true
 
-- name: Refuse a policy that would apply to no host
+- name: Refuse a policy or a night that would apply to no host
   ansible.builtin.fail:
-    msg: "locksmith_policies names groups that no host has as machine.group: {{ unknown | join(', ') }}."
+    msg: "{{ item }} names groups that no host has as machine.group: {{ unknown | join(', ') }}."
   vars:
     fleet: "{{ groups.coordd_members | union(groups.locksmith_agents | default([])) }}"
     known: "{{ fleet | map('extract', hostvars) | map(attribute='locksmith_settings.machine.group', default='default') }}"
-    unknown: "{{ locksmith_policies | default({}) | list | difference(known) }}"
+    unknown: "{{ lookup('vars', item, default={}) | list | difference(known) }}"
+  loop: [locksmith_policies, locksmith_nights]
   run_once: true
   when: unknown != []
 
