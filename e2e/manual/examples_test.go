@@ -62,6 +62,10 @@ var elsewhere = map[string]string{
 	"updates Set up the machines":       "e2e/machines TestPatchNight",
 	"updates Update the group":          "e2e/machines TestPatchNight",
 
+	"updates Repeat the night":                 "e2e/machines TestSecondDayOfANightThatFails",
+	"updates Go back to the last good version": "e2e/machines TestSecondDayOfANightThatFails",
+	"updates Install only security updates":    "e2e/machines TestSecondDayOfSecurityUpdates",
+
 	"monitoring yaml":              "e2e/programs TestPrograms",
 	"programs Change the secret":   "e2e/programs TestPrograms",
 	"programs Go, Python and Node": "e2e/programs TestPrograms",

@@ -115,8 +115,8 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 	}
 	checkUnits(t, arguments...)
-	if len(services) != 13 {
-		t.Errorf("the services are %q, want 13", services)
+	if len(services) != 14 {
+		t.Errorf("the services are %q, want 14", services)
 	}
 	for _, service := range services {
 		if name := filepath.Base(service); strings.HasSuffix(name, "-upgrade.service") || strings.HasPrefix(name, "locksmith-prepare@") {
