@@ -14,15 +14,11 @@
     dest: /etc/systemd/system/locksmith-apt-upgrade.service.d/40-ansible.conf
     mode: "0644"
 
-- name: Load the options of updates
+- name: Load the options of updates from all files
   ansible.builtin.systemd:
+    name: locksmith-apt-upgrade.service
     daemon_reload: true
-
-- name: Read the options of updates from all files
-  ansible.builtin.command: systemctl show --value --property Environment locksmith-apt-upgrade.service
-  register: locksmith_environment
-  check_mode: false
-  changed_when: false
+  register: locksmith_upgrade_unit
   no_log: true # the address of a proxy may have a password
 
 - name: Refuse a file of the host that drops --security
@@ -30,4 +26,4 @@
     msg: A drop-in of the host replaces UPGRADE_OPTIONS, and lacks --security. 'systemctl cat locksmith-apt-upgrade' shows which.
   when:
     - not ansible_check_mode
-    - "'--security' in locksmith_upgrade_options and '--security' not in locksmith_environment.stdout"
+    - "'--security' in locksmith_upgrade_options and '--security' not in locksmith_upgrade_unit.status.Environment"
