@@ -21,38 +21,45 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// guidePage has the first steps with reboots.
-const guidePage = "first-reboots"
+const (
+	guidePage   = "first-reboots" // has the first steps with reboots
+	clusterPage = "cluster"       // starts the store for them
+)
 
-// guide has the settings and commands of that page.
+// guide has the settings and commands of these pages.
 type guide struct {
 	storeFile, agentFile string
 
 	secret string // the command that makes it
 	store  string // settings of all members
-	agent  string // of all agents
-	copy   string // the command that fetches these three from the first machine
-	enable string // the command that starts the services
+	copy   string // the command that fetches these two from the first machine
+	agent  string // settings of all agents
+	enable string // the commands that start the services
 }
 
 // readGuide reads the code blocks of the guide.
 func readGuide(t *testing.T) guide {
 	t.Helper()
-	files := regexp.MustCompile("Write `(/[^`]+)`").FindAllStringSubmatch(string(harness.ReadFile(t, doccode.Path(t, guidePage))), -1)
-	if len(files) != 2 {
-		t.Fatalf("the guide writes the files %q, want two", files)
+	file := func(page string) string {
+		files := regexp.MustCompile("Write `(/[^`]+)`").FindAllStringSubmatch(string(harness.ReadFile(t, doccode.Path(t, page))), -1)
+		if len(files) != 1 {
+			t.Fatalf("the page %s writes the files %q, want one", page, files)
+		}
+		return files[0][1]
 	}
-	command := func(beginning string) string {
-		code := doccode.Commands(doccode.Find(t, guidePage, beginning))
-		if strings.Count(code, "\n") > 1 { // with the installation, a machine takes five commands
+	command := func(page, beginning string) string {
+		code := strings.TrimSpace(doccode.Commands(doccode.Find(t, page, beginning)))
+		if strings.Contains(code, "\n") {
 			t.Errorf("this step of the guide has more than one command:\n%s", code)
 		}
 		return code
 	}
+
 	return guide{
-		storeFile: files[0][1], agentFile: files[1][1],
-		secret: command("coordctl secret new"), copy: command("ssh "), enable: command("systemctl enable"),
-		store: doccode.Find(t, guidePage, "COORDD_JOIN"), agent: doccode.Find(t, guidePage, "store:"),
+		storeFile: file(clusterPage), agentFile: file(guidePage),
+		secret: command(clusterPage, "coordctl secret new"), copy: command(clusterPage, "ssh "),
+		store: doccode.Find(t, clusterPage, "COORDD_JOIN"), agent: doccode.Find(t, guidePage, "store:"),
+		enable: command(clusterPage, "systemctl enable") + " && " + command(guidePage, "systemctl enable"),
 	}
 }
 
@@ -247,7 +254,8 @@ func TestGuide(t *testing.T) {
 	r.checkCrashCounts()
 }
 
-// configure writes the secret and the settings on the first machine, and copies them to the others.
+// configure writes the secret and the store's settings on the first machine, and copies them to the others. It writes the
+// agent's settings on each.
 func (r *rollout) configure(g guide) {
 	r.Helper()
 	a := r.Machines[0]
@@ -255,14 +263,19 @@ func (r *rollout) configure(g guide) {
 	write(r.T, a, g.storeFile, address(g.store))
 	write(r.T, a, g.agentFile, address(g.agent)+doccode.Find(r.T, guidePage, "windows:"))
 	testenv.Must(r.T, run(r.T, a, "locksmithd config"))
-	write(r.T, a, g.agentFile, address(g.agent))
-	a.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
+
 	remote, _, _ := strings.Cut(strings.TrimPrefix(g.copy, "ssh "+guideIP(0)), "|")
 	archive, err := a.Exec(r.Context(), strings.Fields(remote)...)
 	testenv.Must(r.T, err)
 	for _, m := range r.Machines[1:] {
 		m.WriteFile(sshOutput, archive)
-		testenv.Must(r.T, run(r.T, m, g.copy, "locksmithd config"))
+		testenv.Must(r.T, run(r.T, m, g.copy))
+	}
+
+	for _, m := range r.Machines {
+		write(r.T, m, g.agentFile, address(g.agent))
+		m.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
+		testenv.Must(r.T, run(r.T, m, "locksmithd config"))
 	}
 }
 

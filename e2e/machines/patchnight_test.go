@@ -118,7 +118,6 @@ func newPatchNight(t *testing.T) *patchNight {
 	n.startWebhook()
 	n.startAlertmanager()
 	n.onAll("mkdir /var/lib/dpkg/updates; dpkg --install /opt/coordd.deb /opt/locksmith.deb")
-	n.guide.store = doccode.Find(t, "updates", "COORDD_JOIN")
 	n.protect()
 	for i, m := range r.Machines {
 		createAptRepository(t, m)
