@@ -95,6 +95,7 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 		text := strings.ReplaceAll(string(harness.ReadFile(t, unit)), "/usr/bin/", testenv.Bin(t)+"/")
 		text = strings.ReplaceAll(text, "/usr/lib/locksmith/", scripts)
+		text = strings.ReplaceAll(text, "/usr/lib/coordd/", filepath.Dir(scripts)+"/coordd-")
 		copied := filepath.Join(dir, strings.Replace(filepath.Base(unit), "@.", "@coordd.", 1))
 		harness.WriteFile(t, copied, []byte(text))
 		arguments = append(arguments, copied)
