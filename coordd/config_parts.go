@@ -31,7 +31,7 @@ func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Co
 	return storage.Config{
 		Dir: c.layout(), FS: disk.OS(), InMemory: c.inMemory(), StoreOptions: c.budget().store,
 		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
-		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
+		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken, ListsMembers: c.InitialCluster != "",
 		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
 		MovedTo: movedTo, RetentionSeconds: retentionSeconds, TLS: peerTLS, HasSecret: c.hasSecret(), Logger: log,
 		Network: peer.Network{TLS: peerTLS, MembersTimeout: storage.AskTimeout, ReplaceTimeout: 2 * c.requestTimeout()},

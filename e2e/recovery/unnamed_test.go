@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
@@ -76,6 +77,57 @@ func TestRestoreForOtherFlagsPrintsTheCommand(t *testing.T) {
 			if got := harness.ListMembers(t, client); len(got) != test.size {
 				t.Errorf("the members are %v, want %d", got, test.size)
 			}
+			harness.CheckHashes(t, c)
+		})
+	}
+}
+
+// Without the list, each of three members would take itself for the whole cluster.
+func TestRestoredMemberAdoptsOnlyAListOfItself(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{NoUsers: true})
+	m := c.Members[0]
+	restoreUnnamed(t, c)
+
+	usual := slices.Clone(m.Flags)
+	m.Flags = append(slices.Clone(usual), "--initial-cluster=")
+	harness.ExpectRefusal(t, m, "were restored for member", "add --initial-cluster with all members")
+	m.Flags = append(usual, "--initial-cluster-state=existing")
+	harness.ExpectRefusal(t, m, "were restored for member")
+}
+
+// The others have dropped the beginning of their log, so the leader sends the late member a snapshot.
+func TestLateRestoredMemberTakesOnlyASnapshotOfItsBackup(t *testing.T) {
+	t.Parallel()
+	for name, restored := range map[string]int{"the others began empty": 1, "all were restored": 3} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true, Flags: []string{"--snapshot-catchup-entries", "1"}})
+			late, others := c.Members[0], c.Members[1:]
+			harness.Put(t, harness.NewClient(t, late.ClientURL), "kept", "1")
+			backup := harness.SaveSnapshot(t, harness.Coordctl, late)
+			for _, m := range c.Members {
+				erase(t, m)
+			}
+			harness.Restore(t, harness.Coordctl, backup, c, c.Members[:restored])
+
+			harness.StartAll(t, others...)
+			harness.Fill(t, harness.NewClient(t, others[0].ClientURL), 20, 10)
+			for _, m := range others {
+				m.Stop() // it flushes its store
+			}
+			harness.StartAll(t, others...)
+
+			if restored == 1 {
+				harness.ExpectRefusal(t, late, "have not begun with the backup")
+				if out := harness.MustRun(t, harness.Coordctl, "snapshot", "status", harness.StoreFile(late), "-w", "json"); !strings.Contains(out, `"revision":2,`) {
+					t.Errorf("the store is no longer that of the backup: %s", out)
+				}
+				restoreAsAdvised(t, late)
+			}
+
+			harness.StartReady(t, late)
+			harness.AwaitLog(t, late, "received a snapshot")
 			harness.CheckHashes(t, c)
 		})
 	}

@@ -18,7 +18,8 @@ const rebuildPage = "docs/guides/rebuild-member.md"
 // keepRestored begins each remedy that would give up the data of a member. Members that start empty beside a restored one are the
 // majority, so the alarm names the only member that has the data.
 func keepRestored(member string) string {
-	return "If " + member + " was restored, keep its data and restore the others. That applies only if they started without data. "
+	return "If " + member + " was restored, keep its data and restore the others. That applies only if they started without data: " +
+		"stop all members, and restore each one from the backup, as in docs/guides/restore.md#restore-with-etcds-flags. "
 }
 
 func (v memberView) addSecondClusters(found *findings) {

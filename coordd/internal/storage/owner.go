@@ -37,7 +37,7 @@ func (s *Storage) checkOwner() error {
 		return err
 	}
 
-	if s.isFreshlyRestored() && s.isUnnamed() {
+	if s.isFreshlyRestored() && s.isUnnamed() && s.ListsMembers {
 		return s.adoptFlags(stored)
 	}
 	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,13 +31,13 @@ func (s *Storage) isUnnamed() bool {
 }
 
 // adoptFlags gives the record of a freshly restored, unnamed member the name and the peer URLs of the flags. Its IDs stay. It
-// refuses flags that list other members: each of them may have been restored in the same way, and would serve a cluster of its own.
+// refuses flags that speak of other members: each of them may have been restored in the same way, and would serve a cluster of its own.
 func (s *Storage) adoptFlags(stored *coordpb.Member) error {
 	cluster, err := s.initialCluster()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if len(cluster.Members) > 1 {
+	if len(cluster.Members) > 1 || s.Existing {
 		return s.restoredForOtherFlagsError(stored)
 	}
 
@@ -53,13 +54,18 @@ func (s *Storage) adoptFlags(stored *coordpb.Member) error {
 }
 
 func (s *Storage) restoredForOtherFlagsError(stored *coordpb.Member) error {
-	return fmt.Errorf("coordd: the data in %s were restored for member %s of the cluster %s, but the flags say member %s of %s. "+
+	return fmt.Errorf("coordd: the data in %s were restored for member %s of the cluster %s, but the flags say member %s at %s. "+
 		"If the flags and --data-dir are right, %s",
-		s.Dir.Data, stored.GetName(), member.Describe(s.Store.Members()), s.Name, s.InitialCluster, s.adviseRestoreAgain())
+		s.Dir.Data, stored.GetName(), member.Describe(s.Store.Members()), s.Name, strings.Join(s.PeerURLs, ","), s.adviseRestoreAgain())
 }
 
 // adviseRestoreAgain says how to restore the store of this member for its flags. The member does not know where the backup is.
 func (s *Storage) adviseRestoreAgain() string {
+	const page = "docs/guides/restore.md#restore-with-etcds-flags"
+	if !s.ListsMembers { // a command for this member alone, pasted on each one, would make several clusters
+		return "add --initial-cluster with all members of the cluster, even if this is the only one, and start it again. See " + page
+	}
+
 	now := time.Now()
 	restore := []string{"coordctl", "snapshot", "restore", s.asideDir(now) + "/snap/db", "--skip-hash-check", "--data-dir", s.Dir.Data}
 	if s.Dir.WAL != "" {
@@ -72,6 +78,24 @@ func (s *Storage) adviseRestoreAgain() string {
 	}
 
 	return fmt.Sprintf("stop the service, and restore the data again with these flags: `%s && %s`. "+
-		"All members of --initial-cluster need the same backup: see docs/guides/restore.md#restore-with-etcds-flags",
-		s.moveAside(now), strings.Join(restore, " "))
+		"All members need the same backup and the same --initial-cluster, so first add any member that this list lacks. See %s",
+		s.moveAside(now), strings.Join(restore, " "), page)
+}
+
+// CheckSameRestore keeps the snapshot of a leader from replacing freshly restored data, unless the leader's data come from a restore
+// too. Members that begin empty have the same IDs as restored ones, but only a restored cluster raises the epoch before its first write.
+func (s *Storage) CheckSameRestore(ctx context.Context, leader uint64) error {
+	if s.Observes() || !s.isFreshlyRestored() {
+		return nil
+	}
+
+	answers, _ := s.Network.Members(ctx, member.ByID(s.Store.Members(), leader).GetPeerUrls(), &coordpb.MembersRequest{})
+	for _, answer := range answers {
+		if other := answer.GetMachine(); other.GetId() == leader && other.GetEpoch() <= s.epoch() {
+			return fmt.Errorf("coordd: the other members have not begun with the backup of this one, so it keeps the data in %s, "+
+				"and ends. To serve the backup, stop all members, and restore each one with a new --initial-cluster-token. "+
+				"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, other.GetName(), s.moveAside(time.Now()))
+		}
+	}
+	return nil
 }

@@ -47,6 +47,7 @@ type Config struct {
 	PeerURLs, ListenPeerURLs []string
 
 	InitialCluster, InitialClusterToken string
+	ListsMembers                        bool     // InitialCluster is no default
 	Existing                            bool     // the cluster runs already
 	Force                               bool     // start a new cluster of only this member
 	Join                                []string // peer URLs of --join

@@ -23,8 +23,12 @@ func (r *Replica) newPeerServer() *peer.Server {
 }
 
 // stepSnapshot lets raft decide whether to install a received snapshot. It refuses a store that was
-// damaged on the leader's disk, because that would replace a sound one.
+// damaged on the leader's disk, because that would replace a sound one, and one that would replace a restored backup.
 func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
+	if err := r.CheckSameRestore(context.Background(), m.GetFrom()); err != nil {
+		r.Fail(err)
+		return false, err
+	}
 	if err := r.CheckReceived(m.GetSnapshot().GetMetadata()); err != nil {
 		return false, err
 	}
