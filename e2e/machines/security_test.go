@@ -3,6 +3,7 @@
 package machines_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -36,6 +37,7 @@ func TestSecondDayOfSecurityUpdates(t *testing.T) {
 	u.checkChoice()
 	u.compareWithUnattendedUpgrades()
 	u.checkOperatorsPins()
+	u.checkPreferredRepository()
 }
 
 func (u securityUnit) wantVersions(want string) {
@@ -88,5 +90,21 @@ func (u securityUnit) checkOperatorsPins() {
 	u.wantVersions("both 2, fixed 2, growing 2, held 1, lib 2, needy 2, new 1, ordinary 1, pinned 1,")
 	if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0], "choose fixed 2, lib 2") {
 		u.Errorf("the warnings about the pins are %q", report.Warnings)
+	}
+}
+
+// checkPreferredRepository expects that a preference for the main repository, unlike a pin of one package, excuses no fix.
+func (u securityUnit) checkPreferredRepository() {
+	u.archive.publish(security, deb{name: "new", version: "2"})
+	for file, text := range map[string]string{
+		"/etc/apt/apt.conf.d/release":    `APT::Default-Release "` + stable + `";`,
+		"/etc/apt/preferences.d/general": "Package: *\nPin: release a=" + stable + "\nPin-Priority: 900",
+	} {
+		u.m.WriteFile(file, text+"\n")
+		report := u.step("record", "preferred", "succeeded")
+		if !slices.Contains(report.Uninstallable, "new 2") {
+			u.Errorf("with %s, the updates %q count against the machine, and new 2 must be one", file, report.Uninstallable)
+		}
+		u.sh("rm " + file + "; rm -r /var/cache/locksmith/*")
 	}
 }

@@ -174,13 +174,15 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 	removed := findPackages(aptRemoves, out) // the operator's options can allow that
 
 	// An update is kept back on purpose if apt would install it without holds, pins and phasing.
-	unrestricted, err := a.query(ctx, a.upgradeCommand(verb, in, append(a.withoutPins(), // a failure excuses no update
-		"--simulate", "--ignore-hold", "--allow-change-held-packages",
-		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
-		"-o", "APT::Get::Never-Include-Phased-Updates=false")...)...)
-	p.keptBack = without(findPackages(aptUpgrades, unrestricted), p.install)
+	unrestricted, err := a.unheldUpgrades(ctx, verb, in, a.withoutPins()) // a failure excuses no update
+	p.keptBack = without(unrestricted, p.install)
 	if err == nil && a.options.security {
-		p.pinned = without(findPackages(aptUpgrades, out), findPackages(aptUpgrades, unrestricted))
+		p.pinned = without(findPackages(aptUpgrades, out), unrestricted)
+
+		// A preference for a whole repository is no decision against a fix.
+		preferred, _ := a.unheldUpgrades(ctx, verb, in, onlyPinsOf(generalPinsFile))
+		p.outranked = without(p.keptBack, preferred)
+		p.keptBack = without(p.keptBack, p.outranked)
 	}
 
 	candidates, err := a.upgradable(ctx, in)
@@ -191,7 +193,7 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 	if err != nil {
 		return plan{}, err
 	}
-	explained := names(slices.Concat(p.install, p.keptBack, removed))
+	explained := names(slices.Concat(p.install, p.keptBack, p.outranked, removed))
 	for _, candidate := range candidates {
 		switch {
 		case slices.Contains(explained, candidate.Name):
@@ -202,6 +204,15 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 		}
 	}
 	return p, nil
+}
+
+// unheldUpgrades returns what apt would upgrade without holds and phasing, and with other options for pins.
+func (a *apt) unheldUpgrades(ctx context.Context, verb aptVerb, in index, pins []string) ([]pkg, error) {
+	out, err := a.query(ctx, a.upgradeCommand(verb, in, append(pins,
+		"--simulate", "--ignore-hold", "--allow-change-held-packages",
+		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
+		"-o", "APT::Get::Never-Include-Phased-Updates=false")...)...)
+	return findPackages(aptUpgrades, out), err
 }
 
 // upgradable returns the candidates that differ from the installed versions. The list that apt-get prints as kept back

@@ -23,6 +23,7 @@ import (
 const (
 	allPinsFile      = pkgmanager.RunDir + "/preferences"
 	securityPinsFile = pkgmanager.RunDir + "/preferences-security" // without those of the operator
+	generalPinsFile  = pkgmanager.RunDir + "/preferences-general"  // without those that name packages
 )
 
 // securityRelease matches the Release file of a security repository, as the first three of securityPins do.
@@ -84,10 +85,30 @@ func (a *apt) configure(ctx context.Context) error {
 	if err := os.MkdirAll(pkgmanager.RunDir, 0o755); err != nil {
 		return err
 	}
-	if err := os.WriteFile(securityPinsFile, []byte(securityPins()), 0o644); err != nil {
-		return err
+
+	for path, first := range map[string]string{allPinsFile: operators, generalPinsFile: generalPins(operators), securityPinsFile: ""} {
+		if err := os.WriteFile(path, []byte(first+securityPins()), 0o644); err != nil {
+			return err
+		}
 	}
-	return os.WriteFile(allPinsFile, []byte(operators+securityPins()), 0o644)
+	return nil
+}
+
+var (
+	endOfPin     = regexp.MustCompile(`\n\r?\n`)
+	everyPackage = regexp.MustCompile(`(?mi)^Package:[ \t]*\*\s*$`)
+)
+
+// generalPins returns the pins that apply to all packages of a repository.
+func generalPins(pins string) string {
+	var general strings.Builder
+	for _, pin := range endOfPin.Split(pins, -1) {
+		if everyPackage.MatchString(pin) {
+			fmt.Fprintf(&general, "%s\n\n", pin)
+		}
+	}
+
+	return general.String()
 }
 
 // pinsFileName matches the files that apt reads in preferences.d: see apt_preferences(5).

@@ -62,8 +62,9 @@ type plan struct {
 
 	// Only apt with --security sets the other fields.
 
-	needs  map[pkg][]pkg // the ordinary updates with which an uninstallable one could be installed
-	pinned []pkg         // of install: the operator's pins choose them, and they are not the latest security updates
+	needs     map[pkg][]pkg // the ordinary updates with which an uninstallable one could be installed
+	outranked []pkg         // security updates that lose against the default release, or against a pin for all packages
+	pinned    []pkg         // of install: the operator's pins choose them, and they are not the latest security updates
 }
 
 // describe returns packages as reports name them.
@@ -191,7 +192,7 @@ func (w *worker) addWarning(text string) {
 
 // reportPlan names the updates that the last plan has left out, and those that pins have let in.
 func (w *worker) reportPlan() {
-	w.report.Uninstallable = describe(w.lastPlan.uninstallable)
+	w.report.Uninstallable = describe(slices.Concat(w.lastPlan.uninstallable, w.lastPlan.outranked))
 
 	var broken []pkg
 	var dependent []string
@@ -209,6 +210,10 @@ func (w *worker) reportPlan() {
 	}
 	if len(dependent) > 0 {
 		w.addWarning("these security updates are left out, because they need ordinary updates: " + strings.Join(dependent, "; "))
+	}
+	if outranked := w.lastPlan.outranked; len(outranked) > 0 {
+		w.addWarning("APT::Default-Release or a pin for all packages prefers another repository to these security updates; " +
+			"give the security repository at least the same priority: " + strings.Join(describe(outranked), ", "))
 	}
 	if len(w.pinned) > 0 {
 		w.addWarning("in spite of --security, your pins or apt's default release choose " + strings.Join(describe(w.pinned), ", "))
