@@ -160,11 +160,7 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 	if failing := verdict.Failing(); len(failing) > 0 {
-		advice := "restart, disable, mask or remove it"
-		if u.journal.Daemons().IsStranded(failing[0]) {
-			advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
-		}
-
+		advice := u.journal.Daemons().Advice(failing[0])
 		err := fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
 		if others := failing[1:]; len(others) > 0 { // one of them may be the cause
 			const maxNames = 3

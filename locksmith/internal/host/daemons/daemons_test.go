@@ -71,6 +71,18 @@ func elect(state standby.State) step {
 	}
 }
 
+// requireLoader gives app a dependency that is no daemon, and has done its work.
+func requireLoader(n *night) {
+	n.systemd.Add("load.service").Stop()
+	n.app.Requires = []string{"load.service"}
+}
+
+func failLoader(n *night) {
+	loader := n.systemd.Add("load.service")
+	loader.OneShot = true
+	loader.Fail()
+}
+
 // followDB makes db an elected service that starts app.
 func followDB(n *night) {
 	n.db.Needs = []string{"/run/lock-leader/db/leading"}
@@ -136,10 +148,13 @@ func TestSituations(t *testing.T) {
 			before: func(n *night) { n.app.WantedBy = []string{n.db.ID} }, update: all(reboot, stop), starts: 1,
 		},
 
-		"idle after the update":        {before: all(disable, listen), update: all(reboot, stop), starts: 1},
-		"idle, and lacks a dependency": {before: listen, update: all(stop, func(n *night) { n.app.LacksDependency = true }), starts: 1, want: dead},
-		"idle later":                   {before: listen, afterHooks: stop},
-		"loses its socket":             {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
+		"idle after the update":                  {before: all(disable, listen), update: all(reboot, stop), starts: 1},
+		"idle, and its dependency fails":         {before: all(listen, requireLoader), afterHooks: all(stop, failLoader), want: dead},
+		"drained, and its dependency fails":      {before: all(listen, requireLoader), drain: stop, update: failLoader, want: dead},
+		"with a timer, and its dependency fails": {before: all(addTimer, requireLoader), update: all(stop, failLoader), want: dead},
+		"with a timer, and its dependency ends":  {before: all(addTimer, requireLoader), update: stop},
+		"idle later":                             {before: listen, afterHooks: stop},
+		"loses its socket":                       {before: listen, afterHooks: all(stop, func(n *night) { n.systemd.Add("app.socket").Fail() }), want: dead},
 
 		"oneshot":                     {before: func(n *night) { n.app.OneShot = true }, update: breakApp},
 		"with a timer, fails":         {before: all(disable, addTimer), update: breakApp, want: dead},
@@ -222,10 +237,15 @@ func TestStartsAroundTheHooks(t *testing.T) {
 	}
 }
 
-func TestRetryRemembersADaemonThatItMayNotStart(t *testing.T) {
-	for name, c := range map[string]struct{ before, handover, update step }{
-		"not enabled":               {before: disable, update: stop},
-		"stopped with the handover": {handover: stop},
+func TestRetryWithADaemonThatTheAgentMayNotStart(t *testing.T) {
+	app := []string{"app.service"}
+	for name, c := range map[string]struct {
+		before, handover, update step
+		want                     daemons.Verdict
+	}{
+		"not enabled, and has ended":  {before: disable, update: stop, want: daemons.Verdict{Left: app}},
+		"not enabled, and has failed": {before: disable, update: breakApp, want: daemons.Verdict{Dead: app}},
+		"stopped with the handover":   {handover: stop, want: daemons.Verdict{Dead: app}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
@@ -241,7 +261,7 @@ func TestRetryRemembersADaemonThatItMayNotStart(t *testing.T) {
 				must.Get(n.Start(t.Context(), list))
 			}
 
-			want := daemons.Verdict{Dead: []string{n.app.ID}}
+			want := c.want
 			if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !reflect.DeepEqual(got, want) || len(n.systemd.Started) > 0 {
 				t.Errorf("the verdict is %+v after the starts %q, want %+v after none", got, n.systemd.Started, want)
 			}

@@ -58,7 +58,7 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		return err
 	}
 
-	isDead, err := m.isDead(ctx, d, c)
+	isDead, err := m.isDead(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -118,28 +118,21 @@ func (m Machine) hasFinished(ctx context.Context, d *Daemon, c *bus.Component) (
 	if d.IsNew || isGated(c) || c.OneShot {
 		return true, nil
 	}
-	return m.hasAny(ctx, c.Triggers, canTrigger)
+	return m.startsOnDemand(ctx, c)
 }
-
-// canTrigger reports whether a socket, a path or a timer can still start its service. A timer with only OnBootSec= elapses once.
-func canTrigger(trigger *bus.Component) bool { return !trigger.IsDown() && trigger.Sub != "elapsed" }
 
 // isDown reports whether a daemon in this state has no process, and gets none by itself.
 func isDown(state unitstate.State) bool {
 	return state == unitstate.Failed || state == unitstate.Stopped || state == unitstate.Exited
 }
 
-// isDead is isDown, and also holds for an idle daemon that has not followed the call of Start, or that no trigger can start.
-func (m Machine) isDead(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
-	state := unitstate.Of(c)
-	if state == unitstate.Idle && d.QueuedAfter == m.lastRun(c) {
-		return true, nil
-	}
-	if state != unitstate.Idle || c.BusName != "" || c.StopsWhenUnneeded {
+// isDead is isDown, and also holds for an idle daemon that demand cannot start.
+func (m Machine) isDead(ctx context.Context, c *bus.Component) (bool, error) {
+	if state := unitstate.Of(c); state != unitstate.Idle {
 		return isDown(state), nil
 	}
 
-	canStart, err := m.hasAny(ctx, c.Triggers, canTrigger)
+	canStart, err := m.startsOnDemand(ctx, c)
 	return !canStart, err
 }
 
@@ -191,6 +184,6 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool
 
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if the
 	// installation has caused it, or if it has been started since.
-	hasOtherCause := d.IsDrained || d.HasOutlasted || d.BootID != m.BootID
+	hasOtherCause := d.IsDrained || d.MayEnd || d.BootID != m.BootID
 	return hasOtherCause && c.Active == "inactive" && d.RestartedIn != m.BootID, nil
 }

@@ -42,10 +42,9 @@ type Daemon struct {
 	IsDrained bool `json:"drained,omitempty"`
 	// StartedIn is the phase in which Start has dealt with the daemon since the last Record: see [Machine.phase].
 	StartedIn string `json:"started_in,omitempty"`
-	// HasOutlasted says that the installation has neither stopped nor restarted the daemon.
-	HasOutlasted bool `json:"outlasted,omitempty"`
-	// QueuedAfter is the daemon's last run when Start queued its start: see [Machine.lastRun].
-	QueuedAfter string `json:"queued_after,omitempty"`
+	// MayEnd excuses the clean end of a daemon that was never enabled: the installation has left it alone, or an operator has
+	// repeated the update without it.
+	MayEnd bool `json:"may_end,omitempty"`
 	// RestartedIn is the boot in which the daemon is known to have been started since it was recorded.
 	RestartedIn string `json:"restarted_in,omitempty"`
 }
@@ -54,10 +53,15 @@ func (l List) index(name string) int {
 	return slices.IndexFunc(l, func(d Daemon) bool { return d.Name == name })
 }
 
-// IsStranded reports whether a service on the list has stopped with the handover of an elected service.
-func (l List) IsStranded(name string) bool {
-	i := l.index(name)
-	return i >= 0 && l[i].IsStranded
+// Advice says what an operator can do about a failing daemon of the list.
+func (l List) Advice(name string) string {
+	switch i := l.index(name); {
+	case i >= 0 && l[i].IsStranded:
+		return "it stops with an elected service: give it PartOf=, or use Wants= and start it"
+	case i >= 0 && !l[i].StartsAtBoot && !l[i].IsElected:
+		return "start it; if it may stay down, run systemctl reset-failed and retry"
+	}
+	return "restart, disable, mask or remove it"
 }
 
 // Has reports whether a service is on the list.
@@ -80,6 +84,9 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 	}
 	for i := range list {
 		list[i].StartedIn = ""
+
+		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
+		list[i].MayEnd, list[i].RestartedIn = true, ""
 	}
 
 	err = m.eachDaemon(ctx, now, func(d Daemon, c *bus.Component) {

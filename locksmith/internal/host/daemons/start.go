@@ -25,7 +25,7 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 		if c.IsActive() && c.ActiveSince.After(d.RecordedAt) {
 			d.RestartedIn = m.BootID
 		} else if c.IsActive() && !c.HasJob {
-			d.HasOutlasted = true
+			d.MayEnd = true
 		}
 		if d.IsBroken || d.IsDrained || d.IsStranded || isGated(c) || c.IsJob() || d.StartedIn == phase {
 			continue
@@ -47,8 +47,6 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 			failed = errors.Join(failed, fmt.Errorf("start %s: %w", d.Name, err))
 			continue
 		}
-
-		d.QueuedAfter = m.lastRun(c)
 		started = append(started, d.Name)
 	}
 	return started, failed
@@ -62,9 +60,6 @@ func (m Machine) phase(list List) string {
 	}
 	return m.BootID
 }
-
-// lastRun identifies the last time that a unit has begun to start. A start that fails on a dependency leaves it as it is.
-func (m Machine) lastRun(c *bus.Component) string { return fmt.Sprint(m.BootID, " ", c.Starts) }
 
 // action is what Start does with a daemon.
 type action int

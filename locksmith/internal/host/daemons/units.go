@@ -98,6 +98,29 @@ func (m Machine) startsAtBoot(ctx context.Context, service *bus.Component) (bool
 	})
 }
 
+// startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.
+func (m Machine) startsOnDemand(ctx context.Context, service *bus.Component) (bool, error) {
+	requirements := func(c *bus.Component) []string {
+		if c.IsActive() { // it needs no start
+			return nil
+		}
+		return slices.Concat(c.Requires, c.BindsTo)
+	}
+
+	isBlocked, err := m.reaches(ctx, service, requirements, func(c *bus.Component) bool {
+		return c.Active == "failed" || (c.IsDown() && c.Load != "loaded")
+	})
+	if err != nil || isBlocked {
+		return false, err
+	}
+	if service.BusName != "" || service.StopsWhenUnneeded {
+		return true, nil
+	}
+
+	// A timer with only OnBootSec= elapses once.
+	return m.hasAny(ctx, service.Triggers, func(trigger *bus.Component) bool { return !trigger.IsDown() && trigger.Sub != "elapsed" })
+}
+
 // pullsInDrained reports whether the start of a service would start a daemon that the drain has stopped.
 func (m Machine) pullsInDrained(ctx context.Context, service *bus.Component, list List) (bool, error) {
 	dependencies := func(c *bus.Component) []string {

@@ -21,11 +21,10 @@ type Systemd struct {
 // Unit is a unit whose state a test changes.
 type Unit struct {
 	bus.Component
-	Command         string // of its process
-	LastResult      string // of the run before a restart
-	FailsStart      bool
-	LacksDependency bool   // a start ends before the unit begins to run
-	OnStart         func() // may be nil
+	Command    string // of its process
+	LastResult string // of the run before a restart
+	FailsStart bool
+	OnStart    func() // may be nil
 }
 
 // Add adds a unit that has been running for a long time, and that nothing starts at a boot.
@@ -123,10 +122,6 @@ func (s *Systemd) QueueRestart(_ context.Context, name string) error {
 	s.Started = append(s.Started, name)
 
 	u := s.units[name]
-	if u.LacksDependency {
-		return nil
-	}
-
 	u.Run(time.Time{})
 	if u.FailsStart {
 		u.Fail()
