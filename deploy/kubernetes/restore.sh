@@ -145,13 +145,13 @@ save() {
 	saved=coordd-before-restore-$(date -u +%Y%m%dT%H%M%SZ)-$member.db
 
 	# kubectl also succeeds if it has written only a part of the file.
-	if (umask 077 && kubectl "$@" exec "$member" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved") &&
-		restore coordd-restore-trial "$scratch" '' "$saved" "$@"; then
+	if (umask 077 && kubectl "$@" exec "$member" -- coordctl snapshot save /dev/stdout --command-timeout=10m >"$saved.part") &&
+		restore coordd-restore-trial "$scratch" '' "$saved.part" "$@" && mv "$saved.part" "$saved"; then
 		echo "The data of $member are in $saved."
 		return
 	fi
 
-	rm -f "$saved"
+	rm -f "$saved.part"
 	kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
 	return 1
 }
@@ -208,7 +208,7 @@ kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found 
 echo '== Trying the restore. The members keep serving.'
 trap 'exit 1' INT TERM HUP
 trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
-	echo "The restore has not begun, for the reason above. No data were deleted." >&2' EXIT
+	echo "This run has changed nothing, for the reason above." >&2' EXIT
 node='' # the backup goes on, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
 restore coordd-restore-trial "$scratch" "$node" "$file" "$@"
