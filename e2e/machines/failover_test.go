@@ -47,8 +47,18 @@ type failover struct {
 
 // BenchmarkFailover measures the time until the standby has begun to start the service: from the end of a planned stop, and from
 // a power cut.
-func BenchmarkFailover(b *testing.B) {
-	program := testenv.Program(b, "locksmithctl")
+func BenchmarkFailover(b *testing.B) { besideLastRelease(b, benchmarkFailover) }
+
+// besideLastRelease runs a benchmark with the locksmithctl of the last release, and with the present one.
+func besideLastRelease(b *testing.B, benchmark func(b *testing.B, program string)) {
+	released, err := filepath.Abs("../../bin/released/locksmithctl")
+	testenv.Must(b, err)
+
+	b.Run("last release", func(b *testing.B) { benchmark(b, released) })
+	b.Run("present", func(b *testing.B) { benchmark(b, testenv.Program(b, "locksmithctl")) })
+}
+
+func benchmarkFailover(b *testing.B, program string) {
 	b.Run("stop", func(b *testing.B) {
 		f := newFailover(b, program, defaultTTL)
 		f.measure(250*time.Millisecond, func(leader *machines.Machine) time.Time {
@@ -92,27 +102,22 @@ func (f *failover) cutPower(target time.Duration, leadsStore bool) {
 
 // BenchmarkIdleElection measures the CPU time of an idle lock-leader@ with systemd and D-Bus, beside that of the last release.
 func BenchmarkIdleElection(b *testing.B) {
-	released, err := filepath.Abs("../../bin/released/locksmithctl")
-	testenv.Must(b, err)
+	besideLastRelease(b, func(b *testing.B, program string) {
+		f := newFailover(b, program, defaultTTL)
+		leader := f.awaitLeader()
+		standby := f.candidates[1-slices.Index(f.candidates, leader)]
+		time.Sleep(defaultTTL) // a leader looks at its service more often at first
 
-	for _, c := range []struct{ name, program string }{{"last release", released}, {"present", testenv.Program(b, "locksmithctl")}} {
-		b.Run(c.name, func(b *testing.B) {
-			f := newFailover(b, c.program, defaultTTL)
-			leader := f.awaitLeader()
-			standby := f.candidates[1-slices.Index(f.candidates, leader)]
-			time.Sleep(defaultTTL) // a leader looks at its service more often at first
+		began, leaderBefore, standbyBefore := time.Now(), f.electionCPU(leader), f.electionCPU(standby)
+		for f.Loop() {
+			time.Sleep(time.Minute)
+		}
 
-			began, leaderBefore, standbyBefore := time.Now(), f.electionCPU(leader), f.electionCPU(standby)
-			for f.Loop() {
-				time.Sleep(time.Minute)
-			}
-
-			percent := func(used time.Duration) float64 { return 100 * used.Seconds() / time.Since(began).Seconds() }
-			f.ReportMetric(0, "ns/op")
-			f.ReportMetric(percent(f.electionCPU(leader)-leaderBefore), "leader-%core")
-			f.ReportMetric(percent(f.electionCPU(standby)-standbyBefore), "standby-%core")
-		})
-	}
+		percent := func(used time.Duration) float64 { return 100 * used.Seconds() / time.Since(began).Seconds() }
+		f.ReportMetric(0, "ns/op")
+		f.ReportMetric(percent(f.electionCPU(leader)-leaderBefore), "leader-%core")
+		f.ReportMetric(percent(f.electionCPU(standby)-standbyBefore), "standby-%core")
+	})
 }
 
 // electionCPU returns the CPU time of all processes of a machine but its member.
