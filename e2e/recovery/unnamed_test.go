@@ -57,10 +57,11 @@ func TestRestoreForOtherFlagsPrintsTheCommand(t *testing.T) {
 		size  int
 		flags []string // of the restore
 	}{
-		"the flags list three members": {3, nil},
-		"a bumped revision":            {3, []string{"--bump-revision", "1000", "--mark-compacted"}},
-		"restored with a name":         {1, []string{"--name", "other"}},
-		"restored with a URL":          {1, []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1"}},
+		"the flags list three members":      {3, nil},
+		"a bumped revision":                 {3, []string{"--bump-revision", "1000", "--mark-compacted"}},
+		"restored with its name, but alone": {3, []string{"--name", "n1"}},
+		"restored with a name":              {1, []string{"--name", "other"}},
+		"restored with a URL":               {1, []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -96,20 +97,28 @@ func TestRestoredMemberAdoptsOnlyAListOfItself(t *testing.T) {
 	harness.ExpectRefusal(t, m, "were restored for member")
 }
 
-// The others have dropped the beginning of their log, so the leader sends the late member a snapshot.
-func TestLateRestoredMemberTakesOnlyASnapshotOfItsBackup(t *testing.T) {
+// The leader sends the late member entries or, if it has dropped the beginning of its log, a snapshot.
+func TestLateRestoredMemberFollowsOnlyItsBackup(t *testing.T) {
 	t.Parallel()
-	for name, restored := range map[string]int{"the others began empty": 1, "all were restored": 3} {
+	for name, test := range map[string]struct {
+		restored    int
+		keptEntries string
+	}{
+		"entries of an empty cluster":    {1, "5000"},
+		"snapshot of an empty cluster":   {1, "1"},
+		"entries after the same backup":  {3, "5000"},
+		"snapshot after the same backup": {3, "1"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true, Flags: []string{"--snapshot-catchup-entries", "1"}})
+			c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true, Flags: []string{"--snapshot-catchup-entries", test.keptEntries}})
 			late, others := c.Members[0], c.Members[1:]
 			harness.Put(t, harness.NewClient(t, late.ClientURL), "kept", "1")
 			backup := harness.SaveSnapshot(t, harness.Coordctl, late)
 			for _, m := range c.Members {
 				erase(t, m)
 			}
-			harness.Restore(t, harness.Coordctl, backup, c, c.Members[:restored])
+			harness.Restore(t, harness.Coordctl, backup, c, c.Members[:test.restored])
 
 			harness.StartAll(t, others...)
 			harness.Fill(t, harness.NewClient(t, others[0].ClientURL), 20, 10)
@@ -118,7 +127,7 @@ func TestLateRestoredMemberTakesOnlyASnapshotOfItsBackup(t *testing.T) {
 			}
 			harness.StartAll(t, others...)
 
-			if restored == 1 {
+			if test.restored == 1 {
 				harness.ExpectRefusal(t, late, "have not begun with the backup")
 				if out := harness.MustRun(t, harness.Coordctl, "snapshot", "status", harness.StoreFile(late), "-w", "json"); !strings.Contains(out, `"revision":2,`) {
 					t.Errorf("the store is no longer that of the backup: %s", out)
@@ -127,7 +136,9 @@ func TestLateRestoredMemberTakesOnlyASnapshotOfItsBackup(t *testing.T) {
 			}
 
 			harness.StartReady(t, late)
-			harness.AwaitLog(t, late, "received a snapshot")
+			if test.keptEntries == "1" {
+				harness.AwaitLog(t, late, "received a snapshot")
+			}
 			harness.CheckHashes(t, c)
 		})
 	}

@@ -572,7 +572,9 @@ type Machine struct {
 	// waits says that the machine has the data of a member, but may not vote yet.
 	Waits bool `protobuf:"varint,10,opt,name=waits,proto3" json:"waits,omitempty"`
 	// revision is that of its store. Earlier releases leave it 0.
-	Revision      int64 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision int64 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
+	// epoch_is_final says that no raise of the epoch is due. Earlier releases leave it false.
+	EpochIsFinal  bool `protobuf:"varint,12,opt,name=epoch_is_final,json=epochIsFinal,proto3" json:"epoch_is_final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +684,13 @@ func (x *Machine) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Machine) GetEpochIsFinal() bool {
+	if x != nil {
+		return x.EpochIsFinal
+	}
+	return false
 }
 
 // Waiting describes a machine that has no data and waits for its cluster.
@@ -2153,7 +2162,7 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\awaiting\x18\x03 \x01(\v2\x10.coordpb.WaitingR\awaiting\x12*\n" +
 	"\amachine\x18\x04 \x01(\v2\x10.coordpb.MachineR\amachine\x12\x18\n" +
 	"\aremoved\x18\x05 \x01(\bR\aremoved\x12\x18\n" +
-	"\acallers\x18\x06 \x03(\tR\acallers\"\x9b\x02\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\"\xc1\x02\n" +
 	"\aMachine\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x1d\n" +
 	"\n" +
@@ -2168,7 +2177,8 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"has_leader\x18\t \x01(\bR\thasLeader\x12\x14\n" +
 	"\x05waits\x18\n" +
 	" \x01(\bR\x05waits\x12\x1a\n" +
-	"\brevision\x18\v \x01(\x03R\brevision\"9\n" +
+	"\brevision\x18\v \x01(\x03R\brevision\x12$\n" +
+	"\x0eepoch_is_final\x18\f \x01(\bR\fepochIsFinal\"9\n" +
 	"\aWaiting\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x14\n" +
 	"\x05meets\x18\x02 \x03(\x06R\x05meets\"&\n" +

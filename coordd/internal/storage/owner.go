@@ -37,13 +37,18 @@ func (s *Storage) checkOwner() error {
 		return err
 	}
 
-	if s.isFreshlyRestored() && s.isUnnamed() && s.ListsMembers {
-		return s.adoptFlags(stored)
+	if s.IsFreshlyRestored() && len(members) == 1 && s.ListsMembers && !s.Force {
+		return s.checkRestoredAlone(stored)
 	}
-	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
+	return s.checkFlagsAreOf(stored)
+}
+
+// checkFlagsAreOf fails unless the flags have the name or a peer URL of the stored member, and are not those of another one.
+func (s *Storage) checkFlagsAreOf(stored *coordpb.Member) error {
+	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(s.Store.Members(), s.isExactly) {
 		return nil
 	}
-	if s.isFreshlyRestored() {
+	if s.IsFreshlyRestored() {
 		return s.restoredForOtherFlagsError(stored)
 	}
 	return s.otherOwnerError(stored)

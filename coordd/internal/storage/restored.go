@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,9 +17,10 @@ import (
 // Kubernetes' documentation restores a backup with only --data-dir, and then starts the member with its usual flags. Such data are
 // those of a cluster of one member, which has the default name and peer URL.
 
-// isFreshlyRestored reports whether the data come from a restore, and Raft has never written an entry to them.
-func (s *Storage) isFreshlyRestored() bool {
-	return s.Store.EpochDue() && s.Recovered.LastIndex() == datadir.Beginning.Index
+// IsFreshlyRestored reports whether the data come from a restore, and Raft had never written an entry to them before this start.
+// It turns false when the member applies the raise of the epoch.
+func (s *Storage) IsFreshlyRestored() bool {
+	return !s.Observes() && s.Store.EpochDue() && s.Recovered.LastIndex() == datadir.Beginning.Index
 }
 
 // isUnnamed reports whether the cluster has only one member, with the default name and peer URL.
@@ -30,15 +30,18 @@ func (s *Storage) isUnnamed() bool {
 		slices.Equal(members[0].GetPeerUrls(), []string{member.DefaultPeerURL})
 }
 
-// adoptFlags gives the record of a freshly restored, unnamed member the name and the peer URLs of the flags. Its IDs stay. It
-// refuses flags that speak of other members: each of them may have been restored in the same way, and would serve a cluster of its own.
-func (s *Storage) adoptFlags(stored *coordpb.Member) error {
+// checkRestoredAlone refuses a member that was restored as a cluster of one, if its flags speak of other members. Each of them may
+// have been restored in the same way, and would serve a cluster of its own. An unnamed member adopts flags that list it alone.
+func (s *Storage) checkRestoredAlone(stored *coordpb.Member) error {
 	cluster, err := s.initialCluster()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if len(cluster.Members) > 1 || s.Existing {
 		return s.restoredForOtherFlagsError(stored)
+	}
+	if !s.isUnnamed() {
+		return s.checkFlagsAreOf(stored)
 	}
 
 	self := proto.CloneOf(stored)
@@ -54,9 +57,14 @@ func (s *Storage) adoptFlags(stored *coordpb.Member) error {
 }
 
 func (s *Storage) restoredForOtherFlagsError(stored *coordpb.Member) error {
-	return fmt.Errorf("coordd: the data in %s were restored for member %s of the cluster %s, but the flags say member %s at %s. "+
+	var list string
+	if s.ListsMembers {
+		list = " of the cluster " + s.InitialCluster
+	}
+
+	return fmt.Errorf("coordd: the data in %s were restored for member %s of the cluster %s, but the flags say member %s at %s%s. "+
 		"If the flags and --data-dir are right, %s",
-		s.Dir.Data, stored.GetName(), member.Describe(s.Store.Members()), s.Name, strings.Join(s.PeerURLs, ","), s.adviseRestoreAgain())
+		s.Dir.Data, stored.GetName(), member.Describe(s.Store.Members()), s.Name, strings.Join(s.PeerURLs, ","), list, s.adviseRestoreAgain())
 }
 
 // adviseRestoreAgain says how to restore the store of this member for its flags. The member does not know where the backup is.
@@ -82,20 +90,14 @@ func (s *Storage) adviseRestoreAgain() string {
 		s.moveAside(now), strings.Join(restore, " "), page)
 }
 
-// CheckSameRestore keeps the snapshot of a leader from replacing freshly restored data, unless the leader's data come from a restore
-// too. Members that begin empty have the same IDs as restored ones, but only a restored cluster raises the epoch before its first write.
-func (s *Storage) CheckSameRestore(ctx context.Context, leader uint64) error {
-	if s.Observes() || !s.isFreshlyRestored() {
+// CheckSameRestore fails if the leader of a freshly restored member has data that come from no restore. Members that begin empty
+// have the same IDs as restored ones, but only a restored cluster raises the epoch.
+func (s *Storage) CheckSameRestore(leader *coordpb.Machine) error {
+	if !leader.GetEpochIsFinal() || leader.GetEpoch() > s.epoch() || !s.IsFreshlyRestored() {
 		return nil
 	}
 
-	answers, _ := s.Network.Members(ctx, member.ByID(s.Store.Members(), leader).GetPeerUrls(), &coordpb.MembersRequest{})
-	for _, answer := range answers {
-		if other := answer.GetMachine(); other.GetId() == leader && other.GetEpoch() <= s.epoch() {
-			return fmt.Errorf("coordd: the other members have not begun with the backup of this one, so it keeps the data in %s, "+
-				"and ends. To serve the backup, stop all members, and restore each one with a new --initial-cluster-token. "+
-				"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, other.GetName(), s.moveAside(time.Now()))
-		}
-	}
-	return nil
+	return fmt.Errorf("coordd: the other members have not begun with the backup of this one, so it keeps the data in %s, and ends. "+
+		"To serve the backup, stop all members, and restore each one with a new --initial-cluster-token. "+
+		"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, leader.GetName(), s.moveAside(time.Now()))
 }

@@ -38,10 +38,6 @@ func (r *Replica) publish(ctx context.Context) {
 // ReadIndex proves that the cluster answers.
 func (r *Replica) publishOnce(ctx context.Context) error {
 	if r.Store.EpochDue() {
-		// Catch up first. A raise in a cluster that has begun empty would hide that from CheckSameRestore.
-		if err := r.Node.ReadIndex(ctx); err != nil {
-			return err
-		}
 		if r.Quota.HasDiskAlarm() { // it has come with a backup, and these disks may have room
 			r.Quota.Disks.Check(ctx)
 		}

@@ -15,7 +15,7 @@ import (
 
 func (r *Replica) newPeerServer() *peer.Server {
 	return &peer.Server{
-		Self: r.self, PeerServer: requests{r.services.Etcd.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
+		Self: r.self, PeerServer: requests{r.services.Etcd.Peer(), r}, Step: r.step, StepSnapshot: r.stepSnapshot,
 		OnHandshake: r.checkLogs, OnClaim: r.checkClaim, IsClaimed: r.isClaimed, Called: r.calledBy, HungUp: r.hungUp,
 		Removed: func(id uint64) bool { return r.ConfirmsRemoval(id, r.hasLeader()) },
 		Node:    r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
@@ -23,10 +23,9 @@ func (r *Replica) newPeerServer() *peer.Server {
 }
 
 // stepSnapshot lets raft decide whether to install a received snapshot. It refuses a store that was
-// damaged on the leader's disk, because that would replace a sound one, and one that would replace a restored backup.
+// damaged on the leader's disk, because that would replace a sound one.
 func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
-	if err := r.CheckSameRestore(context.Background(), m.GetFrom()); err != nil {
-		r.Fail(err)
+	if err := r.checkLeader(r.ctx, m); err != nil {
 		return false, err
 	}
 	if err := r.CheckReceived(m.GetSnapshot().GetMetadata()); err != nil {
