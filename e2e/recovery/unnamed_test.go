@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // restoreUnnamed replaces the data of all members as Kubernetes' documentation teaches: with only --data-dir, and these flags.
@@ -93,8 +94,31 @@ func TestRestoredMemberAdoptsOnlyAListOfItself(t *testing.T) {
 	usual := slices.Clone(m.Flags)
 	m.Flags = append(slices.Clone(usual), "--initial-cluster=")
 	harness.ExpectRefusal(t, m, "were restored for member", "add --initial-cluster with all members")
-	m.Flags = append(usual, "--initial-cluster-state=existing")
-	harness.ExpectRefusal(t, m, "were restored for member")
+
+	m.Flags = usual
+	harness.StartReady(t, m, "--initial-cluster-state=existing")
+	harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "kept", 1)
+}
+
+// The empty member asks for votes long before the others do.
+func TestEmptyMemberStopsNoRestoredMajority(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true})
+	empty, restored := c.Members[0], c.Members[1:]
+	harness.Put(t, harness.NewClient(t, empty.ClientURL), "kept", "1")
+	backup := harness.SaveSnapshot(t, harness.Coordctl, empty)
+	for _, m := range c.Members {
+		erase(t, m)
+	}
+	harness.Restore(t, harness.Coordctl, backup, c, restored)
+
+	empty.Flags = append(empty.Flags, "--heartbeat-interval=20", "--election-timeout=100")
+	testenv.Must(t, empty.Start())
+	harness.AwaitLog(t, empty, "cannot reach the member")
+	harness.StartAll(t, restored...)
+	for _, m := range restored {
+		harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "kept", 1)
+	}
 }
 
 // The leader sends the late member entries or, if it has dropped the beginning of its log, a snapshot.

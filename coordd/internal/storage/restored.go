@@ -30,14 +30,14 @@ func (s *Storage) isUnnamed() bool {
 		slices.Equal(members[0].GetPeerUrls(), []string{member.DefaultPeerURL})
 }
 
-// checkRestoredAlone refuses a member that was restored as a cluster of one, if its flags speak of other members. Each of them may
+// checkRestoredAlone refuses a member that was restored as a cluster of one, if its flags list other members. Each of them may
 // have been restored in the same way, and would serve a cluster of its own. An unnamed member adopts flags that list it alone.
 func (s *Storage) checkRestoredAlone(stored *coordpb.Member) error {
 	cluster, err := s.initialCluster()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if len(cluster.Members) > 1 || s.Existing {
+	if len(cluster.Members) > 1 {
 		return s.restoredForOtherFlagsError(stored)
 	}
 	if !s.isUnnamed() {
@@ -90,14 +90,16 @@ func (s *Storage) adviseRestoreAgain() string {
 		s.moveAside(now), strings.Join(restore, " "), page)
 }
 
-// CheckSameRestore fails if the leader of a freshly restored member has data that come from no restore. Members that begin empty
-// have the same IDs as restored ones, but only a restored cluster raises the epoch.
-func (s *Storage) CheckSameRestore(leader *coordpb.Machine) error {
-	if !leader.GetEpochIsFinal() || leader.GetEpoch() > s.epoch() || !s.IsFreshlyRestored() {
+// CheckSameRestore fails if the data of another member cannot continue those of this freshly restored one. Members that begin empty
+// have the same IDs as restored ones. But a restored cluster never has a lower revision than its backup, and raises the epoch.
+func (s *Storage) CheckSameRestore(other *coordpb.Machine) error {
+	isBehind := other.GetRevision() != 0 && other.GetRevision() < s.Store.Revision()
+	lacksRaise := other.GetEpochIsFinal() && other.GetEpoch() <= s.epoch()
+	if (!isBehind && !lacksRaise) || !s.IsFreshlyRestored() {
 		return nil
 	}
 
 	return fmt.Errorf("coordd: the other members have not begun with the backup of this one, so it keeps the data in %s, and ends. "+
 		"To serve the backup, stop all members, and restore each one with a new --initial-cluster-token. "+
-		"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, leader.GetName(), s.moveAside(time.Now()))
+		"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, other.GetName(), s.moveAside(time.Now()))
 }

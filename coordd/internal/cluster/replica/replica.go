@@ -73,7 +73,7 @@ type Replica struct {
 	awaits        atomic.Pointer[string] // see AwaitsVote
 	ready         chan struct{}
 	claims        claims
-	checkedLeader atomic.Uint64            // see checkLeader
+	sameRestore   atomic.Uint64            // the member that admits has last found to come from the same restore
 	leaving       sync.Once                // see refused
 	missingFiles  atomic.Pointer[[]string] // set by checkFiles
 

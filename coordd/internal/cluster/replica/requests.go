@@ -25,7 +25,7 @@ func (r *Replica) newPeerServer() *peer.Server {
 // stepSnapshot lets raft decide whether to install a received snapshot. It refuses a store that was
 // damaged on the leader's disk, because that would replace a sound one.
 func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
-	if err := r.checkLeader(r.ctx, m); err != nil {
+	if isAdmitted, err := r.admits(r.ctx, m); err != nil || !isAdmitted {
 		return false, err
 	}
 	if err := r.CheckReceived(m.GetSnapshot().GetMetadata()); err != nil {

@@ -11,39 +11,43 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// step passes a message of another member to raft.
+// A freshly restored member neither elects nor follows a member that has begun empty. Its entries would be applied to the backup,
+// and its snapshot would replace it. Such a member then leads only if most members have begun empty, and the restored one ends.
+
+// step passes a message of another member to raft, unless admits drops it.
 func (r *Replica) step(ctx context.Context, m *raftpb.Message) error {
-	if err := r.checkLeader(ctx, m); err != nil {
+	if isAdmitted, err := r.admits(ctx, m); err != nil || !isAdmitted {
 		return err
 	}
 	return r.Node.Step(ctx, m)
 }
 
-// checkLeader keeps a freshly restored member from following a leader that has begun empty. That leader's entries would be applied
-// to the backup, and its snapshot would replace it. So the member asks each leader about its data before raft sees its first message.
-func (r *Replica) checkLeader(ctx context.Context, m *raftpb.Message) error {
-	if !r.IsFreshlyRestored() || r.checkedLeader.Load() == m.GetFrom() {
-		return nil
-	}
-	if !slices.Contains([]raftpb.MessageType{raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap}, m.GetType()) {
-		return nil
+// admits reports whether raft may see a message. A freshly restored member first asks a candidate or a leader about its data.
+func (r *Replica) admits(ctx context.Context, m *raftpb.Message) (bool, error) {
+	if !r.IsFreshlyRestored() || r.sameRestore.Load() == m.GetFrom() {
+		return true, nil
 	}
 
-	urls := member.ByID(r.Store.Members(), m.GetFrom()).GetPeerUrls()
-	if len(urls) == 0 { // the leader has joined since, and its address is only in the entries that it sends
-		return nil
+	leads := slices.Contains([]raftpb.MessageType{raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap}, m.GetType())
+	campaigns := m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote
+	urls := member.ByID(r.Store.Members(), m.GetFrom()).GetPeerUrls() // none for a member that has joined since the restore
+	if (!leads && !campaigns) || len(urls) == 0 {
+		return true, nil
 	}
 
 	answers, _ := r.Network.Members(ctx, urls, &coordpb.MembersRequest{})
 	at := slices.IndexFunc(answers, func(answer *coordpb.MembersResponse) bool { return answer != nil })
 	if at < 0 {
-		return fmt.Errorf("cannot ask member %x whether it was restored too", m.GetFrom())
-	}
-	if err := r.CheckSameRestore(answers[at].GetMachine()); err != nil {
-		r.Fail(err)
-		return err
+		return false, fmt.Errorf("cannot ask member %x whether it was restored too", m.GetFrom())
 	}
 
-	r.checkedLeader.Store(m.GetFrom())
-	return nil
+	if err := r.CheckSameRestore(answers[at].GetMachine()); err != nil {
+		if leads {
+			r.Fail(err)
+		}
+		return false, nil
+	}
+
+	r.sameRestore.Store(m.GetFrom())
+	return true, nil
 }
