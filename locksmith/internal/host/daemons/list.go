@@ -59,7 +59,7 @@ func (l List) Advice(name string) string {
 	case i >= 0 && l[i].IsStranded:
 		return "it stops with an elected service: give it PartOf=, or use Wants= and start it"
 	case i >= 0 && !l[i].StartsAtBoot && !l[i].IsElected:
-		return "start it; if it may stay down, run systemctl reset-failed and retry"
+		return "if it may stay down, retry after systemctl reset-failed " + name
 	}
 	return "restart, disable, mask or remove it"
 }
