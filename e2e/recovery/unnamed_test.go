@@ -119,6 +119,30 @@ func TestEmptyMemberStopsNoRestoredMajority(t *testing.T) {
 	for _, m := range restored {
 		harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "kept", 1)
 	}
+
+	harness.ExpectExit(t, empty, "has begun empty before it could reach")
+	restoreAsAdvised(t, empty)
+	harness.StartReady(t, empty)
+	harness.WantKeys(t, harness.NewClient(t, empty.ClientURL), "kept", 1)
+}
+
+// The restored member asks for votes long before the others do.
+func TestEmptyMembersElectNoRestoredOne(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true})
+	restored, empty := c.Members[0], c.Members[1:]
+	backup := harness.SaveSnapshot(t, harness.Coordctl, restored)
+	for _, m := range c.Members {
+		erase(t, m)
+	}
+	harness.Restore(t, harness.Coordctl, backup, c, c.Members[:1])
+
+	for _, m := range empty {
+		testenv.Must(t, m.Start("--election-timeout=5000"))
+		harness.AwaitLog(t, m, "cannot reach the member")
+	}
+	testenv.Must(t, restored.Start("--heartbeat-interval=20", "--election-timeout=100"))
+	harness.ExpectExit(t, restored, "have not begun with the backup")
 }
 
 // The leader sends the late member entries or, if it has dropped the beginning of its log, a snapshot.

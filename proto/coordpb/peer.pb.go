@@ -573,8 +573,9 @@ type Machine struct {
 	Waits bool `protobuf:"varint,10,opt,name=waits,proto3" json:"waits,omitempty"`
 	// revision is that of its store. Earlier releases leave it 0.
 	Revision int64 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
-	// epoch_is_final says that no raise of the epoch is due. Earlier releases leave it false.
-	EpochIsFinal  bool `protobuf:"varint,12,opt,name=epoch_is_final,json=epochIsFinal,proto3" json:"epoch_is_final,omitempty"`
+	// epoch_is_due says that its data come from a restore or a forced start, and that the epoch has yet to be raised. Earlier
+	// releases leave it out.
+	EpochIsDue    *bool `protobuf:"varint,12,opt,name=epoch_is_due,json=epochIsDue,proto3,oneof" json:"epoch_is_due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -686,9 +687,9 @@ func (x *Machine) GetRevision() int64 {
 	return 0
 }
 
-func (x *Machine) GetEpochIsFinal() bool {
-	if x != nil {
-		return x.EpochIsFinal
+func (x *Machine) GetEpochIsDue() bool {
+	if x != nil && x.EpochIsDue != nil {
+		return *x.EpochIsDue
 	}
 	return false
 }
@@ -2162,7 +2163,7 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\awaiting\x18\x03 \x01(\v2\x10.coordpb.WaitingR\awaiting\x12*\n" +
 	"\amachine\x18\x04 \x01(\v2\x10.coordpb.MachineR\amachine\x12\x18\n" +
 	"\aremoved\x18\x05 \x01(\bR\aremoved\x12\x18\n" +
-	"\acallers\x18\x06 \x03(\tR\acallers\"\xc1\x02\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\"\xd3\x02\n" +
 	"\aMachine\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x1d\n" +
 	"\n" +
@@ -2177,8 +2178,10 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"has_leader\x18\t \x01(\bR\thasLeader\x12\x14\n" +
 	"\x05waits\x18\n" +
 	" \x01(\bR\x05waits\x12\x1a\n" +
-	"\brevision\x18\v \x01(\x03R\brevision\x12$\n" +
-	"\x0eepoch_is_final\x18\f \x01(\bR\fepochIsFinal\"9\n" +
+	"\brevision\x18\v \x01(\x03R\brevision\x12%\n" +
+	"\fepoch_is_due\x18\f \x01(\bH\x00R\n" +
+	"epochIsDue\x88\x01\x01B\x0f\n" +
+	"\r_epoch_is_due\"9\n" +
 	"\aWaiting\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x14\n" +
 	"\x05meets\x18\x02 \x03(\x06R\x05meets\"&\n" +
@@ -2404,6 +2407,7 @@ func file_coordpb_peer_proto_init() {
 		return
 	}
 	file_coordpb_command_proto_init()
+	file_coordpb_peer_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

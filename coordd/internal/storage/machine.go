@@ -16,11 +16,11 @@ import (
 // Describe returns what this machine says about itself to the others.
 func (s *Storage) Describe(hasLeader bool) *coordpb.Machine {
 	applied, _ := s.Store.Applied()
-	isFinal := !s.Store.EpochDue() // before the epoch is read, which is then the raised one
+	isDue := s.Store.EpochDue() // first, so that an epoch that is not due is the raised one
 	m := &coordpb.Machine{
 		Process: s.process, ClusterId: s.ClusterID, Id: s.MemberID, Name: s.Name, PeerUrls: s.PeerURLs,
 		Applied: applied, Revision: s.Store.Revision(), Epoch: s.epoch(), HasLeader: hasLeader, Waits: s.Waits,
-		EpochIsFinal: isFinal,
+		EpochIsDue: &isDue,
 	}
 	if s.Recovered != nil {
 		m.LogId = s.Recovered.ID

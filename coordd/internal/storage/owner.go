@@ -37,7 +37,7 @@ func (s *Storage) checkOwner() error {
 		return err
 	}
 
-	if s.IsFreshlyRestored() && len(members) == 1 && s.ListsMembers && !s.Force {
+	if s.isFreshlyRestored() && len(members) == 1 && s.ListsMembers && !s.Force {
 		return s.checkRestoredAlone(stored)
 	}
 	return s.checkFlagsAreOf(stored)
@@ -48,7 +48,7 @@ func (s *Storage) checkFlagsAreOf(stored *coordpb.Member) error {
 	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(s.Store.Members(), s.isExactly) {
 		return nil
 	}
-	if s.IsFreshlyRestored() {
+	if s.isFreshlyRestored() {
 		return s.restoredForOtherFlagsError(stored)
 	}
 	return s.otherOwnerError(stored)

@@ -17,9 +17,9 @@ import (
 // Kubernetes' documentation restores a backup with only --data-dir, and then starts the member with its usual flags. Such data are
 // those of a cluster of one member, which has the default name and peer URL.
 
-// IsFreshlyRestored reports whether the data come from a restore, and Raft had never written an entry to them before this start.
+// isFreshlyRestored reports whether the data come from a restore, and Raft had never written an entry to them before this start.
 // It turns false when the member applies the raise of the epoch.
-func (s *Storage) IsFreshlyRestored() bool {
+func (s *Storage) isFreshlyRestored() bool {
 	return !s.Observes() && s.Store.EpochDue() && s.Recovered.LastIndex() == datadir.Beginning.Index
 }
 
@@ -88,18 +88,4 @@ func (s *Storage) adviseRestoreAgain() string {
 	return fmt.Sprintf("stop the service, and restore the data again with these flags: `%s && %s`. "+
 		"All members need the same backup and the same --initial-cluster, so first add any member that this list lacks. See %s",
 		s.moveAside(now), strings.Join(restore, " "), page)
-}
-
-// CheckSameRestore fails if the data of another member cannot continue those of this freshly restored one. Members that begin empty
-// have the same IDs as restored ones. But a restored cluster never has a lower revision than its backup, and raises the epoch.
-func (s *Storage) CheckSameRestore(other *coordpb.Machine) error {
-	isBehind := other.GetRevision() != 0 && other.GetRevision() < s.Store.Revision()
-	lacksRaise := other.GetEpochIsFinal() && other.GetEpoch() <= s.epoch()
-	if (!isBehind && !lacksRaise) || !s.IsFreshlyRestored() {
-		return nil
-	}
-
-	return fmt.Errorf("coordd: the other members have not begun with the backup of this one, so it keeps the data in %s, and ends. "+
-		"To serve the backup, stop all members, and restore each one with a new --initial-cluster-token. "+
-		"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, other.GetName(), s.moveAside(time.Now()))
 }

@@ -5,7 +5,7 @@
 //	requests.go    answers to the other machines
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
-//	restored.go    a restored member beside members that have begun empty
+//	beginning.go   restored members beside those that have begun empty
 //	claims.go      a member that another cluster counts as its own
 //	join.go        a machine with --join; presence.go how it stays in touch, address.go after a move
 //	health.go      when a new machine is healthy; newest.go for the observer with the newest data
@@ -73,7 +73,7 @@ type Replica struct {
 	awaits        atomic.Pointer[string] // see AwaitsVote
 	ready         chan struct{}
 	claims        claims
-	sameRestore   atomic.Uint64            // the member that admits has last found to come from the same restore
+	sameBeginning atomic.Uint64            // the member that admits has last found to have begun as this one
 	leaving       sync.Once                // see refused
 	missingFiles  atomic.Pointer[[]string] // set by checkFiles
 

@@ -1,0 +1,60 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// A restored member and one that has begun empty neither elect nor follow each other: the entries of one would be applied to the
+// store of the other. So the kind that has the majority leads, and a member of the other kind ends with its data unchanged.
+
+// step passes a message of another member to raft, unless admits drops it.
+func (r *Replica) step(ctx context.Context, m *raftpb.Message) error {
+	if isAdmitted, err := r.admits(ctx, m); err != nil || !isAdmitted {
+		return err
+	}
+	return r.Node.Step(ctx, m)
+}
+
+// admits reports whether raft may see a message. A member at its beginning first asks a candidate or a leader about its data.
+func (r *Replica) admits(ctx context.Context, m *raftpb.Message) (bool, error) {
+	if !r.IsAtBeginning() || r.sameBeginning.Load() == m.GetFrom() {
+		return true, nil
+	}
+
+	leads := slices.Contains([]raftpb.MessageType{raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap}, m.GetType())
+	campaigns := m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote
+	urls := member.ByID(r.Store.Members(), m.GetFrom()).GetPeerUrls() // none for a member that has joined later
+	if (!leads && !campaigns) || len(urls) == 0 {
+		return true, nil
+	}
+
+	// Without an answer, only a backup is worth the wait: a new cluster must also form on links that are too slow for the question.
+	other := r.askAt(ctx, urls)
+	if other == nil && r.Store.EpochDue() {
+		return false, fmt.Errorf("cannot ask member %x whether it was restored", m.GetFrom())
+	}
+
+	if err := r.CheckSameBeginning(other.GetMachine()); err != nil {
+		if leads {
+			r.Fail(err)
+		}
+		return false, nil
+	}
+
+	r.sameBeginning.Store(m.GetFrom())
+	return true, nil
+}
+
+// askAt returns the answer of a member at one of its URLs, or nil.
+func (r *Replica) askAt(ctx context.Context, urls []string) *coordpb.MembersResponse {
+	answers, _ := r.Network.Members(ctx, urls, &coordpb.MembersRequest{})
+	return cmp.Or(answers...)
+}
