@@ -45,6 +45,9 @@ func (r *Replica) admits(ctx context.Context, m *raftpb.Message) (bool, error) {
 	if err := r.CheckSameBeginning(other.GetMachine()); err != nil {
 		if leads {
 			r.Fail(err)
+		} else if r.otherBeginning.Swap(m.GetFrom()) != m.GetFrom() {
+			r.Logger.Warn("refused a vote, because one of the two members was restored and the other has begun empty. "+
+				"Restore each member: see docs/guides/restore.md#restore-with-etcds-flags", "candidate", urls)
 		}
 		return false, nil
 	}

@@ -73,9 +73,10 @@ type Replica struct {
 	awaits        atomic.Pointer[string] // see AwaitsVote
 	ready         chan struct{}
 	claims        claims
-	sameBeginning atomic.Uint64            // the member that admits has last found to have begun as this one
 	leaving       sync.Once                // see refused
 	missingFiles  atomic.Pointer[[]string] // set by checkFiles
+
+	sameBeginning, otherBeginning atomic.Uint64 // the last members that admits has found to have begun as this one, or otherwise
 
 	reservedAt   int64       // see ReserveGrowth; owned by measureDisk
 	startedEmpty bool        // the store had no data at Start
