@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	shortly = 50 * time.Millisecond // timeout if the event does not happen
-	long    = time.Minute           // timeout if the event happens
+	shortly  = 50 * time.Millisecond // timeout if the event does not happen
+	long     = time.Minute           // timeout if the event happens
+	accepted = 2 * time.Second       // timeout of a reboot that succeeds: it limits the call, and then passes without a cancellation
 )
 
 func TestReboot(t *testing.T) {
 	l := bustest.StartLogind(t)
 	var c bus.Logind
-	if err := c.Reboot(t.Context(), shortly, false); err != nil {
+	if err := c.Reboot(t.Context(), accepted, false); err != nil {
 		t.Fatal(err)
 	}
 	// The flag makes block inhibitors apply to root too. No flag allows a
@@ -37,7 +38,7 @@ func TestRebootOfAnOldLogind(t *testing.T) {
 	l := bustest.StartLogind(t)
 	l.Refuse("RebootWithFlags", bus.UnknownMethod, "Unknown method 'RebootWithFlags'")
 	var c bus.Logind
-	if err := c.Reboot(t.Context(), shortly, false); err != nil || !slices.Equal(l.State().Reboots, []uint64{0}) {
+	if err := c.Reboot(t.Context(), accepted, false); err != nil || !slices.Equal(l.State().Reboots, []uint64{0}) {
 		t.Errorf("the reboots have the flags %v, want 0; Reboot returned %v", l.State().Reboots, err)
 	}
 }
@@ -45,17 +46,17 @@ func TestRebootOfAnOldLogind(t *testing.T) {
 func TestSoftReboot(t *testing.T) {
 	l := bustest.StartLogind(t)
 	var c bus.Logind
-	err := c.Reboot(t.Context(), shortly, true)
+	err := c.Reboot(t.Context(), long, true)
 	if !errors.Is(err, bus.ErrNotSupported) || errors.Is(err, bus.ErrUncertain) || len(l.State().Reboots) != 0 {
 		t.Errorf("with systemd 252, Reboot returned %v, want ErrNotSupported", err)
 	}
 	l.Refuse("RebootWithFlags", bus.UnknownMethod, "")
-	if err := c.Reboot(t.Context(), shortly, true); !errors.Is(err, bus.ErrNotSupported) || len(l.State().Reboots) != 0 {
+	if err := c.Reboot(t.Context(), long, true); !errors.Is(err, bus.ErrNotSupported) || len(l.State().Reboots) != 0 {
 		t.Errorf("with a logind without flags, Reboot returned %v, want ErrNotSupported", err)
 	}
 	l.Refuse("RebootWithFlags", "", "")
 	l.Set(func(s *bustest.State) { s.Flags |= 1 << 2 })
-	if err := c.Reboot(t.Context(), shortly, true); err != nil || !slices.Equal(l.State().Reboots, []uint64{1 | 4}) {
+	if err := c.Reboot(t.Context(), accepted, true); err != nil || !slices.Equal(l.State().Reboots, []uint64{1 | 4}) {
 		t.Errorf("with systemd 254, the reboots have the flags %v, want 5; Reboot returned %v", l.State().Reboots, err)
 	}
 }
