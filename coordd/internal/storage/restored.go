@@ -18,9 +18,8 @@ import (
 // those of a cluster of one member, which has the default name and peer URL.
 
 // isFreshlyRestored reports whether the data come from a restore, and Raft had never written an entry to them before this start.
-// It turns false when the member applies the raise of the epoch.
 func (s *Storage) isFreshlyRestored() bool {
-	return !s.Observes() && s.Store.EpochDue() && s.Recovered.LastIndex() == datadir.Beginning.Index
+	return s.Store.EpochDue() && s.Recovered.LastIndex() == datadir.Beginning.Index
 }
 
 // isUnnamed reports whether the cluster has only one member, with the default name and peer URL.

@@ -115,8 +115,7 @@ func (r *Replica) askBack(ctx context.Context, c peer.Claim) *coordpb.MembersRes
 	}
 	r.claims.askedBack.Store(new(time.Now()))
 
-	answers, _ := r.Network.Members(ctx, []string{c.PeerURL}, &coordpb.MembersRequest{})
-	return answers[0]
+	return r.askAt(ctx, []string{c.PeerURL})
 }
 
 // isErased reports whether this member must give way to a claim. That takes a sole voter that began empty, and either proof that
