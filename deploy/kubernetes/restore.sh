@@ -1,6 +1,6 @@
 #!/bin/sh
 # Replaces the data of all members with a backup. It deletes nothing until a trial restore with the same
-# arguments has succeeded. It can be interrupted and repeated. See docs/guides/kubernetes.md.
+# arguments has succeeded. If it is interrupted, its last line says how to go on. See docs/guides/kubernetes.md.
 set -eu
 manifests=$(dirname "$0")
 

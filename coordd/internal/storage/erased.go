@@ -63,7 +63,7 @@ func (s *Storage) erasedError(seen identity.Sighting) error {
 		"If the other cluster has begun while this member's directory was missing, these data are the real ones: keep them. "+
 		"If its data are lost, stop its service, and set `%s --initial-cluster %s` for one start, without --force-new-cluster. "+
 		"Only then move its present data (revision %d) aside, and start it: `%s`. "+
-		"To keep its present data and give up the other cluster, stop all members of that for good, and delete the file %s. "+
+		"To keep its present data and give up the other cluster, stop that cluster's members permanently, and delete the file %s. "+
 		"See docs/guides/rebuild-member.md#the-first-member-has-lost-its-data",
 		seen, damage.RebuildFlag, input.ShellWord(initialCluster), s.Store.Revision(), s.moveAside(seen.At), s.Dir.NotePath(datadir.BeganEmpty))
 }

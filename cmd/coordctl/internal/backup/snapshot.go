@@ -59,7 +59,7 @@ func inspectSnapshot(r cli.Request) (output.Result, error) {
 
 func snapshotSaveCommand(f *pflag.FlagSet) cli.Command {
 	forEtcd := f.String("for-etcd", "", "release of etcd that must start on the backup: 3.5, 3.6 or 3.7")
-	requireCurrent := f.Bool("require-current", false, "save the first of the endpoints that is up to date, and fail if none is")
+	requireCurrent := f.Bool("require-current", false, "save the first member that is up to date; fail if all are behind or cut off")
 	var release kvcore.Release
 	return cli.Command{
 		Use:   "save <filename>",

@@ -182,8 +182,8 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool
 		return true, nil
 	}
 
-	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if the
-	// installation has caused it, or if it has been started since.
+	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it
+	// falls into the installation, or if the daemon has been started since.
 	hasOtherCause := d.IsDrained || d.MayEnd || d.BootID != m.BootID
 	return hasOtherCause && c.Active == "inactive" && d.RestartedIn != m.BootID, nil
 }
