@@ -139,15 +139,15 @@ func TestLocksAndJobs(t *testing.T) {
 	s.Coordctl(t, "jobs", "forget", "tick")
 	s.await("")
 
-	s.Coordctl(t, "put", "data/a", "1")
+	s.Coordctl(t, "put", "data/plain", "1")
 	folder, err := credentials.Read(s.NewCredentials(t, "etcd-user", "--prefix", "data/"))
 	testenv.Must(t, err)
 	client := harness.Connect(t, folder.Config())
 	lease := harness.GrantLease(t, client, 600)
 	harness.Put(t, client, fmt.Sprintf("data/%x", lease), "", clientv3.WithLease(lease)) // as etcd's library waits
 	s.pasteAll(await(t, s.with(s.AsRoot()...), "lock_blocked"))
-	harness.WantKeys(t, client, "data/a", 1)
-	s.Coordctl(t, "del", "data/a")
+	harness.WantKeys(t, client, "data/plain", 1)
+	s.Coordctl(t, "del", "data/plain")
 	s.await("")
 }
 
