@@ -80,18 +80,21 @@ func (v view) lost(name string) string {
 	case voters == 1:
 		return "It is the only member, so nobody answers until it is back. A cluster of three would go on."
 	case runs < majorityOf(voters):
-		return fmt.Sprintf("Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: what a minority decides, the others could contradict. Start a member, and writes go on.", runs, voters)
+		return fmt.Sprintf("Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: "+
+			"what a minority decides, the others could contradict. Writes go on when %d members run.",
+			runs, voters, majorityOf(voters))
 	case v.leader().Name == name:
 		return "It was the leader, and every write goes through the leader. The others must elect another one."
 	}
-	return fmt.Sprintf("%d of %d members can answer. That is a majority, so writes go on.", runs, voters)
+	return fmt.Sprintf("%d of %d members can answer. That is a majority, so writes go on if they reach each other.",
+		runs, voters)
 }
 
 // farBehind is how many entries a member must lack before its catching up is worth an event.
 const farBehind = 20
 
 // gapMoments is how many moments before or after a leader change the gap between writes may end: the page learns about
-// both with a delay.
+// both with a delay. Only moments with an acknowledged write count, because no gap ends in the others.
 const gapMoments = 3
 
 // narrator describes the changes of the members between two moments.
@@ -153,8 +156,12 @@ func (s *narrator) tellLeader(now view) {
 	s.leader, s.term = l.Name, l.Term
 }
 
-// tellGap describes how long an election prevented writes.
+// tellGap describes how long an election prevented writes, once they succeed again.
 func (s *narrator) tellGap(gap int64) {
+	if gap == 0 {
+		return
+	}
+
 	copy(s.gaps[:], s.gaps[1:])
 	s.gaps[len(s.gaps)-1] = gap
 	if s.elected == 0 {
@@ -162,7 +169,7 @@ func (s *narrator) tellGap(gap int64) {
 	}
 	s.elected--
 	if s.elected == 0 {
-		s.say(info, "Between the two leaders, no write was acknowledged for %.1f s.", float64(slices.Max(s.gaps[:]))/1000)
+		s.say(info, "Around this election, the longest time without an acknowledged write was %d ms.", slices.Max(s.gaps[:]))
 	}
 }
 

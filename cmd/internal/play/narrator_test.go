@@ -29,7 +29,7 @@ func TestStory(t *testing.T) {
 		{view{member("a", down, 2, 100), member("b", follower, 2, 100), member("c", follower, 2, 100)}, 20, nil},
 		{view{member("a", down, 2, 100), member("b", leader, 3, 150), member("c", follower, 3, 150)}, 700, []string{"b has a majority"}},
 		{view{member("a", down, 2, 100), member("b", leader, 3, 150), member("c", follower, 3, 150)}, 30, nil},
-		{view{member("a", follower, 3, 100), member("b", leader, 3, 170), member("c", follower, 3, 170)}, 30, []string{"for 0.7 s"}},
+		{view{member("a", follower, 3, 100), member("b", leader, 3, 170), member("c", follower, 3, 170)}, 30, []string{"was 700 ms"}},
 		{view{member("a", follower, 3, 179), member("b", leader, 3, 180), member("c", follower, 3, 180)}, 30, []string{"a has all entries"}},
 		{view{member("a", follower, 3, 190), member("b", alone, 3, 180), member("c", leader, 4, 190)}, 30, []string{"b led, but cannot reach a majority", "c has a majority"}},
 	} {
@@ -48,6 +48,23 @@ func TestStory(t *testing.T) {
 	}
 }
 
+// TestGapThatOutlastsTheElection has clients that still wait at a frozen member when its successor is elected.
+func TestGapThatOutlastsTheElection(t *testing.T) {
+	r := new(recorder)
+	s := narrator{say: r.addEvent, behind: map[string]bool{}}
+	s.tell(view{member("a", leader, 2, 9), member("b", follower, 2, 9), member("c", follower, 2, 9)}, 30)
+	elected := view{member("a", down, 2, 9), member("b", leader, 3, 9), member("c", follower, 3, 9)}
+	s.tell(elected, 0)
+
+	r.events = nil
+	for _, gap := range []int64{0, 0, 0, 0, 0, 0, 0, 1900, 30, 30} {
+		s.tell(elected, gap)
+	}
+	if len(r.events) != 1 || !strings.Contains(r.events[0].Text, "was 1900 ms") {
+		t.Errorf("the story is %+v, want only the gap of 1900 ms", r.events)
+	}
+}
+
 // TestLost checks that the explanation of a loss depends on the remaining members.
 func TestLost(t *testing.T) {
 	three := view{member("a", leader, 2, 9), member("b", follower, 2, 9), member("c", follower, 2, 9)}
@@ -61,6 +78,7 @@ func TestLost(t *testing.T) {
 		{three, "a", "must elect another one"},
 		{three, "b", "2 of 3 members can answer. That is a majority"},
 		{two, "b", "Only 1 of 3 members can answer"},
+		{two, "b", "Writes go on when 2 members run"},
 		{two, "c", "2 of 3 members can answer. That is a majority"},
 		{view{member("a", leader, 2, 9)}, "a", "It is the only member"},
 		{append(slices.Clone(two), standby), "b", "Only 1 of 3 members can answer"},

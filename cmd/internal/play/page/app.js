@@ -55,7 +55,7 @@ function drawCluster(moment, replayed) {
   const single = members.length === 1;
   $('single').hidden = !single;
   $('several').hidden = $('heal').hidden = single;
-  $('kill-leader').disabled = $('destroy-leader').disabled = !moment.ledBy;
+  $('kill-leader').disabled = $('destroy-leader').disabled = !leaderOf(moment);
   $('start-all').disabled = members.every((m) => m.process === 'running');
   write($('start-all'), single ? 'Start the member' : 'Start all members');
   $('heal').disabled = moment.links.every((l) => !l.fault);
