@@ -16,7 +16,8 @@ func newPlanCommand(s *session) *cobra.Command {
            "stayed up": its drain has failed or was undone, and its health checks have yet to pass
   next     gets the next slot
   waits    is in the queue
-  blocked  needs a reboot, but a window, a hold, a rollout or a blocker forbids it ("kept" in JSON)
+  blocked  needs a reboot or an update, but a window, a hold, a rollout or a blocker forbids it
+           ("kept" in JSON)
   missing  its agent does not respond; it stays listed until it returns or is forgotten. SINCE counts
            from when it was last known to be alive; it may have run longer
   silent   likewise, but no other agent has confirmed yet that the store could be reached

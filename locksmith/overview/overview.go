@@ -90,7 +90,7 @@ type Overview struct {
 	Groups   int // that have machines
 	Machines int
 	Down     int // machines with a slot
-	Waiting  int // machines without a slot that need a reboot, an update or a restart
+	Waiting  int // machines without a slot that need a reboot or an update
 	Absent   int // machines without a slot whose agents do not respond
 
 	DownSince time.Time // when the oldest of those slots was taken

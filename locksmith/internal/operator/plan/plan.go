@@ -28,7 +28,7 @@ const (
 	Holds   Progress = "holds"   // has a slot
 	Next    Progress = "next"    // may get a slot now
 	Waits   Progress = "waits"   // is in the queue
-	Kept    Progress = "kept"    // needs a reboot, but its window or a blocker keeps it from the queue
+	Kept    Progress = "kept"    // needs a reboot or an update, but its window or a blocker keeps it from the queue
 	Settled Progress = "settled" // needs no reboot
 	Silent  Progress = "silent"  // is listed, and its agent does not respond; that may be due to the store
 	Missing Progress = "missing" // is listed, and its agent does not respond although the store does

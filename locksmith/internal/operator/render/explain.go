@@ -18,7 +18,7 @@ var meanings = map[plan.Progress]string{
 	plan.Holds:   "holds a slot",
 	plan.Next:    "is next",
 	plan.Waits:   "waits in the queue",
-	plan.Kept:    "needs a reboot, but its window or a blocker forbids it",
+	plan.Kept:    "needs a reboot or an update, but its window or a blocker forbids it",
 	plan.Settled: "needs no reboot",
 	plan.Silent:  "is silent",
 	plan.Missing: "is missing",
@@ -27,12 +27,12 @@ var meanings = map[plan.Progress]string{
 
 // keptMeanings are for the states of an agent in which neither the window nor a blocker keeps it from the queue.
 var keptMeanings = map[string]string{
-	agent.Idle.String():       "needs a reboot, and is not in the queue yet",
-	agent.Queued.String():     "needs a reboot, and is not in the queue yet",
+	agent.Idle.String():       "needs a reboot or an update, and is not in the queue yet",
+	agent.Queued.String():     "needs a reboot or an update, and is not in the queue yet",
 	agent.Draining.String():   "has lost its slot; it finishes the running hook, then undoes its drain",
 	agent.GivingUp.String():   "has lost its slot, and undoes its drain",
 	agent.Gone.String():       "has lost its slot during its reboot",
-	agent.BackingOff.String(): "needs a reboot, and waits for reboot.back_off after its last attempt",
+	agent.BackingOff.String(): "needs a reboot or an update, and waits for reboot.back_off after its last attempt",
 }
 
 // meaningOf returns the end of the sentence that says how far a machine is.
@@ -55,9 +55,9 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 	case isKept && keptMeanings[m.State] != "":
 		return keptMeanings[m.State]
 	case isKept && m.Hold != nil:
-		return "needs a reboot, but is on hold"
+		return "needs a reboot or an update, but is on hold"
 	case isKept && m.IsBound():
-		return "needs a reboot, but waits for a rollout"
+		return "needs a reboot or an update, but waits for a rollout"
 	}
 	return meanings[m.Standing]
 }

@@ -25,7 +25,7 @@ const standings = {
   holds: ["slot", "", "It has a slot, so it may be down."],
   next: ["next", "warn", "It gets the next free slot."],
   waits: ["waits", "warn", "It is in the queue."],
-  kept: ["not yet", "", "It needs a reboot, but its window or something else forbids it now."],
+  kept: ["not yet", "", "It needs a reboot or an update, but its window or something else forbids it now."],
   awaits: ["needs reboot", "warn", "It needs a reboot, and waits for a rollout."],
   updating: ["updating", "warn", "It has lost its slot, and lets its update end."],
   settled: ["up to date", "", "It needs no reboot."],
@@ -149,7 +149,7 @@ function machines({group, machines: all, each_ns: each}, chosen) {
   }));
 }
 
-// wish says why a machine needs a reboot, and since when.
+// wish says why a machine needs a reboot or an update, and since when.
 const wish = (m) => [el("bdi", {}, m.wanted), m.wanted_since && el("span", {class: "note"}, ` since ${moment(m.wanted_since)}`)];
 
 function standingOf(m) {
@@ -187,7 +187,7 @@ function panel(explained, group) {
   return el("section", {class: "panel", "aria-label": "Chosen machine"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, explained.value ? nameOf(explained.value) : "Machine")),
       el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
-    explained.view((m) => [el("p", {}, standingOf(m)[2]), m.wanted && el("p", {}, "Reason for the reboot: ", wish(m)),
+    explained.view((m) => [el("p", {}, standingOf(m)[2]), m.wanted && el("p", {}, "Reason: ", wish(m)),
       reasons(group, m).length > 0 && el("p", {}, "Now: ", el("bdi", {}, reasons(group, m).join("; "))),
       release("Kernel", m.kernel, m.kernel_before), release("System", m.os, m.os_before),
       m.updated && el("p", {}, `Its last update ended ${moment(m.updated)}.`),
