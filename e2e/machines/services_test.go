@@ -264,6 +264,11 @@ func (s *services) skipTime() {
 
 // cleanUpAfterACrash has units whose work is outside their cgroup. Only their own command for the stop ends it.
 func (s *services) cleanUpAfterACrash() {
+	// The guard kills a cleanup too if its own program needs more than a second, as it can on a busy host. This step gives
+	// it time, and killWithoutBus tests the limit.
+	const guard = "systemd/system/lock-guard@.service"
+	s.sh(s.a, "sed 's/-s KILL 1 /-s KILL 60 /' /usr/lib/"+guard+" > /etc/"+guard+"; grep 'KILL 60' /etc/"+guard+"; systemctl daemon-reload")
+
 	for name, unit := range map[string]string{
 		"address":   "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/touch /run/added\nExecStop=",
 		"container": "ExecStart=/bin/sh -c 'touch /run/added; exec sleep infinity'\nExecStopPost=",
@@ -277,6 +282,7 @@ func (s *services) cleanUpAfterACrash() {
 		s.await(s.a, "systemctl is-active "+name)
 		s.sh(s.a, "systemctl disable --now lock-leader@"+name)
 	}
+	s.sh(s.a, "rm /etc/"+guard+"; systemctl daemon-reload")
 }
 
 // rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.
