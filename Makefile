@@ -113,7 +113,7 @@ test-programs: earlier-releases build peers disks ## all programs that make test
 chosen-modules  = $(filter $(subst /...,/%,$(PACKAGES)) $(subst /...,,$(PACKAGES)),$(MODULES:%=./%))
 chosen-packages = $(filter-out $(MODULES:%=./%),$(PACKAGES))
 
-test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; half an hour (needs what .ci/run all installs, and root)
+test-long: test-programs ## all tests in full, also on etcd, earlier releases and booted machines; more than an hour (needs what .ci/run all installs, and root)
 	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 45m -tags long
 
 # The other tests of e2e/machines need programs that the trees lack, or show nothing new about a unit.
