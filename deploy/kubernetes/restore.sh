@@ -174,16 +174,11 @@ save_present() {
 		"If an interrupted run has saved them, or if you need no copy, repeat this command with --without-copy."
 }
 
-# args_without_clients [FLAG...] prints the members' arguments as JSON, with a client URL on loopback. It fails if they have
-# no client URL to replace.
-args_without_clients() {
-	kubectl "$@" get statefulset/coordd --output='jsonpath={.spec.template.spec.containers[?(@.name=="coordd")].args}' |
-		sed -n 's|"--listen-client-urls=[^"]*"|"--listen-client-urls=https://127.0.0.1:2379"|gp' | grep .
-}
-
-# shut_out_clients [FLAG...] restarts the members so that only kubectl exec reaches them. apply.sh undoes that.
+# shut_out_clients [FLAG...] restarts the members so that they serve clients only on loopback. apply.sh undoes that.
 shut_out_clients() {
-	args=$(args_without_clients "$@")
+	# The last flag outranks earlier ones, variables and a file of settings, so this holds for any edited manifest.
+	args=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.spec.template.spec.containers[?(@.name=="coordd")].args}')
+	args=${args%]}', "--listen-client-urls=https://127.0.0.1:2379", "--listen-client-http-urls="]'
 	kubectl "$@" patch statefulset/coordd --patch '{"spec": {"template": {"spec": {"containers": [{"name": "coordd", "args": '"$args"'}]}}}}'
 
 	# A pod that is created before the controller has seen the patch would serve clients again.
@@ -207,10 +202,6 @@ shut_out_clients() {
 
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
 [ -n "$claim" ] || fail "coordd is not installed in this namespace. Give --namespace, or first run apply.sh. Nothing was changed."
-if $needs_copy && ! args_without_clients "$@" >/dev/null; then
-	fail "The members have no argument --listen-client-urls=URL, so this script cannot shut out the clients before its last copy." \
-		"Put that argument back, or stop the clients, save a snapshot yourself, and add --without-copy. Nothing was changed."
-fi
 objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.template.spec.containers[0].image}{"\n"}')
 image=$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
 kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found --cascade=foreground

@@ -194,13 +194,13 @@ func testBackup(t *testing.T, r *release) {
 	const onFullDisk = `mkdir full; mount -t tmpfs -o size=4k tmpfs full; trap 'umount full' EXIT
 		(cd full; ../deploy/kubernetes/restore.sh --file ../coordd.db 2>&1)`
 	checkRefusedRestore(t, r, onFullDisk, "is no complete copy")
-	checkRestoreWithoutClientURL(t, r, restoreFile)
 
 	var replaced, undo string // a key of the cluster that the last restore has replaced, and the output from the undo's command on
 	for _, restore := range []string{strings.Replace(restoreTime, "2026-12-22T10:00:00Z", at, 1), restoreFile} {
 		r.coordctl("coordd-0", "put mistake yes")
 		written := l.awaitWrite(t)
 		replaced = written[len(written)-1]
+		r.follow(splitClientURLs)
 		_, undo, _ = strings.Cut(r.follow(restore), "To undo this restore, run: ")
 		r.awaitReady(3)
 		if got := r.coordctl("coordd-0", "get mistake"); got != "" {
@@ -223,14 +223,9 @@ func testBackup(t *testing.T, r *release) {
 	checkRestoreWithoutReadyMember(t, r, restoreFile)
 }
 
-// checkRestoreWithoutClientURL expects a refusal if the script does not find the argument with which it shuts out the
-// clients. A change of the StatefulSet replaces no pod.
-func checkRestoreWithoutClientURL(t *testing.T, r *release, restore string) {
-	const edit = "kubectl get statefulset/coordd -o json | sed '/resourceVersion/d; s/%s=/%s=/' | kubectl replace -f -"
-	r.follow(fmt.Sprintf(edit, "--listen-client-urls", "--moved-elsewhere"))
-	checkRefusedRestore(t, r, "exec 2>&1; "+restore, "cannot shut out the clients")
-	r.follow(fmt.Sprintf(edit, "--moved-elsewhere", "--listen-client-urls"))
-}
+// splitClientURLs writes the members' flag and its value as two arguments, as an operator may. That replaces no pod.
+const splitClientURLs = `kubectl get statefulset/coordd --output=json |
+	sed '/resourceVersion/d; s/^ *"--listen-client-urls=/"--listen-client-urls", "/' | kubectl replace --filename -`
 
 // checkRestoreWithoutReadyMember expects a restore to keep the volumes until the operator says that no copy is needed.
 func checkRestoreWithoutReadyMember(t *testing.T, r *release, restore string) {
