@@ -92,13 +92,7 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 			now.ifOthers("A leader first hands over to another member.", "It is the only member, so writes wait until it is back."))
 		return p.restart(n)
 	case "wipe":
-		p.record.addEvent(act, "You destroyed the disk of %s. %s", n.Name, now.lost(n.Name))
-		n.Kill()
-		if err := os.RemoveAll(n.DataDir); err != nil {
-			return fmt.Errorf("playground: %w", err)
-		}
-		n.empty = true
-		p.setProcess(n, wiped)
+		return p.wipe(n, now)
 	case "remove":
 		if err := p.remove(ctx, n); err != nil {
 			return err
@@ -114,6 +108,24 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 	return nil
 }
 
+// wipe kills a member and deletes its data. It refuses if the cluster could then never write again.
+func (p *Playground) wipe(n *node, now view) error {
+	if !now.canRebuild(n.Name) {
+		return fmt.Errorf("without the disk of %s, no majority would have data. A real cluster would then need a backup "+
+			"or a forced start, which the playground does not show", n.Name)
+	}
+
+	p.record.addEvent(act, "You destroyed the disk of %s. %s", n.Name, now.lost(n.Name))
+	n.Kill()
+	if err := os.RemoveAll(n.DataDir); err != nil {
+		return fmt.Errorf("playground: %w", err)
+	}
+
+	n.empty = true
+	p.locked(func() { n.view.Process, n.view.Term, n.view.Index = wiped, 0, 0 })
+	return nil
+}
+
 // resume starts a stopped member or continues a frozen one.
 func (p *Playground) resume(n *node, was process, now view) (err error) {
 	text := " starts. It reads its log" + now.ifOthers(", and the leader sends what it missed.", ", which has every acknowledged write.")
@@ -124,7 +136,7 @@ func (p *Playground) resume(n *node, was process, now view) (err error) {
 		p.setProcess(n, running)
 	case wiped:
 		text = " starts with an empty disk. " + now.ifOthers(
-			"It has forgotten for whom it voted, so it joins as a new machine and gets all data from the others.",
+			"It has forgotten for whom it voted, so it joins as a new machine. It gets all data if a majority runs.",
 			"It had the only copy, so all data are lost: this is a new cluster.")
 		err = p.start(n)
 	case stopped:

@@ -124,6 +124,8 @@ func (p *Playground) start(n *node) error {
 	case p.hasAutopilot() && len(others) > 0: // the cluster decides what the machine is, with or without data
 		n.Flags, n.empty = n.JoinFlags(others), false
 	case n.empty:
+		// The flags of the first member name no other, if the cluster has grown from it.
+		n.Flags = n.MemberFlags(p.servers(), clusterToken, "existing")
 		flags = append(flags, "--rebuild-from-peers") // no effect if the data are complete
 	}
 	if n.proxy != nil {

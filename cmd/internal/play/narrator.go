@@ -67,6 +67,23 @@ func (v view) newest() (index uint64) {
 	return index
 }
 
+// canRebuild reports whether a member could start again without its data. The only member begins a new cluster, and any
+// other voter needs a majority of voters that have data.
+func (v view) canRebuild(name string) bool {
+	voters, _ := v.count()
+	if len(v) == 1 || v.find(name).Seat != votes {
+		return true
+	}
+
+	var withData int
+	for _, m := range v {
+		if m.Name != name && m.Seat == votes && m.Process != wiped && m.Index > 0 {
+			withData++
+		}
+	}
+	return withData >= majorityOf(voters)
+}
+
 // lost explains the consequence of the loss of a member.
 func (v view) lost(name string) string {
 	voters, runs := v.count()

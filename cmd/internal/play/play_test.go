@@ -280,6 +280,28 @@ func TestMembership(t *testing.T) {
 	})
 }
 
+// TestDisksOfAGrownCluster checks that the first member comes back without its data, and that the playground keeps the
+// data of a majority.
+func TestDisksOfAGrownCluster(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	u := startPlayground(t, 1)
+	for members := 1; members < 3; members++ {
+		u.await("all members", healthy(members))
+		u.insist(action{Do: "add"}, "unhealthy cluster")
+	}
+	u.await("three members", healthy(3))
+
+	u.do(action{Do: "wipe", Member: "n1"})
+	u.await("a member without data", func(m Moment) bool { return m.Members[0].Process == wiped })
+	if _, text := u.try(action{Do: "wipe", Member: "n2"}); !strings.Contains(text, "no majority would have data") {
+		t.Fatalf("the answer to the loss of a second disk is %q", text)
+	}
+
+	u.do(action{Do: "start", Member: "n1"})
+	u.await("three members after the loss of a disk", healthy(3))
+}
+
 // TestMinority checks that no write is acknowledged without a majority. Writes that reached no member count as refused;
 // the others stay unknown until the members are back.
 func TestMinority(t *testing.T) {

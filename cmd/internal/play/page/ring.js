@@ -70,24 +70,20 @@ function makeNode(name, select) {
 
 function drawNode(node, m, moment, place, selected) {
   const newest = newestOf(moment);
+  const lag = newest - m.index;
   const text = roleText(m);
   set(node, 'class', `node ${m.role} ${m.process} ${m.seat ?? ''}`);
   set(node, 'transform', `translate(${place.x.toFixed(1)} ${place.y.toFixed(1)})`);
   set(node, 'aria-pressed', String(selected));
   write(node.querySelector('.role'), text);
   write(node.querySelector('.term'), `term ${m.term}`);
-  write(node.querySelector('.index'), logText(m, newest - m.index));
+  write(node.querySelector('.index'), lag > tolerance ? `${number(lag)} behind` : `${number(m.index)} entries`);
   const last = Math.floor(newest / perCell);
   node.querySelectorAll('.cell').forEach((cell, i) => {
     const entry = (last - cells + 1 + i) * perCell;
     const has = entry >= 0 && m.process !== 'wiped' && m.index + tolerance >= entry;
     set(cell, 'class', has ? `cell t${termOf(entry, moment.terms) % 6}` : 'cell');
   });
-}
-
-function logText(m, lag) {
-  if (m.process === 'wiped') return 'no entries';
-  return lag > tolerance ? `${number(lag)} behind` : `${number(m.index)} entries`;
 }
 
 const termOf = (entry, terms) => terms.findLast(([, first]) => first <= entry)?.[0] ?? 0;
