@@ -174,10 +174,17 @@ save_present() {
 		"If an interrupted run has saved them, or if you need no copy, repeat this command with --without-copy."
 }
 
+# container_field NAME [FLAG...] prints a field of the members' container as JSON.
+container_field() {
+	path='.spec.template.spec.containers[?(@.name=="coordd")].'$1
+	shift
+	kubectl "$@" get statefulset/coordd --output="jsonpath={$path}"
+}
+
 # shut_out_clients [FLAG...] restarts the members so that they serve clients only on loopback. apply.sh undoes that.
 shut_out_clients() {
-	# The last flag outranks earlier ones, variables and a file of settings, so this holds for any edited manifest.
-	args=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.spec.template.spec.containers[?(@.name=="coordd")].args}')
+	# The last flag outranks earlier ones, variables and a file of settings.
+	args=$(container_field args "$@")
 	args=${args%]}', "--listen-client-urls=https://127.0.0.1:2379", "--listen-client-http-urls="]'
 	kubectl "$@" patch statefulset/coordd --patch '{"spec": {"template": {"spec": {"containers": [{"name": "coordd", "args": '"$args"'}]}}}}'
 
@@ -202,6 +209,10 @@ shut_out_clients() {
 
 claim=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.volumeClaimTemplates[0].spec}')
 [ -n "$claim" ] || fail "coordd is not installed in this namespace. Give --namespace, or first run apply.sh. Nothing was changed."
+if $needs_copy && { [ "$(container_field command "$@")" != '["coordd"]' ] || [ -z "$(container_field args "$@")" ]; }; then
+	fail "This script can shut out the clients only if the members have the command [coordd], and their flags in args." \
+		"Change that, or stop the clients, save a snapshot yourself, and add --without-copy. Nothing was changed."
+fi
 objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.template.spec.containers[0].image}{"\n"}')
 image=$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
 kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found --cascade=foreground
@@ -216,6 +227,7 @@ restore coordd-restore-trial "$scratch" "$node" "$file" "$@"
 
 if $needs_copy; then
 	echo '== The trial has succeeded. Saving the present data, while the members keep serving.'
+	echo "The copy for an undo can lack what is written inside the members' pods, or through an observer of your own."
 	save_present "$@"
 
 	echo '== Shutting out the clients, and saving the data again with their last writes.'

@@ -195,6 +195,10 @@ func testBackup(t *testing.T, r *release) {
 		(cd full; ../deploy/kubernetes/restore.sh --file ../coordd.db 2>&1)`
 	checkRefusedRestore(t, r, onFullDisk, "is no complete copy")
 
+	r.follow(fmt.Sprintf(setCommand, `["sh", "-c"]`))
+	checkRefusedRestore(t, r, "exec 2>&1; "+restoreFile, "can shut out the clients only if")
+	r.follow(fmt.Sprintf(setCommand, `["coordd"]`))
+
 	var replaced, undo string // a key of the cluster that the last restore has replaced, and the output from the undo's command on
 	for _, restore := range []string{strings.Replace(restoreTime, "2026-12-22T10:00:00Z", at, 1), restoreFile} {
 		r.coordctl("coordd-0", "put mistake yes")
@@ -222,6 +226,10 @@ func testBackup(t *testing.T, r *release) {
 
 	checkRestoreWithoutReadyMember(t, r, restoreFile)
 }
+
+// setCommand changes the command of the members. That replaces no pod.
+const setCommand = `kubectl patch statefulset/coordd \
+	--patch '{"spec": {"template": {"spec": {"containers": [{"name": "coordd", "command": %s}]}}}}'`
 
 // splitClientURLs writes the members' flag and its value as two arguments, as an operator may. That replaces no pod.
 const splitClientURLs = `kubectl get statefulset/coordd --output=json |
