@@ -70,7 +70,10 @@ func (p *Playground) changeLink(from *node, a action) error {
 func (p *Playground) open(n *node) (*local.Proxy, error) {
 	host := func(url string) string { return strings.TrimPrefix(url, "http://") }
 	return local.StartProxyAt(host(n.PeerURL), host(n.PeerListen), func(ctx context.Context, target io.Writer, caller net.Conn) {
-		in := bufio.NewReaderSize(&link{p: p, ctx: ctx, pair: pair{to: n.Name}, caller: caller, target: target}, 32<<10)
+		l := &link{p: p, ctx: ctx, pair: pair{to: n.Name}, caller: caller, target: target}
+		p.spawn(l.findCaller)
+
+		in := bufio.NewReaderSize(l, 32<<10)
 		tap(in, func(m *raftpb.Message) { p.locked(func() { p.traffic.note(n.Name, m) }) })
 		_, _ = io.Copy(io.Discard, in) // reading forwards the rest, until the connection ends
 	})
@@ -79,8 +82,8 @@ func (p *Playground) open(n *node) (*local.Proxy, error) {
 // link reads the requests of one connection to a member, with the fault of their direction. The member gets them at the
 // next Read, so a message is recorded before its answer.
 type link struct {
-	p *Playground
-	pair
+	p      *Playground
+	pair                   // from is empty until findCaller has ended; guarded by Playground.mu
 	ctx    context.Context // of the connection
 	caller net.Conn
 	target io.Writer
@@ -93,9 +96,6 @@ func (l *link) Read(b []byte) (int, error) {
 	}
 	n, err := l.caller.Read(b)
 	l.unsent = append(l.unsent[:0], b[:n]...)
-	if l.from == "" && n > 0 {
-		l.from = l.p.callerOf(l.caller)
-	}
 	for l.fault() == cut && l.ctx.Err() == nil {
 		retry.Sleep(l.ctx, pollInterval)
 	}
@@ -109,32 +109,63 @@ func (l *link) Read(b []byte) (int, error) {
 	return n, l.ctx.Err()
 }
 
+// fault returns the fault of the connection. One whose caller is not known yet counts as cut if it may be so.
 func (l *link) fault() fault {
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
-	return l.p.faults[l.pair]
+	if l.from != "" {
+		return l.p.faults[l.pair]
+	}
+
+	for direction, f := range l.p.faults {
+		if direction.to == l.to && f == cut {
+			return cut
+		}
+	}
+	return intact
+}
+
+// findCaller sets from. That takes seconds on a busy machine. If the messages waited for it, the members would give up
+// and connect again, and never elect a leader.
+func (l *link) findCaller() {
+	for ; l.ctx.Err() == nil; retry.Sleep(l.ctx, time.Second) {
+		if from := l.p.callerOf(l.caller); from != "" {
+			l.p.locked(func() { l.from = from })
+			return
+		}
+	}
 }
 
 // callerOf returns the name of the member that has opened a connection, or "". The kernel lists sockets by inode, and the
 // open files of a process name the inodes; see proc(5).
 func (p *Playground) callerOf(conn net.Conn) string {
-	isAt := func(field string, a net.Addr) bool {
-		return strings.HasSuffix(field, fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port))
-	}
 	sockets, _ := os.ReadFile("/proc/net/tcp") // only Linux has it
-	const local, remote, inode = 1, 2, 9       // its columns
-	socket := ""
-	for line := range strings.Lines(string(sockets)) {
-		if f := strings.Fields(line); len(f) > inode && isAt(f[local], conn.RemoteAddr()) && isAt(f[remote], conn.LocalAddr()) && f[inode] != "0" {
-			socket = "socket:[" + f[inode] + "]"
-		}
-	}
+	socket := findSocket(string(sockets), conn.RemoteAddr().(*net.TCPAddr).Port, conn.LocalAddr().(*net.TCPAddr).Port)
+
 	for _, m := range p.currentView() {
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.PID)) // the pattern is well formed
 		for _, file := range files {
 			if target, err := os.Readlink(file); err == nil && target == socket {
 				return m.Name
 			}
+		}
+	}
+	return ""
+}
+
+// findSocket returns the name of the socket with these ports in the table of /proc/net/tcp, or "".
+func findSocket(table string, localPort, remotePort int) string {
+	const localColumn, remoteColumn, inodeColumn = 1, 2, 9
+	local, remote := fmt.Sprintf(":%04X", localPort), fmt.Sprintf(":%04X", remotePort)
+
+	for line := range strings.Lines(table) {
+		if !strings.Contains(line, local) {
+			continue // much cheaper than splitting each of many thousand lines
+		}
+		f := strings.Fields(line)
+		isOpen := len(f) > inodeColumn && f[inodeColumn] != "0"
+		if isOpen && strings.HasSuffix(f[localColumn], local) && strings.HasSuffix(f[remoteColumn], remote) {
+			return "socket:[" + f[inodeColumn] + "]"
 		}
 	}
 	return ""

@@ -24,3 +24,13 @@ func TestLinkForwardsAfterTheTap(t *testing.T) {
 		t.Errorf("at the end (%v), the member has %q, counted as %v", err, &member, p.sent)
 	}
 }
+
+// TestUnknownCaller checks that a connection waits for the name of its caller only if a cut may apply to it.
+func TestUnknownCaller(t *testing.T) {
+	p := &Playground{faults: map[pair]fault{{"n1", "n2"}: cut}}
+	for direction, want := range map[pair]fault{{"", "n2"}: cut, {"", "n3"}: intact, {"n3", "n2"}: intact} {
+		if got := (&link{p: p, pair: direction}).fault(); got != want {
+			t.Errorf("the fault of %+v is %q, want %q", direction, got, want)
+		}
+	}
+}
