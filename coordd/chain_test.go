@@ -105,10 +105,17 @@ func TestSoundMembersAgree(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t)
 	servers := c.servers[:]
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
 	client := connectTo(t, servers[0])
+
+	// Each step has its own limit. On a busy machine and under the race detector, all together take more than a minute.
+	nextStep := func() context.Context {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		t.Cleanup(cancel)
+		return ctx
+	}
+
 	for i := range 100 {
+		ctx := nextStep()
 		lease, err := client.Grant(ctx, 60)
 		if err != nil {
 			t.Fatal(err)
@@ -131,6 +138,7 @@ func TestSoundMembersAgree(t *testing.T) {
 	}
 	c.stop(2)
 	c.start(t, 2)
+	ctx := nextStep()
 	if _, err := client.Put(ctx, "last", ""); err != nil {
 		t.Fatal(err)
 	}
