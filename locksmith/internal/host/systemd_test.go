@@ -47,13 +47,12 @@ func (f *fakeSystemd) set(change func()) {
 func startSystemd(t *testing.T) *fakeSystemd {
 	t.Helper()
 	f := &fakeSystemd{units: map[string]map[string]any{}, state: "running"}
-	f.conn = bustest.Start(t).Serve("org.freedesktop.systemd1", systemdPath, "org.freedesktop.systemd1.Manager", f)
+	bus := bustest.Start(t)
+	f.conn = bus.Serve("org.freedesktop.systemd1", systemdPath, "org.freedesktop.systemd1.Manager", f)
 	if err := f.conn.Export(fakeProperties{f}, systemdPath, "org.freedesktop.DBus.Properties"); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.conn.ExportSubtree(fakeUnits{f}, systemdPath+"/unit", "org.freedesktop.DBus.Properties"); err != nil {
-		t.Fatal(err)
-	}
+	bus.ServeProperties(f.conn, systemdPath+"/unit", fakeUnits{f})
 	return f
 }
 

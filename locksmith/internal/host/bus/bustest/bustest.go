@@ -121,6 +121,15 @@ func (b *Bus) Serve(name string, path dbus.ObjectPath, iface string, v any) *dbu
 	return conn
 }
 
+// ServeProperties lets v answer for the properties of all objects at and below a path.
+func (b *Bus) ServeProperties(conn *dbus.Conn, path dbus.ObjectPath, v any) {
+	b.t.Helper()
+	b.check(conn.ExportSubtree(v, path, "org.freedesktop.DBus.Properties"))
+
+	// The library looks up a subtree without the lock of its export. A round trip orders the export before all later calls.
+	b.check(conn.BusObject().Call("org.freedesktop.DBus.GetId", 0).Err)
+}
+
 func (b *Bus) check(err error) {
 	b.t.Helper()
 	if err != nil {

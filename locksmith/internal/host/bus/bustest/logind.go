@@ -78,7 +78,7 @@ func (b *Bus) StartLogind() *Logind {
 // Run connects logind to the bus, again after the bus was stopped and started.
 func (l *Logind) Run() {
 	l.conn = l.Bus.Serve("org.freedesktop.login1", path, manager, service{l})
-	l.Bus.check(l.conn.ExportSubtree(service{l}, path, "org.freedesktop.DBus.Properties"))
+	l.Bus.ServeProperties(l.conn, path, service{l})
 }
 
 // End disconnects logind from the bus, like a crash. Run starts it again.

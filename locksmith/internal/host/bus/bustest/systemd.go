@@ -27,7 +27,7 @@ func (b *Bus) StartSystemd(unit string, onRestart func(), oneshots ...Oneshot) {
 	}
 	b.t.Cleanup(s.end)
 	conn := b.Serve("org.freedesktop.systemd1", systemdPath, "org.freedesktop.systemd1.Manager", s)
-	b.check(conn.ExportSubtree(s, systemdPath, "org.freedesktop.DBus.Properties"))
+	b.ServeProperties(conn, systemdPath, s)
 }
 
 // systemd has the methods of the service manager's interfaces.
