@@ -110,6 +110,8 @@ func (p *Playground) updateEndpoints(all view) {
 		}
 	}
 	if len(answer) > 0 && !slices.Equal(answer, p.client.Endpoints()) {
+		// The first call of etcd's client reads the endpoints without a lock. Connect does that now, or waits for it.
+		p.client.ActiveConnection().Connect()
 		p.client.SetEndpoints(answer...)
 	}
 }
