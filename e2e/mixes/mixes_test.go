@@ -134,11 +134,12 @@ func (r row) expect() map[int]string {
 		}
 	}
 
-	// Machines with history keep serving if they have a majority. Two stale ones may outvote a current one.
+	// Machines with history keep serving if they have a majority. But two stale ones may commit entries before a current one runs.
+	// Raft cannot reconcile those with the committed entries of the current one, so then nobody need serve.
 	hasMajority := r.count(stale, current) >= 2 || r.origin == unjoined
 	if hasMajority && r.count(stale) < 2 {
 		serve("new", current)
-	} else if hasMajority {
+	} else if hasMajority && r.count(current) == 0 {
 		serve("old", stale)
 	}
 
@@ -338,6 +339,20 @@ func reportsOtherCluster(t *testing.T, m *cluster.Member) bool {
 	status := harness.Command(t, harness.Coordctl, "--endpoints", m.ClientURL, "status", "members", "-w", "json", "--command-timeout", "8s")
 	out, err := status.Output()
 	return err != nil && strings.Contains(string(out), `"other_cluster"`)
+}
+
+// TestStaleMembersCatchUpOneByOne checks that no write is lost if two stale members never have a majority of their own.
+func TestStaleMembersCatchUpOneByOne(t *testing.T) {
+	t.Parallel()
+	c := prepare(t, row{origin: listed, data: [3]data{current, stale, stale}})
+	testenv.Must(t, c.Members[0].Start())
+
+	for _, m := range c.Members[1:] {
+		harness.StartReady(t, m)
+		client := harness.NewClient(t, m.ClientURL)
+		harness.WantKeys(t, client, "new", 1)
+		harness.Put(t, client, "served", "")
+	}
 }
 
 // TestLargerClusterReportsTheOtherOne lists five members for a cluster of two, and starts the new ones while the old ones are down.
