@@ -134,12 +134,11 @@ func (r row) expect() map[int]string {
 		}
 	}
 
-	// Machines with history keep serving if they have a majority. But two stale ones may commit entries before a current one runs.
-	// Raft cannot reconcile those with the committed entries of the current one, so then nobody need serve.
+	// Machines with history keep serving if they have a majority. Two stale ones may outvote a current one.
 	hasMajority := r.count(stale, current) >= 2 || r.origin == unjoined
 	if hasMajority && r.count(stale) < 2 {
 		serve("new", current)
-	} else if hasMajority && r.count(current) == 0 {
+	} else if hasMajority {
 		serve("old", stale)
 	}
 
