@@ -74,7 +74,7 @@ func (a *Actions) noLongerWaiting(ctx context.Context) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{"these machines need a reboot or an update, and no longer wait for a rollout: " + line.Few(names, ", ", maxNames)}
+	return []string{"these machines no longer wait for a rollout: " + line.Few(names, ", ", maxNames)}
 }
 
 // addEarlierAgents adds remarks on the agents that ignore the schedule, or unhealthy machines.
