@@ -334,7 +334,7 @@ func WantStatus(t *testing.T, what string, got, want error) {
 }
 
 // Eventually waits until done returns true. It fails if ctx ends first.
-func Eventually(ctx context.Context, t *testing.T, done func() bool) {
+func Eventually(ctx context.Context, t testing.TB, done func() bool) {
 	t.Helper()
 	for !done() {
 		if ctx.Err() != nil {

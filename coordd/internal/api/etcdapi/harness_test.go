@@ -23,6 +23,9 @@ var StartMember func(t testing.TB, others []uint64, change func(*rpc.Config)) (*
 func newHarness(t testing.TB, change func(*rpc.Config), others ...uint64) *harness {
 	t.Helper()
 	s, etcd, serve := StartMember(t, others, change)
+	if len(others) == 0 { // a new leader takes over the leases in the background, and tests call LeaderLeases without a retry
+		apitest.Eventually(t.Context(), t, func() bool { return s.Store.Leases().Term() == s.Node.Status().Term })
+	}
 	return &harness{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s, etcd: etcd}
 }
 
