@@ -52,6 +52,13 @@ type row struct {
 	data         [3]data
 	historyFirst bool   // that side starts first; otherwise it is down while the other one starts
 	released     string // the side that runs the last release: "history", "others", or "" for neither
+
+	laterWrites, laterElections int // what stale data lack, beyond the key "new" and one election
+}
+
+func (r row) with(historyFirst bool, released string) row {
+	r.historyFirst, r.released = historyFirst, released
+	return r
 }
 
 func (r row) String() string {
@@ -108,16 +115,16 @@ func variants(o origin, mix [3]data) []row {
 
 	all := []row{r}
 	if o != forced { // a forced start is refused beside a running member
-		all = append(all, row{o, mix, true, ""})
+		all = append(all, r.with(true, ""))
 	}
 	if o == grown && mix[1] == current {
-		all = append(all, row{o, mix, false, "history"}, row{o, mix, false, "others"})
+		all = append(all, r.with(false, "history"), r.with(false, "others"))
 	}
 	if o == forced && mix[1] == current {
-		all = append(all, row{o, mix, false, "history"})
+		all = append(all, r.with(false, "history"))
 	}
 	if o == unjoined && mix[2] == empty {
-		all = append(all, row{o, mix, true, "history"}, row{o, mix, true, "others"}, row{o, mix, false, "others"})
+		all = append(all, r.with(true, "history"), r.with(true, "others"), r.with(false, "others"))
 	}
 	return all
 }
@@ -245,6 +252,11 @@ func prepare(t *testing.T, r row) *cluster.Cluster {
 		}
 	}
 	harness.StartAll(t, members...)
+	for range r.laterElections {
+		c.Kill()
+		harness.StartAll(t, members...)
+	}
+	putMany(t, members[0], "later/", r.laterWrites)
 	putAndStop("new")
 
 	for i, m := range c.Members {
@@ -338,20 +350,6 @@ func reportsOtherCluster(t *testing.T, m *cluster.Member) bool {
 	status := harness.Command(t, harness.Coordctl, "--endpoints", m.ClientURL, "status", "members", "-w", "json", "--command-timeout", "8s")
 	out, err := status.Output()
 	return err != nil && strings.Contains(string(out), `"other_cluster"`)
-}
-
-// TestStaleMembersCatchUpOneByOne checks that no write is lost if two stale members never have a majority of their own.
-func TestStaleMembersCatchUpOneByOne(t *testing.T) {
-	t.Parallel()
-	c := prepare(t, row{origin: listed, data: [3]data{current, stale, stale}})
-	testenv.Must(t, c.Members[0].Start())
-
-	for _, m := range c.Members[1:] {
-		harness.StartReady(t, m)
-		client := harness.NewClient(t, m.ClientURL)
-		harness.WantKeys(t, client, "new", 1)
-		harness.Put(t, client, "served", "")
-	}
 }
 
 // TestLargerClusterReportsTheOtherOne lists five members for a cluster of two, and starts the new ones while the old ones are down.

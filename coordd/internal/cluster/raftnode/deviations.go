@@ -9,10 +9,14 @@ import (
 )
 
 // These are the rules that this package adds to go.etcd.io/raft. Each one has the history that needs it or
-// what it saves, the reason why it is safe, and the test that fails without it.
+// what it saves, the reason why it is safe, and the test that fails without it. One more is in conflicts.go.
 
 // admit applies the rules to a message from another member. It returns false if raft must not get the message.
 func (n *Node) admit(m *raftpb.Message) (ok bool, err error) {
+	if n.hasOtherHistory(m) {
+		return false, nil
+	}
+
 	n.leaderTracker.recordContact(m)
 	n.responses.heard(m)
 	n.informCandidate(m)

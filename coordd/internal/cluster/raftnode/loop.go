@@ -133,6 +133,7 @@ func (n *Node) handleReady(rd raft.Ready) {
 				n.noteVoters(snapshot.GetConfState())
 				n.proposals.abandon(math.MaxUint64) // this store may contain them, so no entry would bring their outcome
 			}
+			n.conflicts.noteAppend(m)
 			m.Responses = slices.DeleteFunc(m.Responses, n.repeatsAnswer)
 			if len(m.Responses) == 0 { // only a new commit index: it goes with the next write
 				n.appends.add(m)
@@ -142,7 +143,7 @@ func (n *Node) handleReady(rd raft.Ready) {
 		case raft.LocalApplyThread:
 			n.applies.enqueue(m)
 		default:
-			if n.withholds(m) {
+			if n.withholds(m) || n.conflicts.ignored[m.GetTo()] {
 				continue
 			}
 			if m.GetType() == raftpb.MsgHeartbeat && n.metrics.heartbeats[m.GetTo()].IsZero() { // else an earlier one is unanswered

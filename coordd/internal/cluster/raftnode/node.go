@@ -145,6 +145,7 @@ type Node struct {
 	leaderTracker leaderTracker // owned by loop
 	responses     responses     // owned by loop
 	lastAnswer    appendAnswer  // owned by loop
+	conflicts     conflicts     // owned by loop
 
 	probes []chan struct{} // waiting Alive calls, in order; owned by loop
 
@@ -247,6 +248,7 @@ func newNode(cfg Config) (*Node, error) {
 		appends:   newQueue(),
 		applies:   newQueue(),
 		applier:   applier{term: appliedTerm},
+		conflicts: conflicts{ignored: map[uint64]bool{}},
 		wake:      make(chan struct{}, 1),
 		flushNow:  make(chan struct{}, 1),
 		removals:  make(chan struct{}, 1),
@@ -312,8 +314,9 @@ func (n *Node) stepSnapshot(m *raftpb.Message) (wanted <-chan bool) {
 	meta.ConfState = n.cfg.raftState(meta.GetConfState())
 	n.do(func() {
 		n.renewTerm(m)
-		// Step fails only for messages that are out of date.
-		_ = n.raw.Step(m)
+		if !n.hasOtherHistory(m) {
+			_ = n.raw.Step(m) // Step fails only for messages that are out of date
+		}
 		n.handleReadies()
 		index := meta.GetIndex()
 		// Raft may have accepted this snapshot in an earlier call.
