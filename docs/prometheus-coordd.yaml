@@ -201,7 +201,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: The members do not have the same data
-          action: coordctl alarm list names the member. If it was restored beside empty members, keep its data and restore the others. Otherwise rebuild it with --rebuild-from-peers.
+          action: coordctl alarm list names the member. If the others started without data or from older copies of their disks, keep its data and restore the others. Otherwise rebuild it with --rebuild-from-peers.
       - alert: CoorddMembersNotCompared
         expr: etcd_server_proposals_applied_total - coordd_chain_agreed_index > 100000 and etcd_server_is_leader == 1
         for: 10m

@@ -15,11 +15,15 @@ import (
 
 const rebuildPage = "docs/guides/rebuild-member.md"
 
-// keepRestored begins each remedy that would give up the data of a member. Members that start empty beside a restored one are the
-// majority, so the alarm names the only member that has the data.
+// olderCopiesPage says what to do if the histories of the members conflict.
+const olderCopiesPage = rebuildPage + "#members-have-started-from-older-copies"
+
+// keepRestored begins each remedy that would give up the data of a member. Members that start empty beside a restored one, or from
+// older copies beside a current one, are the majority, so the alarm names the only member that has the data.
 func keepRestored(member string) string {
 	return "If " + member + " was restored, keep its data and restore the others. That applies only if they started without data: " +
-		"stop all members, and restore each one from the backup, as in docs/guides/restore.md#restore-with-etcds-flags. "
+		"stop all members, and restore each one from the backup, as in docs/guides/restore.md#restore-with-etcds-flags. " +
+		"If the others have started from older copies of their disks, keep its data too, and see " + olderCopiesPage + ". "
 }
 
 func (v memberView) addSecondClusters(found *findings) {

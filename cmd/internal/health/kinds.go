@@ -156,7 +156,7 @@ func memberKinds() []Kind {
 			[]string{"CoorddMembersDisconnected"},
 		}, {
 			MemberCutOff, Members, Warning, "A member answers, but does not follow the leader.",
-			"Check the network between it and the leader, in both directions.", nil,
+			"Check the network between it and the leader, in both directions. If a member logs that histories conflict, see " + olderCopiesPage + ".", nil,
 		}, {
 			MemberBehind, Members, Warning, "A member is more than 5,000 log entries behind.",
 			"Wait if it has just started. Otherwise look for a slow disk, too little CPU or huge transactions.", []string{"CoorddApplyBehind"},

@@ -29,7 +29,7 @@ func (r *Replica) completeRebuild(ctx context.Context) {
 	if under == nil {
 		if r.damaged(r.MemberID) {
 			r.Logger.Warn("the alarm CORRUPT is raised for this member: its store differs from the others', and it serves no clients. " +
-				"If it was restored and they started without data, keep its data and restore the others. Otherwise add " + damage.RebuildFlag + " to its flags for one start")
+				damage.KeepIfOthersLostData + " Otherwise add " + damage.RebuildFlag + " to its flags for one start")
 		}
 		return
 	}

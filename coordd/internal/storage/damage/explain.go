@@ -51,6 +51,10 @@ func (r *Report) Meaning() string {
 	return "All is whole"
 }
 
+// KeepIfOthersLostData begins the advice for a member with the alarm CORRUPT, which only says that the member is in the minority.
+const KeepIfOthersLostData = "If the others started without data or from older copies of their disks, " +
+	"keep the data of this member and restore the others: see docs/guides/rebuild-member.md#the-alarm-corrupt."
+
 // Remedy says what to do.
 func (r *Report) Remedy() string {
 	switch v := r.Diagnosis(); {
@@ -61,8 +65,8 @@ func (r *Report) Remedy() string {
 	case r.Contents != nil && len(r.Contents.Members) == 1:
 		return fmt.Sprintf("There is no other member: restore a backup with 'coordctl snapshot restore'; or, without what only the log had, 'coordctl snapshot restore %s --skip-hash-check'", r.Store.File)
 	case v == Differs:
-		return fmt.Sprintf("If this member was restored and the others started without data, keep its data and restore the others. "+
-			"Otherwise start coordd once with %s beside its flags: it gets the store from another member, and keeps its own beside it", RebuildFlag)
+		return fmt.Sprintf(KeepIfOthersLostData+
+			" Otherwise start coordd once with %s beside its flags: it gets the store from another member, and keeps its own beside it", RebuildFlag)
 	case v == LogLost:
 		return fmt.Sprintf("Start coordd once with %s beside its flags: it comes back as a new member with what the others have, and keeps what is damaged beside it. Without other members, restore a backup with 'coordctl snapshot restore'", RebuildFlag)
 	}
