@@ -21,7 +21,7 @@ const olderCopiesPage = rebuildPage + "#members-have-started-from-older-copies"
 // keepRestored begins each remedy that would give up the data of a member. Members that start empty beside a restored one, or from
 // older copies beside a current one, are the majority, so the alarm names the only member that has the data.
 func keepRestored(member string) string {
-	return "If the others have started from older copies of their disks, do not rebuild " + member + ", and see " + olderCopiesPage + ". " +
+	return "If the others started from older disk copies, stop " + member + " and see " + olderCopiesPage + ". " +
 		"If " + member + " was restored, keep its data and restore the others. That applies only if they started without data: " +
 		"stop all members, and restore each one from the backup, as in docs/guides/restore.md#restore-with-etcds-flags. "
 }
