@@ -101,19 +101,28 @@ func newClient(endpoints ...string) (*clientv3.Client, error) {
 	return c, nil
 }
 
-// updateEndpoints directs the playground's own client to the members that respond.
+// updateEndpoints directs the playground's own client to the voters that have a leader. Without any, it takes those that respond.
 func (p *Playground) updateEndpoints(all view) {
-	var answer []string
-	for _, one := range all {
-		if one.Role != down && one.Role != silent && one.Role != learner { // a learner refuses most calls
-			answer = append(answer, one.URL)
-		}
+	answer := all.urlsOf(leader, follower)
+	if len(answer) == 0 {
+		answer = all.urlsOf(candidate, alone, observer) // a learner refuses most calls
 	}
+
 	if len(answer) > 0 && !slices.Equal(answer, p.client.Endpoints()) {
 		// The first call of etcd's client reads the endpoints without a lock. Connect does that now, or waits for it.
 		p.client.ActiveConnection().Connect()
 		p.client.SetEndpoints(answer...)
 	}
+}
+
+// urlsOf returns the client URLs of the members that have one of these roles.
+func (v view) urlsOf(roles ...role) (urls []string) {
+	for _, m := range v {
+		if slices.Contains(roles, m.Role) {
+			urls = append(urls, m.URL)
+		}
+	}
+	return urls
 }
 
 // start starts a member that is not running.
