@@ -137,7 +137,7 @@ func (s *narrator) tell(now view, gap int64) {
 		case m.Seat != old.Seat && m.Seat == spare && m.Role == down:
 			s.say(info, "The leader removes %s from the members. When that machine starts again, it is an observer.", m.Name)
 		case m.Seat != old.Seat && m.Seat == spare: // a process without --join records its removal, and refuses to start again
-			s.say(info, "The leader removes %s from the members. If it exits at that news, destroy its disk and start it as an observer.", m.Name)
+			s.say(info, "The leader removes %s from the members. If it exits at that news, start it with an empty disk, and it is an observer.", m.Name)
 		case m.Seat != old.Seat:
 			s.say(good, "%s votes now, and no operator did that. %s", m.Name, now.size())
 		case m.Role == candidate && old.Role != candidate:

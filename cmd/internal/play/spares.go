@@ -17,6 +17,8 @@ const (
 	// default of 30 minutes.
 	keepWaitSeconds = 5
 	planInterval    = 400 * time.Millisecond
+	// planTimeout is longer than the few seconds for which a member waits for the next plan after a change.
+	planTimeout = 6 * time.Second
 )
 
 // memberKind is what a machine is in the list of members.
@@ -61,6 +63,7 @@ func (p *Playground) enableAutopilot(ctx context.Context) error {
 	}
 	p.locked(func() { p.now.Plan = &PlanView{Voters: voters, Wait: keepWaitSeconds} })
 	p.record.addEvent(act, "You ran 'coordctl member keep --voters %d --wait %ds'. From now on, the cluster chooses its voters itself.", voters, keepWaitSeconds)
+	p.spawn(p.watchSeats)
 	p.spawn(p.watchPlan)
 	return nil
 }
@@ -72,13 +75,21 @@ func (p *Playground) hasAutopilot() bool {
 	return p.now.Plan != nil
 }
 
-// watchPlan asks who votes and what the leader does next, until the playground ends.
-func (p *Playground) watchPlan() {
+// watchSeats asks who votes, until the playground ends.
+func (p *Playground) watchSeats() {
 	for ; p.ctx.Err() == nil; retry.Sleep(p.ctx, planInterval) {
 		ctx, cancel := context.WithTimeout(p.ctx, 2*time.Second)
 		if list, err := p.client.MemberList(ctx); err == nil { // without a majority, no role changes
 			p.locked(func() { p.setKinds(list) })
 		}
+		cancel()
+	}
+}
+
+// watchPlan asks what the leader does next, until the playground ends.
+func (p *Playground) watchPlan() {
+	for ; p.ctx.Err() == nil; retry.Sleep(p.ctx, planInterval) {
+		ctx, cancel := context.WithTimeout(p.ctx, planTimeout)
 		answer, _ := coordv1.NewVotersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{}) // nil after an error
 		cancel()
 		p.mu.Lock()
