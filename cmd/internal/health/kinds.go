@@ -157,7 +157,7 @@ func memberKinds() []Kind {
 		}, {
 			MemberCutOff, Members, Warning, "A member answers, but does not follow the leader.",
 			"Check the network between it and the leader, in both directions. If that works, search the logs of all members for 'histories'. " +
-				"If one has that word, keep the data of this member, and see " + olderCopiesPage + ".", nil,
+				"If one has that word, stop this member, keep its data, and see " + olderCopiesPage + ".", nil,
 		}, {
 			MemberBehind, Members, Warning, "A member is more than 5,000 log entries behind.",
 			"Wait if it has just started. Otherwise look for a slow disk, too little CPU or huge transactions.", []string{"CoorddApplyBehind"},

@@ -13,6 +13,7 @@ import "go.etcd.io/raft/v3/raftpb"
 // the side with a majority elects a leader and serves. The other side has no leader, and keeps its data.
 //
 // Entries are told apart by index and term. If both histories have used the same term, only the comparison of the stores finds them.
+// A leader's store cannot be compared with a log at all, so a member that knows of two histories gives up its own store for nobody's.
 //
 // Safe: any message may be lost.
 //
@@ -31,7 +32,7 @@ func (c *conflicts) noteAppend(m *raftpb.Message) {
 	}
 }
 
-// hasOtherHistory reports whether this message or an earlier one shows that its sender has another history than this member.
+// hasOtherHistory reports whether this message or an earlier one is a reason to ignore its sender.
 func (n *Node) hasOtherHistory(m *raftpb.Message) bool {
 	if n.conflicts.ignored[m.GetFrom()] {
 		return true
@@ -47,7 +48,7 @@ func (n *Node) hasOtherHistory(m *raftpb.Message) bool {
 	return found
 }
 
-// findConflict returns the index of an entry that a follower has committed, and that a message shows its leader to lack.
+// findConflict returns the index of an entry that a follower has committed, and that its leader lacks or cannot show.
 func (n *Node) findConflict(m *raftpb.Message) (index uint64, found bool) {
 	if n.cfg.Observer { // its messages only bear the name of the leader, and its source has compared the stores
 		return 0, false
@@ -58,6 +59,8 @@ func (n *Node) findConflict(m *raftpb.Message) (index uint64, found bool) {
 	case raftpb.MsgAppResp:
 		isAccepted := status.IsLeader() && m.GetTerm() == status.Term && !m.GetReject()
 		return m.GetIndex(), isAccepted && m.GetIndex() > n.conflicts.lastIndex
+	case raftpb.MsgSnap:
+		return n.reported.Load(), len(n.conflicts.ignored) > 0
 	case raftpb.MsgApp:
 		if m.GetTerm() >= n.raw.BasicStatus().HardState.GetTerm() { // a former leader may lack what its successor has committed
 			return n.compareWithApplied(m)

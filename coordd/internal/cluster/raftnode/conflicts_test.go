@@ -90,17 +90,17 @@ func TestFollowerIgnoresLeaderWithAnotherHistory(t *testing.T) {
 				t.Errorf("the answers to a later heartbeat are %v", *w.out)
 			}
 
-			snapshot := &raftpb.SnapshotMetadata{Index: new(uint64(50)), Term: new(uint64(6)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}
+			if w.answers(2, 7, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum()}); w.Status().Leader != 2 {
+				t.Errorf("the member follows %d, want 2, which has shown no other history", w.Status().Leader)
+			}
+
+			snapshot := &raftpb.SnapshotMetadata{Index: new(uint64(50)), Term: new(uint64(7)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}
 			wanted := w.BeginSnapshot(&raftpb.Message{
-				Type: raftpb.MsgSnap.Enum(), From: new(uint64(3)), To: new(uint64(1)), Term: snapshot.Term, Snapshot: &raftpb.Snapshot{Metadata: snapshot},
+				Type: raftpb.MsgSnap.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: snapshot.Term, Snapshot: &raftpb.Snapshot{Metadata: snapshot},
 			})
 			w.Loop()
 			if got := <-wanted; got == test.conflicts {
-				t.Errorf("the member wants the store of that leader: %t", got)
-			}
-
-			if w.answers(2, 7, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum()}); w.Status().Leader != 2 {
-				t.Errorf("the member follows %d, want 2, whose history it has", w.Status().Leader)
+				t.Errorf("the member wants the store of the next leader: %t", got)
 			}
 		})
 	}
