@@ -67,7 +67,7 @@ var rafts = []mutant{
 		edit{"coordd/internal/api/etcdapi/lease.go", `s.Node.UntilChanged(ctx)`, `context.WithCancel(ctx)`}),
 	mutate("degraded/deaf-leader-keeps-sending", "a leader that cannot receive delays the election of its successor",
 		test{unitTest, "./coordd/internal/cluster/raftnode", "TestLeaderThatCannotReceiveIsReplacedAfterTwoElectionTimeouts"},
-		edit{"coordd/internal/cluster/raftnode/loop.go", `if n.withholds(m) {`, `if false {`}),
+		edit{"coordd/internal/cluster/raftnode/loop.go", `if n.withholds(m) ||`, `if false ||`}),
 	mutate("degraded/turn-awaited-without-leader", "a waiter at a member without a leader never learns of its turn",
 		test{unitTest, "./coordd/internal/api/rpc", "TestTurnIsNotAwaitedWithoutLeader"},
 		edit{"coordd/internal/api/coordapi/turns.go", `s.UntilStalled(ctx)`, `context.WithCancel(ctx)`}),
