@@ -5,15 +5,16 @@ import "go.etcd.io/raft/v3/raftpb"
 // # Members whose histories conflict ignore each other
 //
 // History: two of three members start from older copies of their disks, elect a leader and commit. The third has committed other
-// entries at these indexes. Raft relies on it that a leader has every committed entry, so a follower answers with its commit index
+// entries at these indexes. Raft assumes that a leader has every committed entry, so a follower answers with its commit index
 // and compares nothing below it. The leader then counts a follower that has none of its entries, or is rejected for ever while its
 // heartbeats prevent an election.
 //
 // Here a member that sees a leader without a committed entry of a follower ignores the other one of the two, until it restarts. So
-// the side with a majority elects a leader and serves. The other side has no leader, and keeps its data.
+// the side with a majority elects a leader and serves. The other side has no leader.
 //
 // Entries are told apart by index and term. If both histories have used the same term, only the comparison of the stores finds them.
-// A leader's store cannot be compared with a log at all, so a member that knows of two histories gives up its own store for nobody's.
+// A snapshot cannot be compared with a log, so a member that has seen a conflict accepts none. Any other member does, and so can lose
+// its history.
 //
 // Safe: any message may be lost.
 //
