@@ -53,16 +53,17 @@ modules:
 	@echo $(MODULES:%=./%)
 
 # The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
-RELEASED        ?= 8468b90f
+RELEASED        ?= bd9b51b6
 RELEASED_first  := ba73dfb
 RELEASED_second := 0dd63a7
 RELEASED_third  := 750879d
 RELEASED_fourth := 8266758
 RELEASED_fifth  := 2aab5fdc
+RELEASED_sixth  := 8468b90f
 
 released: bin/released/$(RELEASED) ## the programs and the Go API of the last release, with which tests compare (needs the git history)
 
-earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth fifth) ## the programs of all releases (needs the git history)
+earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth fifth sixth) ## the programs of all releases (needs the git history)
 
 bin/released/%/coordd: bin/released/$(RELEASED)
 	mkdir -p $(@D)/source

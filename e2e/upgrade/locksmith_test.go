@@ -36,6 +36,7 @@ func TestMixedGroupWithEarlierReleases(t *testing.T) {
 	t.Run("third", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.ThirdReleased)) })
 	t.Run("fourth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FourthReleased)) })
 	t.Run("fifth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FifthReleased)) })
+	t.Run("sixth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.SixthReleased)) })
 }
 
 func testMixedGroup(t *testing.T, release string) {

@@ -28,7 +28,7 @@ func TestRollingUpgrade(t *testing.T) {
 func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
 	testRollingUpgrade(t, map[string]string{
 		"first": harness.FirstReleased, "second": harness.SecondReleased, "third": harness.ThirdReleased, "fourth": harness.FourthReleased,
-		"fifth": harness.FifthReleased,
+		"fifth": harness.FifthReleased, "sixth": harness.SixthReleased,
 	})
 }
 
@@ -126,6 +126,7 @@ func TestFleetUpgradeFromEarlierReleases(t *testing.T) {
 	t.Run("third", func(t *testing.T) { testFleetUpgrade(t, harness.ThirdReleased) })
 	t.Run("fourth", func(t *testing.T) { testFleetUpgrade(t, harness.FourthReleased) })
 	t.Run("fifth", func(t *testing.T) { testFleetUpgrade(t, harness.FifthReleased) })
+	t.Run("sixth", func(t *testing.T) { testFleetUpgrade(t, harness.SixthReleased) })
 }
 
 func testFleetUpgrade(t *testing.T, release string) {

@@ -30,6 +30,7 @@ const (
 	ThirdReleased  = "bin/released/third/coordd"  // the last without the reserve, the retention and the secret
 	FourthReleased = "bin/released/fourth/coordd" // the last without updates, and without reports of disks
 	FifthReleased  = "bin/released/fifth/coordd"  // the last that takes a slot for a relapse
+	SixthReleased  = "bin/released/sixth/coordd"
 	Etcd           = testenv.Etcd
 	Etcdctl        = testenv.Etcdctl
 	Etcdutl        = testenv.Etcdutl
