@@ -168,8 +168,8 @@ const maxRacePause = time.Second
 // giveWay pauses a try that keeps losing races, for a random time whose bound doubles with each loss. Otherwise each of n racers
 // would send n requests. It reports false if ctx ends first.
 func (p *grantRequest) giveWay(ctx context.Context, losses int, roundTrip time.Duration) bool {
-	if p.waiting.onLoss != nil {
-		p.waiting.onLoss()
+	if p.call != nil {
+		p.call.onLoss()
 	}
 
 	const maxDoublings = 10

@@ -30,7 +30,9 @@ func (s *Session) holder(reason string) Holder {
 // holder returns the Holder of an acquisition that begins now.
 func (o *object) holder() Holder {
 	who := o.session.holder(o.reason)
-	who.Identity = cmp.Or(o.identity, who.Identity)
+	if o.call != nil {
+		who.Identity = cmp.Or(o.call.identity, who.Identity)
+	}
 	return who
 }
 

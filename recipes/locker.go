@@ -51,9 +51,9 @@ func (l Locker) WithLock(
 func (l Locker) WithSemaphore(
 	ctx context.Context, client *clientv3.Client, name string, limit int64, f func(context.Context, fence.Token) error,
 ) error {
-	acquire := func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error) {
+	acquire := func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
 		semaphore := NewSemaphore(s, name, &SemaphoreOptions{Limit: limit, Reason: l.Reason})
-		semaphore.callOptions = o
+		semaphore.call = o
 		return semaphore.acquire(ctx, 1, onlyIfFree)
 	}
 	return l.holdOnce(ctx, client, target{semaphoreKind, name}, acquire, passToken(f))
@@ -64,7 +64,7 @@ func (l Locker) Lead(
 	ctx context.Context, client *clientv3.Client, name, value string, f func(context.Context, fence.Token) error,
 ) error {
 	election := target{electionKind, name}
-	campaign := func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error) {
+	campaign := func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
 		enclosing, err := s.nestedOn(ctx, election.isHeldBy)
 		if err != nil {
 			return nil, err
@@ -73,7 +73,7 @@ func (l Locker) Lead(
 			return nil, ErrAlreadyHeld
 		}
 		e := NewElection(s, name, &ElectionOptions{Reason: l.Reason})
-		e.callOptions = o
+		e.call = o
 		if err := e.checkCandidate(value); err != nil {
 			return nil, err
 		}
@@ -104,14 +104,14 @@ func (l Locker) RunOnce(
 }
 
 // acquirer waits for a hold. With onlyIfFree it returns ErrLocked instead of waiting.
-type acquirer func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error)
+type acquirer func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error)
 
 // lockAcquirer acquires a lock in the same layouts as coordctl and the other libraries.
 func (l Locker) lockAcquirer(name string) acquirer {
-	return func(ctx context.Context, s *Session, o callOptions, onlyIfFree bool) (*Hold, error) {
+	return func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
 		return InPermittedLayout(func(layout Layout) (*Hold, error) {
 			mutex := NewMutex(s, name, layout.Mutex(MutexOptions{Reason: l.Reason}))
-			mutex.callOptions = o
+			mutex.call = o
 			return mutex.acquire(ctx, fence.Exclusive, onlyIfFree)
 		}, LayoutOwn)
 	}

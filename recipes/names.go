@@ -49,10 +49,10 @@ type object struct {
 	limit   int64 // that the caller expects of a semaphore, or 0
 	err     error // invalid name or options; every call returns it
 
-	callOptions
+	call *callOptions // nil except in a call of a Locker; a pointer keeps the recipes comparable
 }
 
-// callOptions are what differs between the calls of a Locker that share a session. They are zero for other objects.
+// callOptions are what differs between the calls of a Locker that share a session.
 type callOptions struct {
 	identity string // replaces that of the session, unless it is ""
 	onWait   func() // is called when the store has said that the acquisition must wait

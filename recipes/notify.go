@@ -51,8 +51,8 @@ func (o *object) notify(state State, after time.Duration, err error) {
 
 func (w *waiter) notifyWaiting() {
 	w.waits = true
-	if w.onWait != nil {
-		w.onWait()
+	if w.call != nil {
+		w.call.onWait()
 	}
 	w.notify(Waiting, 0, nil)
 }

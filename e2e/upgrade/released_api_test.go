@@ -15,7 +15,6 @@ import (
 
 // harmless matches what apidiff reports although it breaks no program.
 var harmless = regexp.MustCompile(strings.Join([]string{
-	`old is comparable, new is not`,      // a struct of options gets a func field; programs do not compare options
 	`^kvcore\.Format: value changed`,     // it counts the formats
 	`^proto/\w+\.\w+Client\.\w+: added$`, // a service gets a method; only generated code implements its client
 
