@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/recipes/retry"
 )
 
 // The first entry in a lock's queue owns the lock, and nothing more is written. Other recipes need a decision: how much
@@ -153,28 +150,16 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 		case err != nil || p.granted():
 			return err
 		case onlyIfFree && losses >= maxLosses:
-			if !p.giveWay(ctx, losses, time.Since(sent)) {
+			if p.call != nil {
+				p.call.onLoss()
+			}
+			if !giveWay(ctx, losses, time.Since(sent)) {
 				return context.Cause(ctx)
 			}
 			read = nil
 		}
 	}
 	return ErrLocked
-}
-
-// maxRacePause is well below tryTimeout, so that a pause is not taken for a silent store.
-const maxRacePause = time.Second
-
-// giveWay pauses a try that keeps losing races, for a random time whose bound doubles with each loss. Otherwise each of n racers
-// would send n requests. It reports false if ctx ends first.
-func (p *grantRequest) giveWay(ctx context.Context, losses int, roundTrip time.Duration) bool {
-	if p.call != nil {
-		p.call.onLoss()
-	}
-
-	const maxDoublings = 10
-	bound := max(roundTrip, time.Millisecond) << min(losses, maxDoublings)
-	return retry.Sleep(ctx, rand.N(min(bound, maxRacePause)))
 }
 
 func (p *grantRequest) granted() bool { return p.holding.revision != 0 }

@@ -6,17 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
-	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
 )
@@ -99,114 +96,6 @@ const (
 
 // ErrNotQueue means that the path of a queue is in use for something else.
 var ErrNotQueue = errors.New("recipes: not a queue")
-
-// ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
-// compacted its history since. If the item was put, a consumer has finished with it.
-var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
-
-// Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. It
-// retries transient failures until ctx ends, and puts the item only once. After ErrInDoubt, and when ctx ends, the item
-// may have been put.
-func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {
-	if err := q.session.checkValue(string(value)); err != nil {
-		return "", err
-	}
-	attempt := newAttemptID()
-	var ambiguous *appendTxn // a transaction of unknown outcome that may have put item, or nil
-	try := func(ctx context.Context) error {
-		for {
-			next, err := q.nextItem(ctx, attempt, string(value))
-			if err != nil {
-				return err
-			}
-			if ambiguous != nil && ambiguous.last != next.last {
-				if put, err := q.wasPut(ctx, ambiguous, next.last); put || err != nil {
-					return err
-				}
-				ambiguous = nil
-			}
-			item = next.item
-			resp, err := next.commit(ctx, q.session.client)
-			if err != nil && storeerr.MayHaveApplied(err) {
-				ambiguous = next
-			}
-			if err != nil || resp.Succeeded {
-				return err
-			}
-		}
-	}
-	if err := q.do(ctx, "put in", func(ctx context.Context) error { return q.session.retry(ctx, try) }); err != nil {
-		return "", err
-	}
-	return item, nil
-}
-
-// wasPut finds out whether an ambiguous item was put. lastKey has changed since, at the latest with the revision
-// changed. So some item got its number, and the name tells whether it is this one. If a consumer has removed it, the
-// history still has it.
-func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, error) {
-	number, _, _ := strings.Cut(a.item, "-")
-	named := func(revision int64) (*clientv3.GetResponse, error) {
-		return q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
-	}
-	resp, err := named(0)
-	if err == nil && len(resp.Kvs) == 0 {
-		if changed, err = q.firstChange(ctx, a, changed); err == nil {
-			resp, err = named(changed)
-		}
-	}
-	switch {
-	case storeerr.Is(err, rpctypes.ErrCompacted), err == nil && len(resp.Kvs) == 0:
-		return false, ErrInDoubt
-	case err != nil:
-		return false, err
-	}
-	return string(resp.Kvs[0].Key) == q.path+itemsDir+a.item, nil
-}
-
-// firstChange returns the first revision that has changed lastKey since a was read. It is changed at the latest.
-func (q *Queue) firstChange(ctx context.Context, a *appendTxn, changed int64) (int64, error) {
-	for unchanged := a.read; changed-unchanged > 1; {
-		middle := unchanged + (changed-unchanged)/2
-		resp, err := q.session.hedgedGet(ctx, q.path+lastKey, clientv3.WithRev(middle))
-		if err != nil {
-			return 0, err
-		}
-		if len(resp.Kvs) > 0 && resp.Kvs[0].ModRevision > a.read {
-			changed = resp.Kvs[0].ModRevision
-		} else {
-			unchanged = middle
-		}
-	}
-	return changed, nil
-}
-
-// appendTxn is a transaction that puts an item at the end of a queue, unless another one comes first.
-type appendTxn struct {
-	transaction
-	item string
-	last int64 // the mod revision of lastKey that it compares
-	read int64 // the revision at which lastKey had that
-}
-
-// nextItem reads the number of the youngest item, and returns how to put the next one.
-func (q *Queue) nextItem(ctx context.Context, name, value string) (*appendTxn, error) {
-	resp, err := q.session.hedgedGet(ctx, q.path+lastKey)
-	if err != nil {
-		return nil, err
-	}
-	a, number := &appendTxn{read: resp.Header.Revision}, uint64(0)
-	for _, kv := range resp.Kvs {
-		if number, err = strconv.ParseUint(string(kv.Value), 10, 63); err != nil {
-			return nil, fmt.Errorf("%w: %s is %q", ErrNotQueue, kv.Key, kv.Value)
-		}
-		a.last = kv.ModRevision
-	}
-	a.item = fmt.Sprintf("%020d-%s", number+1, name)
-	a.when = []clientv3.Cmp{modifiedAt(q.path+lastKey, a.last)}
-	a.then = []clientv3.Op{clientv3.OpPut(q.path+lastKey, strconv.FormatUint(number+1, 10)), clientv3.OpPut(q.path+itemsDir+a.item, value)}
-	return a, nil
-}
 
 // Len counts the items that are not acknowledged.
 func (q *Queue) Len(ctx context.Context) (items int64, err error) {

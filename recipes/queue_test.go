@@ -183,7 +183,7 @@ func TestPutFindsOutAfterItsItemIsGone(t *testing.T) {
 	for _, applied := range []bool{true, false} {
 		var faults faults
 		f := newFixture(t, faults.option())
-		q := f.workQueue(f.session)
+		q, ofOthers := f.workQueue(f.session), f.workQueue(openSession(t, dial(t, f.client.Endpoints()[0]), 60))
 		faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
 			if !strings.Contains(req.String(), "in doubt") {
 				return send(ctx)
@@ -193,7 +193,7 @@ func TestPutFindsOutAfterItsItemIsGone(t *testing.T) {
 				f.ack(f.claim(q))
 			}
 			for range 3 {
-				f.put(q, "other")
+				f.put(ofOthers, "other")
 				f.ack(f.claim(q))
 			}
 			return lostReply()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,6 +48,17 @@ func nextBackoff(last time.Duration, failed error) time.Duration {
 		least = minElectionBackoff
 	}
 	return min(max(2*last, least), maxBackoff)
+}
+
+// maxRacePause is well below tryTimeout, so that a pause is not taken for a silent store.
+const maxRacePause = time.Second
+
+// giveWay pauses a caller that keeps losing races, for a random time whose bound doubles with each loss. Otherwise each of n
+// racers would send n requests. It reports false if ctx ends first.
+func giveWay(ctx context.Context, losses int, roundTrip time.Duration) bool {
+	const maxDoublings = 10
+	bound := max(roundTrip, time.Millisecond) << min(losses, maxDoublings)
+	return retry.Sleep(ctx, rand.N(min(bound, maxRacePause)))
 }
 
 // isElection reports whether a member has answered that it has no leader, or a new one.
