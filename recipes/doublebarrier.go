@@ -36,14 +36,16 @@ func (o *DoubleBarrierOptions) Validate() error {
 	return validateOptions(o.Prefix, o.Reason, "")
 }
 
-// DoubleBarrier lets a fixed number of parties begin and end each round together: Enter waits until all have entered,
-// Round.Leave until all have left. A DoubleBarrier holds no state and is safe for concurrent use.
+// DoubleBarrier is for a fixed number of programs that must start at the same moment, such as the clients of a load test.
+// Enter waits until all parties are there, and Round.Leave until each has left or died. So Leave does not tell whether
+// the others have finished their work: if a step needs the results of the step before, use a [Latch] for each step.
+// A DoubleBarrier holds no state and is safe for concurrent use.
 //
 // Its keys are <path>/round, for the round that parties now enter, and <path>/g/<round>/… for each round that is not
 // over. The create revision of <path>/round identifies the round. Its version counts the parties that have entered,
-// because each Enter puts the key again. When all are in, or one that entered is gone, one transaction deletes the key
-// and writes the round's outcome. The next party then creates the next round, and a late Enter request finds that its
-// round is over.
+// because each Enter puts the key again. Once the round is full, each party confirms that it is still alive. When all
+// have confirmed, or one that entered is gone, one transaction deletes the key and writes the round's outcome. The next
+// party then creates the next round, and a late Enter request finds that its round is over.
 type DoubleBarrier struct {
 	object
 	parties int
@@ -60,11 +62,13 @@ func NewDoubleBarrier(s *Session, name string, parties int, o *DoubleBarrierOpti
 	return b
 }
 
-// Enter waits until all parties are in the round and returns it. Each call is one party. If a party dies or gives up
-// before all are in, all parties in the round get ErrBarrierBroken, and the next Enter begins a new round. A later
-// death breaks nothing.
+// Enter waits until the round opens, and returns it. Each call is one party. The round opens only if all parties were
+// alive and waiting when the last one entered, so a worker that has crashed and entered again does not count twice.
 //
-// Enter gives up when ctx ends. That breaks the round unless all were in: then the others continue, and this party has
+// If a party dies before that, the others get ErrBarrierBroken when its lease expires. They can call Enter again, which
+// begins a new round. A death in an open round breaks nothing.
+//
+// Enter gives up when ctx ends. That breaks the round unless it has opened: then the others continue, and this party has
 // left. The error is a *LostError if the session ended or another client deleted the party's key. It is
 // ErrPartiesDiffer if the parties in the round wait for another number of parties; that does not disturb them.
 func (b *DoubleBarrier) Enter(ctx context.Context) (round *Round, err error) {
@@ -140,10 +144,10 @@ func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, err
 	return r, nil
 }
 
-func (b *DoubleBarrier) roundKey() string { return b.path + "/round" }
+func (b *DoubleBarrier) roundKey() string { return b.path + roundKey }
 
 // rounds returns the prefix of the keys of all rounds, except <path>/round.
-func (b *DoubleBarrier) rounds() string { return b.path + "/g/" }
+func (b *DoubleBarrier) rounds() string { return b.path + roundsDir }
 
 // sweep deletes the remaining keys of rounds whose parties all died. The party that creates a round calls it.
 func (b *DoubleBarrier) sweep(ctx context.Context) error {

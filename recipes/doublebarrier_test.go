@@ -97,7 +97,7 @@ func TestDoubleBarrierRounds(t *testing.T) {
 		b := f.double(f.session, parties)
 		var last int64
 		for range 3 {
-			f.commits("a round", 2*parties+2, func() error {
+			f.commits("a round", 3*parties+1, func() error {
 				var waiting []<-chan admission
 				for i := range parties {
 					waiting = append(waiting, enterLater(f.Context(), b))
@@ -412,13 +412,15 @@ func TestDoubleBarrierWithdrawsLater(t *testing.T) {
 
 func isEnter(req *pb.TxnRequest) bool {
 	return slices.ContainsFunc(req.Success, func(op *pb.RequestOp) bool {
-		return strings.Contains(string(op.GetRequestPut().GetKey()), "/"+memberDir)
+		put := op.GetRequestPut()
+		return strings.Contains(string(put.GetKey()), "/"+memberDir) && !put.GetIgnoreValue()
 	})
 }
 
+// isBegin matches the confirmation of a party, which may begin the round.
 func isBegin(req *pb.TxnRequest) bool {
-	return slices.ContainsFunc(req.Success, func(op *pb.RequestOp) bool {
-		return string(op.GetRequestPut().GetValue()) == roundReady
+	return slices.ContainsFunc(req.GetSuccess(), func(op *pb.RequestOp) bool {
+		return string(op.GetRequestPut().GetValue()) == roundReady || isBegin(op.GetRequestTxn())
 	})
 }
 
@@ -429,14 +431,16 @@ func TestDoubleBarrierBystanderGivesUp(t *testing.T) {
 		begin, proceed := faults.holdUp(isBegin)
 		waiting := []<-chan admission{enterLater(f.Context(), b), enterLater(f.Context(), b)}
 		<-begin
+		<-begin
 		ctx, cancel := context.WithCancel(f.Context())
+		holdUp := faults.fault
+		faults.set(func(c context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+			if !isWrite(req) { // the bystander has found the round full, and reads it
+				defer cancel()
+			}
+			return holdUp(c, req, send)
+		})
 		bystander := enterLater(ctx, b)
-		select {
-		case <-begin: // from the bystander or from the other party in the round
-		case e := <-bystander:
-			f.Fatal(e.err)
-		}
-		cancel()
 		if e := <-bystander; !errors.Is(e.err, context.Canceled) {
 			f.Fatal(e.err)
 		}
@@ -614,6 +618,10 @@ func checkRounds(events []event, b *DoubleBarrier, parties int) (violations []st
 			switch {
 			case ev.Deleted && strings.HasPrefix(key, memberDir):
 				r.members--
+			case strings.HasPrefix(key, memberDir) && ev.Created != ev.Revision:
+				if r.entered != parties {
+					reportViolation("a party confirms after only %d entered", r.entered)
+				}
 			case strings.HasPrefix(key, memberDir):
 				r.members++
 				if r.entered++; r.ready || r.broken || r.entered > parties {
@@ -727,6 +735,7 @@ func TestRoundCheckerFindsViolations(t *testing.T) {
 		"ready with 2":   {put("g/1/m/a", ""), del("g/1/m/a"), put("g/1/m/b", ""), put("g/1/m/c", ""), put("g/1/outcome", roundReady)},
 		"over or full":   append(slices.Clone(both), put("g/1/m/c", "")),
 		"second outcome": append(slices.Clone(both), put("g/1/outcome", roundBroken)),
+		"confirms after": {put("g/1/m/a", ""), {Key: "/p/g/1/m/a", Created: 1, Revision: 2}},
 		"cleared with":   append(slices.Clone(both), del("g/1/outcome")),
 	} {
 		got := strings.Join(checkRounds(h, b, 2), "; ")

@@ -48,7 +48,7 @@ var (
 	ErrNoLeader = errors.New("recipes: no leader")
 	// ErrInvalidName is the error of a name, or an operation's id, that is empty or longer than MaxNameBytes.
 	ErrInvalidName = errors.New("recipes: invalid name")
-	// ErrBarrierBroken is the error of DoubleBarrier.Enter when a party died or gave up before all were in.
+	// ErrBarrierBroken is the error of DoubleBarrier.Enter when a party died or gave up before the round opened.
 	ErrBarrierBroken = errors.New("recipes: barrier broken")
 	// ErrPartiesDiffer is the error of DoubleBarrier.Enter if the parties in the round wait for another number of
 	// parties.

@@ -174,6 +174,20 @@ func TestPartyLeavesAFullStore(t *testing.T) {
 	})
 }
 
+// A round whose parties have all entered opens with coordd's reserve.
+func TestFullRoundOpensInAFullStore(t *testing.T) {
+	t.Parallel()
+	f := realCoordd.ownFixture(t)
+	b := f.double(f.session, 2)
+	crashed := f.crashWhileWaiting(2)
+	other := enterLater(t.Context(), b)
+	f.awaitConfirmed(b, 1)
+
+	f.fill()
+	resumed := enterLater(t.Context(), f.double(f.restart(crashed), 2))
+	f.left(f.entered(resumed), f.entered(other))
+}
+
 // On coordd, brakes and the last steps of work pass although they write.
 func TestBrakesWorkInAFullStore(t *testing.T) {
 	t.Parallel()

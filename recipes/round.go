@@ -10,6 +10,17 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
+// The keys of a double barrier, behind its path.
+const (
+	roundKey  = "/round"
+	roundsDir = "/g/"
+)
+
+// roundDir returns the directory of a round, with its last slash.
+func roundDir(path string, generation int64) string {
+	return fmt.Sprintf("%s%s%016x/", path, roundsDir, generation)
+}
+
 // Below a round's directory are the keys of its parties and its outcome.
 const (
 	memberDir  = "m/"
@@ -39,7 +50,7 @@ type Round struct {
 }
 
 func (b *DoubleBarrier) newRound(generation int64, attempt string) *Round {
-	dir := fmt.Sprintf("%s%016x/", b.rounds(), generation)
+	dir := roundDir(b.path, generation)
 	return &Round{barrier: b, session: b.session, generation: generation, dir: dir, member: dir + memberDir + attempt}
 }
 
@@ -69,7 +80,7 @@ func (r *Round) enter(ctx context.Context) error {
 		[]clientv3.Op{
 			round, clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()),
 			clientv3.OpPut(r.barrier.roundKey(), fmt.Sprint(b.parties)),
-			clientv3.OpPut(r.member, b.session.holder(b.reason).String(), clientv3.WithLease(b.session.lease)),
+			b.session.put(r.member, toJSON(partyEntry{Holder: b.session.holder(b.reason), Confirms: true})),
 		},
 		[]clientv3.Op{clientv3.OpGet(r.member)})
 	if err != nil {
@@ -93,7 +104,7 @@ type roundState struct {
 	revision int64
 	round    *mvccpb.KeyValue // nil when the round is over
 	outcome  string
-	members  []*mvccpb.KeyValue // keys only
+	members  []*mvccpb.KeyValue
 }
 
 // read returns the round's state. If this party has entered, the snapshot still has its key.
@@ -104,7 +115,7 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	}
 	resp, err := r.session.transact(ctx, still, []clientv3.Op{
 		clientv3.OpGet(r.barrier.roundKey()), clientv3.OpGet(r.dir + outcomeKey),
-		clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithKeysOnly()),
+		clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix()),
 	}, nil)
 	if err != nil {
 		return now, err
@@ -124,7 +135,8 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 // await waits for the outcome of a round that this party entered or found full. It returns nil, nil if the caller must
 // try the next round.
 func (r *Round) await(ctx context.Context) (_ *Round, err error) {
-	err = r.session.follow(ctx, r.dir, r.poll, r.apply, clientv3.WithPrefix())
+	w := &roundWatch{Round: r}
+	err = r.session.follow(ctx, r.dir, w.poll, w.apply, clientv3.WithPrefix())
 	if err == nil && r.isIn() && r.outcome != roundReady {
 		_, err = r.exit(ctx)
 	}
@@ -143,57 +155,19 @@ func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 	return nil, nil
 }
 
-// poll reads the round, and gives it an outcome if one is due.
-func (r *Round) poll(ctx context.Context) (revision int64, done bool, err error) {
-	now, err := r.read(ctx)
-	switch {
-	case err != nil:
-	case now.outcome != "":
-		r.outcome, done = now.outcome, true
-	case now.round == nil: // the last party left and cleared the outcome, or somebody deleted the keys
-		r.outcome, done = roundBroken, true
-	case entered(now.round) != int64(len(now.members)): // a party that entered is gone
-		done, err = r.end(ctx, roundBroken)
-	case len(now.members) == r.barrier.parties: // nobody else can enter, so the round begins if all are still in
-		var all []clientv3.Cmp
-		for _, kv := range now.members {
-			all = append(all, createdAt(string(kv.Key), kv.CreateRevision))
-		}
-		done, err = r.end(ctx, roundReady, all...)
-	}
-	return now.revision, done, err
+// ending returns the operations that end the gathering with an outcome.
+func (r *Round) ending(outcome string) []clientv3.Op {
+	return []clientv3.Op{clientv3.OpDelete(r.barrier.roundKey()), clientv3.OpPut(r.dir+outcomeKey, outcome)}
 }
 
-// apply looks for the outcome among changes, and breaks the round if a party is gone.
-func (r *Round) apply(ctx context.Context, changes []*clientv3.Event) (done bool, err error) {
-	died := false
-	for _, ev := range changes {
-		key, deleted := string(ev.Kv.Key), ev.Type == clientv3.EventTypeDelete
-		switch {
-		case key == r.dir+outcomeKey && !deleted:
-			r.outcome = string(ev.Kv.Value)
-			return true, nil
-		case key == r.member && deleted:
-			return false, r.barrier.lost()
-		case deleted:
-			died = true
-		}
-	}
-	if !died {
-		return false, nil
-	}
-	return r.end(ctx, roundBroken)
-}
-
-// end ends the gathering with an outcome, and reports whether this call did so. If the conditions do not hold, another
-// party ends it, and the watch shows that.
-func (r *Round) end(ctx context.Context, outcome string, conditions ...clientv3.Cmp) (done bool, err error) {
-	resp, err := r.session.transact(coordv1.WithReserve(ctx), append(conditions, r.gathering()),
-		[]clientv3.Op{clientv3.OpDelete(r.barrier.roundKey()), clientv3.OpPut(r.dir+outcomeKey, outcome)}, nil)
+// breakUp breaks the round, and reports whether this call did so. If the conditions do not hold, another party ends it,
+// and the watch shows that.
+func (r *Round) breakUp(ctx context.Context, conditions ...clientv3.Cmp) (done bool, err error) {
+	resp, err := r.session.transact(coordv1.WithReserve(ctx), append(conditions, r.gathering()), r.ending(roundBroken), nil)
 	if err != nil || !resp.Succeeded {
 		return false, err
 	}
-	r.outcome = outcome
+	r.outcome = roundBroken
 	return true, nil
 }
 
@@ -205,7 +179,7 @@ func (r *Round) refuse(ctx context.Context) error {
 		return err
 	}
 	if len(now.members) == 0 {
-		_, err := r.end(ctx, roundBroken, unchanged(now.round))
+		_, err := r.breakUp(ctx, unchanged(now.round))
 		return err
 	}
 	return fmt.Errorf("%w: %s, not %d", ErrPartiesDiffer, now.round.Value, r.barrier.parties)
@@ -227,7 +201,7 @@ func (r *Round) exit(ctx context.Context) (last bool, err error) {
 // full, so that a late enter finds the round over. A full round accepts no late enter; if the party is in, the others
 // see it leave.
 func (r *Round) withdraw(ctx context.Context) error {
-	if _, err := r.end(ctx, roundBroken, r.notFull()); err != nil && !coordv1.LacksSpace(err) { // a full store refuses a late enter too
+	if _, err := r.breakUp(ctx, r.notFull()); err != nil && !coordv1.LacksSpace(err) { // a full store refuses a late enter too
 		return err
 	}
 	_, err := r.exit(ctx)

@@ -2,11 +2,14 @@ package seeded
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/coordd/coordd/recipes"
 )
@@ -89,6 +92,13 @@ type doubleBarrier struct {
 	entering int                  // calls of Enter in progress
 	entered  time.Time            // when one last returned
 	working  map[int64][]*session // by generation: the parties between Enter and Leave
+	calls    []*enterCall         // all that have begun
+}
+
+// enterCall is a call of Enter. Its reason names it in the party's key.
+type enterCall struct {
+	reason string
+	ended  int64 // the store's revision when the call returned or its program crashed; 0 before
 }
 
 const parties = 3
@@ -96,18 +106,21 @@ const parties = 3
 func (b *doubleBarrier) round(wk *worker) {
 	var r *recipes.Round
 	b.entering++
+	call := &enterCall{reason: fmt.Sprint("call ", len(b.calls))}
+	b.calls = append(b.calls, call)
 	tooFew := func() bool { return b.entering < parties || time.Since(b.entered) < time.Second }
 	err := wk.wait("Enter", tooFew, func(ctx context.Context) (err error) {
-		r, err = recipes.NewDoubleBarrier(wk.session.Session, "it", parties, nil).Enter(ctx)
+		r, err = recipes.NewDoubleBarrier(wk.session.Session, "it", parties, &recipes.DoubleBarrierOptions{Reason: call.reason}).Enter(ctx)
 		return err
 	}, recipes.ErrBarrierBroken)
+	call.ended = wk.store.Revision
 	b.entering--
 	b.entered = time.Now()
 	if err != nil {
 		return
 	}
 	g := r.Generation()
-	wk.checkEntered(g)
+	b.checkEntered(wk, g)
 	b.working[g] = append(b.working[g], wk.session)
 	wk.sleep(wk.ctx, wk.upTo(time.Second))
 	i := slices.Index(b.working[g], wk.session)
@@ -118,20 +131,34 @@ func (b *doubleBarrier) round(wk *worker) {
 	}
 }
 
-// partiesOf returns how many parties are in a round.
-func partiesOf(k keys, generation int64) int {
-	return len(k.below(fmt.Sprintf("%s/it/g/%016x/m/", recipes.DefaultDoubleBarrierPrefix, generation)))
+// partiesOf returns the keys of the parties in a round.
+func partiesOf(k keys, generation int64) []*mvccpb.KeyValue {
+	return k.below(fmt.Sprintf("%s/it/g/%016x/m/", recipes.DefaultDoubleBarrierPrefix, generation))
 }
 
-func (wk *worker) checkEntered(generation int64) {
-	if wk.store.firstSince(wk.round, func(k keys) bool { return partiesOf(k, generation) == parties }) == 0 {
+// checkEntered checks that the calls of all parties were in progress when an open round became full.
+func (b *doubleBarrier) checkEntered(wk *worker, generation int64) {
+	full := wk.store.firstSince(wk.round, func(k keys) bool { return len(partiesOf(k, generation)) == parties })
+	if full == 0 {
 		wk.fail("Enter returned, but round %d never had all its parties", generation)
+		return
+	}
+
+	for _, kv := range partiesOf(wk.store.At(full), generation) {
+		var party recipes.Holder
+		if err := json.Unmarshal(kv.Value, &party); err != nil {
+			wk.fail("the value of %s: %v", kv.Key, err)
+		}
+		wasAlive := func(c *enterCall) bool { return c.reason == party.Reason && (c.ended == 0 || c.ended >= full) }
+		if !slices.ContainsFunc(b.calls, wasAlive) {
+			wk.fail("round %d has opened, but %q had ended before it became full at revision %d", generation, party.Reason, full)
+		}
 	}
 }
 
 func (b *doubleBarrier) checkLeft(w *world, generation int64) {
 	alive := slices.ContainsFunc(b.working[generation], func(s *session) bool { return s.Valid() == nil })
-	if alive || partiesOf(w.store.now(), generation) > 0 {
+	if alive || len(partiesOf(w.store.now(), generation)) > 0 {
 		w.fail("Leave returned, but round %d still has a party", generation)
 	}
 }

@@ -118,7 +118,14 @@ func TestCheckersFindViolations(t *testing.T) {
 		"the barrier was":   func(wk *worker, _ *hold) { wk.checkBarrier("Hold", 1, true) },
 		"0 of 3 operations": func(wk *worker, _ *hold) { new(latch).checkCount(wk.world, 0, 0) },
 		"3 of 3 operations": func(wk *worker, _ *hold) { new(latch).checkCount(wk.world, 1, 3) },
-		"never had all":     func(wk *worker, _ *hold) { wk.checkEntered(1) },
+		"never had all":     func(wk *worker, _ *hold) { new(doubleBarrier).checkEntered(wk, 1) },
+		"had ended before": func(wk *worker, _ *hold) {
+			for _, party := range []string{"a", "b", "c"} {
+				wk.put(recipes.DefaultDoubleBarrierPrefix+"/it/g/0000000000000001/m/"+party, `{"reason": "dead"}`)
+			}
+			wk.round = 1
+			(&doubleBarrier{calls: []*enterCall{{reason: "dead", ended: wk.store.Revision - 1}}}).checkEntered(wk, 1)
+		},
 		"still has a party": func(wk *worker, _ *hold) {
 			(&doubleBarrier{working: map[int64][]*session{1: {wk.session}}}).checkLeft(wk.world, 1)
 		},

@@ -94,6 +94,19 @@ func (p *program) crash(s *session) {
 	p.outside(s.Detach)
 }
 
+// freezeNowAndThen holds up the program's messages, for less or more than the TTL, until ctx ends.
+func (p *program) freezeNowAndThen(ctx context.Context) {
+	d := p.dice(p.name + " freezes")
+	for p.sleep(ctx, d.upTo(10*time.Second)) {
+		p.logf("%s freezes", p.name)
+		p.frozen[p.name] = true
+		p.sleep(ctx, d.upTo(2*ttlSeconds*time.Second))
+		p.logf("%s wakes up", p.name)
+		delete(p.frozen, p.name)
+		p.changed.Broadcast()
+	}
+}
+
 func (p *program) closeSession(s *session) {
 	if p.ctx.Err() != nil { // the members have stopped
 		p.outside(s.Detach)

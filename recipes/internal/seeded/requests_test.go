@@ -39,7 +39,8 @@ func (m *member) serveCall(ctx context.Context, request any, info *grpc.UnarySer
 
 // travel waits until a message has passed between the client and the member.
 func (m *member) travel(ctx context.Context) bool {
-	return m.sleep(ctx, m.network.upTo(latency)) && m.await(ctx, m.runs)
+	bothRun := func() bool { return m.runs() && !m.frozen[clientOf(ctx)] }
+	return m.sleep(ctx, m.network.upTo(latency)) && m.await(ctx, bothRun)
 }
 
 // admit waits for the arrival of a call or a stream, and refuses it if it requires a leader that the member lacks.

@@ -19,6 +19,7 @@ type plan struct {
 	illness  fault
 	workload workload
 	crowd    bool // the programs have callers of a Locker instead of a workload, and the least credentials
+	freezes  bool // now and then, the messages of a program wait for seconds. Its sessions may expire, so it needs manyIll
 	programs int
 	workers  int           // of a session, at most
 	pause    time.Duration // before a round, at most
@@ -63,6 +64,9 @@ func (w *world) run() {
 		p := &program{world: w, name: fmt.Sprint("p", i), first: i == 0}
 		p.client = w.newClient(p.name, w.members...)
 		w.spawn(&w.tasks, func() { p.run(working) })
+		if w.freezes {
+			w.spawn(&w.tasks, func() { p.freezeNowAndThen(working) })
+		}
 	}
 	for w.sleep(w.ctx, time.Second/4) && (working.Err() == nil || w.mayBeStuck()) {
 		w.step()

@@ -65,6 +65,18 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
+// TestRestartedParties gives a double barrier for three the programs that can fool it: they crash while they wait, are
+// frozen, lose their sessions in outages, and enter again before their old leases have expired.
+func TestRestartedParties(t *testing.T) {
+	for seed := *firstSeed; seed < endOfSeeds(); seed++ {
+		p := plan{
+			seed: seed, product: products[seed%2], illness: manyIll, workload: &doubleBarrier{working: map[int64][]*session{}},
+			programs: 2 + int(seed/2%3), workers: 1, pause: 2 * time.Second, workTime: 20 * time.Second, freezes: true,
+		}
+		t.Run(fmt.Sprintf("%s/%d", p.product, seed), p.test)
+	}
+}
+
 // TestHandovers lets two programs share a mutex while one member lags. A waiter then has only the holder ahead, and
 // watches report the release of the holder's previous acquisition.
 func TestHandovers(t *testing.T) {

@@ -33,6 +33,7 @@ type world struct {
 	operator *clientv3.Client
 
 	sessions map[clientv3.LeaseID]*session
+	frozen   map[string]bool  // by the name of a program
 	holds    []*hold          // that last, in the store or for their program
 	marks    map[string]marks // by slot
 	calls    map[*call]bool   // in progress
@@ -47,7 +48,7 @@ type world struct {
 func newWorld(p plan) *world {
 	w := &world{
 		plan: p, began: time.Now(), store: newStore(),
-		sessions: map[clientv3.LeaseID]*session{}, marks: map[string]marks{}, calls: map[*call]bool{},
+		sessions: map[clientv3.LeaseID]*session{}, marks: map[string]marks{}, calls: map[*call]bool{}, frozen: map[string]bool{},
 	}
 	w.ctx, w.end = context.WithCancel(context.Background())
 	w.changed, w.network = sync.NewCond(&w.mu), w.dice("network")
