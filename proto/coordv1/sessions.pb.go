@@ -473,7 +473,8 @@ type AcquireRequest struct {
 	//	*AcquireRequest_Election
 	Name isAcquireRequest_Name `protobuf_oneof:"name"`
 	// wait_ms is how long this call waits in the queue; by default it does not wait. After that, or
-	// when the caller disconnects, the attempt leaves the queue, unless it was granted.
+	// when the caller disconnects, the attempt leaves the queue, unless it was granted. A call that
+	// does not wait can be repeated after a disconnect, and is refused only if others are in its way.
 	WaitMs uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// keep_place leaves the attempt in the queue instead, for a wait that is longer than a proxy allows
 	// or continues at another member: without it, a repetition may find that the attempt is over.

@@ -118,6 +118,12 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	return response, s.borrow(ctx, id, options, func(session *recipes.Session, mirrored bool) error {
 		c.endsWithEtcdKey = !mirrored
 		hold, err := s.await(waiting, session, c, wait)
+		mustWait := errors.Is(err, recipes.ErrLocked) || errors.Is(context.Cause(waiting), errWaitOver)
+		if err != nil && c.try && !mustWait && ctx.Err() != nil {
+			// The caller has found this member too slow, and repeats its try. If the attempt ended here, the repetition
+			// would be refused, although nobody may be in its way.
+			return err
+		}
 		if err != nil && c.kind == semaphoreKind && errors.Is(context.Cause(waiting), errWaitOver) {
 			// A semaphore has a queue even while slots are free. Only a try tells a slow queue from a full semaphore.
 			c.try = true

@@ -505,3 +505,20 @@ func TestSemaphoreWithRoomRefusesNoShortWait(t *testing.T) {
 		})
 	}
 }
+
+// The caller finds the member too slow, hangs up at any moment of its try, and repeats it.
+func TestRepeatedTryGetsWhatIsFree(t *testing.T) {
+	forEachKind(t, func(t *testing.T, r *harness, name, ask, _ string) {
+		caller := r.open(t, t.Context(), 600)
+		for attempt := range 100 {
+			ctx, hangUp := context.WithTimeout(t.Context(), time.Duration(attempt)*20*time.Microsecond)
+			impatient := caller
+			impatient.ctx = ctx
+			_, _ = impatient.acquire(attempt, ask) // it may have been answered in time
+			hangUp()
+
+			caller.granted(attempt, ask)
+			caller.release(attempt, name)
+		}
+	})
+}
