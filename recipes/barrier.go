@@ -36,9 +36,9 @@ func (o *BarrierOptions) Validate() error {
 	return validateOptions(o.Prefix, o.Reason, "")
 }
 
-// Barrier is a named gate: Hold closes it, Release opens it, and Wait returns when it is open. It has no owner: every
-// client that knows the name may open it. A barrier that was never held is open. A Barrier holds no state and is safe
-// for concurrent use.
+// Barrier is for one program that makes any number of others wait, as during the migration of a schema. Hold closes it,
+// Release opens it, and Wait returns when it is open. It has no owner: every client that knows the name may open it. A
+// barrier that was never held is open. A Barrier holds no state and is safe for concurrent use.
 type Barrier struct {
 	object
 	options []clientv3.OpOption // of the put that closes it

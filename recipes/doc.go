@@ -35,8 +35,8 @@
 //   - An Election is a lock with a value that everybody can observe. A leader can transfer its Leadership.
 //   - A Queue delivers each item to one consumer at a time until a consumer acknowledges it.
 //
-// Three recipes make programs wait. A Barrier is a gate that one program closes and opens for all. A DoubleBarrier lets
-// a fixed number of parties begin and end each round together. A Latch opens when a number of operations are done.
+// Three recipes make programs wait. A Latch opens when a number of operations are done, as in each step of a batch. A
+// Barrier is a gate that one program closes and opens for all. A DoubleBarrier starts a fixed number of parties together.
 //
 // Named objects, such as Mutex and Queue, hold no state. They, sessions and holds are safe for concurrent use. Calls
 // that only read, such as Places and Leader, also work after the session has ended. A call whose context has no
@@ -84,7 +84,7 @@
 //
 //	…/closed                 a closed barrier, value who closed it; a star with BarrierOptions.OpensWithSession
 //	…/round                  the round of a double barrier that parties now enter, value the number of parties
-//	…/g/<round>/m/<attempt>  a party in the round (*)
+//	…/g/<round>/m/<attempt>  a party in the round, which puts the key again to confirm (*)
 //	…/g/<round>/outcome      ready or broken, until the last party has left
 //	…/count                  a latch, value its count
 //	…/d/<operation>          an operation that is done
@@ -111,7 +111,7 @@
 // Programs that use locks need none of these. They are for programs that show or manage the locks of others, or that act
 // for them, as coordctl, locksmith and the lock services of coordd do:
 //
-//   - Kinds, ListKinds, List, ListLocks and ListBarriers return Listings by Kind: who holds what, and who waits.
+//   - Kinds, ListKinds, ListNames, List, ListLocks and ListBarriers return Listings by Kind: who holds what, and who waits.
 //   - KeyPrefixes names the keys that a role needs for some names.
 //   - Break and Evict take a place away from its holder. EtcdLockKeys names the keys that release a lock in etcd's layout.
 //   - AttachSession uses a lease that somebody else keeps alive. Election.Resume continues a leadership with it.

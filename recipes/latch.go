@@ -31,10 +31,12 @@ func (o *LatchOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultLatchPref
 // Validate names the first field that is out of range.
 func (o *LatchOptions) Validate() error { return validateOptions(o.Prefix, "", "") }
 
-// Latch is a named counter of operations: Set creates it, CountDown records that one operation is done, and Wait
-// returns when all are done. Operations have ids, so a repeated CountDown counts once, also after a crash and from
-// another process. A latch depends on no lease: it exists, open or not, until Delete. A Latch holds no state and is
-// safe for concurrent use.
+// Latch is for work that must wait until other work is done, such as the next step of a batch. Set creates it, CountDown
+// records that one operation is done, and Wait returns when all are done. Operations have ids, such as the names of the
+// workers, so a repeated CountDown counts once, also after a crash and from another process.
+//
+// A latch depends on no lease: it exists, open or not, until Delete. Only the program that starts the workers should
+// delete it, after all of them have ended. A Latch holds no state and is safe for concurrent use.
 type Latch struct{ object }
 
 // NewLatch returns the latch with this name; nil options mean defaults. See NewMutex for names and errors.
@@ -43,9 +45,15 @@ func NewLatch(s *Session, name string, o *LatchOptions) *Latch {
 	return &Latch{newObject(s, "latch", options.Prefix, name, "", options.Validate())}
 }
 
-func (l *Latch) flagKey() flagKey { return flagKey{l.session, l.path + "/count"} }
+// The keys of a latch, behind its path.
+const (
+	countKey = "/count"
+	doneDir  = "/d/"
+)
 
-func (l *Latch) done() string { return l.path + "/d/" }
+func (l *Latch) flagKey() flagKey { return flagKey{l.session, l.path + countKey} }
+
+func (l *Latch) done() string { return l.path + doneDir }
 
 // Set creates the latch with a count of 1 to MaxLatchCount, in two commits. It changes nothing if the latch already has
 // that count, so every participant may call it first. It returns ErrLatchCount if the latch has another count.
@@ -98,8 +106,9 @@ func (l *Latch) Count(ctx context.Context) (remaining int, err error) {
 }
 
 // Wait returns nil when the latch is open, and ErrNoLatch if it is not set or is deleted during the call. It survives
-// broken watches, compactions and the loss of members for as long as the session lives. Any error means that Wait has
-// not seen the latch open. Wait writes nothing and receives one event for each operation.
+// broken watches, compactions and the loss of members for as long as the session lives. To outlast a longer outage than
+// the TTL, call it within [Run]. Any error means that Wait has not seen the latch open. Wait writes nothing and receives
+// one event for each operation.
 func (l *Latch) Wait(ctx context.Context) error {
 	return l.do(ctx, "wait for", func(ctx context.Context) error {
 		var now latchState
@@ -111,9 +120,9 @@ func (l *Latch) Wait(ctx context.Context) error {
 	})
 }
 
-// Delete deletes the latch and all that it counted, in one commit, and does nothing if there is none. Waiters get
-// ErrNoLatch. A late CountDown for the deleted latch never counts for a later latch of the same name. Delete does not
-// undo a Set that began later.
+// Delete deletes the latch and all that it counted, in one commit, and does nothing if there is none. Waiters that have
+// not yet seen it open get ErrNoLatch, so a worker must not delete the latch after its own Wait. A late CountDown for the
+// deleted latch never counts for a later latch of the same name. Delete does not undo a Set that began later.
 func (l *Latch) Delete(ctx context.Context) error {
 	return l.do(ctx, "delete", func(ctx context.Context) error {
 		return l.flagKey().clear(ctx, clientv3.OpDelete(l.done(), clientv3.WithPrefix()))
@@ -137,16 +146,25 @@ func (l *Latch) read(ctx context.Context, along ...clientv3.Op) (now latchState,
 		return now, err
 	}
 	now.revision, now.count = resp.Header.Revision, keyOf(resp, 0)
-	if len(now.count.GetValue()) == 0 {
-		return now, ErrNoLatch
-	}
-	count, err := strconv.Atoi(string(now.count.Value))
-	if err != nil || count < 1 || count > MaxLatchCount {
-		return now, fmt.Errorf("value of %s: %.40q is no number from 1 to %d", now.count.Key, now.count.Value, MaxLatchCount)
+	count, err := parseLatchCount(now.count)
+	if err != nil {
+		return now, err
 	}
 	now.remaining = max(0, count-int(resp.Responses[1].GetResponseRange().Count))
 	now.found = keyOf(resp, 2)
 	return now, nil
+}
+
+// parseLatchCount returns the count in a latch's key, which may be nil.
+func parseLatchCount(kv *mvccpb.KeyValue) (int, error) {
+	if len(kv.GetValue()) == 0 {
+		return 0, ErrNoLatch
+	}
+	count, err := strconv.Atoi(string(kv.Value))
+	if err != nil || count < 1 || count > MaxLatchCount {
+		return 0, fmt.Errorf("value of %s: %.40q is no number from 1 to %d", kv.Key, kv.Value, MaxLatchCount)
+	}
+	return count, nil
 }
 
 // apply applies changes to the state.

@@ -21,7 +21,7 @@ import (
 type Listing struct {
 	Name   string  `json:"name"`
 	Path   string  `json:"-"`               // what its keys begin with, without the slash; "" if all are in etcd's layout
-	Limit  *int64  `json:"limit,omitempty"` // of a semaphore that has one
+	Limit  *int64  `json:"limit,omitempty"` // of a semaphore that has one; see ListKinds for rounds and latches
 	Places []Place `json:"places"`          // holders first, then waiters, in the order of their turns
 }
 
@@ -34,6 +34,10 @@ const (
 	semaphoreKind = "semaphore"
 	electionKind  = "election"
 	queueKind     = "queue"
+
+	barrierKind       = "barrier"
+	doubleBarrierKind = "double-barrier"
+	latchKind         = "latch"
 )
 
 // Kinds returns the kinds that have holders and waiters: lock, semaphore, election and queue, with their default
@@ -60,6 +64,7 @@ func (l KindListing) Covers(name string) bool {
 // lister reads the keys for one list.
 type lister struct {
 	kv          *hedgedReads
+	names       []string                             // to list; none means all
 	permissions func() ([]*authpb.Permission, error) // of the user; read once, after the first refusal
 	prefixes    map[string][]string                  // that keysBelow has read, by the prefix of their kind
 }
@@ -73,9 +78,23 @@ func newLister(ctx context.Context, kv clientv3.KV) *lister {
 // ListKinds returns the holders and waiters of the given kinds. Locks and elections with default prefixes include those
 // of etcdctl and of etcd's library. ListKinds omits the kinds that the user may not read, and fails if the user may
 // read none. Of a kind that the user may read in part, it lists that part, as List does.
+//
+// Besides those of Kinds, it knows three kinds that make programs wait:
+//
+//   - "barrier" lists the closed barriers, as ListBarriers does.
+//   - "double-barrier" has a Listing for each round with parties, so a name can occur twice. Until the round opens, Limit is
+//     the number of its parties. A party is Waiting, Unknown until it has confirmed a full round, and Holding in an open one.
+//   - "latch" has the count as Limit. Each operation that is done is a Released place, with its id as Value.
 func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []KindListing, err error) {
+	return ListNames(ctx, c, kinds, nil)
+}
+
+// ListNames is ListKinds for some names; none means all. It reads only the keys of these names, so its cost does not
+// grow with the other locks and leases of the store.
+func ListNames(ctx context.Context, c *clientv3.Client, kinds []Kind, names []string) (all []KindListing, err error) {
 	var denied error
 	r := newLister(ctx, c)
+	r.names = slices.Compact(slices.Sorted(slices.Values(names)))
 	locks := sync.OnceValues(func() ([]Listing, error) { return r.listLocks(ctx, c) })
 	for _, k := range kinds {
 		found, err := r.listKind(ctx, k, locks)
@@ -98,6 +117,10 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 // listKind reads the holders and waiters of one kind. locks returns the locks of both layouts. etcd's programs queue
 // for locks and elections in the same way, but only candidates have a value.
 func (r *lister) listKind(ctx context.Context, k Kind, locks func() ([]Listing, error)) (found []Listing, err error) {
+	if listingsOf, ok := barrierListings[k.Name]; ok {
+		return r.listBarriers(ctx, k.Prefix, listingsOf)
+	}
+
 	isLock, isElection := k == Kind{lockKind, DefaultLockPrefix}, k == Kind{electionKind, DefaultElectionPrefix}
 	if !isLock {
 		found, err = r.list(ctx, k.Prefix)
@@ -118,19 +141,6 @@ func (r *lister) listKind(ctx context.Context, k Kind, locks func() ([]Listing, 
 		}
 	}
 	return found, err
-}
-
-// ListBarriers returns the closed barriers below a prefix such as DefaultBarrierPrefix, by name. Each has one place:
-// who closed it.
-func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kvs, _, err := newLister(ctx, kv).keysBelow(ctx, prefix)
-	for _, kv := range kvs {
-		path, isBarrier := strings.CutSuffix(string(kv.Key), closedKey)
-		if place, closed := barrierPlace(kv); isBarrier && closed {
-			all = append(all, Listing{Name: nameOf(path[len(prefix)+1:]), Path: path, Places: []Place{place}})
-		}
-	}
-	return all, err
 }
 
 // List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
@@ -165,17 +175,18 @@ func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]
 
 const listPage = 1000
 
-// keysBelow reads the keys of all names of a prefix that the user may read, at one revision. It fails if there is no
-// such name.
+// keysBelow reads the keys of the wanted names of a prefix that the user may read, at one revision. It fails if the user
+// may read no name of the prefix. The revision is 0 if it has read nothing.
 func (r *lister) keysBelow(ctx context.Context, prefix string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
-	parts := []string{prefix + "/"}
+	parts := r.wantedParts(prefix, []string{prefix + "/"})
 	kvs, revision, err = readPrefixes(ctx, r.kv, parts)
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		permissions, rolesErr := r.permissions()
 		if rolesErr != nil {
 			return nil, 0, fmt.Errorf("recipes: list %s: read the user's roles: %w", prefix, rolesErr)
 		}
-		if parts = readablePrefixes(permissions, prefix); len(parts) > 0 {
+		if readable := readablePrefixes(permissions, prefix); len(readable) > 0 {
+			parts = r.wantedParts(prefix, readable)
 			kvs, revision, err = readPrefixes(ctx, r.kv, parts)
 		}
 	}
@@ -186,16 +197,48 @@ func (r *lister) keysBelow(ctx context.Context, prefix string) (kvs []*mvccpb.Ke
 	return kvs, revision, nil
 }
 
-// readPrefixes reads the keys with the prefixes, at one revision.
-func readPrefixes(ctx context.Context, kv clientv3.KV, prefixes []string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
-	collect := func(kv *mvccpb.KeyValue) { kvs = append(kvs, kv) }
-	for _, prefix := range prefixes {
-		end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix))
-		if revision, err = eachKey(ctx, kv, prefix, revision, collect, end, clientv3.WithLimit(listPage)); err != nil {
-			return nil, 0, err
+// wantedParts narrows some parts of a kind's prefix to the keys of the wanted names. The result is sorted.
+func (r *lister) wantedParts(prefix string, parts []string) (wanted []string) {
+	if len(r.names) == 0 {
+		return parts
+	}
+	for _, name := range r.names {
+		if (KindListing{Kind: Kind{Prefix: prefix}, Prefixes: parts}).Covers(name) {
+			wanted = append(wanted, prefix+"/"+escape(name)+"/")
 		}
 	}
-	return kvs, revision, nil
+	slices.Sort(wanted)
+	return wanted
+}
+
+// readPrefixes reads the keys with the prefixes, at one revision.
+func readPrefixes(ctx context.Context, kv clientv3.KV, prefixes []string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
+	if len(prefixes) == 0 {
+		return nil, 0, nil
+	}
+	byPrefix := make([][]*mvccpb.KeyValue, len(prefixes))
+	read := func(ctx context.Context, i int, at int64) (int64, error) {
+		collect := func(kv *mvccpb.KeyValue) { byPrefix[i] = append(byPrefix[i], kv) }
+		end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefixes[i]))
+		return eachKey(ctx, kv, prefixes[i], at, collect, end, clientv3.WithLimit(listPage))
+	}
+
+	// The first read sets the revision for the others.
+	if revision, err = read(ctx, 0, 0); err != nil {
+		return nil, 0, err
+	}
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(parallelReads)
+	for i := 1; i < len(prefixes); i++ {
+		reads.Go(func() error {
+			_, err := read(ctx, i, revision)
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, 0, err
+	}
+	return slices.Concat(byPrefix...), revision, nil
 }
 
 // eachKey calls f for each key of a range at a revision, and returns that revision; 0 means the current one. opts give the
@@ -245,90 +288,4 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 		delete(inEtcd, l.Name)
 	}
 	return all
-}
-
-// ListLocks returns all locks, by name and as of one revision: those of recipes, and those of etcdctl lock, etcd's lock
-// library and its lock service. Elections in etcd's layout look the same, but their places have a Value. In etcd's
-// layout a lock's key can have any name, so ListLocks finds these keys by their leases. It omits locks whose lease has
-// keys that the user may not read. Of other keys it reads only the names of those that a lock may wait for.
-func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
-	return newLister(ctx, c).listLocks(ctx, c)
-}
-
-func (r *lister) listLocks(ctx context.Context, leases clientv3.Lease) ([]Listing, error) {
-	keys, err := etcdLockKeys(ctx, r.kv, leases)
-	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
-		return nil, fmt.Errorf("recipes: list the keys of leases: %w", err)
-	}
-	kvs, revision, err := r.keysBelow(ctx, DefaultLockPrefix)
-	if err != nil {
-		return nil, err
-	}
-	inEtcd, err := readLocks(ctx, r.kv.read, keys, revision)
-	if err != nil {
-		return nil, fmt.Errorf("recipes: list locks in etcd's layout: %w", err)
-	}
-	all := listings(DefaultLockPrefix, kvs, inEtcd)
-	for name, kvs := range inEtcd {
-		all = append(all, Listing{Name: name, Places: buildPlaces(nil, kvs)})
-	}
-	slices.SortFunc(all, func(a, b Listing) int { return cmp.Compare(a.Name, b.Name) })
-	return confirmed(ctx, r.kv, all, revision)
-}
-
-// etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
-func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys []string, err error) {
-	leases, err := hedgeRead(ctx, h, c.Leases)
-	if err != nil {
-		return nil, err
-	}
-	byLease := make([][]string, len(leases.Leases))
-	asked, ctx := errgroup.WithContext(ctx)
-	asked.SetLimit(parallelReads)
-	for i, lease := range leases.Leases {
-		asked.Go(func() error {
-			found, err := hedgeRead(ctx, h, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
-				return c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
-			})
-			if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			for _, key := range found.Keys {
-				if isEtcdLock(Place{Key: string(key), Lease: lease.ID}) {
-					byLease[i] = append(byLease[i], string(key))
-				}
-			}
-			return nil
-		})
-	}
-	err = asked.Wait()
-	return slices.Concat(byLease...), err
-}
-
-// readsPerTxn is below the 128 operations that a store accepts in a transaction by default.
-const readsPerTxn = 100
-
-// readLocks reads the keys as of a revision and groups those of locks by name.
-func readLocks(ctx context.Context, read reader, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
-	found := map[string][]*mvccpb.KeyValue{}
-	for some := range slices.Chunk(keys, readsPerTxn) {
-		var ops []clientv3.Op
-		for _, key := range some {
-			ops = append(ops, clientv3.OpGet(key, clientv3.WithRev(at)))
-		}
-		resp, err := read(ctx, ops...)
-		if err != nil {
-			return nil, err
-		}
-		for i, key := range some {
-			if kv := keyOf(resp, i); kv != nil && isEtcdLock(etcdPlace(kv)) {
-				name, _, _, _ := splitEtcdKey(key)
-				found[name] = append(found[name], kv)
-			}
-		}
-	}
-	return found, nil
 }
