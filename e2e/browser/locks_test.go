@@ -3,6 +3,7 @@ package browser
 import (
 	"bufio"
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
 )
 
 // acquire requests a lock over HTTP and returns the lines of the response.
@@ -99,4 +101,21 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 	p.fill("reason", "done")
 	p.press("Take it away")
 	p.await(`!document.querySelector("main").innerText.includes("migration")`)
+
+	session, err := recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: 600})
+	testenv.Must(t, err)
+	defer session.Close()
+	go func() { // it waits until the session is closed
+		_, _ = recipes.NewDoubleBarrier(session, "load-test", 3, &recipes.DoubleBarrierOptions{Reason: "<i>north</i>"}).Enter(ctx)
+	}()
+	latch := recipes.NewLatch(session, "import", nil)
+	testenv.Must(t, errors.Join(latch.Set(ctx, 2), latch.CountDown(ctx, "<i>south</i>")))
+	p.await(`/load-test[^]*1 of 3 entered[^]*<i>north<\/i>/.test(document.body.innerText)`)
+	p.await(`/import[^]*1 of 2 done, 1 missing[^]*Done: <i>south<\/i>/.test(document.body.innerText)`)
+	p.inspect("barriers")
+
+	testenv.Must(t, latch.CountDown(ctx, "east"))
+	p.await(`!document.querySelector("main").innerText.includes("import")`)
+	p.press("Latches")
+	p.sees("2 of 2 done, open")
 }

@@ -39,6 +39,13 @@ const (
 	Kind_KIND_ELECTION    Kind = 3
 	Kind_KIND_QUEUE       Kind = 4
 	Kind_KIND_BARRIER     Kind = 5
+	// KIND_DOUBLE_BARRIER is a round, and its places are its parties. Until the round opens, limit is
+	// their number. A party is WAITING, UNKNOWN until it has confirmed a full round, and HOLDING in an
+	// open one.
+	Kind_KIND_DOUBLE_BARRIER Kind = 6
+	// KIND_LATCH has its count as limit. Each operation that is done is a place without a state, and
+	// its ID is the value.
+	Kind_KIND_LATCH Kind = 7
 )
 
 // Enum value maps for Kind.
@@ -50,14 +57,18 @@ var (
 		3: "KIND_ELECTION",
 		4: "KIND_QUEUE",
 		5: "KIND_BARRIER",
+		6: "KIND_DOUBLE_BARRIER",
+		7: "KIND_LATCH",
 	}
 	Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED": 0,
-		"KIND_LOCK":        1,
-		"KIND_SEMAPHORE":   2,
-		"KIND_ELECTION":    3,
-		"KIND_QUEUE":       4,
-		"KIND_BARRIER":     5,
+		"KIND_UNSPECIFIED":    0,
+		"KIND_LOCK":           1,
+		"KIND_SEMAPHORE":      2,
+		"KIND_ELECTION":       3,
+		"KIND_QUEUE":          4,
+		"KIND_BARRIER":        5,
+		"KIND_DOUBLE_BARRIER": 6,
+		"KIND_LATCH":          7,
 	}
 )
 
@@ -2247,9 +2258,12 @@ func (x *PlannedMember) GetErased() bool {
 }
 
 type ObservePlacesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// rounds_and_latches adds the listings of KIND_DOUBLE_BARRIER and KIND_LATCH. Latches are left out
+	// while their keys take more than 32 MiB.
+	RoundsAndLatches bool `protobuf:"varint,1,opt,name=rounds_and_latches,json=roundsAndLatches,proto3" json:"rounds_and_latches,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ObservePlacesRequest) Reset() {
@@ -2280,6 +2294,13 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
 	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ObservePlacesRequest) GetRoundsAndLatches() bool {
+	if x != nil {
+		return x.RoundsAndLatches
+	}
+	return false
 }
 
 type ObservePlacesResponse struct {
@@ -2371,7 +2392,7 @@ type Listing struct {
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	// name is percent-encoded if it is not UTF-8.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// limit is the limit of a semaphore, if it has one.
+	// limit is the limit of a semaphore, if it has one. See Kind for rounds and latches.
 	Limit *int64 `protobuf:"varint,3,opt,name=limit,proto3,oneof" json:"limit,omitempty"`
 	// places has the first 1,000 places: the holders, and then the waiters in the order of
 	// the queue. Values longer than 1,024 bytes are cut. The place of a barrier is the caller that
@@ -3671,8 +3692,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x0esilent_seconds\x18\x06 \x01(\rR\rsilentSeconds\x12\x18\n" +
 	"\aanswers\x18\a \x01(\bR\aanswers\x12\x1c\n" +
 	"\trebooting\x18\b \x01(\bR\trebooting\x12\x16\n" +
-	"\x06erased\x18\t \x01(\bR\x06erased\"\x16\n" +
-	"\x14ObservePlacesRequest\"\xa6\x01\n" +
+	"\x06erased\x18\t \x01(\bR\x06erased\"D\n" +
+	"\x14ObservePlacesRequest\x12,\n" +
+	"\x12rounds_and_latches\x18\x01 \x01(\bR\x10roundsAndLatches\"\xa6\x01\n" +
 	"\x15ObservePlacesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x12\x12\n" +
@@ -3759,7 +3781,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
 	"\bpassword\x18\x02 \x01(\tR\bpassword\"(\n" +
 	"\x10GetLoginResponse\x12\x14\n" +
-	"\x05login\x18\x01 \x01(\tR\x05login*t\n" +
+	"\x05login\x18\x01 \x01(\tR\x05login*\x9d\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_LOCK\x10\x01\x12\x12\n" +
@@ -3767,7 +3789,10 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\rKIND_ELECTION\x10\x03\x12\x0e\n" +
 	"\n" +
 	"KIND_QUEUE\x10\x04\x12\x10\n" +
-	"\fKIND_BARRIER\x10\x052\xeb\x01\n" +
+	"\fKIND_BARRIER\x10\x05\x12\x17\n" +
+	"\x13KIND_DOUBLE_BARRIER\x10\x06\x12\x0e\n" +
+	"\n" +
+	"KIND_LATCH\x10\a2\xeb\x01\n" +
 	"\aMembers\x12N\n" +
 	"\aObserve\x12\x1f.coord.v1.ObserveMembersRequest\x1a .coord.v1.ObserveMembersResponse0\x01\x12G\n" +
 	"\n" +

@@ -751,7 +751,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Places shows all locks, semaphores, elections, queue items and closed barriers, with their
-// holders and waiters.
+// holders and waiters. On request, it also shows the rounds of double barriers, and latches.
 type PlacesClient interface {
 	// Observe sends all places that the caller may read, and then the names whose places have
 	// changed.
@@ -805,7 +805,7 @@ func (c *placesClient) Break(ctx context.Context, in *BreakRequest, opts ...grpc
 // for forward compatibility.
 //
 // Places shows all locks, semaphores, elections, queue items and closed barriers, with their
-// holders and waiters.
+// holders and waiters. On request, it also shows the rounds of double barriers, and latches.
 type PlacesServer interface {
 	// Observe sends all places that the caller may read, and then the names whose places have
 	// changed.

@@ -40,8 +40,8 @@ func (s *placesServer) Break(ctx context.Context, r *coordv1.BreakRequest) (*coo
 	return &coordv1.BreakResponse{}, recipes.Break(ctx, client, string(r.GetKey()), r.GetCreateRevision(), by)
 }
 
-func (s *placesServer) Observe(_ *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {
-	o := contenderObserver{service: s.service, stream: stream}
+func (s *placesServer) Observe(r *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {
+	o := contenderObserver{service: s.service, stream: stream, roundsAndLatches: r.GetRoundsAndLatches()}
 	for stream.Context().Err() == nil {
 		now, next, err := s.view.Poll(s.readContenders)
 		if err == nil {
@@ -62,6 +62,8 @@ type contenderObserver struct {
 	shown  contenderView // last view sent; the caller may not be allowed to read all of it
 	users  *auth.Table   // the users and roles that the view was filtered by
 	told   time.Time     // when the last message was sent
+
+	roundsAndLatches bool // the caller has asked for them; one that does not know them would take them for locks
 }
 
 // show sends the changes that the caller may read. It checks permissions after the contenders were read: data must not be
@@ -110,6 +112,10 @@ func (o *contenderObserver) readable(users *auth.Table, by auth.Identity) (reduc
 	}
 	everything = mayRead("\x00", "\x00")
 	return func(l *coordv1.Listing) *coordv1.Listing {
+		isOptional := l.GetKind() == coordv1.Kind_KIND_DOUBLE_BARRIER || l.GetKind() == coordv1.Kind_KIND_LATCH
+		if isOptional && !o.roundsAndLatches {
+			return nil
+		}
 		if l == nil || everything {
 			return l
 		}

@@ -31,7 +31,12 @@ type placesSeen struct {
 
 func (r *harness) observePlaces(t *testing.T, ctx context.Context) *placesSeen {
 	t.Helper()
-	stream, err := coordv1.NewPlacesClient(r.Conn).Observe(ctx, &coordv1.ObservePlacesRequest{})
+	return r.observePlacesWith(t, ctx, &coordv1.ObservePlacesRequest{})
+}
+
+func (r *harness) observePlacesWith(t *testing.T, ctx context.Context, request *coordv1.ObservePlacesRequest) *placesSeen {
+	t.Helper()
+	stream, err := coordv1.NewPlacesClient(r.Conn).Observe(ctx, request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -348,4 +353,45 @@ func TestBreakEndsTheHoldersCall(t *testing.T) {
 	if err := a.Ended(); status.Code(err) != codes.Aborted {
 		t.Errorf("after Break, the stream ended with %v, want Aborted", err)
 	}
+}
+
+// coordctl status of earlier releases counts each kind that it does not know as a lock.
+func TestObserveShowsRoundsAndLatchesOnRequest(t *testing.T) {
+	r := newHarness(t, nil)
+	ctx, s := t.Context(), r.session(t)
+	latch := recipes.NewLatch(s, "step", nil)
+	if err := errors.Join(latch.Set(ctx, 2), latch.CountDown(ctx, "north"), recipes.NewBarrier(s, "b", nil).Hold(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	go func() { // it waits until the session is closed
+		_, _ = recipes.NewDoubleBarrier(s, "start", 3, &recipes.DoubleBarrierOptions{Reason: "south"}).Enter(ctx)
+	}()
+
+	seen := r.observePlacesWith(t, ctx, &coordv1.ObservePlacesRequest{RoundsAndLatches: true})
+	seen.await("barrier b holding ", "double_barrier start waiting south", "latch step unspecified north")
+	for _, l := range seen.all {
+		if want := map[string]int64{"start": 3, "step": 2}[l.GetName()]; l.GetLimit() != want {
+			t.Errorf("%s has the limit %d, want %d", l.GetName(), l.GetLimit(), want)
+		}
+	}
+
+	unasked := r.observePlaces(t, ctx)
+	unasked.next()
+	if got := unasked.outline(); got != "barrier b holding " {
+		t.Errorf("a caller that has not asked for rounds and latches gets\n%s", got)
+	}
+}
+
+func TestForgottenLatchesDoNotHideLocks(t *testing.T) {
+	r := newHarness(t, nil)
+	ctx, large := t.Context(), strings.Repeat("x", 1<<20)
+	for i := range maxViewBytes/len(large) + 1 {
+		if _, err := r.Client.Put(ctx, fmt.Sprint(recipes.DefaultLatchPrefix, "/old/d/", i), large); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := recipes.NewMutex(r.session(t), "l", nil).Lock(ctx); err != nil {
+		t.Fatal(err)
+	}
+	r.observePlacesWith(t, ctx, &coordv1.ObservePlacesRequest{RoundsAndLatches: true}).await("lock l holding ")
 }

@@ -3,6 +3,7 @@ package coordapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/url"
 	"path"
@@ -81,15 +82,18 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 	if err != nil {
 		return view, err
 	}
-	kinds, err := recipes.ListKinds(ctx, client, recipes.Kinds())
+	kinds, err := recipes.ListKinds(ctx, client, append(recipes.Kinds(), barrierKind, doubleBarrierKind))
 	if err != nil {
 		return view, err
 	}
-	barriers, err := recipes.ListBarriers(ctx, client, recipes.DefaultBarrierPrefix)
-	if err != nil {
+
+	// Latches remain until somebody deletes them. They come last, so that forgotten ones cannot hide the locks.
+	latches, err := recipes.ListKinds(ctx, client, []recipes.Kind{latchKind})
+	if err != nil && !errors.Is(err, errTooManyContenders) {
 		return view, err
 	}
-	for _, of := range append(kinds, recipes.KindListing{Kind: recipes.Kind{Name: "barrier"}, Listings: barriers}) {
+
+	for _, of := range append(kinds, latches...) {
 		for _, l := range of.Listings {
 			if len(l.Places) > 0 || l.Limit != nil {
 				shown := s.listing(of.Kind, l, epoch)
@@ -100,9 +104,17 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 	return view, nil
 }
 
+// The kinds that recipes.ListKinds knows besides those of recipes.Kinds.
+var (
+	barrierKind       = recipes.Kind{Name: "barrier", Prefix: recipes.DefaultBarrierPrefix}
+	doubleBarrierKind = recipes.Kind{Name: "double-barrier", Prefix: recipes.DefaultDoubleBarrierPrefix}
+	latchKind         = recipes.Kind{Name: "latch", Prefix: recipes.DefaultLatchPrefix}
+)
+
 var kinds = map[string]coordv1.Kind{
 	"lock": coordv1.Kind_KIND_LOCK, "semaphore": coordv1.Kind_KIND_SEMAPHORE, "election": coordv1.Kind_KIND_ELECTION,
 	"queue": coordv1.Kind_KIND_QUEUE, "barrier": coordv1.Kind_KIND_BARRIER,
+	"double-barrier": coordv1.Kind_KIND_DOUBLE_BARRIER, "latch": coordv1.Kind_KIND_LATCH,
 }
 
 func (s *service) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
@@ -112,7 +124,7 @@ func (s *service) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *c
 	for _, p := range l.Places[:min(len(l.Places), maxShownContenders)] {
 		p.Value = p.Value[:min(len(p.Value), maxShownBytes)]
 		place := s.place(p, epoch)
-		if shown.Kind == coordv1.Kind_KIND_BARRIER {
+		if kind == barrierKind || kind == latchKind {
 			place.Attempt = "" // it has none
 		}
 		shown.Places = append(shown.Places, place)

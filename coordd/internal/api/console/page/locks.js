@@ -2,6 +2,7 @@
 
 import {call, stream, user} from "./api.js";
 import {ask} from "./dialog.js";
+import {isOpenLatch, latchCard, roundCard} from "./barriers.js";
 import {button, el, render} from "./dom.js";
 import {count, duration, many, moment, since} from "./format.js";
 import {findings, problemsOn} from "./problems.js";
@@ -21,6 +22,8 @@ const kinds = {
   KIND_ELECTION: ["Election", "programs choose one of them to lead"],
   KIND_QUEUE: ["Queue", "each item goes to one program"],
   KIND_BARRIER: ["Barrier", "programs wait here until somebody opens it"],
+  KIND_DOUBLE_BARRIER: ["Double barrier", "a number of parties start together"],
+  KIND_LATCH: ["Latch", "programs wait here until a number of operations are done", "Latches"],
 };
 const shownAtFirst = 100;
 const waitersAtFirst = 5;
@@ -50,12 +53,14 @@ export function show(main, {place, options}) {
   }
 
   const matching = () => [...listings.entries()].filter(([, {kind, name}]) => name.includes(typedLabel(wanted)) && (!options.kind || kind === options.kind))
+    .filter(([, listing]) => wanted || options.kind || !isOpenLatch(listing)) // they remain until somebody deletes them
     .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
 
   // The times of a holder never change, so the page asks once for each.
   const times = load(async (known) => {
     const all = new Map();
-    for (const [, {name, places = []}] of matching().slice(0, most)) {
+    for (const [, {kind, name, places = []}] of matching().slice(0, most)) {
+      if (kind === "KIND_DOUBLE_BARRIER") continue; // its parties hold nothing
       for (const place of places.filter(({state}) => state === "PLACE_STATE_HOLDING")) {
         all.set(idOf(place), known.get(idOf(place)) ?? await timesOf(place, name, signal));
       }
@@ -73,7 +78,7 @@ export function show(main, {place, options}) {
   }
 
   function cards(found) {
-    if (found.length === 0) return nothing(listings.size, partial);
+    if (found.length === 0) return nothing(wanted || options.kind ? listings.size : 0, partial);
     return [found.slice(0, most).map(([id, listing]) => card(id, listing, times.value, open, draw)),
       partial && el("p", {class: "note"}, `There may be others: ${user()} may not read all keys.`),
       found.length > most && button(`Show more of ${count(found.length)}`, () => {
@@ -95,10 +100,10 @@ export function show(main, {place, options}) {
   function choice() {
     const there = new Set([...listings.values()].map(({kind}) => kind));
     return there.size > 1 && el("div", {class: "choice", role: "group", "aria-label": "Kind"}, ["", ...there].map((kind) =>
-      el("a", {href: link("locks", place, {kind}), "aria-current": kind === (options.kind ?? "") && "true"}, kind ? `${kinds[kind][0]}s` : "All")));
+      el("a", {href: link("locks", place, {kind}), "aria-current": kind === (options.kind ?? "") && "true"}, kind ? kinds[kind][2] ?? `${kinds[kind][0]}s` : "All")));
   }
 
-  const observed = listen({path: "coord.v1/places/observe", receive, speaks: true});
+  const observed = listen({path: "coord.v1/places/observe", request: {rounds_and_latches: true}, receive, speaks: true});
   draw();
 }
 
@@ -113,13 +118,18 @@ function nothing(others, partial) {
   return empty("Nobody holds anything. Run a job under a lock, and it appears here:", "coordctl lock nightly -- sleep 60");
 }
 
-function card(id, {kind, name, limit, places = [], place_count: all = 0}, times, open, redraw) {
+function card(id, listing, times, open, redraw) {
+  const {kind, name, limit, places = [], place_count: all = 0} = listing;
   const [kindName, meaning] = kinds[kind] ?? [kind, ""];
+  const heading = [el("h2", {}, el("bdi", {}, label(name))), el("span", {class: "tag", title: meaning}, kindName)];
+  if (kind === "KIND_DOUBLE_BARRIER") return roundCard(id, heading, listing);
+  if (kind === "KIND_LATCH") return latchCard(id, heading, listing);
+
   const holding = places.filter(({state}) => state !== "PLACE_STATE_WAITING");
   const waiting = places.filter(({state}) => state === "PLACE_STATE_WAITING");
   const shown = open.has(id) ? waiting : waiting.slice(0, waitersAtFirst);
   return el("section", {class: "card", "data-key": id},
-    el("div", {class: "title"}, el("h2", {}, el("bdi", {}, label(name))), el("span", {class: "tag", title: meaning}, kindName),
+    el("div", {class: "title"}, heading,
       limit !== undefined && el("span", {class: "note"}, `${many(limit, "place")} at a time`),
       kind !== "KIND_BARRIER" && el("span", {class: "note"}, Number(all) > holding.length ? `${count(all - holding.length)} waiting` : "nobody waits")),
     el("ol", {class: "places"}, holding.map((place) => row(place, kind, name, times.get(idOf(place)))),
