@@ -26,18 +26,19 @@ var barrierCommand = cli.Command{
 	Long: `Make processes wait for each other. hold closes a barrier, release opens it, and wait waits until it is open. A barrier
 stays closed even if the process that closed it dies.
 
-A double barrier lets a number of parties start and end together: see barrier enter. Double barriers have their own names.
+A double barrier lets a number of parties start together: see barrier enter. Double barriers have their own names. For the
+steps of a batch, use coordctl latch. coordctl locks shows closed barriers, and the parties that have entered.
 
 Exit codes:
   0    success: the barrier is open, or all parties have entered
   1    the cluster refused the request or did not answer
   124  no success within --timeout; or interrupted; or hold found the barrier closed
-  125  a party died or gave up before all had entered, or the session was lost
+  125  a party died or gave up before the round opened, or the session was lost
   128  wrong arguments`,
 	Example: `  coordctl barrier hold upgrade
   coordctl barrier wait upgrade --timeout 10m && start-service
   coordctl barrier release upgrade
-  coordctl barrier enter step-1 --parties 3`,
+  coordctl barrier enter start --parties 3`,
 	Sub: []cli.Command{cli.WithFlags(barrierHoldCommand), cli.WithFlags(barrierWaitCommand), cli.WithFlags(barrierEnterCommand), {
 		Use:     "release NAME",
 		Short:   "Open a barrier",
@@ -129,18 +130,21 @@ func barrierEnterCommand(f *pflag.FlagSet) cli.Command {
 	f.StringVar(&o.reason, "reason", "", "why this party enters, shown to others")
 	return cli.Command{
 		Use:   "enter NAME --parties N [flags] [-- command [arg...]]",
-		Short: "Wait for a number of parties, run a command, and wait until all parties have finished",
+		Short: "Wait for a number of parties, run a command, and wait until all parties have finished or died",
 		Long: `Wait until the given number of parties have entered, then print the generation: the same number for all
 parties, and a larger one in each round.
 
-With a command, coordctl runs it instead of printing the generation, and then waits until all parties have finished.
+With a command, coordctl runs it instead of printing the generation, and then waits until all parties have finished or died.
 The exit code is that of the command. The command gets the name of the barrier in COORDD_BARRIER, the generation in
 COORDD_GENERATION, and the signals that coordctl receives. Without a command, the party counts as finished at once.
 If coordctl is interrupted or killed, it treats the command's descendants as coordctl run does.
 
-If a party dies or gives up before all have entered, all parties fail with exit code 125. The next party to enter starts
-a new round. Once all have entered, a party that dies does not make the others fail.`,
-		Example: `  coordctl barrier enter step-1 --parties 3 --timeout 5m
+The round opens only if all parties were alive when the last one entered. If a party gives up before the round opens, the
+others fail with exit code 125. If it dies, they fail after its --ttl. The next party to enter starts a new round.
+
+A party that dies in an open round does not make the others fail, so they cannot tell whether its command has finished.
+If a step needs the results of the step before, use coordctl latch: see docs/guides/batches.md.`,
+		Example: `  coordctl barrier enter start --parties 3 --timeout 5m
   coordctl barrier enter load-test --parties 10 -- run-load`,
 		LongRunning: true,
 		Formats:     output.PlainFormats,
@@ -197,7 +201,10 @@ func latchCommand() cli.Command {
 	return cli.Command{
 		Use:   "latch",
 		Short: "Wait until a number of operations are done",
-		Long: `Wait until a number of operations are done, by any processes. A latch exists until you delete it.
+		Long: `Wait until a number of operations are done, by any processes. With one latch for each step of a batch, no worker
+begins a step before all have finished the last one: see docs/guides/batches.md.
+
+A latch exists until you delete it. coordctl locks NAME shows which operations are done.
 
 Exit codes:
   0    success, or all operations are done
@@ -233,7 +240,7 @@ Exit codes:
 		}, {
 			Use:     "delete NAME",
 			Short:   "Delete a latch and its count",
-			Long:    `Delete a latch and its count. Commands that wait for it fail.`,
+			Long:    `Delete a latch and its count. Commands that wait for it fail, so delete it only after all workers have ended.`,
 			Example: `  coordctl latch delete index`,
 			Args:    latchName,
 			Run:     runBarrierCall(func(r request) error { return r.latch().Delete(r.Ctx) }),

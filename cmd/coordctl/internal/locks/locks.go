@@ -25,18 +25,20 @@ import (
 
 // contenderQuery selects which holders and waiters to show.
 type contenderQuery struct {
-	kind   string // "" means all
-	prefix string // "" means the kind's default
+	known  []recipes.Kind // that the command handles
+	kind   string         // "" means all of them
+	prefix string         // "" means the kind's default
 }
 
 func locksCommand(f *pflag.FlagSet) cli.Command {
-	q := bindContenderQuery(f)
+	q := bindContenderQuery(f, append(recipes.Kinds(), barrierKind, doubleBarrierKind, latchKind))
 	watch := f.Bool("watch", false, "show the list again after each change, until interrupted")
 	return cli.Command{
 		Use:   "locks [NAME...]",
 		Short: "Show who holds locks, semaphores, elections and queue items, and who waits",
 		Long: `Show who holds locks, semaphores, elections and queue items, and who waits for them, in the order of the queue. With
-names, coordctl shows only those. The exit code is 1 if one of them has no holder, waiter or limit.
+names, coordctl reads and shows only those. The exit code is 1 if one of them has no holder, waiter or limit, and is
+neither a closed barrier nor a latch that still misses operations.
 
   holding   the client holds it
   waiting   the client is in the queue
@@ -44,6 +46,15 @@ names, coordctl shows only those. The exit code is 1 if one of them has no holde
   unknown   the client is first in the queue, but coordctl cannot tell whether it waits for a key below NAME/
 
 A lock in etcd's layout alone, as of etcdctl, also waits for older data below NAME/. The list names such a key.
+
+Below the locks come closed barriers, the rounds of double barriers, and latches. A party of a round is in one of these states:
+
+  entered       it waits for the other parties
+  unconfirmed   all have entered, but it has not confirmed that it is alive; if it has crashed, the round breaks after its --ttl
+  working       the round is open, and the party has not left it
+
+A latch shows the operations that are done, and how many are missing. Open latches appear only by name or with --kind latch.
+With -w json, these three are in the fields barriers, rounds and latches.
 
 The age is the time since the client began to wait, by the clock of its host.
 
@@ -54,6 +65,7 @@ With --watch -w json, each list is one line.`,
 		Example: `  coordctl locks
   coordctl locks nightly-backup -w json
   coordctl locks --kind semaphore --watch
+  coordctl locks --kind latch
   coordctl locks ask nightly-backup --reason "maintenance at noon"
   coordctl locks break nightly-backup --reason "web1 burnt down"`,
 		Sub:      []cli.Command{cli.WithFlags(locksAskCommand), cli.WithFlags(locksBreakCommand)},
@@ -70,16 +82,16 @@ With --watch -w json, each list is one line.`,
 	}
 }
 
-func bindContenderQuery(f *pflag.FlagSet) *contenderQuery {
-	q := new(contenderQuery)
-	f.StringVar(&q.kind, "kind", "", "show only one kind: lock, semaphore, election or queue")
+func bindContenderQuery(f *pflag.FlagSet, known []recipes.Kind) *contenderQuery {
+	q := &contenderQuery{known: known}
+	f.StringVar(&q.kind, "kind", "", "show only one kind: "+strings.Join(q.kindNames(), ", "))
 	f.StringVar(&q.prefix, "prefix", "", "prefix of the keys of --kind, if it is not the default")
-	cli.SetChoices(f, "kind", kindNames()...)
+	cli.SetChoices(f, "kind", q.kindNames()...)
 	return q
 }
 
-func kindNames() (names []string) {
-	for _, k := range recipes.Kinds() {
+func (q *contenderQuery) kindNames() (names []string) {
+	for _, k := range q.known {
 		names = append(names, k.Name)
 	}
 	return names
@@ -87,48 +99,66 @@ func kindNames() (names []string) {
 
 func (q *contenderQuery) check(cli.Request) error {
 	switch {
-	case q.kind != "" && !slices.Contains(kindNames(), q.kind):
-		return exit.BadArguments("--kind is %q: give %s", q.kind, strings.Join(kindNames(), ", "))
+	case q.kind != "" && !slices.Contains(q.kindNames(), q.kind):
+		return exit.BadArguments("--kind is %q: give %s", q.kind, strings.Join(q.kindNames(), ", "))
 	case q.prefix != "" && q.kind == "":
-		return exit.BadArguments("--prefix needs --kind: give %s", strings.Join(kindNames(), ", "))
+		return exit.BadArguments("--prefix needs --kind: give %s", strings.Join(q.kindNames(), ", "))
 	case strings.HasSuffix(q.prefix, "/"):
 		return exit.BadArguments("--prefix is %q: leave out the slash at its end", q.prefix)
 	}
 	return nil
 }
 
-// list reads the places of these names; none: of all. It omits kinds that the user may not read, unless --kind selects one.
-func (q *contenderQuery) list(r cli.Request, names []string) (listings, error) {
-	var kinds []recipes.Kind
-	for _, k := range recipes.Kinds() {
+// kinds returns the kinds that the flags select.
+func (q *contenderQuery) kinds() (kinds []recipes.Kind) {
+	for _, k := range q.known {
 		if q.kind == "" || q.kind == k.Name {
 			k.Prefix = cmp.Or(q.prefix, k.Prefix)
 			kinds = append(kinds, k)
 		}
 	}
+	return kinds
+}
+
+// list reads the places of these names; none: of all. It omits kinds that the user may not read, unless --kind selects one.
+func (q *contenderQuery) list(r cli.Request, names []string) (listings, error) {
 	defer r.Within(r.CommandTimeout)()
-	all, err := recipes.ListKinds(r.Ctx, r.Client, kinds)
+	all, err := recipes.ListNames(r.Ctx, r.Client, q.kinds(), names)
 	found := listings{Listings: []listing{}, now: time.Now(), readable: all}
+	if err != nil {
+		return found, clientv3.ContextError(r.Ctx, err)
+	}
+
 	for _, of := range all {
 		for _, l := range of.Listings {
-			if len(names) == 0 || slices.Contains(names, l.Name) {
+			switch of.Kind.Name {
+			case barrierKind.Name:
+				found.Barriers = append(found.Barriers, closedBarrierOf(l))
+			case doubleBarrierKind.Name:
+				found.Rounds = append(found.Rounds, roundOf(l))
+			case latchKind.Name:
+				if latch := latchOf(l); latch.Missing > 0 || len(names) > 0 || q.kind != "" {
+					found.Latches = append(found.Latches, latch)
+				}
+			default:
 				found.Listings = append(found.Listings, listing{of.Kind.Name, l})
 			}
 		}
 	}
-	if err != nil {
-		return found, clientv3.ContextError(r.Ctx, err)
-	}
-	return found, found.checkReadable(names)
+	return found, nil
 }
 
 // listToShow returns the places of the names in the arguments, with all states that can be found out.
 func (q *contenderQuery) listToShow(r cli.Request) (listings, error) {
 	found, err := q.list(r, r.Args)
-	if err == nil {
-		found.resolveUnknown(r)
+	if err != nil {
+		return found, err
 	}
-	return found, err
+	if err := found.checkReadable(r.Args); err != nil {
+		return found, err
+	}
+	found.resolveUnknown(r)
+	return found, nil
 }
 
 // show prints the places of the names in the arguments.
@@ -138,7 +168,7 @@ func (q *contenderQuery) show(r cli.Request) error {
 		return err
 	}
 	for _, name := range r.Args {
-		if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) {
+		if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) && !found.blocks(name) {
 			return nothingHeld(name)
 		}
 	}
@@ -243,7 +273,7 @@ func (l listings) printAfter(r cli.Request, previous *listings, screen bool) err
 	case screen:
 		const home, erase = "\x1b[H", "\x1b[2J"
 		separator = home + erase + human.Time(l.now) + "\n\n"
-	case previous != nil && reflect.DeepEqual(l.Listings, previous.Listings):
+	case previous != nil && reflect.DeepEqual(l.Listings, previous.Listings) && reflect.DeepEqual(l.barriers, previous.barriers):
 		return nil
 	case previous != nil && r.Format != "json":
 		separator = "\n"
@@ -254,7 +284,7 @@ func (l listings) printAfter(r cli.Request, previous *listings, screen bool) err
 
 // NamesInUse returns the names of one kind that have holders or waiters, or those of all kinds for "".
 func NamesInUse(r cli.Request, kind string) (names []string, err error) {
-	found, err := (&contenderQuery{kind: kind}).list(r, nil)
+	found, err := (&contenderQuery{known: recipes.Kinds(), kind: kind}).list(r, nil)
 	for _, l := range found.Listings {
 		names = append(names, l.Name)
 	}

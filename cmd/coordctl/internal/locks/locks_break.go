@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/user"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -91,7 +93,7 @@ type action struct {
 type contenderOperation = func(s *recipes.Session, ctx context.Context, p recipes.Place, reason string) error
 
 func newAction(f *pflag.FlagSet, verb string, do contenderOperation, states ...recipes.State) *action {
-	a := &action{contenderQuery: bindContenderQuery(f), verb: verb, do: do, states: states}
+	a := &action{contenderQuery: bindContenderQuery(f, recipes.Kinds()), verb: verb, do: do, states: states}
 	f.StringVar(&a.reason, "reason", "", "reason that the holder sees")
 	return a
 }
@@ -134,9 +136,27 @@ func (a *action) grantAdvice(user string, l listing) string {
 	return "the user needs permission for all that the holder's session holds; " + cli.LockGrantAdvice(user, l.Name)
 }
 
+// etcdKeyPattern matches the key of a place in etcd's layout: its name, its lease, and perhaps more.
+var etcdKeyPattern = regexp.MustCompile(`(?s)^(.*)/[0-9a-f]+(-[^/]*)?$`)
+
+// namesOf returns the names whose places can match a target: the target itself, and the name of which it may be a key.
+func (a *action) namesOf(target string) []string {
+	for _, k := range a.kinds() {
+		rest, isBelow := strings.CutPrefix(target, k.Prefix+"/")
+		escaped, _, _ := strings.Cut(rest, "/")
+		if name, err := url.PathUnescape(escaped); isBelow && err == nil {
+			return []string{target, name}
+		}
+	}
+	if match := etcdKeyPattern.FindStringSubmatch(target); match != nil {
+		return []string{target, match[1]}
+	}
+	return []string{target}
+}
+
 // pick returns the places that match a name or key. They must be of one kind.
 func (a *action) pick(r cli.Request, target string) (found listing, err error) {
-	all, err := a.list(r, nil)
+	all, err := a.list(r, a.namesOf(target))
 	if err == nil {
 		err = all.checkReadable([]string{target})
 	}

@@ -20,6 +20,7 @@ type listing struct {
 // listings are the holders and waiters at a time of the local clock.
 type listings struct {
 	Listings []listing `json:"listings"`
+	barriers
 	now      time.Time
 	readable []recipes.KindListing // all that the user may read
 }
@@ -31,6 +32,7 @@ func (r listings) result() output.Result {
 		for _, l := range r.Listings {
 			writeListing(t, l, r.now)
 		}
+		r.barriers.write(t, r.now)
 		t.Align(0)
 	}}
 }
@@ -48,11 +50,7 @@ func writeListing(t *output.Text, l listing, now time.Time) {
 		t.Row(l.Kind, name, limit, "free", "", "", "")
 	}
 	for _, p := range l.Places {
-		age := "?" // since the attempt began
-		if !p.Holder.Since.IsZero() {
-			age = human.Age(now.Sub(p.Holder.Since))
-		}
-		holder, more := who(t, p.Holder), details(t, l, p, now)
+		age, holder, more := ageOf(p.Holder, now), who(t, p.Holder), details(t, l, p, now)
 		t.Linef("  %s\t%s\t%s\t%s", p.State, age, holder, more)
 		t.Row(l.Kind, name, limit, p.State, age, holder, more)
 		writePlace(t, p)
@@ -60,6 +58,14 @@ func writeListing(t *output.Text, l listing, now time.Time) {
 	if l.blockedBy() != "" {
 		t.Linef("  Hint: %s", blockedAdvice)
 	}
+}
+
+// ageOf returns the time since an attempt began.
+func ageOf(h recipes.Holder, now time.Time) string {
+	if h.Since.IsZero() {
+		return "?"
+	}
+	return human.Age(now.Sub(h.Since))
 }
 
 // blockedAdvice says what to do about a key that blocks a lock.

@@ -100,7 +100,8 @@ Exit codes:
 
 func runCommand(f *pflag.FlagSet) cli.Command {
 	o := bindRunOptions(f)
-	f.StringVar(&o.lock, "lock", "", "name of the lock, or with -n of the semaphore")
+	names := &lockFlag{last: &o.lock}
+	f.Var(names, "lock", "name of the lock, or with -n of the semaphore")
 	f.Int64VarP(&o.limit, "slots", "n", 0, "run in a slot of the semaphore NAME; this is its limit if it has none yet")
 	f.BoolVar(&o.shared, "shared", false, "share the lock with others that share it")
 	f.BoolVar(&o.etcdLayout, "etcd-layout", false, "the command gets the key and the token of etcd's layout")
@@ -119,8 +120,13 @@ func runCommand(f *pflag.FlagSet) cli.Command {
 		Edit:        func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
 		LongRunning: true,
 		Args:        cli.AnyArguments,
-		Check:       o.checkRun,
-		Run:         func(r cli.Request) error { return o.run(r, r.Args) },
+		Check: func(r cli.Request) error {
+			if err := names.check(); err != nil {
+				return err
+			}
+			return o.checkRun(r)
+		},
+		Run: func(r cli.Request) error { return o.run(r, r.Args) },
 	}
 }
 

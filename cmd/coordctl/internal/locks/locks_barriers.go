@@ -1,0 +1,164 @@
+package locks
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/cmd/coordctl/internal/output"
+	"github.com/coordd/coordd/recipes"
+)
+
+// The kinds that recipes.ListNames knows besides those of recipes.Kinds.
+var (
+	barrierKind       = recipes.Kind{Name: "barrier", Prefix: recipes.DefaultBarrierPrefix}
+	doubleBarrierKind = recipes.Kind{Name: "double-barrier", Prefix: recipes.DefaultDoubleBarrierPrefix}
+	latchKind         = recipes.Kind{Name: "latch", Prefix: recipes.DefaultLatchPrefix}
+)
+
+// barriers is what coordctl locks shows besides holders and waiters. It has its own fields in JSON and its own words for
+// states, so that a script that counts holders or waiters counts none of it.
+type barriers struct {
+	Barriers []closedBarrier `json:"barriers,omitempty"`
+	Rounds   []round         `json:"rounds,omitempty"`
+	Latches  []latch         `json:"latches,omitempty"`
+}
+
+type closedBarrier struct {
+	Name     string         `json:"name"`
+	ClosedBy recipes.Holder `json:"closed_by"`
+}
+
+// round is a round of a double barrier.
+type round struct {
+	Name    string  `json:"name"`
+	Open    bool    `json:"open"`
+	Needs   int64   `json:"needs,omitempty"` // the number of parties, until the round opens
+	Parties []party `json:"parties"`
+}
+
+type party struct {
+	State  string         `json:"state"`
+	Holder recipes.Holder `json:"holder"`
+}
+
+// partyStates has the word for each state that recipes gives a party.
+var partyStates = map[recipes.State]string{recipes.Waiting: "entered", recipes.Unknown: unconfirmed, recipes.Holding: "working"}
+
+const unconfirmed = "unconfirmed"
+
+type latch struct {
+	Name    string   `json:"name"`
+	Count   int64    `json:"count"`
+	Missing int64    `json:"missing"`
+	Done    []string `json:"done"`
+}
+
+func closedBarrierOf(l recipes.Listing) closedBarrier {
+	return closedBarrier{Name: l.Name, ClosedBy: l.Places[0].Holder}
+}
+
+func roundOf(l recipes.Listing) round {
+	r := round{Name: l.Name, Open: l.Limit == nil}
+	if !r.Open {
+		r.Needs = *l.Limit
+	}
+	for _, p := range l.Places {
+		r.Parties = append(r.Parties, party{partyStates[p.State], p.Holder})
+	}
+	return r
+}
+
+func latchOf(l recipes.Listing) latch {
+	done := []string{}
+	for _, p := range l.Places {
+		done = append(done, p.Value)
+	}
+	return latch{Name: l.Name, Count: *l.Limit, Missing: max(0, *l.Limit-int64(len(done))), Done: done}
+}
+
+// blocks reports whether a barrier or a latch of this name makes programs wait.
+func (b barriers) blocks(name string) bool {
+	return slices.ContainsFunc(b.Barriers, func(c closedBarrier) bool { return c.Name == name }) ||
+		slices.ContainsFunc(b.Rounds, func(r round) bool { return r.Name == name }) ||
+		slices.ContainsFunc(b.Latches, func(l latch) bool { return l.Name == name && l.Missing > 0 })
+}
+
+func (b barriers) write(t *output.Text, now time.Time) {
+	for _, closed := range b.Barriers {
+		writeHeading(t, barrierKind, closed.Name, "")
+		party{"closed", closed.ClosedBy}.write(t, barrierKind, closed.Name, "", now)
+	}
+	for _, r := range b.Rounds {
+		r.write(t, now)
+	}
+	for _, l := range b.Latches {
+		l.write(t)
+	}
+}
+
+// writeHeading begins a name. summary is "" or begins with a comma.
+func writeHeading(t *output.Text, kind recipes.Kind, name, summary string) {
+	t.Quoted("Kind", kind.Name)
+	t.Quoted("Name", name)
+	t.Linef("%s %s%s", kind.Name, t.Cell([]byte(name)), summary)
+}
+
+func (r round) write(t *output.Text, now time.Time) {
+	needs := ""
+	if r.Open {
+		writeHeading(t, doubleBarrierKind, r.Name, fmt.Sprintf(", open, %d still in the round", len(r.Parties)))
+	} else {
+		needs = fmt.Sprint(r.Needs)
+		writeHeading(t, doubleBarrierKind, r.Name, fmt.Sprintf(", %d of %d entered", len(r.Parties), r.Needs))
+		t.Field("Limit", r.Needs)
+	}
+
+	for _, p := range r.Parties {
+		p.write(t, doubleBarrierKind, r.Name, needs, now)
+	}
+	if slices.ContainsFunc(r.Parties, func(p party) bool { return p.State == unconfirmed }) {
+		t.Linef("  Hint: a party that stays unconfirmed has crashed or is frozen; the round breaks when its TTL ends")
+	}
+}
+
+func (p party) write(t *output.Text, kind recipes.Kind, name, limit string, now time.Time) {
+	age, holder, reason := ageOf(p.Holder, now), who(t, p.Holder), ""
+	if p.Holder.Reason != "" {
+		reason = strconv.Quote(p.Holder.Reason)
+	}
+	t.Linef("  %s\t%s\t%s\t%s", p.State, age, holder, reason)
+	t.Row(kind.Name, t.Cell([]byte(name)), limit, p.State, age, holder, reason)
+	t.Quoted("State", p.State)
+	writeHolder(t, "", p.Holder)
+}
+
+// maxShownOperations limits the operations of a latch in the formats for people.
+const maxShownOperations = 20
+
+func (l latch) write(t *output.Text) {
+	state := "open"
+	if l.Missing > 0 {
+		state = fmt.Sprintf("%d missing", l.Missing)
+	}
+	writeHeading(t, latchKind, l.Name, fmt.Sprintf(", %d of %d done, %s", l.Count-l.Missing, l.Count, state))
+	t.Field("Limit", l.Count)
+	t.Field("Missing", l.Missing)
+	t.Names("Done", l.Done)
+
+	var shown []string
+	for _, id := range l.Done[:min(len(l.Done), maxShownOperations)] {
+		shown = append(shown, t.Cell([]byte(id)))
+	}
+	if more := len(l.Done) - len(shown); more > 0 {
+		shown = append(shown, fmt.Sprintf("and %d more, which -w json lists", more))
+	}
+	done := ""
+	if len(shown) > 0 {
+		done = "done: " + strings.Join(shown, ", ")
+		t.Linef("  %s", done)
+	}
+	t.Row(latchKind.Name, t.Cell([]byte(l.Name)), fmt.Sprint(l.Count), state, "", "", done)
+}
