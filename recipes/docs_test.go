@@ -84,7 +84,7 @@ func _(
 var incomplete = regexp.MustCompile(`declared and not used|imported and not used|^#|too many errors|^\s*$`)
 
 var pagesWithFragments = []string{
-	"guides/clients.md", "guides/fencing.md", "reference/recipes.md", "reference/tokens.md", "../README.md",
+	"guides/batches.md", "guides/clients.md", "guides/fencing.md", "reference/recipes.md", "reference/tokens.md", "../README.md",
 }
 
 func TestFragmentsOfTheManualCompile(t *testing.T) {

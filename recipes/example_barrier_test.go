@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"sync"
@@ -36,18 +37,21 @@ func ExampleBarrier() {
 	// going on
 }
 
-// Three workers begin each step together and end it together.
+// Three clients start a load test at the same moment. For steps that need each other's results, see the example of Latch.
 func ExampleDoubleBarrier() {
 	ctx := context.Background()
 	_, session, done := begin(ctx)
 	defer done()
 
 	const parties = 3
-	barrier := recipes.NewDoubleBarrier(session, "step", parties, nil)
+	barrier := recipes.NewDoubleBarrier(session, "load-test", parties, nil)
 	work := func() error {
 		round, err := barrier.Enter(ctx)
+		for errors.Is(err, recipes.ErrBarrierBroken) { // a party has died or given up: wait for its replacement
+			round, err = barrier.Enter(ctx)
+		}
 		if err != nil {
-			return err // on ErrBarrierBroken, enter again
+			return err
 		}
 		fmt.Println("all are in")
 		return round.Leave(ctx)
@@ -67,36 +71,54 @@ func ExampleDoubleBarrier() {
 	// all are in
 }
 
-// The index is complete when each shard is built, by any worker. Building a shard twice counts once.
+// Three workers go through the steps of a batch. None begins a step before all have finished the last one, also if a worker
+// is killed and started again, or the store is away for a while.
 func ExampleLatch() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
+	client, session, done := begin(ctx)
 	defer done()
 
-	shards := []string{"a-h", "i-p", "q-z"}
-	latch := recipes.NewLatch(session, "index/2026-11-21", nil)
-	if err := latch.Set(ctx, len(shards)); err != nil { // every worker may call it
-		log.Fatal(err)
+	const batch = "import/2027-01-05/" // a name that no earlier batch has used
+	steps, names := []string{"extract", "load"}, []string{"north", "south", "west"}
+
+	// finish reports that a worker has done its part of a step, and waits for the others. Run repeats that after an outage.
+	finish := func(step, name string) error {
+		return recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
+			latch := recipes.NewLatch(session, batch+step, nil)
+			if err := latch.Set(ctx, len(names)); err != nil {
+				return err
+			}
+			if err := latch.CountDown(ctx, name); err != nil { // a worker that is started again counts once
+				return err
+			}
+			return latch.Wait(ctx)
+		})
 	}
-	for _, shard := range []string{"a-h", "i-p", "i-p", "q-z"} { // one was built twice
-		if err := latch.CountDown(ctx, shard); err != nil {
+
+	var workers sync.WaitGroup
+	for _, name := range names {
+		workers.Go(func() { // each is a program of its own
+			for _, step := range steps {
+				fmt.Println(step) // do the work and save its result, unless an earlier start has saved it
+				if err := finish(step, name); err != nil {
+					log.Fatal(err)
+				}
+			}
+		})
+	}
+
+	// The program that has started the workers deletes the latches, after all workers have ended.
+	workers.Wait()
+	for _, step := range steps {
+		if err := recipes.NewLatch(session, batch+step, nil).Delete(ctx); err != nil {
 			log.Fatal(err)
 		}
-		remaining, err := latch.Count(ctx)
-		if err != nil {
-			log.Fatal(err)
-		}
-		fmt.Println("built", shard, "and", remaining, "to go")
-	}
-	if err := latch.Wait(ctx); err != nil {
-		log.Fatal(err)
-	}
-	if err := latch.Delete(ctx); err != nil {
-		log.Fatal(err)
 	}
 	// Output:
-	// built a-h and 2 to go
-	// built i-p and 1 to go
-	// built i-p and 1 to go
-	// built q-z and 0 to go
+	// extract
+	// extract
+	// extract
+	// load
+	// load
+	// load
 }
