@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,27 +48,105 @@ func TestStaleMajority(t *testing.T) {
 			putMany(t, majority[0], "since/", 20)
 
 			testenv.Must(t, third.Start())
-			harness.AwaitEvery(t, 200*time.Millisecond, "status does not report "+third.Name, func() bool {
-				status := harness.Command(t, harness.Coordctl, "--endpoints", majority[0].ClientURL, "--command-timeout", "3s", "status", "members")
-				out, err := status.Output()
-				return err != nil && strings.Contains(string(out), "Member "+third.Name) &&
-					strings.Contains(string(out), "#members-have-started-from-older-copies")
-			})
-			for _, m := range majority {
-				client := harness.NewClient(t, m.ClientURL)
-				harness.Put(t, client, "served", "")
-				harness.WantKeys(t, client, "since/19", 1)
-			}
-
-			third.Stop()
-			c.Kill()
-			store := filepath.Join(t.TempDir(), "db")
-			testenv.Must(t, os.Rename(filepath.Join(third.DataDir, "member", "snap", "db"), store))
-			harness.Restore(t, harness.Coordctl, store, c, c.Members, "--skip-hash-check", "--initial-cluster-token", "restored")
-			harness.StartAll(t, c.Members...)
-			harness.WantKeys(t, harness.NewClient(t, majority[0].ClientURL), "new", 1)
+			awaitReported(t, majority, third)
+			checkRestoreFrom(t, c, third)
 		})
 	}
+}
+
+// TestStaleMajorityWithoutItsLog is TestStaleMajority for a leader that can only offer a snapshot. With more elections, the current
+// member may lead first, and then it is the one that offers a snapshot.
+func TestStaleMajorityWithoutItsLog(t *testing.T) {
+	for name, test := range map[string]struct {
+		row
+		isReleased bool // the current member runs the last release
+	}{
+		"one write is forgotten":       {},
+		"it runs the last release":     {isReleased: true},
+		"it has more terms and writes": {row: row{laterWrites: 60, laterElections: 6}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := outrun(t, test.row)
+			majority, third := c.Members[:2], c.Members[2]
+			program := third.Program
+			if test.isReleased {
+				third.Program = harness.Program(t, harness.Released)
+			}
+
+			testenv.Must(t, third.Start())
+			harness.Await(t, "no member finds a conflict", func() bool {
+				return slices.ContainsFunc(c.Members, func(m *cluster.Member) bool { return strings.Contains(harness.LogOf(t, m), "histories") })
+			})
+			awaitReported(t, majority, third)
+			third.Program = program
+			checkRestoreFrom(t, c, third)
+		})
+	}
+}
+
+// TestStaleMajorityTakesBackARebuiltMember gives up the history of the current member. The leader that has refused it keeps running.
+func TestStaleMajorityTakesBackARebuiltMember(t *testing.T) {
+	t.Parallel()
+	c := outrun(t, row{})
+	majority, third := c.Members[:2], c.Members[2]
+	testenv.Must(t, third.Start())
+	harness.Await(t, "no member refuses a snapshot", func() bool {
+		return strings.Contains(harness.LogOf(t, majority[0])+harness.LogOf(t, majority[1]), "sends it no snapshot")
+	})
+
+	third.Stop()
+	harness.RemoveAll(t, harness.StoreFile(third))
+	harness.StartReady(t, third, "--rebuild-from-peers")
+	harness.WantKeys(t, harness.NewClient(t, third.ClientURL), "since/19", 1)
+}
+
+// outrun returns two stale members that run, and whose logs no longer reach back to their copies, and a current one that is stopped.
+func outrun(t *testing.T, r row) *cluster.Cluster {
+	t.Helper()
+	r.origin, r.data = listed, [3]data{stale, stale, current}
+	c := prepare(t, r)
+	for _, m := range c.Members {
+		m.Flags = append(m.Flags, "--snapshot-catchup-entries=1")
+	}
+
+	majority := c.Members[:2]
+	harness.StartAll(t, majority...)
+	putMany(t, majority[0], "since/", 20)
+	for _, m := range majority {
+		m.Stop() // it flushes its store
+	}
+	harness.StartAll(t, majority...)
+	return c
+}
+
+// awaitReported waits until status names the current member, and checks that the stale ones serve their own history.
+func awaitReported(t *testing.T, majority []*cluster.Member, third *cluster.Member) {
+	t.Helper()
+	harness.AwaitEvery(t, 200*time.Millisecond, "status does not report "+third.Name, func() bool {
+		status := harness.Command(t, harness.Coordctl, "--endpoints", majority[0].ClientURL, "--command-timeout", "3s", "status", "members")
+		out, err := status.Output()
+		return err != nil && strings.Contains(string(out), "Member "+third.Name) &&
+			strings.Contains(string(out), "#members-have-started-from-older-copies")
+	})
+	for _, m := range majority {
+		client := harness.NewClient(t, m.ClientURL)
+		harness.Put(t, client, "served", "")
+		harness.WantKeys(t, client, "since/19", 1)
+	}
+}
+
+// checkRestoreFrom restores the cluster from the store of the current member, which must still have its later write.
+func checkRestoreFrom(t *testing.T, c *cluster.Cluster, third *cluster.Member) {
+	t.Helper()
+	third.Stop()
+	c.Kill()
+	store := filepath.Join(t.TempDir(), "db")
+	testenv.Must(t, os.Rename(harness.StoreFile(third), store))
+
+	harness.Restore(t, harness.Coordctl, store, c, c.Members, "--skip-hash-check", "--initial-cluster-token", "restored")
+	harness.StartAll(t, c.Members...)
+	harness.WantKeys(t, harness.NewClient(t, c.Members[0].ClientURL), "new", 1)
 }
 
 func putMany(t *testing.T, m *cluster.Member, prefix string, count int) {

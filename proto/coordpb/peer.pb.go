@@ -261,9 +261,12 @@ type StorePositionResponse struct {
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// digest identifies the records of this revision, to detect another history. It is empty without
 	// records.
-	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// digest_without_delta is set in place of digest if the member has no room for a delta. So every release
+	// sends it the whole store. Earlier releases leave all fields empty in that case.
+	DigestWithoutDelta []byte `protobuf:"bytes,3,opt,name=digest_without_delta,json=digestWithoutDelta,proto3" json:"digest_without_delta,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StorePositionResponse) Reset() {
@@ -306,6 +309,13 @@ func (x *StorePositionResponse) GetRevision() int64 {
 func (x *StorePositionResponse) GetDigest() []byte {
 	if x != nil {
 		return x.Digest
+	}
+	return nil
+}
+
+func (x *StorePositionResponse) GetDigestWithoutDelta() []byte {
+	if x != nil {
+		return x.DigestWithoutDelta
 	}
 	return nil
 }
@@ -2144,10 +2154,11 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\x05delta\x18\x04 \x01(\bR\x05delta\x12\x14\n" +
 	"\x05total\x18\x05 \x01(\x03R\x05total\"\x13\n" +
 	"\x11SnapshotInstalled\"\x16\n" +
-	"\x14StorePositionRequest\"K\n" +
+	"\x14StorePositionRequest\"}\n" +
 	"\x15StorePositionResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x0f\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x120\n" +
+	"\x14digest_without_delta\x18\x03 \x01(\fR\x12digestWithoutDelta\"\x0f\n" +
 	"\rHasRunRequest\"Q\n" +
 	"\x0eHasRunResponse\x12\x17\n" +
 	"\ahas_run\x18\x01 \x01(\bR\x06hasRun\x12&\n" +

@@ -56,7 +56,7 @@ type PeerClient interface {
 	// Raft message, then the data, and then the checksum.
 	InstallSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, SnapshotInstalled], error)
 	// StorePosition returns what the store of the member holds, so that the caller can send only the
-	// difference.
+	// difference, and nothing to a member with another history.
 	StorePosition(ctx context.Context, in *StorePositionRequest, opts ...grpc.CallOption) (*StorePositionResponse, error)
 	// HasRun returns whether the caller has run in this cluster before. A member without data asks
 	// this at its start: if it has run, it must not start as a new member.
@@ -323,7 +323,7 @@ type PeerServer interface {
 	// Raft message, then the data, and then the checksum.
 	InstallSnapshot(grpc.ClientStreamingServer[SnapshotChunk, SnapshotInstalled]) error
 	// StorePosition returns what the store of the member holds, so that the caller can send only the
-	// difference.
+	// difference, and nothing to a member with another history.
 	StorePosition(context.Context, *StorePositionRequest) (*StorePositionResponse, error)
 	// HasRun returns whether the caller has run in this cluster before. A member without data asks
 	// this at its start: if it has run, it must not start as a new member.

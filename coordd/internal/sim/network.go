@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
 )
@@ -181,9 +182,11 @@ func (m *machine) sendStore(msg *raftpb.Message) {
 // raft.
 func (m *machine) transfer(p *process, msg *raftpb.Message) bool {
 	var held kvcore.Held
-	if !m.ask(p, m.world.machine(msg.GetTo()), func(n taskNode) { held = n.held() }) {
+	var applied uint64
+	if !m.ask(p, m.world.machine(msg.GetTo()), func(n taskNode) { held, applied = n.held(), n.machine.node.Status().Applied }) {
 		return false
 	}
+	m.nodeFor(p).checkSameHistory(msg.GetTo(), held, applied)
 	sent := m.nodeFor(p).pack(held, false)
 	if sent.snapshot.Metadata.GetIndex() < msg.GetSnapshot().GetMetadata().GetIndex() {
 		return false
@@ -232,6 +235,14 @@ func (n taskNode) held() kvcore.Held {
 	snapshot := n.snapshot()
 	defer snapshot.Close()
 	return snapshot.Held()
+}
+
+// checkSameHistory checks that package peer would not refuse the snapshot for a member: all members here have one history.
+func (n taskNode) checkSameHistory(member uint64, held kvcore.Held, applied uint64) {
+	snapshot := n.snapshot()
+	defer snapshot.Close()
+	n.machine.world.require(applied >= snapshot.Index || !peer.Contradicts(snapshot, held),
+		"member %d takes revision %d of member %d for another history", n.machine.id, held.Revision, member)
 }
 
 // sentStore is a store on its way.

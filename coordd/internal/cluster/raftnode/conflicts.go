@@ -13,17 +13,38 @@ import "go.etcd.io/raft/v3/raftpb"
 // the side with a majority elects a leader and serves. The other side has no leader.
 //
 // Entries are told apart by index and term. If both histories have used the same term, only the comparison of the stores finds them.
-// A snapshot cannot be compared with a log, so a member that has seen a conflict accepts none. Any other member does, and so can lose
-// its history.
+// A snapshot cannot be compared with a log, so a member that has seen a conflict of logs accepts none.
+//
+// A leader whose log no longer reaches back to the follower's compares the stores before it sends a snapshot: see history.go in
+// package peer. If they conflict, it ignores the follower for as long as that has the same store.
 //
 // Safe: any message may be lost.
 //
-// Tests: TestFollowerIgnoresLeaderWithAnotherHistory, TestLeaderIgnoresFollowerWithAnotherHistory, TestStaleMajority in e2e/mixes.
+// Tests: TestFollowerIgnoresLeaderWithAnotherHistory, TestLeaderIgnoresFollowerWithAnotherHistory,
+// TestLeaderIgnoresFollowerWithAnotherStore, TestStaleMajority in e2e/mixes.
+
+// conflictAdvice ends each message about a conflict.
+const conflictAdvice = "Each may have writes that the other lacks: see docs/guides/rebuild-member.md#members-have-started-from-older-copies"
 
 // conflicts is what a member knows of members with another history.
 type conflicts struct {
-	ignored   map[uint64]bool // by member
-	lastIndex uint64          // of the last entry that raft has appended, durable or not
+	logs, stores map[uint64]bool // the members whose log or store conflicts with that of this one
+	lastIndex    uint64          // of the last entry that raft has appended, durable or not
+}
+
+// ignores reports whether no message may pass between this member and another one.
+func (c *conflicts) ignores(member uint64) bool { return c.logs[member] || c.stores[member] }
+
+// ReportConflict makes this member ignore another one, whose store has another history at a revision.
+func (n *Node) ReportConflict(member uint64, revision int64) {
+	n.cfg.Logger.Error("the histories of this member and another one conflict, so this one sends it no snapshot, and ignores it "+
+		"while it has that store. "+conflictAdvice, "member", hex(member), "revision", revision)
+	n.do(func() { n.conflicts.stores[member] = true })
+}
+
+// ReportConflictOver undoes ReportConflict.
+func (n *Node) ReportConflictOver(member uint64) {
+	n.do(func() { delete(n.conflicts.stores, member) })
 }
 
 // noteAppend records a message for the log writer.
@@ -35,16 +56,15 @@ func (c *conflicts) noteAppend(m *raftpb.Message) {
 
 // hasOtherHistory reports whether this message or an earlier one is a reason to ignore its sender.
 func (n *Node) hasOtherHistory(m *raftpb.Message) bool {
-	if n.conflicts.ignored[m.GetFrom()] {
+	if n.conflicts.ignores(m.GetFrom()) {
 		return true
 	}
 
 	index, found := n.findConflict(m)
 	if found {
-		n.conflicts.ignored[m.GetFrom()] = true
+		n.conflicts.logs[m.GetFrom()] = true
 		n.cfg.Logger.Error("the histories of this member and another one conflict, so this one ignores the other until it restarts. "+
-			"Each may have writes that the other lacks: see docs/guides/rebuild-member.md#members-have-started-from-older-copies",
-			"member", hex(m.GetFrom()), "index", index)
+			conflictAdvice, "member", hex(m.GetFrom()), "index", index)
 	}
 	return found
 }
@@ -61,7 +81,7 @@ func (n *Node) findConflict(m *raftpb.Message) (index uint64, found bool) {
 		isAccepted := status.IsLeader() && m.GetTerm() == status.Term && !m.GetReject()
 		return m.GetIndex(), isAccepted && m.GetIndex() > n.conflicts.lastIndex
 	case raftpb.MsgSnap:
-		return n.reported.Load(), len(n.conflicts.ignored) > 0
+		return n.reported.Load(), len(n.conflicts.logs) > 0
 	case raftpb.MsgApp:
 		if m.GetTerm() >= n.raw.BasicStatus().HardState.GetTerm() { // a former leader may lack what its successor has committed
 			return n.compareWithApplied(m)

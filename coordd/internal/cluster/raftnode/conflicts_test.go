@@ -120,7 +120,9 @@ func TestReplacedEntryIsNoOtherHistory(t *testing.T) {
 	}
 }
 
-func TestLeaderIgnoresFollowerWithAnotherHistory(t *testing.T) {
+// newLeadingWitness returns a witness that leads in term 2.
+func newLeadingWitness(t *testing.T) witness {
+	t.Helper()
 	w := newWitness(t)
 	for w.Status().Term == 1 {
 		w.Tick()
@@ -130,6 +132,46 @@ func TestLeaderIgnoresFollowerWithAnotherHistory(t *testing.T) {
 	if !w.Status().IsLeader() {
 		t.Fatal("the member does not lead")
 	}
+	return w
+}
+
+func TestLeaderIgnoresFollowerWithAnotherStore(t *testing.T) {
+	w := newLeadingWitness(t)
+	exchangesWith := func(member uint64) (counts, sends bool) {
+		w.answers(member, 2, &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Index: new(uint64(2))})
+		*w.out = nil
+		w.Tick()
+		return w.Status().Committed == 2, w.hasSentTo(member)
+	}
+
+	w.ReportConflict(3, 7)
+	if counts, sends := exchangesWith(3); counts || sends {
+		t.Errorf("during the conflict, the leader counts the member: %t, and sends it heartbeats: %t", counts, sends)
+	}
+
+	w.ReportConflictOver(3)
+	if counts, sends := exchangesWith(3); !counts || !sends {
+		t.Errorf("after the conflict, the leader counts the member: %t, and sends it heartbeats: %t", counts, sends)
+	}
+}
+
+// The former leader may fall behind itself, and the next one compares the stores before it sends a snapshot.
+func TestConflictOfStoresRefusesNoSnapshotOfAThirdMember(t *testing.T) {
+	w := newLeadingWitness(t)
+	w.ReportConflict(3, 7)
+
+	snapshot := &raftpb.SnapshotMetadata{Index: new(uint64(50)), Term: new(uint64(7)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}
+	wanted := w.BeginSnapshot(&raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: snapshot.Term, Snapshot: &raftpb.Snapshot{Metadata: snapshot},
+	})
+	w.Loop()
+	if !<-wanted {
+		t.Error("the member refuses the snapshot")
+	}
+}
+
+func TestLeaderIgnoresFollowerWithAnotherHistory(t *testing.T) {
+	w := newLeadingWitness(t)
 
 	// The leader's entry 2 is not on its disk yet.
 	w.answers(3, 2, &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Index: new(uint64(3))})

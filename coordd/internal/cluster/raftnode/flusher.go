@@ -98,6 +98,17 @@ func (n *Node) AwaitFlush(ctx context.Context) error {
 	return err
 }
 
+// AwaitCommitted returns after the backend has every entry that this member knew to be committed before the call. It fails
+// like AwaitFlush.
+func (n *Node) AwaitCommitted(ctx context.Context) error {
+	for committed := n.status.Load().Committed; n.applied.Load() < committed; {
+		if _, err := await(ctx, n, *n.nextFlush.Load()); err != nil {
+			return err
+		}
+	}
+	return n.AwaitFlush(ctx)
+}
+
 // requestFlush wakes the flusher through a channel. The result is closed when a flush that begins after the call
 // is durable.
 func (n *Node) requestFlush(wake chan struct{}) (flushed <-chan struct{}) {

@@ -143,7 +143,7 @@ func (n *Node) handleReady(rd raft.Ready) {
 		case raft.LocalApplyThread:
 			n.applies.enqueue(m)
 		default:
-			if n.withholds(m) || n.conflicts.ignored[m.GetTo()] {
+			if n.withholds(m) || n.conflicts.ignores(m.GetTo()) {
 				continue
 			}
 			if m.GetType() == raftpb.MsgHeartbeat && n.metrics.heartbeats[m.GetTo()].IsZero() { // else an earlier one is unanswered

@@ -248,7 +248,7 @@ func newNode(cfg Config) (*Node, error) {
 		appends:   newQueue(),
 		applies:   newQueue(),
 		applier:   applier{term: appliedTerm},
-		conflicts: conflicts{ignored: map[uint64]bool{}},
+		conflicts: conflicts{logs: map[uint64]bool{}, stores: map[uint64]bool{}},
 		wake:      make(chan struct{}, 1),
 		flushNow:  make(chan struct{}, 1),
 		removals:  make(chan struct{}, 1),

@@ -102,14 +102,16 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 	r.presence = NewPresence(r.Storage, links{r}, r.Fail)
 	r.noteStart()
 	r.Transport = peer.New(peer.Config{
-		Self:              r.self,
-		CallsOnly:         r.Observes(),
-		HasSecret:         r.HasSecret,
-		Origin:            r.presence.Origin,
-		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
-		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
-		Removed:           r.linkRefused,
-		Displaced:         r.presence.Displaced,
+		Self:               r.self,
+		CallsOnly:          r.Observes(),
+		HasSecret:          r.HasSecret,
+		Origin:             r.presence.Origin,
+		ReportUnreachable:  func(id uint64) { r.Node.ReportUnreachable(id) },
+		ReportSnapshot:     func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
+		ReportConflict:     func(id uint64, revision int64) { r.Node.ReportConflict(id, revision) },
+		ReportConflictOver: func(id uint64) { r.Node.ReportConflictOver(id) },
+		Removed:            r.linkRefused,
+		Displaced:          r.presence.Displaced,
 	})
 	r.disk = maintenance.NewDiskMeter(r.Store, r.Usage)
 	node := cfg.Raft

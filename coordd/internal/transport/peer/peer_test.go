@@ -31,6 +31,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 const (
@@ -57,6 +58,7 @@ type receiver struct {
 	step    func(context.Context, *raftpb.Message) error
 	refuses bool // raft refuses snapshots
 	store   *kvcore.Store
+	applied uint64 // the last entry that it reports as applied
 	called  chan call
 	hungUp  chan uint64
 	server  *grpc.Server
@@ -107,13 +109,14 @@ func (r *receiver) start() {
 			return handle(server, breakable{stream, &r.breaks})
 		}))...)
 	server := &peer.Server{
-		Self:         peer.Self{ClusterID: cluster, MemberID: bob, Logger: slog.New(slog.DiscardHandler), Store: r.store, Snaps: r.dir},
-		PeerServer:   requests{},
-		Step:         r.step,
-		Called:       func(from uint64, o peer.Origin) { r.called <- call{from, o.URLs} },
-		HungUp:       func(from uint64) { r.hungUp <- from },
-		StepSnapshot: func(m *raftpb.Message) (bool, error) { return !r.refuses, r.step(r.t.Context(), m) },
-		Removed:      func(id uint64) bool { return id == eve || id == alice && r.aliceRemoved.Load() },
+		Self:           peer.Self{ClusterID: cluster, MemberID: bob, Logger: slog.New(slog.DiscardHandler), Store: r.store, Snaps: r.dir},
+		PeerServer:     requests{applied: r.applied},
+		AwaitCommitted: func(context.Context) error { _, err := r.store.Flush(); return err },
+		Step:           r.step,
+		Called:         func(from uint64, o peer.Origin) { r.called <- call{from, o.URLs} },
+		HungUp:         func(from uint64) { r.hungUp <- from },
+		StepSnapshot:   func(m *raftpb.Message) (bool, error) { return !r.refuses, r.step(r.t.Context(), m) },
+		Removed:        func(id uint64) bool { return id == eve || id == alice && r.aliceRemoved.Load() },
 	}
 	coordpb.RegisterPeerServer(r.server, server)
 	accepts := clientconn.Protocols{Clear: true, GRPC: true, HTTP: true}
@@ -155,6 +158,11 @@ func (b breakable) SendMsg(m any) error {
 // requests has bob's answers to requests.
 type requests struct {
 	coordpb.UnimplementedPeerServer
+	applied uint64
+}
+
+func (r requests) State(context.Context, *coordpb.StateRequest) (*coordv1.MemberState, error) {
+	return &coordv1.MemberState{Status: &pb.StatusResponse{RaftAppliedIndex: r.applied}}, nil
 }
 
 func (requests) Members(context.Context, *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
@@ -202,16 +210,20 @@ type transport struct {
 	unreachable chan uint64
 	snapshots   chan snapshotReport
 	removed     chan struct{}
+	conflicts   chan bool // true when a conflict begins, false when it is over
 }
 
 func newTransport(t *testing.T, change func(*peer.Config)) *transport {
 	tr := &transport{t: t, unreachable: make(chan uint64, 1<<16), snapshots: make(chan snapshotReport, 1<<10), removed: make(chan struct{}, 1<<10)}
+	tr.conflicts = make(chan bool, 1<<10)
 	c := peer.Config{
-		Self:              peer.Self{ClusterID: cluster, MemberID: alice, Logger: slog.New(slog.DiscardHandler), StuckAfter: time.Minute, Store: storeOf(t)},
-		Origin:            func() peer.Origin { return peer.Origin{URLs: []string{"http://alice:1", "http://älice:2"}} },
-		ReportUnreachable: func(id uint64) { tr.unreachable <- id },
-		ReportSnapshot:    func(id uint64, ok bool) { tr.snapshots <- snapshotReport{id, ok} },
-		Removed:           func(uint64) { tr.removed <- struct{}{} },
+		Self:               peer.Self{ClusterID: cluster, MemberID: alice, Logger: slog.New(slog.DiscardHandler), StuckAfter: time.Minute, Store: storeOf(t)},
+		Origin:             func() peer.Origin { return peer.Origin{URLs: []string{"http://alice:1", "http://älice:2"}} },
+		ReportUnreachable:  func(id uint64) { tr.unreachable <- id },
+		ReportSnapshot:     func(id uint64, ok bool) { tr.snapshots <- snapshotReport{id, ok} },
+		ReportConflict:     func(uint64, int64) { tr.conflicts <- true },
+		ReportConflictOver: func(uint64) { tr.conflicts <- false },
+		Removed:            func(uint64) { tr.removed <- struct{}{} },
 	}
 	if change != nil {
 		change(&c)

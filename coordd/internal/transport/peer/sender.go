@@ -82,7 +82,9 @@ func (s *sender) startSnapshot(m *raftpb.Message) (started bool) {
 	}
 	s.running.Go(func() {
 		err := s.sendSnapshot(m)
-		if err != nil {
+		if other, ok := errors.AsType[*otherHistoryError](err); ok {
+			s.ignoreWhileItHolds(other.held)
+		} else if err != nil {
 			s.log.Warn("cannot send the snapshot to the member", "error", err)
 			retry.Sleep(s.ctx, backoffAfter(err))
 		}

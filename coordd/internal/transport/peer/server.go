@@ -34,6 +34,8 @@ type Server struct {
 	// StepSnapshot passes the MsgSnap of a snapshot to raft, after it is durable in Snaps. It reports whether raft wants
 	// it. An unwanted snapshot is removed.
 	StepSnapshot func(m *raftpb.Message) (wanted bool, err error)
+	// AwaitCommitted returns when the durable store has all entries that this member knows to be committed.
+	AwaitCommitted func(context.Context) error
 	// OnHandshake is called with the logs that a calling member knows. An error refuses the call.
 	OnHandshake func(from uint64, logs member.Logs) error
 	// OnClaim, if set, is called for each message stream before the caller is checked, so also for those of other clusters.

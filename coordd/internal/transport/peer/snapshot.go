@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -42,13 +41,22 @@ func (s *sender) sendSnapshot(m *raftpb.Message) error {
 		return fmt.Errorf("open: %w", err)
 	}
 	defer snapshot.Close()
+
+	position, err := s.askPosition()
+	if err != nil {
+		return err
+	}
+	if err := s.checkHistory(snapshot, heldAt(position)); err != nil {
+		return err
+	}
+
 	m = proto.CloneOf(m)
 	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: &snapshot.Index, Term: &snapshot.Term, ConfState: snapshot.ConfState,
 	}}
 	first := &coordpb.SnapshotChunk{Message: encode(m)[0], Total: snapshot.Size()}
 	content, what := io.WriterTo(snapshot), "snapshot"
-	if delta, ok := missing(snapshot, s.askHeld()); ok {
+	if delta, ok := missing(snapshot, position); ok {
 		first.Total, first.Delta, content, what = 0, true, delta, "delta"
 	}
 	sent, err := s.transfer(first, content)
@@ -57,25 +65,6 @@ func (s *sender) sendSnapshot(m *raftpb.Message) error {
 	}
 	s.log.Info("sent the "+what+" to the member", "bytes", sent, "of_about", snapshot.Size())
 	return nil
-}
-
-// askHeld returns what the member holds, or nil if it does not answer.
-func (s *sender) askHeld() *coordpb.StorePositionResponse {
-	ctx, cancel := context.WithTimeout(s.ctx, s.config.StuckAfter)
-	defer cancel()
-	held, err := s.client.StorePosition(ctx, &coordpb.StorePositionRequest{})
-	if err != nil {
-		s.log.Warn("the member does not report its revision; sending a full snapshot", "error", err)
-	}
-	return held
-}
-
-// StorePosition returns what this member holds. It names nothing if a delta would not fit.
-func (s *Server) StorePosition(context.Context, *coordpb.StorePositionRequest) (*coordpb.StorePositionResponse, error) {
-	if s.Snaps.WantsFile(s.applied()) {
-		return &coordpb.StorePositionResponse{}, nil
-	}
-	return s.held()
 }
 
 // transfer sends the first chunk and the content. Then it waits for the member's answer.

@@ -178,8 +178,7 @@ func TestSnapshotThatRaftRefuses(t *testing.T) {
 
 // A member that has the beginning of the snapshot gets only the missing part.
 func TestDelta(t *testing.T) {
-	sent, closed := storeOf(t, "a", "b", "c"), storeOf(t, "a")
-	closed.Close()
+	sent := storeOf(t, "a", "b", "c")
 	for _, tc := range []struct {
 		name string
 		held *kvcore.Store
@@ -187,8 +186,7 @@ func TestDelta(t *testing.T) {
 		want []byte
 	}{
 		{"the beginning", storeOf(t, "a"), snap.Delta, contentOf(t, sent, 2)},
-		{"another history", storeOf(t, "x"), snap.Whole, contentOf(t, sent, 0)},
-		{"no answer", closed, snap.Whole, contentOf(t, sent, 0)},
+		{"nothing", storeOf(t), snap.Whole, contentOf(t, sent, 0)},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newReceiver(t)

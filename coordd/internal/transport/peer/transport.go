@@ -5,7 +5,7 @@
 // connection with one message stream. A bounded queue feeds the stream; it drops messages rather than
 // block, because raft repeats what it needs. Heartbeats and votes have their own fifo in the queue, ahead
 // of log entries. Stores use other streams of the same connection. A member that already has the beginning
-// of a store gets only the missing part.
+// of a store gets only the missing part, and one with another history gets nothing: see history.go.
 //
 // The messages themselves leave the stream for a connection of their own, which costs less: see direct.go.
 //
@@ -56,6 +56,10 @@ type Config struct {
 	// may call both.
 	ReportUnreachable func(id uint64)
 	ReportSnapshot    func(id uint64, ok bool)
+	// ReportConflict is called when the store of a member has another history at a revision, so that it gets no snapshot.
+	// ReportConflictOver follows when the member has another store, or when its connection is replaced.
+	ReportConflict     func(id uint64, revision int64)
+	ReportConflictOver func(id uint64)
 	// Removed is called, perhaps often, when another member reports that this one was removed from the
 	// cluster. The link to that member waits until it returns.
 	Removed func(by uint64)
