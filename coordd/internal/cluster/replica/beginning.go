@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -56,8 +57,14 @@ func (r *Replica) admits(ctx context.Context, m *raftpb.Message) (bool, error) {
 	return true, nil
 }
 
-// askAt returns the answer of a member at one of its URLs, or nil.
+// askAt returns the first answer of a member at one of its URLs, or nil.
 func (r *Replica) askAt(ctx context.Context, urls []string) *coordpb.MembersResponse {
-	answers, _ := r.Network.Members(ctx, urls, &coordpb.MembersRequest{})
-	return cmp.Or(answers...)
+	// A call on a new connection takes four round trips, and each may take almost an election timeout in a cluster that works.
+	const roundTrips = 4
+	ctx, cancel := context.WithTimeout(ctx, max(storage.AskTimeout, roundTrips*r.ElectionTimeout))
+	defer cancel()
+
+	acceptAny := func(*coordpb.MembersResponse) error { return nil }
+	answer, _ := peer.Members(ctx, r.TLS, member.At(urls), acceptAny) // nil after an error
+	return answer
 }
