@@ -95,6 +95,9 @@ func TestRestoredMemberAdoptsOnlyAListOfItself(t *testing.T) {
 	m.Flags = append(slices.Clone(usual), "--initial-cluster=")
 	harness.ExpectRefusal(t, m, "were restored for member", "add --initial-cluster with all members")
 
+	m.Flags = append(slices.Clone(usual), "--initial-cluster="+m.Name+"="+m.PeerURL+",other=https://127.0.0.1:1")
+	harness.ExpectRefusal(t, m, "were restored for member", "list only this one in --initial-cluster")
+
 	m.Flags = usual
 	harness.StartReady(t, m, "--initial-cluster-state=existing")
 	harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "kept", 1)

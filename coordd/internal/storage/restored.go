@@ -37,7 +37,8 @@ func (s *Storage) checkRestoredAlone(stored *coordpb.Member) error {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if len(cluster.Members) > 1 {
-		return s.restoredForOtherFlagsError(stored)
+		return fmt.Errorf("%w. Or, if the cluster is to have no other member, list only this one in --initial-cluster",
+			s.restoredForOtherFlagsError(stored))
 	}
 	if !s.isUnnamed() {
 		return s.checkFlagsAreOf(stored)
