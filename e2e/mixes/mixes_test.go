@@ -155,7 +155,7 @@ func (r row) expect() map[int]string {
 		want[0] = "old"
 	case r.origin == unjoined && r.count(restored) == 2:
 		serve("old", restored)
-	case r.historyFirst && r.released != "others" || firstIsAlone:
+	case r.historyFirst || firstIsAlone:
 	case r.count(restored) > 0 && r.count(restored, empty) >= 2:
 		serve("old", restored, empty)
 	case r.count(empty) >= 2:
@@ -193,7 +193,7 @@ func TestEachMix(t *testing.T) {
 					t.Errorf("%s has stopped", c.Members[i].Name)
 				}
 			}
-			if r.historyFirst && r.released != "others" {
+			if r.historyFirst {
 				for _, m := range writers {
 					harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "old", 1)
 				}
