@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,6 +21,8 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/fence/fencefile"
 )
 
 const (
@@ -114,10 +117,9 @@ func TestSecondDayOfALostSite(t *testing.T) {
 	s.sh(s.a, "coordctl credentials new shop --prefix shop/; coordctl --credentials shop put shop/stock plain-seven")
 	s.sh(s.a, "systemd-run coordctl run --lock shop/held --ttl 3600 -- sh -c 'touch /run/holds; exec sleep infinity'")
 	s.await(s.a, "test -e /run/holds")
-	const token = "coordctl --credentials shop run --lock shop/billing -- printenv COORDD_SORT_KEY"
 
 	s.setUpUploads()
-	oldToken := s.sh(s.a, token) // the copies do not know of this grant
+	oldToken := s.grant(s.a) // the copies do not know of this grant
 	settings, client := s.sh(s.a, "cat coordd-settings.tar"), s.sh(s.a, "tar -c shop")
 
 	s.bucket.stalls.Store(true)
@@ -134,17 +136,17 @@ func TestSecondDayOfALostSite(t *testing.T) {
 	s.expect(s.sh(first, "coordctl --credentials shop get shop/stock"), "plain-seven")
 	s.expect(s.sh(first, "! coordctl --credentials shop put bank/a 1 2>&1"), "permission denied")
 	s.expect(s.sh(first, "! coordctl --credentials shop run --lock shop/held --timeout 0 -- true 2>&1"), "is not free")
-	if newToken := s.sh(first, token); newToken <= oldToken {
-		t.Errorf("the token has gone from %q to %q", oldToken, newToken)
-	}
+	s.checkFences(oldToken, s.grant(first))
 
 	s.sh(first, "systemctl start coordd-upload")
 	s.checkExpiry(first)
+	s.checkLifecycleRule(first)
 }
 
 func newLostSite(t *testing.T) lostSite {
 	testenv.Need(t, lacking)
 	testenv.NeedProgram(t, "rclone")
+	testenv.NeedProgram(t, "/usr/bin/aws")
 
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	status, packages := debian(t), buildPackages(t)
@@ -216,6 +218,67 @@ func (s lostSite) bringBack(settings string) *machines.Machine {
 
 	s.await(first, "coordctl status | grep '3 of 3 voters'")
 	return first
+}
+
+// grant returns the token of a further holder of one lock.
+func (s lostSite) grant(m *machines.Machine) fence.Token {
+	text := s.sh(m, "coordctl --credentials shop run --lock shop/billing -- printenv COORDD_TOKEN")
+	token, err := fence.Parse(strings.TrimSpace(text))
+	testenv.Must(s.T, err)
+	return token
+}
+
+// checkFences resets the marks that the guide's step names. Then each check must admit the new holder, and refuse the lost one.
+func (s lostSite) checkFences(lost, successor fence.Token) {
+	page := harness.ReadFile(s.T, doccode.Path(s.T, "lost-site"))
+	step := string(regexp.MustCompile(`\[Reset the marks\].*`).Find(page))
+
+	var column string
+	resource := lost.Fields().Resource
+	file, guard := fencefile.File{Path: s.TempDir() + "/report", Resource: resource}, fence.NewGuard(resource)
+	for name, check := range map[string]struct {
+		admits func(fence.Token) bool
+		reset  func()
+	}{
+		"sort key": {
+			func(t fence.Token) bool { column = max(column, t.SortKey()); return column == t.SortKey() },
+			func() { column = "" },
+		},
+		"fencefile": {
+			func(t fence.Token) bool { return file.Advance(s.Context(), t) == nil },
+			func() { testenv.Must(s.T, os.Remove(file.Path+".fence")) },
+		},
+		"fence.Guard": {
+			func(t fence.Token) bool { return guard.Advance(t) == nil },
+			func() { guard = fence.NewGuard(resource) },
+		},
+	} {
+		if !check.admits(lost) {
+			s.Fatalf("%s refuses the first holder", name)
+		}
+
+		isNamed := strings.Contains(step, name)
+		if check.admits(successor) == isNamed {
+			s.Errorf("%s needs a reset: %t, but the guide says: %s", name, !isNamed, step)
+		}
+		if isNamed {
+			check.reset()
+		}
+		if !check.admits(successor) || check.admits(lost) {
+			s.Errorf("after the guide's step, %s refuses the new holder or admits the lost one", name)
+		}
+	}
+}
+
+// checkLifecycleRule gives the guide's rule to the bucket. It must cover the copies, and must not expire one that is current.
+func (s lostSite) checkLifecycleRule(m *machines.Machine) {
+	const asOwner = "export AWS_ACCESS_KEY_ID=owner AWS_SECRET_ACCESS_KEY=owner AWS_DEFAULT_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true; "
+	bucket := " --endpoint-url " + s.bucket.url + " --bucket backups"
+	s.sh(m, asOwner+"aws s3api put-bucket-versioning --versioning-configuration Status=Enabled"+bucket)
+	s.sh(m, asOwner+strings.Replace(s.step("aws s3api"), "https://s3.example.com", s.bucket.url, 1))
+
+	const fields = " --output text --query 'Rules[].[Status, Filter.Prefix, NoncurrentVersionExpiration.NoncurrentDays, Expiration.Days]'"
+	s.expect(s.sh(m, asOwner+"aws s3api get-bucket-lifecycle-configuration"+bucket+fields), "Enabled\tcoordd/\t14\tNone")
 }
 
 // checkExpiry runs the guide's command with other ages. It may delete only while a copy is fresh.
