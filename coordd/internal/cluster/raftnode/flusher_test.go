@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
@@ -95,6 +96,34 @@ func TestAwaitFlushEndsWithTheNode(t *testing.T) {
 			if err := node.AwaitFlush(ctx); err != nil && !errors.Is(err, raftnode.ErrStopped) && !errors.Is(err, context.Canceled) {
 				t.Errorf("AwaitFlush of a stopped node: %v", err)
 			}
+		}
+	})
+}
+
+func TestAwaitCommittedWaitsForTheApplierAndAFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWitness(t)
+		w.hear(2, 3, entriesAfter(1, 1, 3, 3))
+
+		done := make(chan error, 1)
+		go func() { done <- w.AwaitCommitted(t.Context()) }()
+		isDoneAfter := func(steps ...func()) bool {
+			for _, step := range steps {
+				synctest.Wait()
+				step()
+			}
+			synctest.Wait()
+			return len(done) > 0
+		}
+
+		if isDoneAfter(w.Flush, w.Flush) {
+			t.Fatal("the wait has ended before the committed entries were applied")
+		}
+		if isDoneAfter(w.WriteLog, w.Loop, w.Apply) {
+			t.Fatal("the wait has ended before the entries were flushed")
+		}
+		if !isDoneAfter(w.Flush, w.Flush) || <-done != nil {
+			t.Error("the wait has not ended well after the flush")
 		}
 	})
 }
