@@ -6,9 +6,14 @@
 set -eu
 manifests=$(dirname "$0")
 
+objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" \
+	--output='jsonpath={.kind}/{.metadata.name}={.spec.replicas},{.metadata.namespace}{"\n"}')
+IFS=, read -r wanted namespace <<-END
+	$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
+END
+set -- "$@" --namespace "$namespace" # kustomization.yaml may name another one than kubectl would use
+
 running=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.replicas}')
-objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.replicas}{"\n"}')
-wanted=$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
 if [ "${running:-0}" -gt "$wanted" ]; then
 	echo "coordd has $running replicas, but kustomization.yaml has only $wanted. Nothing was changed." >&2
 	echo "Set count: $running there, or first run: kubectl scale statefulset/coordd --replicas=$wanted" >&2
@@ -28,7 +33,6 @@ revision() {
 }
 members=$(revision coordd "$@")
 backup=$(revision coordd-backup "$@")
-namespace=$(kubectl "$@" get statefulset/coordd --output='jsonpath={.metadata.namespace}')
 
 # evict POD UID [FLAG...] fails if the budget allows no eviction now. The UID spares a successor with the same name.
 evict() {
@@ -43,9 +47,20 @@ evict() {
 	exit 1
 }
 
+# warnings [FLAG...] prints the warning events of coordd's objects, except those of pods that are ready or gone.
+warnings() {
+	uids=$(kubectl "$@" get pods,persistentvolumeclaims,statefulsets,replicasets --selector=app.kubernetes.io/name=coordd \
+		--output='jsonpath={range .items[*]}{.metadata.uid}{.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}' |
+		sed '/True$/d; s/False$//; s/Unknown$//')
+	[ -n "$uids" ] || return 0
+	kubectl "$@" get events --field-selector=type=Warning \
+		--output='jsonpath={range .items[*]}{.involvedObject.uid} {.involvedObject.kind}/{.involvedObject.name}: {.message}{"\n"}{end}' |
+		grep -F "$uids" | sed 's/^[^ ]*/ /'
+}
+
 selector='app.kubernetes.io/name=coordd,app.kubernetes.io/component in (member, backup)'
 columns='{.metadata.name},{.metadata.uid},{.metadata.labels.controller-revision-hash},{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}'
-shown=
+shown='' warned='' rounds=0
 while :; do
 	pods=$(kubectl "$@" get pods --selector="$selector" --output="jsonpath={range .items[*]}$columns{'\n'}{end}")
 	current=0 unready='' outdated=''
@@ -73,6 +88,15 @@ while :; do
 	[ "$state" = "$shown" ] || echo "$state"
 	if [ "$current" -ge "$wanted" ] && [ -z "$unready$outdated" ]; then
 		exit 0
+	fi
+
+	# An ordinary start has warnings too, so they are shown only when nothing has changed for half a minute.
+	[ "$state" = "$shown" ] || rounds=0
+	rounds=$((rounds + 1))
+	if [ $((rounds % 10)) = 0 ]; then
+		found=$(warnings "$@" 2>&1) || true # the wait needs no permission to read events
+		echo "$found" | grep -vxF "$warned" >&2 || true
+		warned=$found
 	fi
 	shown=$state
 	sleep 3

@@ -64,6 +64,14 @@ for flag; do
 		;;
 	esac
 done
+
+objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" \
+	--output='jsonpath={.kind}/{.metadata.name}={.spec.template.spec.containers[0].image},{.metadata.namespace}{"\n"}')
+IFS=, read -r image namespace <<-END
+	$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
+END
+set -- "$@" --namespace "$namespace" # kustomization.yaml may name another one than kubectl would use
+
 if [ "$series$moment$file" = /backup/coordd ]; then
 	kubectl "$@" exec coordd-backup-0 -- coordctl backup list /backup/coordd ||
 		fail "The list needs the pod of the backup. If that is stopped, run: kubectl scale statefulset/coordd-backup --replicas=1 $*"
@@ -213,8 +221,6 @@ if $needs_copy && { [ "$(container_field command "$@")" != '["coordd"]' ] || [ -
 	fail "This script can shut out the clients only if the members have the command [coordd], and their flags in args." \
 		"Change that, or stop the clients, save a snapshot yourself, and add --without-copy. Nothing was changed."
 fi
-objects=$(kubectl "$@" create --dry-run=client --kustomize "$manifests" --output='jsonpath={.kind}/{.metadata.name}={.spec.template.spec.containers[0].image}{"\n"}')
-image=$(echo "$objects" | sed -n 's|^StatefulSet/coordd=||p')
 kubectl "$@" delete jobs coordd-restore-trial coordd-restore --ignore-not-found --cascade=foreground
 
 echo '== Trying the restore. The members keep serving.'

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -51,11 +52,16 @@ func releasedDeploy(t *testing.T, commit string) string {
 
 // script runs apply.sh of a directory, and reports each line that it prints.
 func (r *release) script(dir string, printed func(line string)) error {
+	return r.scriptWith(dir, []string{"--namespace", r.namespace}, printed)
+}
+
+// scriptWith is script with other flags for kubectl.
+func (r *release) scriptWith(dir string, flags []string, printed func(line string)) error {
 	ctx, cancel := context.WithTimeout(r.t.Context(), 2*waitTimeout)
 	defer cancel()
 	script, err := filepath.Abs(dir + "/apply.sh")
 	testenv.Must(r.t, err)
-	cmd := r.command(ctx, script, "--namespace", r.namespace, "--warnings-as-errors")
+	cmd := r.command(ctx, append([]string{script, "--warnings-as-errors"}, flags...)...)
 	out, err := cmd.StdoutPipe()
 	testenv.Must(r.t, err)
 	cmd.Stderr = cmd.Stdout
@@ -99,5 +105,41 @@ func checkUpgradeWaits(t *testing.T, r *release) {
 		if image != "coordd:v2" {
 			t.Errorf("after the upgrade, a pod has the image %s", image)
 		}
+	}
+}
+
+// testWaiting installs into the namespace of kustomization.yaml. First no pod is admitted, and then no volume is provided.
+func testWaiting(t *testing.T, r *release) {
+	dir := edited(t, "resources:", "namespace: "+r.namespace+"\nresources:")
+	operator := newRelease(t, r.controlPlane, "elsewhere")
+	claims := []string{"data-coordd-0", "data-coordd-1", "data-coordd-2", "backup-coordd-backup-0"}
+	for _, claim := range claims {
+		r.held.Store(r.namespace+"/"+claim, true)
+	}
+	r.run("create quota none --hard=pods=0")
+
+	// The script ends only if it has shown both reasons.
+	admitPods := sync.OnceFunc(func() {
+		r.run("delete quota none")
+		r.run("annotate statefulsets,replicasets --all retry=now") // the controllers would wait for their backoff
+	})
+	testenv.Must(t, operator.scriptWith(dir, nil, func(line string) {
+		if strings.Contains(line, "StatefulSet/coordd: ") && strings.Contains(line, "quota") {
+			admitPods()
+		}
+		if strings.Contains(line, "Pod/coordd-0: ") && strings.Contains(line, "unbound immediate PersistentVolumeClaims") {
+			for _, claim := range claims {
+				r.held.Delete(r.namespace + "/" + claim)
+			}
+		}
+	}))
+	r.awaitReady(3)
+
+	r.coordctl("coordd-0", "put greeting saved")
+	operator.follow("kubectl --namespace " + r.namespace + " exec coordd-0 -- coordctl snapshot save /dev/stdout > coordd.db")
+	r.coordctl("coordd-0", "put greeting later")
+	operator.follow(dir + "/restore.sh --file coordd.db --without-copy")
+	if got := r.coordctl("coordd-0", "get greeting"); !strings.Contains(got, "saved") {
+		t.Errorf("after the restore, the key is %q", got)
 	}
 }

@@ -24,6 +24,7 @@ func TestKubernetes(t *testing.T) {
 	var all sync.WaitGroup // they mostly wait, so they run at the same time on any number of cores
 	for name, test := range map[string]func(*testing.T, *release){
 		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas, "backup": testBackup, "application": testApplication,
+		"waiting": testWaiting,
 	} {
 		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, newRelease(t, p, name)) }) })
 	}
