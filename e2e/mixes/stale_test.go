@@ -54,30 +54,20 @@ func TestStaleMajority(t *testing.T) {
 	}
 }
 
-// TestStaleMajorityWithoutItsLog is TestStaleMajority for a leader that can only offer a snapshot. With more elections, the current
-// member may lead first, and then it is the one that offers a snapshot.
+// TestStaleMajorityWithoutItsLog is TestStaleMajority for a leader that can only offer a snapshot.
 func TestStaleMajorityWithoutItsLog(t *testing.T) {
-	for name, test := range map[string]struct {
-		row
-		isReleased bool // the current member runs the last release
-	}{
-		"one write is forgotten":       {},
-		"it runs the last release":     {isReleased: true},
-		"it has more terms and writes": {row: row{laterWrites: 60, laterElections: 6}},
-	} {
-		t.Run(name, func(t *testing.T) {
+	for _, isReleased := range []bool{false, true} {
+		t.Run(fmt.Sprint("the current member runs the last release: ", isReleased), func(t *testing.T) {
 			t.Parallel()
-			c := outrun(t, test.row)
+			c := outrun(t, row{})
 			majority, third := c.Members[:2], c.Members[2]
 			program := third.Program
-			if test.isReleased {
+			if isReleased {
 				third.Program = harness.Program(t, harness.Released)
 			}
 
 			testenv.Must(t, third.Start())
-			harness.Await(t, "no member finds a conflict", func() bool {
-				return slices.ContainsFunc(c.Members, func(m *cluster.Member) bool { return strings.Contains(harness.LogOf(t, m), "histories") })
-			})
+			awaitConflict(t, c)
 			awaitReported(t, majority, third)
 			third.Program = program
 			checkRestoreFrom(t, c, third)
@@ -85,15 +75,30 @@ func TestStaleMajorityWithoutItsLog(t *testing.T) {
 	}
 }
 
+// TestStaleMajorityKeepsItsWrites lets the current member win an election, because it has the highest term. It must neither replace the
+// stores of the others nor keep them from electing one of their own.
+func TestStaleMajorityKeepsItsWrites(t *testing.T) {
+	t.Parallel()
+	c := outrun(t, row{laterWrites: 60, laterElections: 6})
+	majority, third := c.Members[:2], c.Members[2]
+	c.Kill()
+
+	testenv.Must(t, third.Start())
+	testenv.Must(t, majority[0].Start())
+	awaitConflict(t, c)
+
+	testenv.Must(t, majority[1].Start())
+	awaitReported(t, majority, third)
+	checkRestoreFrom(t, c, third)
+}
+
 // TestStaleMajorityTakesBackARebuiltMember gives up the history of the current member. The leader that has refused it keeps running.
 func TestStaleMajorityTakesBackARebuiltMember(t *testing.T) {
 	t.Parallel()
 	c := outrun(t, row{})
-	majority, third := c.Members[:2], c.Members[2]
+	third := c.Members[2]
 	testenv.Must(t, third.Start())
-	harness.Await(t, "no member refuses a snapshot", func() bool {
-		return strings.Contains(harness.LogOf(t, majority[0])+harness.LogOf(t, majority[1]), "sends it no snapshot")
-	})
+	awaitConflict(t, c)
 
 	third.Stop()
 	harness.RemoveAll(t, harness.StoreFile(third))
@@ -118,6 +123,13 @@ func outrun(t *testing.T, r row) *cluster.Cluster {
 	}
 	harness.StartAll(t, majority...)
 	return c
+}
+
+func awaitConflict(t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	harness.Await(t, "no member finds a conflict", func() bool {
+		return slices.ContainsFunc(c.Members, func(m *cluster.Member) bool { return strings.Contains(harness.LogOf(t, m), "histories") })
+	})
 }
 
 // awaitReported waits until status names the current member, and checks that the stale ones serve their own history.

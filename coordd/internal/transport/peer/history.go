@@ -25,7 +25,7 @@ import (
 //
 // Once the member's revision is compacted, a leader that has not seen the difference cannot find it.
 //
-// Tests: TestSnapshotSparesAnotherHistory, TestStaleMajority in e2e/mixes.
+// Tests: TestSnapshotSparesAnotherHistory, TestStaleMajorityWithoutItsLog in e2e/mixes.
 
 // otherHistoryError says that a member holds records which are not those of the snapshot.
 type otherHistoryError struct{ held kvcore.Held }
