@@ -178,7 +178,7 @@ func (d *Delivery) move(ctx context.Context, delay clientv3.LeaseID) (held bool,
 		next.when, next.otherwise = append(next.when, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
 		next.then = slices.Concat(e.deletes(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
 		if delay != clientv3.NoLease {
-			next.then = append(next.then, to.withhold(next.item, e.value, delay))
+			next.then = append(next.then, to.withhold(next.items[0], e.value, delay))
 		}
 		resp, earlier, err := e.commitRemoval(ctx, next.transaction)
 		if err != nil {

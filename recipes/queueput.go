@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,120 +14,36 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
-// Each item gets the number after that in lastKey, so of the producers that have read the same number, only one succeeds.
-// The producers of one client therefore take turns, and those of different clients give way to each other.
-
-// producerTurns has a channel for each queue with running calls of Put. It has a value while one of them has the turn. It
-// is a global for the same reason as callerGroups.
-var producerTurns refCounted[producerKey, chan struct{}]
-
-// producerKey is what calls of Put must have in common to take turns.
-type producerKey struct {
-	client *clientv3.Client
-	path   string
-}
-
 // ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
 // compacted its history since. If the item was put, a consumer has finished with it.
 var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
 
 // Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. Calls
-// with the same client take turns inside the process. Put retries transient failures until ctx ends, and puts the item
-// only once. After ErrInDoubt, and when ctx ends, the item may have been put.
+// with the same client queue inside the process, and share commits. Put retries transient failures until ctx ends, and
+// puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
 func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {
-	p := &producer{Queue: q, attempt: newAttemptID(), value: string(value)}
-	if err := q.session.checkValue(p.value); err != nil {
+	call := &putCall{newItem: newItem{name: newAttemptID(), value: string(value)}}
+	if err := q.session.checkValue(call.value); err != nil {
 		return "", err
 	}
-	if err := q.do(ctx, "put in", p.putInTurn); err != nil {
-		return "", err
-	}
-	return p.item, nil
-}
 
-// producer is one call of Put.
-type producer struct {
-	*Queue
-	attempt, value string
-
-	next      *appendTxn // for the next try, or nil if that must read lastKey first
-	ambiguous *appendTxn // a transaction of unknown outcome that may have put the item, or nil
-	item      string     // the name of the item, once it is known to be put
-}
-
-// putInTurn waits until no other producer of the client puts an item, and then races with those of other clients.
-func (p *producer) putInTurn(ctx context.Context) error {
-	key := producerKey{p.session.client, p.path}
-	turn := producerTurns.join(key, func(producerKey) chan struct{} { return make(chan struct{}, 1) })
-	defer producerTurns.leave(key)
-	select {
-	case turn <- struct{}{}:
-		defer func() { <-turn }()
-	case <-ctx.Done():
-		return p.session.explain(context.Cause(ctx))
-	}
-
-	for losses := 1; ; losses++ {
-		sent := time.Now()
-		if err := p.session.retry(ctx, p.try); err != nil || p.item != "" {
-			return err
-		}
-
-		// The answer to a lost race has the next number, while the winner must read it for its next item. So every other
-		// try follows at once, and a producer that never rests cannot starve the others.
-		if losses%2 == 1 {
-			continue
-		}
-		if !giveWay(ctx, losses, time.Since(sent)) {
-			return context.Cause(ctx)
-		}
-		p.next = nil
-	}
-}
-
-// try sends the item once. If it neither fails nor sets p.item, another producer was faster.
-func (p *producer) try(ctx context.Context) (err error) {
-	next := p.next
-	p.next = nil
-	if next == nil {
-		if next, err = p.nextItem(ctx, p.attempt, p.value); err != nil {
-			return err
-		}
-	}
-
-	if p.ambiguous != nil && p.ambiguous.last != next.last {
-		put, err := p.wasPut(ctx, p.ambiguous, next.last)
-		if err != nil {
-			return err
-		}
-		if put {
-			p.item = p.ambiguous.item
-			return nil
-		}
-		p.ambiguous = nil
-	}
-
-	// The request is hedged, because the client's other producers wait for it. At most one copy can succeed.
-	resp, repeated, err := sendHedged(p.session.client)(ctx, next.transaction)
-	if repeated || err != nil && storeerr.MayHaveApplied(err) {
-		p.ambiguous = next
-	}
+	err = q.do(ctx, "put in", func(ctx context.Context) error {
+		key := producerKey{q.session.client, q.path}
+		p := producers.join(key, newProducer)
+		defer producers.leave(key)
+		return p.put(ctx, q, call)
+	})
 	if err != nil {
-		return err
+		return "", err
 	}
-	if resp.Succeeded {
-		p.item = next.item
-		return nil
-	}
-	p.next, err = p.appendAfter(resp.Responses[0].GetResponseRange().GetKvs(), resp.Header.Revision, p.attempt, p.value)
-	return err
+	return call.item, nil
 }
 
-// wasPut finds out whether an ambiguous item was put. lastKey has changed since, at the latest with the revision
-// changed. So some item got its number, and the name tells whether it is this one. If a consumer has removed it, the
-// history still has it.
+// wasPut finds out whether an ambiguous transaction was applied. lastKey has changed since, at the latest with the
+// revision changed. So some item got its first number, and the name tells whether that is its own. If a consumer has
+// removed it, the history still has it.
 func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, error) {
-	number, _, _ := strings.Cut(a.item, "-")
+	number, _, _ := strings.Cut(a.items[0], "-")
 	named := func(revision int64) (*clientv3.GetResponse, error) {
 		return q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
 	}
@@ -144,7 +59,7 @@ func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, 
 	case err != nil:
 		return false, err
 	}
-	return string(resp.Kvs[0].Key) == q.path+itemsDir+a.item, nil
+	return string(resp.Kvs[0].Key) == q.path+itemsDir+a.items[0], nil
 }
 
 // firstChange returns the first revision that has changed lastKey since a was read. It is changed at the latest.
@@ -164,38 +79,57 @@ func (q *Queue) firstChange(ctx context.Context, a *appendTxn, changed int64) (i
 	return changed, nil
 }
 
-// appendTxn is a transaction that puts an item at the end of a queue, unless another one comes first.
+// newItem is an item that has no number yet.
+type newItem struct{ name, value string }
+
+// appendTxn is a transaction that puts items at the end of a queue, unless another one comes first.
 type appendTxn struct {
 	transaction
-	item string
-	last int64 // the mod revision of lastKey that it compares
-	read int64 // the revision at which lastKey had that
+	items []string // their names in the queue
+	last  int64    // the mod revision of lastKey that it compares
+	read  int64    // the revision at which lastKey had that
 }
 
-// nextItem reads the number of the youngest item, and returns how to put the next one.
-func (q *Queue) nextItem(ctx context.Context, name, value string) (*appendTxn, error) {
+// queueEnd is the answer to a read of lastKey.
+type queueEnd struct {
+	found    []*mvccpb.KeyValue
+	revision int64
+}
+
+func (q *Queue) readEnd(ctx context.Context) (*queueEnd, error) {
 	resp, err := q.session.hedgedGet(ctx, q.path+lastKey)
 	if err != nil {
 		return nil, err
 	}
-	return q.appendAfter(resp.Kvs, resp.Header.Revision, name, value)
+	return &queueEnd{resp.Kvs, resp.Header.Revision}, nil
 }
 
-// appendAfter returns the transaction that puts an item, from what a read of lastKey has found at a revision.
-func (q *Queue) appendAfter(found []*mvccpb.KeyValue, revision int64, name, value string) (_ *appendTxn, err error) {
-	a, number := &appendTxn{read: revision}, uint64(0)
-	for _, kv := range found {
+// nextItem reads the number of the youngest item, and returns how to put the next one.
+func (q *Queue) nextItem(ctx context.Context, name, value string) (*appendTxn, error) {
+	end, err := q.readEnd(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return q.appendAt(end, newItem{name, value})
+}
+
+// appendAt returns the transaction that puts items at the end that was read. If that has moved, it reads lastKey again.
+func (q *Queue) appendAt(end *queueEnd, items ...newItem) (_ *appendTxn, err error) {
+	a, number := &appendTxn{read: end.revision}, uint64(0)
+	for _, kv := range end.found {
 		if number, err = strconv.ParseUint(string(kv.Value), 10, 63); err != nil {
 			return nil, fmt.Errorf("%w: %s is %q", ErrNotQueue, kv.Key, kv.Value)
 		}
 		a.last = kv.ModRevision
 	}
 
-	a.item = fmt.Sprintf("%020d-%s", number+1, name)
 	a.when = []clientv3.Cmp{modifiedAt(q.path+lastKey, a.last)}
-	a.then = []clientv3.Op{
-		clientv3.OpPut(q.path+lastKey, strconv.FormatUint(number+1, 10)),
-		clientv3.OpPut(q.path+itemsDir+a.item, value),
+	a.then = []clientv3.Op{clientv3.OpPut(q.path+lastKey, strconv.FormatUint(number+uint64(len(items)), 10))}
+	for _, item := range items {
+		number++
+		name := fmt.Sprintf("%020d-%s", number, item.name)
+		a.items = append(a.items, name)
+		a.then = append(a.then, clientv3.OpPut(q.path+itemsDir+name, item.value))
 	}
 	a.otherwise = []clientv3.Op{clientv3.OpGet(q.path + lastKey)}
 	return a, nil

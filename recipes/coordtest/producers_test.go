@@ -25,7 +25,7 @@ func newProducer(t *testing.T, server *coordtest.Server) (*recipes.Queue, *atomi
 
 func TestProducersDoNotFight(t *testing.T) {
 	const items = 200
-	for processes, mostPerItem := range map[int]int64{1: 2, 20: 10} {
+	for processes, most := range map[int]int64{1: items / 10, 20: 2 * items} {
 		t.Run(fmt.Sprint(processes), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server := coordtest.Start(t)
@@ -45,8 +45,8 @@ func TestProducersDoNotFight(t *testing.T) {
 					transactions += n.Load()
 				}
 				t.Logf("%d items took %d transactions", items, transactions)
-				if transactions > mostPerItem*items {
-					t.Errorf("want at most %d transactions for each item", mostPerItem)
+				if transactions > most {
+					t.Errorf("want at most %d transactions", most)
 				}
 				if n, err := queues[0].Len(t.Context()); n != items || err != nil {
 					t.Errorf("the queue has %d items, want %d: %v", n, items, err)
