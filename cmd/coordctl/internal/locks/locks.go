@@ -37,8 +37,8 @@ func locksCommand(f *pflag.FlagSet) cli.Command {
 		Use:   "locks [NAME...]",
 		Short: "Show who holds locks, semaphores, elections and queue items, and who waits",
 		Long: `Show who holds locks, semaphores, elections and queue items, and who waits for them, in the order of the queue. With
-names, coordctl reads and shows only those. The exit code is 1 if one of them has no holder, waiter or limit, and is
-neither a closed barrier nor a latch that still misses operations.
+names, coordctl reads and shows only those. The exit code is 1 if one of them has no holder, waiter or limit. Closed
+barriers and latches count for it only with --kind, because they remain when a lock of the same name is free.
 
   holding   the client holds it
   waiting   the client is in the queue
@@ -168,8 +168,12 @@ func (q *contenderQuery) show(r cli.Request) error {
 		return err
 	}
 	for _, name := range r.Args {
-		if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) && !found.blocks(name) {
+		switch {
+		case slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }), found.hasParties(name):
+		case !found.hasBarrierOrLatch(name):
 			return nothingHeld(name)
+		case q.kind == "": // scripts take the exit code for whether the lock is free
+			return exit.Quietly(nothingHeld(name))
 		}
 	}
 	return nil

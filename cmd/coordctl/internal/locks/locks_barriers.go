@@ -79,11 +79,13 @@ func latchOf(l recipes.Listing) latch {
 	return latch{Name: l.Name, Count: *l.Limit, Missing: max(0, *l.Limit-int64(len(done))), Done: done}
 }
 
-// blocks reports whether a barrier or a latch of this name makes programs wait.
-func (b barriers) blocks(name string) bool {
+func (b barriers) hasParties(name string) bool {
+	return slices.ContainsFunc(b.Rounds, func(r round) bool { return r.Name == name })
+}
+
+func (b barriers) hasBarrierOrLatch(name string) bool {
 	return slices.ContainsFunc(b.Barriers, func(c closedBarrier) bool { return c.Name == name }) ||
-		slices.ContainsFunc(b.Rounds, func(r round) bool { return r.Name == name }) ||
-		slices.ContainsFunc(b.Latches, func(l latch) bool { return l.Name == name && l.Missing > 0 })
+		slices.ContainsFunc(b.Latches, func(l latch) bool { return l.Name == name })
 }
 
 func (b barriers) write(t *output.Text, now time.Time) {

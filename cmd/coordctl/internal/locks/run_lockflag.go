@@ -39,6 +39,7 @@ func (f *lockFlag) check() error {
 	}
 	return exit.WithAdvice(
 		exit.BadArguments("--lock has %d different names, but run takes one lock", len(f.names)),
-		"to hold them all, nest the commands: `"+nested.String()+"COMMAND`; use the same order everywhere, or two commands can wait for each other forever",
+		"to hold them all, nest the commands: `"+nested.String()+"COMMAND`; use the same order everywhere, or two commands "+
+			"can wait for each other forever, and give each run its own flags, such as -n",
 	)
 }

@@ -1,7 +1,7 @@
 on_client batches --lock-prefix import/
 text batches '#!/bin/sh' >worker
 example batches 'sh worker monday north'
-await 'coordctl locks import/monday/extract | has "2 of 3"'
+await 'coordctl locks --kind latch | has "2 of 3"'
 example batches 'coordctl locks'
 
 # Nobody has begun the second step, and a worker that is started again does not stand in for the third.
