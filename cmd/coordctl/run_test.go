@@ -313,18 +313,23 @@ func TestRunOncePer(t *testing.T) {
 	}
 }
 
-// TestInterruptedRunDoesNotCount stops the job of --once-per in its middle. The host that waits then runs it.
-func TestInterruptedRunDoesNotCount(t *testing.T) {
+// TestOnlyAnInterruptedRunIsRepeated signals the job of --once-per in its middle. The host that waits runs it again only if coordctl
+// has got the signal.
+func TestOnlyAnInterruptedRunIsRepeated(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	x, _ := runner(t, coorddtest.Start(t))
+	const sleeps = "echo $$; exec sleep 300"
+	const handles = "trap 'exit 0' TERM QUIT; echo $$; while :; do sleep 0.1; done"
 	for what, c := range map[string]struct {
 		script   string
+		signal   syscall.Signal
 		coordctl bool // it gets the signal; otherwise only the job does
 	}{
-		"the host shuts down":       {"echo $$; exec sleep 300", true},
-		"the job exits with 0 then": {"trap 'exit 0' TERM; echo $$; while :; do sleep 0.1; done", true},
-		"the job is killed":         {"echo $$; exec sleep 300", false},
+		"the host shuts down":         {sleeps, syscall.SIGTERM, true},
+		"the job exits with 0 then":   {handles, syscall.SIGTERM, true},
+		"the job exits with 0 (QUIT)": {handles, syscall.SIGQUIT, true},
+		"only the job gets TERM":      {sleeps, syscall.SIGTERM, false},
 	} {
 		job := []string{"run", "--lock", what, "--once-per", "1h", "--", "sh", "-c"}
 		first := x.start(t, append(job, c.script)...)
@@ -333,15 +338,17 @@ func TestInterruptedRunDoesNotCount(t *testing.T) {
 			t.Fatal(err)
 		}
 		second := x.start(t, append(job, "exit 3")...)
+
+		want := 0
 		if c.coordctl {
-			pid = first.Process.Pid
+			pid, want = first.Process.Pid, 3
 		}
-		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
+		if err := syscall.Kill(pid, c.signal); err != nil {
 			t.Fatal(err)
 		}
 		first.end(t)
-		if code := second.end(t); code != 3 {
-			t.Errorf("%s: the second host exits with %d, want the job's 3", what, code)
+		if code := second.end(t); code != want {
+			t.Errorf("%s: the second host exits with %d, want %d; the job exits with 3", what, code, want)
 		}
 	}
 }

@@ -63,6 +63,7 @@ func run(c Command, separate bool) (Result, error) {
 	if j.died != nil {
 		return j.result(), j.died
 	}
+	j.awaitLateSignal()
 	j.dismiss()
 	return j.result(), j.state.startError(c.Path)
 }
@@ -93,6 +94,7 @@ type job struct {
 
 	state        state
 	interrupted  bool          // the normal end does not count
+	askedToEnd   bool          // see Result.Interrupted
 	waitingSince time.Duration // when the interrupted command left processes behind, or 0
 	announced    bool          // Waiting has received the processes
 	survivors    []Process
@@ -136,6 +138,26 @@ func (j *job) await() {
 	}
 }
 
+// awaitLateSignal waits for Command.SignalWait, if the command has died of a signal whose cause is unknown.
+func (j *job) awaitLateSignal() {
+	status := j.state.Status
+	if j.SignalWait == 0 || j.state.Action != None || !status.Signaled() || !asksToEnd(status.Signal()) {
+		return
+	}
+
+	timeout := time.After(j.SignalWait)
+	for !j.askedToEnd {
+		select {
+		case s := <-j.signals:
+			j.askedToEnd = asksToEnd(s.(syscall.Signal))
+		case <-j.Stop:
+			j.askedToEnd = true
+		case <-timeout:
+			return
+		}
+	}
+}
+
 func (j *job) done() bool {
 	return j.state.Empty || j.state.Ended && (!j.interrupted || len(j.survivors) > 0)
 }
@@ -147,6 +169,8 @@ func (j *job) result() Result {
 		Remaining: j.state.Remaining,
 		Suspended: j.state.Suspended,
 		Survivors: j.survivors,
+
+		Interrupted: j.askedToEnd,
 	}
 }
 
@@ -186,6 +210,7 @@ func isStoppedInOurGroup(p Process) bool { return p.stopped && p.group == syscal
 
 // forward completes and sends a request with a signal.
 func (j *job) forward(r request) {
+	j.askedToEnd = j.askedToEnd || asksToEnd(r.Signal)
 	if r.Signal == syscall.SIGTERM || r.Signal == syscall.SIGINT {
 		j.interrupted = true
 		r.TerminateAll = j.announced

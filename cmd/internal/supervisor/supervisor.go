@@ -55,6 +55,10 @@ type Command struct {
 	Margin time.Duration // between KILL and the expiry of the lease
 	Grace  time.Duration // between TERM and KILL, but at most 5 s if the caller is dead; 0: no TERM
 
+	// SignalWait is how long Run waits for a signal to the caller, if INT, TERM, HUP or QUIT has ended the command before the
+	// caller got one. A shutdown signals the processes in any order.
+	SignalWait time.Duration
+
 	Notices Notices
 	// Stop has the effect of a caught TERM when it is closed.
 	Stop <-chan struct{}
@@ -88,16 +92,14 @@ type Result struct {
 	Remaining time.Duration      // of the lease at the time of Action
 	Suspended bool               // the caller was stopped at the time of Action
 	Survivors []Process          // outlive the lost lease, because the caller's user may not kill them
+	// Interrupted says that the caller has got INT, TERM, HUP or QUIT, or has closed Stop. The signal that has ended the command
+	// does not tell that: a script may have sent it to itself.
+	Interrupted bool
 }
 
-// Aborted reports whether a signal that asks for its end has ended the command's process. A crash does not count. Neither does
-// KILL, which usually comes from a limit of time or memory.
-func (r Result) Aborted() bool {
-	return r.Status.Signaled() && asksToEnd(r.Status.Signal()) && r.Status.Signal() != syscall.SIGKILL
-}
-
+// asksToEnd reports whether a signal is one with which people and systemd stop a program.
 func asksToEnd(s syscall.Signal) bool {
-	return slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}, s)
+	return slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}, s)
 }
 
 // signalSet has one bit for each signal, as the masks in /proc do.

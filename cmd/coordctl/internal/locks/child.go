@@ -107,7 +107,7 @@ func (c *child) run(hold *recipes.Hold) error {
 			return fmt.Errorf("%w: %w; that was before the end of %s", errLost, why, c.Args[0])
 		}
 	}
-	c.finished = !c.yielded && !result.Aborted()
+	c.finished = !c.yielded && !result.Interrupted
 	return exitStatusError(result.Status, c.quiet)
 }
 

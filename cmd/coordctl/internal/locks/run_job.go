@@ -122,11 +122,15 @@ func runByHand(r cli.Request, c *child, hold *recipes.Hold) error {
 	return runExitCode(job.outcome)
 }
 
+// jobSignalWait is the SignalWait of a job. Without a signal to coordctl in that time, a job that has died of one has failed.
+const jobSignalWait = time.Second
+
 // runJob runs the child, unless it has run for the due time.
 func (o *runOptions) runJob(r cli.Request, c *child, hold *recipes.Hold) (err error) {
 	defer r.UntilInterrupted()()
 	ctx, interrupt := context.WithCancel(r.Ctx)
 	defer interrupt()
+	c.SignalWait = jobSignalWait
 	job := recordedRun{child: c, hold: hold, interrupt: interrupt}
 	due := o.start.Time
 	var ran bool
