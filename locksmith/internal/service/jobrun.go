@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/input"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // errNotRun says that a run does not count, so that another machine repeats it.
@@ -19,7 +20,12 @@ var errNotRun = errors.New("this run does not count")
 // unitFailedError is the result of a service that has failed.
 type unitFailedError struct{ *bus.Component }
 
-func (e unitFailedError) Error() string { return fmt.Sprintf("%s is %s", e.ID, e.Unit) }
+func (e unitFailedError) Error() string {
+	if e.Result == "success" {
+		return fmt.Sprintf("%s has died of a signal (%v), although nobody has stopped it", e.ID, e.Signal)
+	}
+	return fmt.Sprintf("%s is %s", e.ID, e.Unit)
+}
 
 // ExitCode is recorded with the run. It is 0 if a signal has ended the service.
 func (e unitFailedError) ExitCode() int {
@@ -127,7 +133,7 @@ func (j *Job) errUnstarted(ctx context.Context) error {
 	return fmt.Errorf("%w: %w; 'journalctl --unit %s' says why", errNotRun, recipes.ErrUnstarted, j.Unit.Name)
 }
 
-// runUnit returns when the service has run and has no process. If it has not come to its own end, there is no result.
+// runUnit returns when the service has run. If it has not come to its own end, there is no result, and it has no process left.
 func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...string) (result, interrupted error) {
 	before, err := j.awaitUnit(ctx, j.Unit.Name)
 	if err != nil {
@@ -156,9 +162,10 @@ func (j *Job) runUnit(ctx context.Context, hold *recipes.Hold, variables ...stri
 	if err := t.feed(); err != nil { // the guard may have ended it
 		return nil, err
 	}
-	judging, stop := context.WithTimeout(context.WithoutCancel(ctx), reloadTimeout)
-	defer stop()
-	return j.outcome(judging, &before, run)
+
+	result, interrupted = j.outcome(ctx, &before, run)
+	t.sparesLeftovers = interrupted == nil || errors.Is(interrupted, recipes.ErrUnstarted)
+	return result, interrupted
 }
 
 // maxGuardStarts allows for a daemon-reexec, which can outlast the watchdog of a guard that was not fed yet.
@@ -188,31 +195,61 @@ func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
 	return j.start(ctx)
 }
 
-// outcome is that of runUnit for a service that is down again.
-func (j *Job) outcome(ctx context.Context, before *bus.Component, run *attempts) (result, interrupted error) {
-	// KILL is not among these: it comes from a limit of time or memory, which the job would also meet on the next machine.
-	asksToEnd := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+// signalWait is how long after its death by a signal a job can still turn out to be interrupted. A shutdown, for example, may
+// signal the job before systemd stops its unit.
+const signalWait = time.Second
+
+// outcome is that of runUnit for a service that is down again. held ends when the lock is in danger, or this process must stop.
+func (j *Job) outcome(held context.Context, before *bus.Component, run *attempts) (result, interrupted error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(held), reloadTimeout)
+	defer cancel()
 	s := run.last
-	target, err := j.awaitUnit(ctx, j.runTarget())
-	stoppedAt := run.stoppedAt(&target)
-	wasStopped := s.Starts < stoppedAt && wasAtWork(s, stoppedAt)
-	// The target has only the time of the last of several restarts, which may be after the end of the main process.
-	wasRestarted := !target.IsDown() && s.Starts < stoppedAt && j.isStartedAgain(ctx)
-	wasWatched := err == nil && (target.IsActive() || target.Deactivated > s.Starts)
-	isComplete := wasWatched && s.MainExited > s.Starts && s.Result == "success"
-	switch {
-	case s.Starts == before.Starts, s.Result == "exec-condition":
+	if s.Starts == before.Starts || s.Result == "exec-condition" {
 		return nil, j.errUnstarted(ctx)
-	case slices.Contains(asksToEnd, s.Signal) && (s.Result == "success" || s.Result == "signal"): // and no timeout, for example
-		return nil, fmt.Errorf("%w: %s was %v", errNotRun, j.Unit.Name, s.Signal)
-	case wasStopped, wasRestarted:
-		return nil, fmt.Errorf("%w: %s was stopped", errNotRun, j.Unit.Name)
-	case !isComplete && j.isShuttingDown(ctx):
-		return nil, fmt.Errorf("%w: %v", errNotRun, errShutdown)
-	case s.Result != "success":
+	}
+
+	interrupted = j.interruption(ctx, run)
+	if interrupted == nil && diedOfStopSignal(s) {
+		if !retry.Sleep(held, signalWait) {
+			return nil, context.Cause(held)
+		}
+		interrupted = j.interruption(ctx, run)
+	}
+
+	switch {
+	case interrupted != nil:
+		return nil, interrupted
+	case s.Result != "success", diedOfStopSignal(s): // for most types of services, systemd calls that a success
 		return unitFailedError{s}, nil
 	}
 	return nil, nil
+}
+
+// diedOfStopSignal reports whether one of the signals that stop a program has ended the main process. That does not prove a stop:
+// a script may have sent it to itself. The signal of a timeout has a known cause, and does not count.
+func diedOfStopSignal(s *bus.Component) bool {
+	signals := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+	return slices.Contains(signals, s.Signal) && s.Result != "timeout"
+}
+
+// interruption returns the stop or the shutdown that has cut a run short, or nil.
+func (j *Job) interruption(ctx context.Context, run *attempts) error {
+	s := run.last
+	target, err := j.awaitUnit(ctx, j.runTarget())
+	stoppedAt := run.stoppedAt(&target)
+	wasStopped := s.Starts < stoppedAt && (wasAtWork(s, stoppedAt) || diedOfStopSignal(s))
+	// The target has only the time of the last of several restarts, which may be after the end of the main process.
+	wasRestarted := !target.IsDown() && s.Starts < stoppedAt && j.isStartedAgain(ctx)
+	if wasStopped || wasRestarted {
+		return fmt.Errorf("%w: %s was stopped", errNotRun, j.Unit.Name)
+	}
+
+	wasWatched := err == nil && (target.IsActive() || target.Deactivated > s.Starts)
+	isComplete := wasWatched && s.MainExited > s.Starts && s.Result == "success" && !diedOfStopSignal(s)
+	if !isComplete && j.isShuttingDown(ctx) {
+		return fmt.Errorf("%w: %v", errNotRun, errShutdown)
+	}
+	return nil
 }
 
 // wasAtWork reports whether a service had commands of its start left at a time after s.Starts.

@@ -42,13 +42,22 @@ func (u *Unit) beginStop(ctx context.Context) error {
 // stop gives each unit its own time to stop, and then kills what is left in the cgroups. It fails if a unit stays active, or if
 // ctx ends first. It records a stop command that has failed: see [Unit.failedCleanup].
 func (u *Unit) stop(ctx context.Context) error {
-	if u.stopOnce(ctx) == nil {
+	if u.stopOnce(ctx, u.killLeftovers) == nil {
 		return nil
 	}
-	return u.stopOnce(ctx) // the processes that were left may have kept a mount busy
+	return u.stopOnce(ctx, u.killLeftovers) // the processes that were left may have kept a mount busy
 }
 
-func (u *Unit) stopOnce(ctx context.Context) error {
+// stopAndSpare is stop without the kill. It also keeps the guard from killing what is left.
+func (u *Unit) stopAndSpare(ctx context.Context) error {
+	if err := u.stopOnce(ctx, func(context.Context, *set) bool { return true }); err != nil {
+		return err
+	}
+	return os.WriteFile(u.path(finishedFile), nil, 0o600)
+}
+
+// stopOnce stops the set, and then calls cleanUp until that is done.
+func (u *Unit) stopOnce(ctx context.Context, cleanUp func(context.Context, *set) (isDone bool)) error {
 	var s *set
 	isQueued := func() bool { return u.beginStop(ctx) == nil }
 	progressed := time.Now()
@@ -58,7 +67,7 @@ func (u *Unit) stopOnce(ctx context.Context) error {
 		switch {
 		case err != nil:
 		case !s.isBusy():
-			return u.killLeftovers(ctx, s)
+			return cleanUp(ctx, s)
 		case !u.waitsForHolders(ctx):
 			progressed = time.Now()
 			if u.isShuttingDown(ctx) { // a mount would wait for all services, although umount itself refuses while one uses it

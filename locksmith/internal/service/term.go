@@ -36,6 +36,9 @@ type term struct {
 	hold  *recipes.Hold
 	grace time.Duration // between the stop and the kill of a service whose lease is in danger
 
+	// sparesLeftovers is set for a job that has come to its own end. Processes that its KillMode= leaves behind then live on.
+	sparesLeftovers bool
+
 	guardPID uint32
 	lastSeen atomic.Pointer[set]
 	// safe ends when the service must stop, and alive when it must be killed. Their causes say why.
@@ -79,6 +82,9 @@ func (t *term) permit() error {
 		return err
 	}
 	if err := t.remove(succeededFile); err != nil {
+		return err
+	}
+	if err := t.remove(finishedFile); err != nil {
 		return err
 	}
 	return os.WriteFile(t.path(permitFile), nil, 0o600)
@@ -156,7 +162,11 @@ func (t *term) whileSafe(ctx context.Context) (context.Context, context.CancelFu
 // end stops the service, or fences it if the stop fails or the lease does not last that long. Nothing interrupts it: the caller may
 // release the hold only when the workload has ended. It returns why the service was fenced, or nil. Call dismissGuard after the release.
 func (t *term) end() (killed error) {
-	if killed = t.stop(t.alive); killed != nil {
+	stop := t.stop
+	if t.sparesLeftovers {
+		stop = t.stopAndSpare
+	}
+	if killed = stop(t.alive); killed != nil {
 		killed = errors.Join(killed, t.Fence(context.Background()))
 		t.resetAllFailed(context.Background())
 	}

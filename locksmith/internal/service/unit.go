@@ -66,7 +66,8 @@ const (
 	tokenFile     = standby.TokenFile
 	succeededFile = "succeeded" // exists if the last run of the service in this term has ended without a failure
 	leaseFile     = "lease"
-	expiryFile    = "expiry" // the uptime in nanoseconds until which the lease lasts at least
+	expiryFile    = "expiry"   // the uptime in nanoseconds until which the lease lasts at least
+	finishedFile  = "finished" // exists if the job has come to its own end, so that lock-guard@.service kills nothing
 )
 
 const (
