@@ -20,7 +20,7 @@ func newServiceCommand(s *session) *cobra.Command {
 		Short: "Run a service on exactly one machine, or a timer once in the fleet",
 		Long: `service runs an unchanged systemd service on exactly one machine, while the others stand by. Run this on each machine:
   systemctl enable --now lock-leader@scheduler
-For the service of a timer, this makes one machine run it for each due time:
+For the service of a timer that stands alone, this makes one machine run it for each due time:
   systemctl enable --now lock-timer@report
 
 Both use the credentials in /etc/locksmith/services/UNIT, or else those of the agent. To make that folder, run on a member:

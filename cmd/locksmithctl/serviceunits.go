@@ -64,7 +64,10 @@ func newServiceTimerCommand(s *session) *cobra.Command {
 		Long: `timer holds back a start of the service UNIT until this machine has the lock. It skips the start if any machine has
 run the job for the latest due time of the timer's OnCalendar=. The rules are those of 'coordctl run --schedule', and
 'coordctl jobs' shows the runs. A start by hand waits for the lock, and then runs. It counts for the latest due time
-if that is still open, as after 'coordctl jobs retry'.`,
+if that is still open, as after 'coordctl jobs retry'.
+
+timer supports only a service that stands alone: it conflicts with no unit but targets, and only its timer's elapsing starts
+it. 'coordctl run --schedule' works for every job: see docs/guides/jobs.md.`,
 		Example: `  systemctl enable --now lock-timer@report`,
 	}, func(ctx context.Context) error { return s.machine.RunTimer(ctx, &q) })
 }

@@ -89,7 +89,7 @@ func TestSecondDayOfATimer(t *testing.T) {
 		"[Unit]\nRequires=db.service dump.service\nAfter=db.service dump.service\n[Service]\nType=oneshot\nExecStart=/usr/local/bin/report\n")
 	j.setTimer("OnBootSec=100d")
 	j.onAll("systemctl enable lock-timer@report; systemctl enable --now report.timer")
-	j.awaitProblem("job_failed", "cannot run on")
+	j.awaitProblem("job_failed", "does not support the job report")
 	for _, m := range j.Machines {
 		j.await(m, "systemctl is-failed lock-timer@report")
 	}

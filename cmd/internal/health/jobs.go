@@ -74,9 +74,10 @@ func failedJob(job recipes.Job, run recipes.JobRun, now time.Time) Problem {
 	p := Problem{Code: JobFailed, Subject: job.Name, Summary: "The job " + job.Name + " has failed.", Commands: []string{showRuns(job)}}
 	showLog := commented("journalctl --unit 'lock-timer@*' --lines 20", "on "+run.Host)
 	if run.Result == recipes.RunRefused {
-		p.Summary = "The job " + job.Name + " cannot run on " + run.Host + "."
-		p.Cause = "lock-timer@ refused its timer or its service " + human.Age(now.Sub(run.End)) + " ago"
-		p.Remedy = "Correct what the log names, and restart the timer. If that host no longer has the job, 'coordctl jobs forget' ends this problem."
+		p.Summary = "lock-timer@ does not support the job " + job.Name + " as it is set up on " + run.Host + "."
+		p.Cause = "it objected to the timer or the service " + human.Age(now.Sub(run.End)) + " ago"
+		p.Remedy = "Correct what the log names, and restart the timer. If that host no longer uses lock-timer@ for the job, " +
+			"'coordctl jobs forget' ends this problem."
 		p.Commands = append(p.Commands, showLog)
 		return p
 	}

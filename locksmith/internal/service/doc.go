@@ -20,5 +20,6 @@
 //	withdraw.go   its answers to reboots; status.go those to people; survey.go its report to the store
 //	job.go        lock-timer@: the starts of a job; jobqueue.go for who has queued one, and how it waits
 //	jobrun.go     one run; jobattempts.go for its restarts, timer.go for the schedule, jobcheck.go for warnings
+//	jobsupport.go the jobs that lock-timer@ does not support
 //	move.go       moves a service on purpose; takeover.go to a canary after its update
 package service

@@ -25,9 +25,10 @@ type Job struct {
 	Holder
 	Zone *time.Location // of a timer that names none
 
-	isReady   bool
-	lastLine  string
-	succeeded time.Time // the due time of the last successful run
+	isReady       bool
+	isUnsupported bool // see checkSupport
+	lastLine      string
+	succeeded     time.Time // the due time of the last successful run
 
 	timers      timers    // as they were last read
 	servedFired uint64    // timers.fired before the start that waits in lock-wait@
@@ -88,6 +89,9 @@ func (j *Job) serve(ctx context.Context) error {
 	if err := j.refreshTimers(ctx, &s); err != nil {
 		return err
 	}
+	if err := j.checkSupport(ctx, &s); err != nil {
+		return err
+	}
 	j.warn(ctx, &s, j.timers)
 	if !s.HasJob {
 		if err := j.checkAccess(ctx); err != nil {
@@ -133,7 +137,7 @@ func (j *Job) catchUp(ctx context.Context, s *bus.Component) error {
 	}
 	var job recipes.Job
 	err := j.throughOutages(ctx, func(client *clientv3.Client, session *recipes.Session) (err error) {
-		if err := before.startAt(time.Now()).Announce(ctx, session, j.Name); err != nil {
+		if err := j.storeSchedule(ctx, session); err != nil {
 			return err
 		}
 		job, err = recipes.ReadJob(ctx, client, j.Name)
@@ -286,9 +290,20 @@ func (j *Job) announce(ctx context.Context, session *recipes.Session) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if err := j.timers.startAt(time.Now()).Announce(ctx, session, j.Name); err != nil {
+	if err := j.storeSchedule(ctx, session); err != nil {
 		j.report("Warning: cannot store the schedule: " + j.Explain(err))
 	}
+}
+
+// storeSchedule takes back the refusal of this machine, unless the job is still not supported.
+func (j *Job) storeSchedule(ctx context.Context, session *recipes.Session) error {
+	if err := j.timers.startAt(time.Now()).Announce(ctx, session, j.Name); err != nil {
+		return err
+	}
+	if j.isUnsupported {
+		return recipes.RefuseJob(ctx, session, j.Name)
+	}
+	return nil
 }
 
 // throughOutages calls f in one session after the other, for as long as the store is away or full.

@@ -121,15 +121,27 @@ func TestStartThatIsMergedWithTheTimersIsTheTimers(t *testing.T) {
 	})
 }
 
-func TestOnlyKillIsAFailure(t *testing.T) {
+func TestOnlyFactsInterruptARun(t *testing.T) {
+	const failed, interrupted = "00:00 failed", "00:00 interrupted"
+	nothing := func(*host) {}
+	shutDown := func(h *host) { h.state = "stopping" }
+	stop := func(h *host) { h.targetStopped = h.service.Starts + 2 }
 	for name, c := range map[string]struct {
 		signal syscall.Signal
-		state  string
+		result string
+		delay  time.Duration // between the death and the fact
+		fact   func(*host)
 		want   string
 	}{
-		"KILL":               {syscall.SIGKILL, "running", "00:00 failed"},
-		"KILL at a shutdown": {syscall.SIGKILL, "stopping", "00:00 interrupted"},
-		"TERM":               {syscall.SIGTERM, "running", "00:00 interrupted"},
+		"KILL":                          {syscall.SIGKILL, "signal", 0, nothing, failed},
+		"KILL at a shutdown":            {syscall.SIGKILL, "signal", 0, shutDown, interrupted},
+		"TERM":                          {syscall.SIGTERM, "signal", 0, nothing, failed},
+		"TERM that systemd accepts":     {syscall.SIGTERM, "success", 0, nothing, failed},
+		"QUIT":                          {syscall.SIGQUIT, "core-dump", 0, nothing, failed},
+		"TERM of a stop":                {syscall.SIGTERM, "success", 0, stop, interrupted},
+		"HUP just before a stop":        {syscall.SIGHUP, "signal", signalWait - time.Millisecond, stop, interrupted},
+		"TERM just before a shutdown":   {syscall.SIGTERM, "success", signalWait - time.Millisecond, shutDown, interrupted},
+		"TERM, and a shutdown later on": {syscall.SIGTERM, "success", 3 * signalWait, shutDown, failed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, func(f *fleet) {
@@ -137,11 +149,81 @@ func TestOnlyKillIsAFailure(t *testing.T) {
 				time.AfterFunc(time.Minute, func() {
 					h.with(func() {
 						h.killService()
-						h.service.Signal, h.state = c.signal, c.state
+						h.service.Signal, h.service.Result, h.service.MainExited = c.signal, c.result, h.service.Starts+1
+						if c.delay == 0 {
+							c.fact(h)
+						}
+					})
+				})
+				defer time.AfterFunc(time.Minute+c.delay, func() { h.with(func() { c.fact(h) }) }).Stop()
+				h.fire(false)
+				f.wantRuns(c.want)
+			})
+		})
+	}
+}
+
+func TestLeftoversAreKilledOnlyAfterAnInterruption(t *testing.T) {
+	for name, c := range map[string]struct {
+		result, state string
+		survives      bool
+	}{
+		"a success":  {"success", "running", true},
+		"a failure":  {"exit-code", "running", true},
+		"a shutdown": {"exit-code", "stopping", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(f *fleet) {
+				h := f.newHost()
+				time.AfterFunc(time.Minute, func() {
+					h.with(func() {
+						h.set("inactive", 0, true)
+						h.service.Result, h.state = c.result, c.state
 					})
 				})
 				h.fire(false)
-				f.wantRuns(c.want)
+				if h.leftover != c.survives {
+					f.Errorf("the process has survived: %v, want %v", h.leftover, c.survives)
+				}
+			})
+		})
+	}
+}
+
+func TestUnsupportedJobStillRunsAndIsReported(t *testing.T) {
+	other := []string{"db.service"}
+	for name, relate := range map[string]func(*bus.Component){
+		"Conflicts":    func(s *bus.Component) { s.Conflicts = append(s.Conflicts, other...) },
+		"ConflictedBy": func(s *bus.Component) { s.ConflictedBy = other },
+		"WantedBy":     func(s *bus.Component) { s.WantedBy = []string{"multi-user.target"} },
+		"RequiredBy":   func(s *bus.Component) { s.RequiredBy = []string{"app.timer"} },
+		"BoundBy":      func(s *bus.Component) { s.BoundBy = other },
+		"UpheldBy":     func(s *bus.Component) { s.UpheldBy = other },
+		"OnFailureOf":  func(s *bus.Component) { s.OnFailureOf = other },
+		"OnSuccessOf":  func(s *bus.Component) { s.OnSuccessOf = other },
+		"TriggeredBy":  func(s *bus.Component) { s.Triggers = append(s.Triggers, "app.path") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(f *fleet) {
+				h := f.newHost()
+				h.runTime = time.Second
+				h.service.Conflicts = []string{"shutdown.target"}
+				alone := h.service
+				relate(&h.service)
+
+				err := h.wake()
+				if err == nil || !strings.Contains(err.Error(), "systemctl disable --now lock-timer@app") || !f.job().Failed() {
+					f.Errorf("a start by a person ends with %v, and the job is %+v", err, f.job())
+				}
+
+				h.fire(false)
+				if job := f.job(); job.LastScheduled().Result != recipes.RunSucceeded || !job.Failed() {
+					f.Errorf("after a start by the timer, the job is %+v", job)
+				}
+
+				h.service = alone
+				must.Succeed(h.wake())
+				f.wantRuns("00:00 succeeded")
 			})
 		})
 	}

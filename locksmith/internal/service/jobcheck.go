@@ -17,6 +17,12 @@ import (
 
 // refuse tells the store that the job is unfit, because its gate stays shut. It returns why, with the consequence.
 func (j *Job) refuse(ctx context.Context, why error) error {
+	j.recordRefusal(ctx)
+	return fmt.Errorf("%w. The job does not run on this machine until you correct that, or disable %s@%s", why, timerTemplate, j.short())
+}
+
+// recordRefusal makes coordctl status report the error with which this process is about to end.
+func (j *Job) recordRefusal(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*storeTimeout)
 	defer cancel()
 	err := j.throughOutages(ctx, func(_ *clientv3.Client, session *recipes.Session) error {
@@ -25,7 +31,6 @@ func (j *Job) refuse(ctx context.Context, why error) error {
 	if err != nil {
 		j.report("Warning: 'coordctl status' cannot show the following error: " + j.Explain(err))
 	}
-	return fmt.Errorf("%w. The job does not run on this machine until you correct that, or disable %s@%s", why, timerTemplate, j.short())
 }
 
 // checkAccess fails if the store refuses this machine. Only an error before the Job is ready reaches the person who enables it.

@@ -51,6 +51,7 @@ type fakeSystemd struct {
 	timerSince        time.Time
 	isUnmet           bool // a condition of the service
 	state             string
+	targetStopped     uint64 // when lock-run@ was stopped; 0: it is active
 }
 
 func (f *fakeSystemd) with(change func()) {
@@ -133,7 +134,9 @@ func (f *fakeSystemd) endGuard() {
 		f.hasGuard = false
 		f.watchdog.Stop()
 		_ = f.unit.remove(permitFile) // the test shows whether it is gone
-		f.killService()
+		if !f.unit.has(finishedFile) {
+			f.killService()
+		}
 	}
 }
 
@@ -150,6 +153,11 @@ func (f *fakeSystemd) Component(_ context.Context, name string) (s bus.Component
 			}
 		case name == f.unit.waitUnit():
 			s.Active = "inactive"
+		case strings.HasPrefix(name, "lock-run@"):
+			s.Active, s.Deactivated = "active", f.targetStopped
+			if f.targetStopped != 0 {
+				s.Active = "inactive"
+			}
 		case !isGuard(name):
 			s = f.service
 		case f.hasGuard:

@@ -118,6 +118,15 @@ func (t timers) nextWakeUp(now time.Time) time.Time {
 	return next.Add(t.delay + wakeUpMargin)
 }
 
+// isMakingUpForClocks reports whether now is the time of a wake-up that stands in for the timer at a change of the clocks.
+func (t timers) isMakingUpForClocks(now time.Time) bool {
+	if t.times == nil {
+		return false
+	}
+	due := t.times.Due(now)
+	return now.Sub(due) < wakeUpMargin && (mayBeSkipped(due) || isRepeated(due))
+}
+
 // armWakeUp makes systemd start lock-timer@ if the timers do not: the clocks have changed, or OnCalendar= has, and a daemon-reload
 // tells nobody. See catchUp. Each start of the job postpones the wake-up, so it rarely happens.
 func (j *Job) armWakeUp(ctx context.Context) {

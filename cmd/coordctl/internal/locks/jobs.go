@@ -31,7 +31,7 @@ due time.
   unstarted    systemd did not start it, as when a condition is false or a required unit fails; the next host tries
   postponed    its host was about to reboot or update; the next host runs it
   cancelled    coordctl jobs cancel has ended it; no host repeats it
-  refused      lock-timer@ cannot run the job on that host; its log says why
+  refused      lock-timer@ does not support the job as it is set up on that host; its log says why
 
 A run by hand has no due time, and is never repeated.
 

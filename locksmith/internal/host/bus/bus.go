@@ -107,14 +107,25 @@ func allProperties(ctx context.Context, service string, path dbus.ObjectPath, va
 		return nil, err
 	}
 	for name, value := range values {
-		if v, ok := all[name]; !ok {
+		v, exists := all[name]
+		if o, isOptional := value.(optional); isOptional {
+			if !exists {
+				continue
+			}
+			value = o.value
+		}
+		if !exists {
 			return nil, fmt.Errorf("bus: there is no property %s", name)
-		} else if err := v.Store(value); err != nil {
+		}
+		if err := v.Store(value); err != nil {
 			return nil, fmt.Errorf("bus: read property %s: %w", name, err)
 		}
 	}
 	return all, nil
 }
+
+// optional marks a value for allProperties whose property older versions of systemd lack.
+type optional struct{ value any }
 
 // ErrEnded says that the connection has ended: the bus was stopped, or has disconnected
 // this process.

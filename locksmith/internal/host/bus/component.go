@@ -24,6 +24,12 @@ type Component struct {
 	Before     []string
 	IsSpecial  bool // systemd itself defines the unit, as it does network-online.target
 
+	ConflictedBy []string // the loaded units that have Conflicts= with this one
+	// The loaded units that name this one in OnFailure= and OnSuccess=. Both are empty before systemd 249.
+	OnFailureOf, OnSuccessOf []string
+	// When its last start began, and when it last became inactive or failed.
+	StartedAt, EndedAt time.Time
+
 	IsTransient       bool   // made at run time, as by systemd-run
 	StopsWhenUnneeded bool   // StopWhenUnneeded=
 	BusName           string // a call of that name starts the service
@@ -71,17 +77,22 @@ type Command struct {
 
 // Component reads the state of a unit.
 func (Systemd) Component(ctx context.Context, name string) (c Component, err error) {
-	var activated, activeSinceMicros, runtimeMaxMicros uint64
+	var activated, activeSinceMicros, startedMicros, endedMicros, runtimeMaxMicros uint64
 	var lastMainPID uint32
 	var documentation []string
 	values := map[string]any{
 		"DropInPaths": &c.DropIns, "PartOf": &c.PartOf, "ConsistsOf": &c.ConsistsOf, "Wants": &c.Wants, "Requires": &c.Requires,
 		"Before": &c.Before, "ActiveEnterTimestampMonotonic": &activated, "ActiveExitTimestampMonotonic": &c.Deactivated,
 		"BindsTo": &c.BindsTo, "BoundBy": &c.BoundBy, "Triggers": &c.Activates, "Documentation": &documentation,
-		"Conflicts":            &c.Conflicts,
-		"ActiveEnterTimestamp": &activeSinceMicros,
-		"Transient":            &c.IsTransient,
-		"StopWhenUnneeded":     &c.StopsWhenUnneeded,
+		"Conflicts":              &c.Conflicts,
+		"ConflictedBy":           &c.ConflictedBy,
+		"OnFailureOf":            optional{&c.OnFailureOf},
+		"OnSuccessOf":            optional{&c.OnSuccessOf},
+		"InactiveExitTimestamp":  &startedMicros,
+		"InactiveEnterTimestamp": &endedMicros,
+		"ActiveEnterTimestamp":   &activeSinceMicros,
+		"Transient":              &c.IsTransient,
+		"StopWhenUnneeded":       &c.StopsWhenUnneeded,
 	}
 	if strings.HasSuffix(name, ".service") {
 		maps.Copy(values, map[string]any{
@@ -99,6 +110,7 @@ func (Systemd) Component(ctx context.Context, name string) (c Component, err err
 	c.Service, err = readService(ctx, name, values)
 	c.RuntimeMax = durationOf(runtimeMaxMicros)
 	c.ActiveSince = time.UnixMicro(int64(activeSinceMicros))
+	c.StartedAt, c.EndedAt = time.UnixMicro(int64(startedMicros)), time.UnixMicro(int64(endedMicros))
 	c.LastRun = durationOf(max(c.Deactivated, activated) - activated)
 	c.IsSpecial = slices.Contains(documentation, "man:systemd.special(7)")
 	c.WasActive = activated != 0 && activated >= c.Starts
