@@ -150,6 +150,33 @@ func TestCrashIsNoNormalEnd(t *testing.T) {
 	s.wantEnd(None)
 }
 
+func TestOwnSignalIsNoInterruption(t *testing.T) {
+	s := newScript(t, "kill $$")
+	s.SignalWait = time.Millisecond
+	s.start(true)
+	s.wantEnd(None)
+	if s.result.Interrupted || !s.result.Status.Signaled() {
+		t.Errorf("the result is %+v, want a death by a signal without an interruption", s.result)
+	}
+}
+
+func TestSignalAfterTheCommandsDeathIsAnInterruption(t *testing.T) {
+	s := newScript(t, "echo $$; kill $$")
+	s.SignalWait = time.Hour
+	s.start(true)
+	for pid := s.line(); ; time.Sleep(minDelay) {
+		if _, err := os.Stat("/proc/" + pid); err != nil {
+			break
+		}
+	}
+
+	testenv.Must(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
+	s.wantEnd(None)
+	if !s.result.Interrupted {
+		t.Errorf("the result is %+v, want an interruption", s.result)
+	}
+}
+
 func TestStoppedCommandActsOnTERM(t *testing.T) {
 	s := newScript(t, `trap 'exit 0' TERM; (kill -STOP $$; echo ready; read x <&3) & wait`)
 	stop := make(chan struct{})
