@@ -39,22 +39,13 @@ func (o *Overview) addGroup(p *plan.Plan, stuckAfter time.Duration, now time.Tim
 	for _, warning := range p.HealthWarnings() {
 		o.add(report.AgentsOutdated, p.Group, "", warning, report.Advice{When: "on each of them", Command: "locksmithd --version"})
 	}
-	before := o.Machines
 	for i := range p.Machines {
 		m := &p.Machines[i]
 		if m.IsGuestOf(p.Group) {
 			continue
 		}
-		o.Machines++
-		switch {
-		case m.Holder != nil:
-			if o.Down++; o.Down == 1 || m.Holder.Since.Before(o.DownSince) {
-				o.DownSince = m.Holder.Since
-			}
-		case m.IsAbsent():
-			o.Absent++
-		case m.Wanted != "":
-			o.Waiting++
+		if m.Holder != nil && (o.DownSince.IsZero() || m.Holder.Since.Before(o.DownSince)) {
+			o.DownSince = m.Holder.Since
 		}
 		for _, problem := range report.Diagnose(p.Group, m, stuckAfter, now) {
 			o.addWithRoot(rootOf(p.Group, &problem), problem.Code, p.Group, m.Name(), problem.Why, problem.Advice...)
@@ -62,8 +53,5 @@ func (o *Overview) addGroup(p *plan.Plan, stuckAfter time.Duration, now time.Tim
 				o.Findings[len(o.Findings)-1].Member = m.Member
 			}
 		}
-	}
-	if o.Machines > before {
-		o.Groups++
 	}
 }

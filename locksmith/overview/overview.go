@@ -90,7 +90,7 @@ type Overview struct {
 	Groups   int // that have machines
 	Machines int
 	Down     int // machines with a slot
-	Waiting  int // machines without a slot that need a reboot or an update
+	Waiting  int // machines without a slot that need a reboot or an update, or wait for a restart
 	Absent   int // machines without a slot whose agents do not respond
 
 	DownSince time.Time // when the oldest of those slots was taken
@@ -119,9 +119,13 @@ func Read(ctx context.Context, c *clientv3.Client, prefix string, now time.Time)
 	}
 	o := &Overview{}
 	o.addCluster(fleet)
+	machines := census{}
 	for _, group := range slices.Sorted(maps.Keys(fleet.Groups)) {
-		o.addGroup(plan.Of(fleet, group, now), stuckAfter(rollouts, group), now)
+		p := plan.Of(fleet, group, now)
+		o.addGroup(p, stuckAfter(rollouts, group), now)
+		machines.add(p, fleet.Groups[group].Queue)
 	}
+	machines.sumUp(o)
 	for _, r := range rollouts {
 		status, err := reader.ReadWith(ctx, r, fleet, now)
 		if damaged, ok := errors.AsType[*slots.DamagedError](err); ok {

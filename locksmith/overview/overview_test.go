@@ -59,6 +59,33 @@ func TestMachinesThatNeedAPerson(t *testing.T) {
 	}
 }
 
+func TestMachineThatRestartsCountsOnce(t *testing.T) {
+	const nginx, redis = "unit-nginx.service", "unit-redis.service"
+	restart := func(id, group, home string, phase slots.Phase) slots.Record {
+		return slots.Record{ID: id, Group: group, Home: home, Phase: phase, TakenBy: slots.TakenByRestart, Unit: "x.service", Reason: "restart"}
+	}
+	for home, agents := range map[string][]slots.Status{"web": {{ID: "a"}, {ID: "b"}, {ID: "c"}}, "": nil} {
+		fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
+			"web": {Agents: agents},
+			nginx: {
+				Holders: []slots.Record{restart("a", nginx, home, slots.Rebooting)},
+				Queue:   []slots.Record{restart("b", nginx, home, slots.Waiting), restart("c", nginx, home, slots.Waiting)},
+			},
+			redis: {Queue: []slots.Record{restart("a", redis, home, slots.Waiting), restart("b", redis, home, slots.Waiting)}},
+		}}
+		machines := census{}
+		for group, view := range fleet.Groups {
+			machines.add(plan.Of(fleet, group, now), view.Queue)
+		}
+
+		var o Overview
+		machines.sumUp(&o)
+		if o.Groups != 1 || o.Machines != 3 || o.Down != 1 || o.Waiting != 2 {
+			t.Errorf("with the home group %q, the overview is %+v, want 3 machines in 1 group, 1 down and 2 waiting", home, o)
+		}
+	}
+}
+
 func TestRolloutMayAllowLongSteps(t *testing.T) {
 	rollouts := []*rollout.Rollout{{Group: "web", StuckAfterSeconds: 7200}}
 	if web, db := stuckAfter(rollouts, "web"), stuckAfter(rollouts, "db"); web != 2*time.Hour || db != rollout.DefaultStuckAfter {
