@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -44,9 +47,10 @@ not in the unit's file, run restart on this machine again. To go on without the 
   locksmithctl -group unit-nginx.service unlock
 After three failures in a row, the circuit breaker pauses that group. Give it to resume, too.
 
-An interrupted restart releases its slot if it was still waiting. Later it keeps the slot, because the
-state of the unit is unknown. --release cleans up after a killed restart; lock-restart@.service runs
-it.
+INT, TERM and a terminal that hangs up interrupt a restart. It releases its slot if it was still waiting.
+Later it keeps the slot as after a failure, because the state of the unit is unknown. A second restart on
+the same machine waits for the first, while 'systemctl restart lock-restart@UNIT' supersedes the one that
+this unit runs. --release cleans up after a killed restart; lock-restart@.service runs it.
 
 Exit codes:
   0    the unit was restarted and is healthy, or this machine stands by; with --release: nothing to report
@@ -55,7 +59,7 @@ Exit codes:
   124  no slot within --wait, or interrupted while waiting: nothing was restarted`,
 		Example: `  locksmithctl restart nginx
   locksmithctl -group web restart nginx --stable-for 1m --check 'curl -fsS http://127.0.0.1/healthz'
-  systemctl start lock-restart@nginx`,
+  systemctl restart lock-restart@nginx`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := s.followUnitFiles(args[0]); err != nil && !release {
@@ -99,6 +103,12 @@ func (s *session) restart(c *app.RestartRequest, release bool) error {
 	case release:
 		return s.machine.CleanUpRestart(ctx, s.fleet(), c)
 	}
+
+	// Without a terminal, the end of an ssh session only closes the output. The next line must not kill a restart that has its slot.
+	brokenPipes := make(chan os.Signal, 1)
+	signal.Notify(brokenPipes, syscall.SIGPIPE)
+	defer signal.Stop(brokenPipes)
+
 	extendTimeout(c.Wait + c.Deadline)
 	_, err := s.machine.Restart(ctx, s.fleet(), c)
 	return err

@@ -27,7 +27,7 @@ var helpElsewhere = map[string]string{
 	"locksmithctl service *":                 "e2e/machines TestServiceAndTimerRunOnce",
 	"systemctl enable *lock-*@*":             "e2e/machines TestServiceAndTimerRunOnce",
 	"systemctl stop lock-guard@scheduler":    "e2e/machines TestServiceAndTimerRunOnce",
-	"systemctl start lock-restart@nginx":     "e2e/machines TestRestartLocks",
+	"systemctl restart lock-restart@nginx":   "e2e/machines TestRestartLocks",
 }
 
 func TestEachExampleOfHelpRuns(t *testing.T) {

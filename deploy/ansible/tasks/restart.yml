@@ -42,7 +42,7 @@
     - name: Restart the member in its turn
       ansible.builtin.systemd:
         name: lock-restart@coordd
-        state: started
+        state: restarted
   rescue:
     - name: Say why the restart has failed
       ansible.builtin.import_tasks: journal.yml

@@ -315,7 +315,7 @@ func TestRolloutAsksAboutAUnitThatADrainMayHaveStopped(t *testing.T) {
 		w.settle()
 		r := w.startRollout(rollout.Request{Unit: web})
 		w.restarted(0)
-		w.reported(r, rollout.Failed, "systemctl start lock-restart@web")
+		w.reported(r, rollout.Failed, "systemctl restart lock-restart@web")
 	})
 }
 

@@ -40,3 +40,19 @@ func (Systemd) Trigger(ctx context.Context, unit string) (string, error) {
 	}
 	return "", err
 }
+
+// OwnJob returns the unit of this process, and the type of its job, such as "stop" or "restart". The type is "" without a job.
+// A restart becomes a "start" as soon as the unit has stopped.
+func (Systemd) OwnJob(ctx context.Context) (unit, jobType string, err error) {
+	var job struct {
+		ID   uint32
+		Path dbus.ObjectPath
+	}
+	_, err = allProperties(ctx, systemd1, manager.path+"/unit/self", map[string]any{"Id": &unit, "Job": &job})
+	if err != nil || job.ID == 0 {
+		return unit, "", err
+	}
+
+	_, err = allProperties(ctx, systemd1, job.Path, map[string]any{"JobType": &jobType})
+	return unit, jobType, err
+}

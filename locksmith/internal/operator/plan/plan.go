@@ -335,11 +335,13 @@ func (b *builder) addRestart(r slots.Record) {
 	}
 	if m := b.holding(r); m != nil {
 		m.because(why)
+		m.note(r.Note)
 		return
 	}
 	m := of(r, Holds)
 	m.Holder, m.Down = &r, true
 	m.because(why)
+	m.note(r.Note)
 	if a := b.agentOf(r); a != nil {
 		m.Stage, m.Priority, m.State, m.Wanted = a.Stage, a.Priority, a.State, a.Wanted
 		m.note(a.Notes...)

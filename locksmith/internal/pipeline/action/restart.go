@@ -18,11 +18,25 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run], but a standby succeeds.
+// Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run], but a standby succeeds,
+// and so does a restart that is superseded: whoever waits for it gets the result of the newer one from systemd.
 func (m *Machine) Restart(ctx context.Context, c *restart.Config) error {
 	if err := m.prepareRestart(c); err != nil {
 		return err
 	}
+
+	switch err := m.runRestart(ctx, c); {
+	case errors.Is(err, restart.ErrStandby):
+		c.Report(restart.StandsBy(c.Unit).String())
+	case errors.Is(err, restart.ErrSuperseded), err != nil && c.WasSuperseded(ctx):
+		c.Report(restart.ErrSuperseded.Error())
+	default:
+		return err
+	}
+	return nil
+}
+
+func (m *Machine) runRestart(ctx context.Context, c *restart.Config) error {
 	if err := m.addRules(ctx, c); err != nil {
 		return err
 	}
@@ -30,11 +44,16 @@ func (m *Machine) Restart(ctx context.Context, c *restart.Config) error {
 		return err
 	}
 	m.warnIfUnhealthy(ctx, c)
-	if err := restart.Run(ctx, *c, bus.Systemd{}); !errors.Is(err, restart.ErrStandby) {
-		return err
-	}
-	c.Report(restart.StandsBy(c.Unit).String())
-	return nil
+	return restart.Run(ctx, *c, bus.Systemd{})
+}
+
+// isSuperseded reports whether this process belongs to lock-restart@, and systemd stops that unit in order to start it again.
+func isSuperseded(ctx context.Context) bool {
+	const timeout = 10 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	unit, jobType, err := bus.Systemd{}.OwnJob(ctx)
+	return err == nil && restart.TemplateOf(unit) == "lock-restart@.service" && jobType == "restart"
 }
 
 // CleanUpRestart is [restart.Release].
@@ -98,7 +117,7 @@ func (m *Machine) prepareRestart(c *restart.Config) error {
 		return err
 	}
 	c.Request, c.Admission = p.Request, p.Admission
-	c.Since = time.Now().UTC()
+	c.Since, c.IsSuperseded = time.Now().UTC(), isSuperseded
 	if m.hasSettings() {
 		c.Health = control.Checks{Input: m.Input}.Health
 		c.FailingFor = m.Agent.Rules.StableFor

@@ -10,7 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -24,6 +26,8 @@ func (c *Config) awaitHealthy(ctx context.Context, t *turn, systemd Systemd) err
 	unit := unitWatch{systemd: systemd, name: c.Unit}
 	checks := pipeline.Checks{Periods: health.Periods{StableFor: c.StableFor}, Machine: c.Health, Unit: c.check}
 	why, hasFailed := fmt.Errorf("%s was not stable for %v", c.Unit, human.Duration(c.StableFor)), false
+	progress := checkProgress{config: c, turn: t}
+	defer progress.clearNote(ctx)
 	for {
 		if err := unit.look(ctx); err != nil && ctx.Err() == nil {
 			return err
@@ -37,6 +41,9 @@ func (c *Config) awaitHealthy(ctx context.Context, t *turn, systemd Systemd) err
 		}
 		if result.Why.Code == reason.Unhealthy && (interrupted == nil || !hasFailed) { // an interrupted check says less than the one before it
 			why, hasFailed = fmt.Errorf("%s: the check did not pass: %w", c.Unit, result.Why), true
+		}
+		if interrupted == nil {
+			progress.show(ctx, result.Why)
 		}
 		if !retry.Sleep(ctx, healthInterval) {
 			break
@@ -53,6 +60,55 @@ func (c *Config) check(ctx context.Context) error {
 		return nil
 	}
 	return command.Check(ctx, c.Check, command.Options{})
+}
+
+const (
+	// progressInterval is the least time between two reports of a failing check, whose output may differ each time.
+	progressInterval = 10 * time.Second
+	// noteTimeout limits how long a write that only informs may delay a restart.
+	noteTimeout = 5 * time.Second
+)
+
+// checkProgress shows a failing check long before the deadline: in the output, and in the note of the slot for other machines.
+type checkProgress struct {
+	config *Config
+	turn   *turn
+
+	shown   string // the failure in the note, or ""
+	shownAt time.Time
+}
+
+// show takes the reason for which a round of checks has not found the unit healthy.
+func (p *checkProgress) show(ctx context.Context, why reason.Reason) {
+	if why.Code != reason.Unhealthy {
+		p.clearNote(ctx)
+		return
+	}
+	failure := "the check fails: " + line.Of(why.String(), maxFailureBytes)
+	if failure == p.shown || time.Since(p.shownAt) < progressInterval {
+		return
+	}
+
+	p.shown, p.shownAt = failure, time.Now()
+	p.config.Report("watches " + p.config.Unit + ": " + failure)
+	p.setNote(ctx, p.config.progressNote()+": "+failure)
+}
+
+// maxFailureBytes bounds the output of a check in a note.
+const maxFailureBytes = 500
+
+// clearNote takes the failure out of the note, which becomes the reason in the history.
+func (p *checkProgress) clearNote(ctx context.Context) {
+	if p.shown != "" {
+		p.shown = ""
+		p.setNote(ctx, p.config.progressNote())
+	}
+}
+
+func (p *checkProgress) setNote(ctx context.Context, note string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
+	defer cancel()
+	_ = p.turn.Record(ctx, slots.Rebooting, note) // the phase stays, and the checks go on without the store
 }
 
 // unitWatch follows a unit after its restart.

@@ -13,6 +13,9 @@
 // the others report who holds the slot and why. The slot becomes free when another restart
 // of the unit on the same machine succeeds, when the machine's agent finds the unit healthy
 // after all (see [Recheck]), or when an operator releases it.
+//
+// A restart that is interrupted for the sake of a newer one has not failed. It leaves its slot as it is, and the newer one
+// takes the slot over.
 package restart
 
 import (
@@ -75,6 +78,8 @@ type Config struct {
 	GapEnd time.Time
 	// IsShuttingDown reports whether the machine is known to shut down.
 	IsShuttingDown func(context.Context) bool
+	// IsSuperseded reports whether a newer restart of the unit is known to follow this one on the machine.
+	IsSuperseded func(context.Context) bool
 	// Inhibit keeps the machine from shutting down until release is called.
 	Inhibit func(context.Context) (release func(), err error)
 	// Template is the group of the unit's template, whose instances take turns.
@@ -99,6 +104,8 @@ var (
 	ErrStopped = errors.New("the unit is not running")
 	// ErrKept says that the unit may not be healthy. The machine keeps its slot.
 	ErrKept = errors.New("keeps its slot")
+	// ErrSuperseded says that the restart was interrupted, and that a newer one goes on in its place.
+	ErrSuperseded = errors.New("superseded by a newer restart")
 )
 
 // noSlot is the error after the end of ctx. waited says who held the slots, and why.
@@ -111,7 +118,7 @@ func (c *Config) kept(because error) error {
 }
 
 // Run waits for a slot, restarts the unit, watches it, and releases the slot. The error
-// is [ErrNoSlot], [ErrStandby] or [ErrKept]; after any other error nothing was restarted
+// is [ErrNoSlot], [ErrStandby], [ErrKept] or [ErrSuperseded]; after any other error nothing was restarted
 // and no slot is held. If ctx ends after the restart has begun, the machine keeps its slot.
 func Run(ctx context.Context, c Config, systemd Systemd) error {
 	if err := c.CheckUnit(ctx, systemd); err != nil {
@@ -177,7 +184,7 @@ func (c *Config) leaveStopped(ctx context.Context) error {
 	case err != nil:
 		return err
 	case isRepair:
-		return fmt.Errorf("%w %s: it is stopped on a machine that is not healthy; to start it, run there: systemctl start lock-restart@%s",
+		return fmt.Errorf("%w %s: it is stopped on a machine that is not healthy; to start it, run there: systemctl restart lock-restart@%s",
 			ErrNoUnit, c.Unit, strings.TrimSuffix(c.Unit, ".service"))
 	}
 	return ErrStopped
@@ -217,6 +224,8 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 	switch before, err := c.restartUnit(ctx, t, systemd); {
 	case errors.Is(err, ErrStandby):
 		return err
+	case err != nil && c.WasSuperseded(ctx):
+		return c.leaveToSuccessor(ctx, t, before)
 	case err != nil:
 		return c.keep(ctx, t, before, err)
 	}
@@ -249,6 +258,23 @@ func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (bef
 		return before, fmt.Errorf("interrupted before %s was healthy: %w", c.Unit, err)
 	}
 	return before, err
+}
+
+// WasSuperseded reports whether ctx has ended for the sake of a newer restart.
+func (c *Config) WasSuperseded(ctx context.Context) bool {
+	return ctx.Err() != nil && c.isSuperseded(context.WithoutCancel(ctx))
+}
+
+func (c *Config) isSuperseded(ctx context.Context) bool {
+	return c.IsSuperseded != nil && c.IsSuperseded(ctx)
+}
+
+// leaveToSuccessor keeps the slot without a failure, which would count for the circuit breaker and call an operator.
+func (c *Config) leaveToSuccessor(ctx context.Context, t *turn, before bus.Unit) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
+	defer cancel()
+	_ = c.saveFailure(ctx, t.Slot(), before) // the agent needs it only if the successor is stopped before it has begun
+	return ErrSuperseded
 }
 
 func (c *Config) keep(ctx context.Context, t *turn, before bus.Unit, why error) error {
@@ -284,8 +310,8 @@ func (c *Config) progressNote() string { return "restarts " + c.Unit }
 
 // Release cleans up after a restart whose process was killed. It releases the slot if the
 // restart had not begun. Otherwise the unit may not be healthy: Release keeps the slot,
-// records that, and returns [ErrKept]. It does not report a slot that was kept before, and does
-// nothing while another restart of the group runs on this machine.
+// records that, and returns [ErrKept]. It does not report a slot that was kept before or that a newer restart takes over,
+// and does nothing while another restart of the group runs on this machine.
 func Release(ctx context.Context, c Config) error {
 	lock, err := c.tryLockMachine()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -316,7 +342,7 @@ func (c *Config) cleanUp(ctx context.Context) error {
 		return nil
 	case slot.Record.Phase == slots.Held:
 		return c.release(ctx, slot.Release)
-	case slot.Record.Failed != "":
+	case slot.Record.Failed != "", c.isSuperseded(ctx):
 		return nil
 	}
 	why := fmt.Errorf("the restart of %s was killed before the unit was healthy", c.Unit)

@@ -135,6 +135,8 @@ func TestRun(t *testing.T) {
 		"a paused group":                              testPaused,
 		"interrupted with a kept slot":                testInterruptedTakeOver,
 		"interrupted during the restart":              testInterrupted,
+		"superseded during the restart":               testSuperseded,
+		"a failing check shows before the deadline":   testFailingCheckShows,
 		"a kept slot needs room":                      testKeptWithoutRoom,
 		"a restart that never ends":                   testDeadline,
 		"killed while waiting":                        testReleaseWaiting,
@@ -450,6 +452,59 @@ func testInterrupted(t *testing.T, f *fleet) {
 	f.kept(c, "interrupted")
 }
 
+// testSuperseded: the slot passes to the newer restart without a failure, and no other machine gets it in between.
+func testSuperseded(t *testing.T, f *fleet) {
+	c := f.config("m")
+	c.IsSuperseded = func(context.Context) bool { return true }
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	time.AfterFunc(c.StableFor/2, cancel)
+	if err := Run(ctx, c, &fake{}); !errors.Is(err, ErrSuperseded) {
+		t.Errorf("Run returned %v, want ErrSuperseded", err)
+	}
+	if err := Release(t.Context(), c); err != nil {
+		t.Errorf("Release returned %v", err)
+	}
+	if r := f.record(c); r.ID != c.ID || r.Failed != "" {
+		t.Errorf("the record is %+v, want one of %s without a failure", r, c.ID)
+	}
+
+	newer := &fake{}
+	if err := Run(t.Context(), c, newer); err != nil || newer.began != 1 {
+		t.Errorf("the newer restart returned %v after %d restarts", err, newer.began)
+	}
+	f.free(c)
+}
+
+func testFailingCheckShows(t *testing.T, f *fleet) {
+	c := f.config("m")
+	var said []string
+	c.Report = func(line string) { said = append(said, line) }
+	var failures int
+	var note string
+	c.Health = func(context.Context) (string, error) {
+		if failures == 1 {
+			note = f.record(c).Note
+		}
+		if failures++; failures < 10 {
+			return "", fmt.Errorf("answer %d is 404", failures)
+		}
+		return "", nil
+	}
+	if err := Run(t.Context(), c, &fake{}); err != nil {
+		t.Fatal(err)
+	}
+
+	want := []string{"restarts web.service", "watches web.service", "watches web.service: the check fails: answer 1 is 404", "web.service is healthy"}
+	if !slices.Equal(said, want) || !strings.Contains(note, "answer 1 is 404") {
+		t.Errorf("the machine reported %q, and its slot had the note %q; want %q", said, note, want)
+	}
+	events, err := c.Group.History(t.Context(), 10)
+	if err != nil || strings.Contains(fmt.Sprint(events), "404") {
+		t.Errorf("the history of a restart that has succeeded is %v, %v", events, err)
+	}
+}
+
 func testDeadline(t *testing.T, f *fleet) {
 	c := f.config("m")
 	isKept(t, Run(t.Context(), c, &fake{restart: func(ctx context.Context) error {
@@ -624,8 +679,14 @@ func testSameMachine(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 	one.Wait = time.Minute
-	if err := Run(t.Context(), one, &fake{}); err == nil || !strings.Contains(err.Error(), "another restart of this group is running on this machine") {
+	var said []string
+	one.Report = func(line string) { said = append(said, line) }
+	const busy = "another restart of this group is running on this machine"
+	if err := Run(t.Context(), one, &fake{}); err == nil || !strings.Contains(err.Error(), busy) {
 		t.Errorf("Run returned %v, want an error about the other restart", err)
+	}
+	if !slices.Equal(said, []string{"waits: " + busy}) {
+		t.Errorf("the restart reported %q, want that it waits for the other one", said)
 	}
 	lock.Close()
 	f.hold(other) // the process was killed; a restart of another unit must not use its slot

@@ -34,12 +34,16 @@ const lockInterval = 250 * time.Millisecond
 // lockMachine prevents other restarts of the group on this machine until the file is closed
 // or the process ends. So an existing record of this machine is that of an ended restart.
 func (c *Config) lockMachine(ctx context.Context) (*os.File, error) {
-	for {
+	const busy = "another restart of this group is running on this machine"
+	for tries := 1; ; tries++ {
 		if file, err := c.tryLockMachine(); !errors.Is(err, syscall.EWOULDBLOCK) {
 			return file, err
 		}
+		if tries == 2 { // the agent also takes the lock for a moment, for each recheck
+			c.waits(reason.New(reason.Busy, busy))
+		}
 		if !retry.Sleep(ctx, lockInterval) {
-			return nil, c.noSlot(ctx, "another restart of this group is running on this machine")
+			return nil, c.noSlot(ctx, busy)
 		}
 	}
 }
