@@ -121,9 +121,9 @@ func (j jobs) moveToAnEarlierTime() {
 
 	passed := j.sh(j.a, "date --utc --date '1 second' '+%T UTC'; sleep 3")
 	j.writeOnAll("/etc/systemd/system/report.timer", "[Timer]\nPersistent=true\nAccuracySec=1s\nOnCalendar="+passed+"\n")
-	steps := doccode.Find(j.T, "jobs", "systemctl daemon-reload")
+	steps := doccode.Find(j.T, "service-units", "systemctl daemon-reload")
 	if j.systemdVersion() < 252 {
-		steps = doccode.Find(j.T, "jobs", "systemctl stop")
+		steps = doccode.Find(j.T, "service-units", "systemctl stop")
 	}
 	for _, m := range j.Machines {
 		j.await(m, "! systemctl is-active lock-timer@report")

@@ -46,7 +46,7 @@ type restarts struct {
 	ends chan ended
 }
 
-// ended is the result of one systemctl start of a restart lock.
+// ended is the result of one systemctl restart of a restart lock.
 type ended struct {
 	machine *machines.Machine
 	err     error
@@ -73,7 +73,7 @@ func (r *restarts) begin(machines ...*machines.Machine) {
 	for _, m := range machines {
 		ctx := harness.WithTimeout(r.T, rolloutTime)
 		go func() {
-			_, err := m.Exec(ctx, "systemctl", "start", lockRestart)
+			_, err := m.Exec(ctx, "systemctl", "restart", lockRestart)
 			r.ends <- ended{m, err}
 		}()
 	}

@@ -223,7 +223,7 @@ func (s *services) failHolder() {
 
 // runTimer freezes the machine that runs the job, so that another one repeats that due time.
 func (s *services) runTimer() {
-	s.onAll(doccode.Find(s.T, "jobs", "systemctl enable --now lock-timer") + "systemctl enable --now report.timer")
+	s.onAll(doccode.Find(s.T, "service-units", "systemctl enable --now lock-timer") + "systemctl enable --now report.timer")
 	s.await(s.a, "test $(grep -c ends /srv/shared/report) -ge 3")
 	out := s.await(s.a, "touch /srv/shared/busy; tail -1 /srv/shared/report | grep works")
 	fields := strings.Fields(out)
