@@ -4,14 +4,14 @@ one_machine
 on_client rollouts --role operator
 says restarts '--role operator'
 shows() { await "locksmithctl --group web plan --all | grep -E '$1'"; }
-locksmithctl serve --listen 127.0.0.1:80 2>serve.log & # stands in for nginx, since it answers /healthz
+locksmithctl serve --listen 127.0.0.1:80 2>serve.log & # stands in for nginx, but answers only /healthz
 for name in web-1 web-2 web-3; do
 	new_machine $name --role reboots
 	base_settings $name
 	echo 'machine: {group: web}' | settings $name 20-group
 	text rollouts 'rollouts:' | settings $name 50-reboot
 	text restarts 'rollouts:' | settings $name 50-restart
-	text restarts 'LOCKSMITHCTL_CHECK' >$fleet/$name/etc/restart-nginx.env
+	text restarts 'LOCKSMITHCTL_CHECK' 127.0.0.1/=127.0.0.1/healthz >$fleet/$name/etc/restart-nginx.env
 	echo LOCKSMITHCTL_STABLE_FOR=100ms >$fleet/$name/etc/restart.env
 	power_on $name
 done
@@ -31,7 +31,9 @@ for name in web-1 web-2 web-3; do echo 6.12.9-amd64 >$fleet/$name/next-kernel; d
 locksmithctl rollout start --group web --reason 'kernel 6.12' --wait
 example rollouts 'locksmithctl rollout status'
 
-example restarts 'locksmithctl rollout start'
+export LOCKSMITHCTL_GROUP=web
+example restarts 'locksmithctl rollout start' default=web
+unset LOCKSMITHCTL_GROUP
 
 example rollouts 'locksmithctl policy'
 need_reboot web-1
