@@ -81,6 +81,9 @@ type checkProgress struct {
 // show takes the reason for which a round of checks has not found the unit healthy.
 func (p *checkProgress) show(ctx context.Context, why reason.Reason) {
 	if why.Code != reason.Unhealthy {
+		if p.shown != "" {
+			p.config.Report("watches " + p.config.Unit)
+		}
 		p.clearNote(ctx)
 		return
 	}

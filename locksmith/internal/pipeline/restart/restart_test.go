@@ -495,7 +495,8 @@ func testFailingCheckShows(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 
-	want := []string{"restarts web.service", "watches web.service", "watches web.service: the check fails: answer 1 is 404", "web.service is healthy"}
+	const watches = "watches web.service"
+	want := []string{"restarts web.service", watches, watches + ": the check fails: answer 1 is 404", watches, "web.service is healthy"}
 	if !slices.Equal(said, want) || !strings.Contains(note, "answer 1 is 404") {
 		t.Errorf("the machine reported %q, and its slot had the note %q; want %q", said, note, want)
 	}
