@@ -67,7 +67,7 @@ run the job for the latest due time of the timer's OnCalendar=. The rules are th
 if that is still open, as after 'coordctl jobs retry'.
 
 timer supports only a service that stands alone: it conflicts with no unit but targets, and only its timer's elapsing starts
-it. 'coordctl run --schedule' works for every job: see docs/guides/jobs.md.`,
+it. For other jobs, use 'coordctl run --schedule': see docs/guides/jobs.md.`,
 		Example: `  systemctl enable --now lock-timer@report`,
 	}, func(ctx context.Context) error { return s.machine.RunTimer(ctx, &q) })
 }

@@ -52,6 +52,13 @@ func TestSecondDayOfTheGuidesTimers(t *testing.T) {
 	j.fireGuidesTimer("report", report)
 	j.awaitJob("failed")
 	j.awaitEnd("report", 4)
+
+	t.Log("With the guide's trap, it also succeeds.")
+	j.writeOnAll("/usr/local/bin/report", strings.Replace(endsItsHelpers, "trap 'kill 0' EXIT\n", doccode.Find(t, "jobs", "trap "), 1))
+	j.onAll("chmod +x /usr/local/bin/report")
+	j.fireGuidesTimer("report", report)
+	j.awaitEnd("report", 5)
+	j.awaitJob("succeeded")
 	j.onAll("systemctl disable --now report.timer")
 
 	j.backUpThroughReboots()

@@ -15,7 +15,7 @@ locksmithctl() { on "$here" locksmithctl "$@" 2>&1 | sed -u '/^cannot block shut
 # The first restart lasts until the second one waits.
 (
 	here=a
-	export LOCKSMITHCTL_CHECK="grep -rq waits: $OUTPUTS"
+	export LOCKSMITHCTL_CHECK="[/bin/sh, -c, 'until grep -rq waits: $OUTPUTS; do sleep 0.1; done']"
 example first-restart 'locksmithctl restart nginx
 takes its turn in group unit-nginx.service
 restarts'

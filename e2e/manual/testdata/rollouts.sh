@@ -11,7 +11,7 @@ for name in web-1 web-2 web-3; do
 	echo 'machine: {group: web}' | settings $name 20-group
 	text rollouts 'rollouts:' | settings $name 50-reboot
 	text restarts 'rollouts:' | settings $name 50-restart
-	text restarts 'LOCKSMITHCTL_CHECK' 127.0.0.1/=127.0.0.1/healthz >$fleet/$name/etc/restart-nginx.env
+	text restarts 'LOCKSMITHCTL_CHECK' | sed 's|/$|/healthz|' >$fleet/$name/etc/restart-nginx.env
 	echo LOCKSMITHCTL_STABLE_FOR=100ms >$fleet/$name/etc/restart.env
 	power_on $name
 done
@@ -42,4 +42,5 @@ example rollouts 'locksmithctl plan'
 example rollouts 'locksmithctl rollout start --group web --needed'
 locksmithctl rollout wait
 
+export LOCKSMITHCTL_GROUP=web
 example restarts 'locksmithctl --group unit-nginx.service'
