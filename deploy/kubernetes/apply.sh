@@ -16,7 +16,7 @@ set -- "$@" --namespace "$namespace" # kustomization.yaml may name another one t
 running=$(kubectl "$@" get statefulset/coordd --ignore-not-found --output='jsonpath={.spec.replicas}')
 if [ "${running:-0}" -gt "$wanted" ]; then
 	echo "coordd has $running replicas, but kustomization.yaml has only $wanted. Nothing was changed." >&2
-	echo "Set count: $running there, or first run: kubectl scale statefulset/coordd --replicas=$wanted" >&2
+	echo "Set count: $running there, or first run: kubectl $* scale statefulset/coordd --replicas=$wanted" >&2
 	exit 1
 fi
 

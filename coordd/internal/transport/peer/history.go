@@ -21,7 +21,7 @@ import (
 // So the leader first asks for the member's last revision and the digest of its records. A member that is merely behind has the same
 // records as the snapshot, unless one of the two has compacted them. If they differ, the leader sends nothing, and its Raft node
 // ignores the member, as after any conflict of histories. That lasts until the member has another store, so a later compaction does
-// not end it, and a rebuild does.
+// not end it, and a rebuild without the old store does.
 //
 // Once the member's revision is compacted, a leader that has not seen the difference cannot find it.
 //
