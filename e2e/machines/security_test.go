@@ -3,6 +3,7 @@
 package machines_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -38,6 +39,7 @@ func TestSecondDayOfSecurityUpdates(t *testing.T) {
 	u.compareWithUnattendedUpgrades()
 	u.checkOperatorsPins()
 	u.checkPreferredRepository()
+	u.checkFailingRepositories()
 }
 
 func (u securityUnit) wantVersions(want string) {
@@ -107,4 +109,33 @@ func (u securityUnit) checkPreferredRepository() {
 		}
 		u.sh("rm " + file + "; rm -r /var/cache/locksmith/*")
 	}
+}
+
+// checkFailingRepositories has all sources in one file of the format deb822.
+func (u securityUnit) checkFailingRepositories() {
+	const vendor = "Types: deb\nURIs: http://127.0.0.1:9/vendor\nSuites: stable\nComponents: main\n"
+	stanza := func(suite string) string {
+		return fmt.Sprintf("Types: deb\nURIs: %s\nSuites: %s\nComponents: main\nArchitectures: all\nSigned-By: %s\n", u.archive.url, suite, archiveKeyring)
+	}
+	setSources := func(stanzas ...string) {
+		u.m.WriteFile("/etc/apt/sources.list.d/all.sources", "# a comment\n\n"+strings.Join(stanzas, "\n"))
+	}
+	u.sh("rm /etc/apt/sources.list; echo 'Acquire::Retries 0;' >/etc/apt/apt.conf.d/retries")
+
+	setSources(vendor, stanza(stable), stanza(security))
+	u.archive.publish(security, deb{name: "both", version: "4"})
+	for _, step := range []string{"record", "download", "install"} {
+		report := u.step(step, "vendor", "succeeded")
+		if !slices.ContainsFunc(report.Warnings, func(w string) bool { return strings.Contains(w, "127.0.0.1:9/vendor") }) {
+			u.Errorf("the warnings of the step %s are %q, want one about the vendor", step, report.Warnings)
+		}
+	}
+	u.wantOutput("4", "dpkg-query", "--show", "--showformat=${Version}", "both")
+
+	// A security repository counts also if it has never answered, and without --security each repository does.
+	setSources(stanza(security), strings.Replace(vendor, "stable", "other-security", 1))
+	u.step("record", "unknown", "failed", "127.0.0.1:9")
+	setSources(vendor, stanza(security))
+	u.setOptions("")
+	u.step("record", "all", "failed", "127.0.0.1:9")
 }

@@ -229,23 +229,32 @@ func publishRPM(t *testing.T, m *machines.Machine, name, version, requires, scri
 			<checksum type='sha256'>$(sum $1)</checksum><size package='$(stat -c %s $1)'/><location href='$1'/>
 			<format><rpm:requires><rpm:entry name='$4'/></rpm:requires></format></package>" >>packages
 		echo "<metadata xmlns:rpm='rpm'>$(cat packages)</metadata>" >repodata/primary.xml
-		echo "<repomd><data type='primary'><checksum type='sha256'>$(sum repodata/primary.xml)</checksum>
-			<location href='repodata/primary.xml'/></data></repomd>" >repodata/repomd.xml`
+		` + indexRepodata
 	execute(t, m, "sh", "-ec", publish, repository, file, name, version, requires)
 	return repository + "/" + file
 }
 
-// newDNFUnit returns a machine whose only repository is that of [publishRPM].
+// indexRepodata writes repomd.xml for the files in the folder repodata.
+const indexRepodata = `for type in primary updateinfo; do
+		file=repodata/$type.xml
+		[ ! -e $file ] || echo "<data type='$type'><checksum type='sha256'>$(sha256sum $file | cut -c-64)</checksum><location href='$file'/></data>"
+	done | { echo '<repomd>'; cat; echo '</repomd>'; } >repodata/repomd.xml`
+
+// newDNFUnit returns a machine after [configureDNF].
 func newDNFUnit(t *testing.T) upgradeUnit {
 	t.Helper()
 	testenv.NeedProgram(t, "dnf")
 	testenv.NeedProgram(t, "rpmbuild")
 	u := newUpgradeUnit(t, dnfUpgrade)
-	m := u.m
+	configureDNF(u.m)
+	return u
+}
+
+// configureDNF makes the repository of [publishRPM] the only one of a machine.
+func configureDNF(m *machines.Machine) {
 	m.WriteFile("/etc/dnf/dnf.conf", "[main]\nplugins=0\n")
 	m.WriteFile("/etc/dnf/vars/releasever", "1\n")
 	m.WriteFile("/etc/yum.repos.d/local.repo", "[local]\nbaseurl=file://"+repository+"\nskip_if_unavailable=1\n")
-	return u
 }
 
 func TestDNFUpgradeUnit(t *testing.T) {

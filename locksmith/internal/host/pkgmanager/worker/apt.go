@@ -79,21 +79,38 @@ func (a *apt) setting(ctx context.Context, key string) (string, error) {
 }
 
 // refresh always updates the system's index, from which apt needs only the differences.
-func (a *apt) refresh(ctx context.Context, in index) error {
-	err := a.fetch(ctx, a.command("apt-get", systemIndex, a.options.refresh, "update")...)
-	if err != nil {
-		return err
-	}
+func (a *apt) refresh(ctx context.Context, in index) (warning string, err error) {
 	dir, err := a.setting(ctx, "Dir::State::Lists/d")
 	if err != nil {
-		return err
+		return "", err
 	}
-	if a.options.security && !hasSecurityRepository(os.DirFS(dir)) {
-		return errNoSecurityRepository
+
+	if failure := a.update(ctx); failure != nil {
+		if !a.options.security {
+			return "", failure
+		}
+		if err := a.updateSecurityLists(ctx, dir); err != nil {
+			fmt.Fprintln(a.log, "Cannot go on with the security repositories alone:", err)
+			return "", failure
+		}
+		warning = "a repository has failed, and the update goes on because it is no security repository: " + failure.Error()
+	}
+
+	if a.options.security && len(securityListPrefixes(os.DirFS(dir))) == 0 {
+		return "", errNoSecurityRepository
 	}
 	if in == systemIndex {
-		return nil
+		return warning, nil
 	}
+	return warning, a.copyLists(ctx, dir, in)
+}
+
+func (a *apt) update(ctx context.Context, args ...string) error {
+	return a.fetch(ctx, a.command("apt-get", systemIndex, a.options.refresh, append(args, "update")...)...)
+}
+
+// copyLists fills an index from the system's directory of lists.
+func (a *apt) copyLists(ctx context.Context, dir string, in index) error {
 	for _, dir := range []string{"lists/partial", "archives/partial"} {
 		if err := os.MkdirAll(filepath.Join(string(in), dir), 0o755); err != nil {
 			return err

@@ -46,8 +46,26 @@ func unrestricted(args ...string) []string {
 // configure does nothing: dnf knows all its options, also --security.
 func (*dnf) configure(context.Context) error { return nil }
 
-func (d *dnf) refresh(ctx context.Context, in index) error {
-	return d.fetch(ctx, d.command("makecache", in, d.options.refresh, "--assumeyes", "--refresh")...)
+var errNoAdvisories = errors.New("--security would never install anything: no repository publishes security advisories. " +
+	"Leave the option out, or use repositories that have them")
+
+// refresh never warns: only a repository that answers tells whether it has security updates.
+func (d *dnf) refresh(ctx context.Context, in index) (warning string, err error) {
+	if err := d.fetch(ctx, d.command("makecache", in, d.options.refresh, "--assumeyes", "--refresh")...); err != nil {
+		return "", err
+	}
+	if !d.options.security {
+		return "", nil
+	}
+
+	out, err := d.query(ctx, d.command("repoquery", in, d.options.general, unrestricted("--security", dnfAvailableFormat)...)...)
+	if err != nil {
+		return "", err
+	}
+	if !dnfAvailable.MatchString(out) {
+		return "", errNoAdvisories
+	}
+	return "", nil
 }
 
 func (d *dnf) resolve(ctx context.Context, in index) (plan, error) {
@@ -63,11 +81,34 @@ func (d *dnf) resolve(ctx context.Context, in index) (plan, error) {
 		return plan{}, err
 	}
 
+	updates, err := d.updates(ctx, in)
+	if err != nil {
+		return plan{}, err
+	}
+	p.uninstallable = slices.DeleteFunc(updates, func(u pkg) bool { return slices.Contains(names(p.install), u.Name) })
+
 	// An update is kept back on purpose if dnf would install it without excludes and version locks.
 	all, _ := d.simulate(ctx, in, unrestricted()...) // a failure excuses no update
 	p.keptBack = without(all.install, p.install)
 	p.uninstallable = without(p.uninstallable, p.keptBack)
 	return p, nil
+}
+
+// dnfUpdatesExitCode is how check-update says that there are updates.
+const dnfUpdatesExitCode = 100
+
+// updates returns the updates that the repositories offer, whether they can be installed or not. The exit code says whether there
+// are any, and the text only names them.
+func (d *dnf) updates(ctx context.Context, in index) ([]pkg, error) {
+	out, err := d.query(ctx, d.command("check-update", in, slices.Concat(d.options.general, d.options.filter), "--setopt=color=never")...)
+	if exitCode(err) != dnfUpdatesExitCode {
+		return nil, err
+	}
+
+	if updates := findPackages(dnfUpdate, out); len(updates) > 0 {
+		return updates, nil
+	}
+	return []pkg{{Name: "updates", Version: "(see dnf check-update)"}}, nil
 }
 
 // simulate returns what an upgrade would do. dnf has no dry run: it prints its transaction, and fails on the answer no.
@@ -78,7 +119,7 @@ func (d *dnf) simulate(ctx context.Context, in index, args ...string) (plan, err
 		return plan{}, fmt.Errorf("dnf would downgrade to %s", summary(downgrades))
 	}
 
-	p := plan{install: parseTransaction(out, "Installing", "Upgrading"), uninstallable: parseTransaction(out, "Skipping")}
+	p := plan{install: parseTransaction(out, "Installing", "Upgrading")}
 	hasAsked := len(p.install) > 0 && exitCode(err) == 1
 	if err != nil && !hasAsked {
 		return plan{}, err
@@ -87,12 +128,16 @@ func (d *dnf) simulate(ctx context.Context, in index, args ...string) (plan, err
 	return p, nil
 }
 
+const dnfAvailableFormat = "--queryformat=available %{name} %{evr}\n"
+
 var (
 	dnfSection = regexp.MustCompile(`(?m)^\S.*:\n(?: .*\n)+`)
 	// A row has a name, an architecture and a version. dnf4 breaks it after a long field, and dnf5 prints an epoch of 0.
 	dnfRow          = regexp.MustCompile(`(?m)^ (\S+)\s+\S+\s+(?:0:)?(\S+)`)
 	dnfAvailable    = regexp.MustCompile(`(?m)^available (\S+) (?:0:)?(\S+)$`)
 	dnfFailedScript = regexp.MustCompile(`(?i)error in .*scriptlet|scriptlet failed`)
+	// A row of check-update has a name with its architecture, a version and a repository. It may be broken in the same way.
+	dnfUpdate = regexp.MustCompile(`(?m)^(\S+)\.\w+\s+(?:0:)?(\S+-\S+)\s+\S+ *$`)
 )
 
 // parseTransaction returns the packages in those sections of dnf's table whose titles begin with one of the verbs.
@@ -116,7 +161,7 @@ func (d *dnf) download(ctx context.Context, in index) error {
 }
 
 func (d *dnf) available(ctx context.Context, in index, names []string) ([]pkg, error) {
-	argv := d.command("repoquery", in, d.options.general, unrestricted("--queryformat=available %{name} %{evr}\n")...)
+	argv := d.command("repoquery", in, d.options.general, unrestricted(dnfAvailableFormat)...)
 	out, err := d.query(ctx, append(argv, names...)...)
 	return findPackages(dnfAvailable, out), err
 }

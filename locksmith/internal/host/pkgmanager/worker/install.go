@@ -51,7 +51,9 @@ func (w *worker) changePackages(ctx context.Context) error {
 // chooseIndex returns the requested record if that is still valid or, without a request, a fresh index.
 func (w *worker) chooseIndex(ctx context.Context) (index, error) {
 	if w.report.ID == "" {
-		return systemIndex, w.manager.refresh(ctx, systemIndex)
+		warning, err := w.manager.refresh(ctx, systemIndex)
+		w.addWarning(warning)
+		return systemIndex, err
 	}
 	_, err := w.resolveRecord(ctx)
 	return recordedIndex, err

@@ -11,9 +11,10 @@ type options struct {
 	general []string // the configuration, for any other command
 	refresh []string
 	upgrade []string
+	filter  []string // of upgrade, those with which dnf chooses among the updates
 
 	autoremove bool // a command of its own, because apt's upgrade may remove nothing
-	security   bool // apt has no such option: see security.go
+	security   bool // dnf also gets it as an option, but apt has none: see security.go
 }
 
 func (o *options) addToAll(words []string) {
@@ -81,6 +82,11 @@ func sortDNFOptions(words []string) options {
 			o.addToAll(option)
 		case hasAnyPrefix(option[0], "--refresh", "-q", "--quiet"): // they would replace the record, or hide plans and errors
 			o.upgrade = append(o.upgrade, option[1:]...)
+		case hasAnyPrefix(option[0], "--security", "--sec-severity", "--secseverity", "--bugfix", "--enhancement", "--newpackage",
+			"--advisor", "--bz", "--cve", "-x", "--exclude"):
+			o.security = o.security || option[0] == "--security"
+			o.filter = append(o.filter, option...)
+			o.upgrade = append(o.upgrade, option...)
 		default:
 			o.upgrade = append(o.upgrade, option...)
 		}

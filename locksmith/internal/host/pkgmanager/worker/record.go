@@ -29,6 +29,7 @@ type record struct {
 	ID         string `json:"id"`
 	IsResolved bool   `json:"resolved"` // false if the machine needed a repair: then only the index binds it
 	Packages   []pkg  `json:"packages"`
+	Warning    string `json:"warning,omitempty"` // of the refresh; each later step reports it
 }
 
 // goneError says why a record cannot be installed.
@@ -101,10 +102,12 @@ func (w *worker) record(ctx context.Context) error {
 	if err := os.Mkdir(recordDir, 0o755); err != nil {
 		return err
 	}
-	if err := w.manager.refresh(ctx, recordedIndex); err != nil {
+	warning, err := w.manager.refresh(ctx, recordedIndex)
+	if err != nil {
 		return err
 	}
-	r := record{ID: w.report.ID, IsResolved: !w.report.Interrupted}
+	w.addWarning(warning)
+	r := record{ID: w.report.ID, IsResolved: !w.report.Interrupted, Warning: message(warning)}
 	if r.IsResolved {
 		packages, err := w.resolve(ctx, recordedIndex)
 		if err != nil {
@@ -122,6 +125,7 @@ func (w *worker) record(ctx context.Context) error {
 // resolveRecord returns the recorded packages that the machine still needs. It returns none if a repair must come first.
 func (w *worker) resolveRecord(ctx context.Context) ([]pkg, error) {
 	r, err := loadRecord(w.report.ID)
+	w.addWarning(r.Warning)
 	if err != nil || w.report.Interrupted {
 		return nil, err
 	}
@@ -186,7 +190,7 @@ func (w *worker) withdrawn(vanished, available []pkg) []pkg {
 func (w *worker) availableNow(ctx context.Context, names []string) ([]pkg, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if err := w.manager.refresh(ctx, systemIndex); err != nil {
+	if _, err := w.manager.refresh(ctx, systemIndex); err != nil {
 		return nil, err
 	}
 	return w.manager.available(ctx, systemIndex, names)

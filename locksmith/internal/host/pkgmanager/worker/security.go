@@ -55,13 +55,16 @@ func securityPins() string {
 var errNoSecurityRepository = errors.New("--security would never install anything: no repository has a suite or a codename " +
 	"that ends with -security, or the label Debian-Security. Add the security repository to apt's sources")
 
-// hasSecurityRepository searches apt's directory of lists.
-func hasSecurityRepository(lists fs.FS) bool {
+// securityListPrefixes searches apt's directory of lists. For each security repository, it returns what the names of its lists
+// begin with.
+func securityListPrefixes(lists fs.FS) (prefixes []string) {
 	releases, _ := fs.Glob(lists, "*Release") // the pattern is valid
-	return slices.ContainsFunc(releases, func(name string) bool {
-		text, err := fs.ReadFile(lists, name)
-		return err == nil && securityRelease.Match(text)
-	})
+	for _, name := range releases {
+		if text, err := fs.ReadFile(lists, name); err == nil && securityRelease.Match(text) {
+			prefixes = append(prefixes, strings.TrimSuffix(strings.TrimSuffix(name, "Release"), "In"))
+		}
+	}
+	return prefixes
 }
 
 func (a *apt) configure(ctx context.Context) error {

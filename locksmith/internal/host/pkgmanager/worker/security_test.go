@@ -17,7 +17,7 @@ func TestSecurityRepositories(t *testing.T) {
 		"Label: Debian\nSuite: stable-updates\n":                  false,
 		"Description: not-security\nSuite: a-security-tool\n":     false,
 	} {
-		if got := hasSecurityRepository(fstest.MapFS{"mirror_InRelease": {Data: []byte(release)}}); got != want {
+		if got := len(securityListPrefixes(fstest.MapFS{"mirror_InRelease": {Data: []byte(release)}})) > 0; got != want {
 			t.Errorf("%q counts as a security repository: %v", release, got)
 		}
 	}

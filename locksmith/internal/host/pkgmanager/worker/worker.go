@@ -29,8 +29,9 @@ const systemIndex index = ""
 type manager interface {
 	// configure writes the files that the operator's options need. It precedes all other calls of a step.
 	configure(ctx context.Context) error
-	// refresh fills an index from the repositories. It fails if one of them does not answer.
-	refresh(ctx context.Context, in index) error
+	// refresh fills an index from the repositories. It fails if one of them does not answer, unless the update does not depend
+	// on that one: then it returns a warning.
+	refresh(ctx context.Context, in index) (warning string, err error)
 	// resolve returns what upgrade would do. Both leave out the updates that cannot be installed.
 	resolve(ctx context.Context, in index) (plan, error)
 	download(ctx context.Context, in index) error
@@ -184,7 +185,11 @@ func (w *worker) warn(what string, err error) {
 	w.addWarning(what + ": " + err.Error())
 }
 
+// addWarning ignores an empty text.
 func (w *worker) addWarning(text string) {
+	if text == "" {
+		return
+	}
 	warning := message(text)
 	w.report.Warnings = append(w.report.Warnings, warning)
 	fmt.Fprintln(w.runner.log, "Warning:", warning)

@@ -28,6 +28,9 @@ func TestOptionsReachTheirCommands(t *testing.T) {
 		general: words("--enablerepo extra"),
 		refresh: words("--enablerepo extra"),
 		upgrade: words("--security --enablerepo extra -x kernel*"),
+		filter:  words("--security -x kernel*"),
+
+		security: true,
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("dnf gets %+v, want %+v", got, want)
@@ -90,15 +93,42 @@ func TestParseTransaction(t *testing.T) {
 	}
 }
 
+const checkUpdate = `Last metadata expiration check: 0:00:01 ago on Sun Jan  3 02:00:00 2027.
+Security: kernel-core-6.1-1.x86_64 is an installed security update
+
+libtls.x86_64                  2-1                 updates
+python3.11-a-very-long-name.noarch
+                               1:3.11-2.el9        updates
+Obsoleting Packages
+new.noarch                     0:1-1               updates
+    old.noarch                 1-1                 @System
+`
+
+func TestUpdatesOfDNFAreNamed(t *testing.T) {
+	got := describe(findPackages(dnfUpdate, checkUpdate))
+	if want := []string{"libtls 2-1", "new 1-1", "python3.11-a-very-long-name 1:3.11-2.el9"}; !slices.Equal(got, want) {
+		t.Errorf("the updates are %q, want %q", got, want)
+	}
+}
+
+func TestStanzasAreCountedAsAptDoes(t *testing.T) {
+	got := splitStanzas("# a comment\n\nTypes: deb\n# another\nSuites: a\n\n\n# only a comment\n\nSigned-By:\n key\n .\n \n end\r\n\r\nSuites: c")
+	if want := []string{"Types: deb\nSuites: a", "Signed-By:\n key\n .\n \n end\r", "Suites: c"}; !slices.Equal(got, want) {
+		t.Errorf("the stanzas are %q, want %q", got, want)
+	}
+}
+
 func FuzzParsers(f *testing.F) {
+	f.Add(checkUpdate)
 	f.Add(transaction)
 	f.Add("Inst libc6:i386 [2.36-8] (2.36-9 Debian:12/stable [i386]) []\nRemv old [1]\n")
 	f.Add("-t --target-release= -o")
 	f.Fuzz(func(t *testing.T, text string) {
 		sortAptOptions(strings.Fields(text))
 		sortDNFOptions(strings.Fields(text))
+		splitStanzas(text)
 		found := parseTransaction(text, "Upgrading")
-		for _, pattern := range []*regexp.Regexp{aptInstalls, aptUpgrades, aptRemoves, aptAvailable, aptInstalled, aptCandidate, dnfAvailable} {
+		for _, pattern := range []*regexp.Regexp{aptInstalls, aptUpgrades, aptRemoves, aptAvailable, aptInstalled, aptCandidate, dnfAvailable, dnfUpdate} {
 			found = append(found, findPackages(pattern, text)...)
 		}
 		for _, p := range found {
