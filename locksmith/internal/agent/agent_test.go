@@ -57,6 +57,8 @@ type simulated struct {
 	placeholder bool         // logind has one
 	logindErr   error        // of the calls about the placeholder
 	scheduled   string       // the note about a shutdown that another program has scheduled
+	shutdownAt  time.Time    // of such a shutdown
+	answer      string       // of the sentinel command; it outlasts a boot
 
 	update   simulatedUpdate
 	silenced bool
@@ -97,7 +99,13 @@ func (m *simulated) Wanted(context.Context) (requests []host.Request, err error)
 	for _, why := range m.wanted {
 		requests = append(requests, host.Request{Why: why, Made: m.made, For: m.target})
 	}
+	if m.answer != "" {
+		requests = append(requests, host.Request{Why: m.answer, EndsWithReboot: true})
+	}
 	return requests, m.wantErr
+}
+func (m *simulated) ScheduledShutdown(context.Context) (time.Time, error) {
+	return m.shutdownAt, m.logindErr
 }
 func (m *simulated) OtherShutdown(context.Context) (string, error) { return m.scheduled, nil }
 func (m *simulated) GoingDown(context.Context) (bool, error)       { return m.down, nil }
@@ -217,7 +225,7 @@ func (w *world) kill() {
 func (w *world) boot() {
 	w.Helper()
 	w.machine.boot++
-	w.machine.wanted, w.machine.placeholder = nil, false
+	w.machine.wanted, w.machine.placeholder, w.machine.shutdownAt = nil, false, time.Time{}
 	w.machine.update.interrupt()
 	w.restart()
 }

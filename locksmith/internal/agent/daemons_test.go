@@ -315,3 +315,64 @@ func TestAgentJudgesTheUpdateThatHasInstalledIt(t *testing.T) {
 		w.failsInTime(r, webHasFailed)
 	})
 }
+
+func TestPackageThatDisablesItsDaemonFailsTheUpdate(t *testing.T) {
+	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+		r := w.startPrepared()
+		daemon.Stop()
+		daemon.WantedBy = nil
+		w.endUpdate("")
+		w.failsInTime(r, "disable and stop it on the remaining machines, and retry")
+
+		w.retry(r)
+		w.prepareAfter(time.Minute)
+		w.endUpdate("")
+		w.reported(r, rollout.Done, "")
+		w.started()
+	})
+}
+
+// failsAfterItsSoak updates a canary, whose daemon then fails long after the soak.
+func (w *world) failsAfterItsSoak(daemon *daemonstest.Unit) (later *world) {
+	r, later := w.soaking()
+	w.cancel(r)
+	w.later(23 * time.Hour)
+	daemon.Fail()
+	w.restart()
+	w.later(time.Hour)
+	later.now = w.now
+	later.settle()
+	return later
+}
+
+func TestCanaryThatInstallsNothingFailsWithoutItsDaemon(t *testing.T) {
+	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+		w.failsAfterItsSoak(daemon)
+		r := w.startPrepared()
+		w.endUpdate("")
+		w.failsInTime(r, web+" had failed before the update")
+		w.started()
+	})
+}
+
+func TestCanaryStartsItsFailedDaemonAfterAnInstallation(t *testing.T) {
+	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+		w.failsAfterItsSoak(daemon)
+		w.manager().repository.version++
+		r := w.startPrepared()
+		w.installs(r, "site 3")
+		w.started(web)
+
+		daemon.Fail()
+		w.failsInTime(r, web)
+	})
+}
+
+func TestOnlyACanaryMustRunItsFailedDaemon(t *testing.T) {
+	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+		w.installs(w.startPrepared(), "site 2")
+		w.later(24 * time.Hour)
+		daemon.Fail()
+		w.reported(w.startPrepared(), rollout.Done, "")
+	})
+}

@@ -81,6 +81,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	if err = a.unlessRestored(ctx, a.unlessFull(err), now); errors.Is(err, slots.ErrNotHeld) {
 		a.Log.Info("somebody has released the slot; the machine is verified without it")
 		a.pipeline.Drop()
+		a.requests.AcceptFallback()
 	} else if err != nil {
 		a.verifyWithoutStore(ctx, now)
 		return 0, err
@@ -145,13 +146,20 @@ func (a *Agent) checks(now time.Time) pipeline.Checks {
 		return mustCheckAgain, a.undrain(ctx)
 	}
 	machine := func(ctx context.Context) (string, error) {
+		if err := a.updater.CheckShutdown(ctx); err != nil {
+			return "", err
+		}
 		a.updater.StartDaemons(ctx)
 		if a.updater.UndrainsFirst() && a.journal.Drained == a.BootID {
 			if err := a.undrain(ctx); err != nil {
 				return "", err
 			}
 		}
-		return a.canary.Run(ctx, now)
+		instances, err := a.canary.Run(ctx, now)
+		if err != nil || a.awaitsUndrain() { // it may be a hook that ends the request of the sentinel command
+			return instances, err
+		}
+		return instances, a.requests.CheckFallback(ctx)
 	}
 	return pipeline.Checks{Periods: periods, Machine: machine, Undrain: undrain}
 }
@@ -165,6 +173,7 @@ func (a *Agent) awaitsUndrain() bool {
 func (a *Agent) reviewFailure(ctx context.Context) {
 	if a.isFailureAccepted() {
 		a.updater.AcceptFailure()
+		a.requests.AcceptFallback()
 	}
 	if a.updater.Phase() == journal.UpdateFailed {
 		a.current().HandOver(ctx) // a boot or a restart of the agent has ended the last handover

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os/exec"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -117,10 +118,24 @@ func (h *Host) GoingDown(ctx context.Context) (bool, error) {
 // OtherShutdown tells operators about a shutdown that another program has scheduled, such as shutdown(8) or
 // unattended-upgrades. It returns "" if there is none, or only the warning of an agent.
 func (h *Host) OtherShutdown(ctx context.Context) (note string, err error) {
-	kind, at, err := h.Scheduled(ctx)
-	if kind == "" || strings.HasPrefix(kind, "dry-") {
+	kind, at, err := h.otherShutdown(ctx)
+	if kind == "" {
 		return "", err
 	}
 	return fmt.Sprintf("another program has scheduled a shutdown (%s) of this machine at %s, without a slot; to cancel it, run: shutdown -c",
 		kind, human.Time(at)), nil
+}
+
+// ScheduledShutdown returns the time of the shutdown that [Host.OtherShutdown] tells about, or zero.
+func (h *Host) ScheduledShutdown(ctx context.Context) (time.Time, error) {
+	_, at, err := h.otherShutdown(ctx)
+	return at, err
+}
+
+func (h *Host) otherShutdown(ctx context.Context) (kind string, at time.Time, err error) {
+	kind, at, err = h.Scheduled(ctx)
+	if strings.HasPrefix(kind, "dry-") {
+		return "", time.Time{}, err
+	}
+	return kind, at, err
 }

@@ -26,7 +26,16 @@ type Request struct {
 	Why  string    // one line of at most 300 bytes
 	Made time.Time // when it was last made; zero: unknown
 	For  Release   // the kernel or system that the reboot must start instead of the running one, if the trigger knows
+	// EndsWithReboot says that the request must be gone after the reboot. It is set for the sentinel command and a full reboot.
+	EndsWithReboot bool
 }
+
+// CommandError says that the sentinel command has given no answer.
+type CommandError struct{ Err error }
+
+func (e CommandError) Error() string { return e.Err.Error() }
+
+func (e CommandError) Unwrap() error { return e.Err }
 
 // Wanted asks all triggers, one after another. Each reason begins with the name of its trigger. If a
 // trigger fails or its answer is invalid, that is an error and never a request. The requests of the
@@ -39,7 +48,7 @@ func (h *Host) Wanted(ctx context.Context) (requests []Request, err error) {
 		} else if r.Why != "" {
 			r.Why = name + ": " + r.Why
 			if h.Settings.Reboot.Method == config.MethodSoftReboot { // which keeps the kernel on purpose
-				r.For = Release{}
+				r.For, r.EndsWithReboot = Release{}, false
 			}
 			requests = append(requests, r)
 		}
@@ -68,13 +77,14 @@ func (h *Host) askSentinelCommand(ctx context.Context) (Request, error) {
 	r, err := run(ctx, h.Settings.Triggers.SentinelCommand)
 	switch {
 	case err != nil:
-		return Request{}, err
+		return Request{}, CommandError{err}
 	case r.ExitCode == 0:
-		return Request{Why: cmp.Or(r.FirstLine(), "it exited with 0"), For: Release{Kernel: namedKernel(r.Stdout, runningKernel())}}, nil
+		target := Release{Kernel: namedKernel(r.Stdout, runningKernel())}
+		return Request{Why: cmp.Or(r.FirstLine(), "it exited with 0"), For: target, EndsWithReboot: true}, nil
 	case r.ExitCode == exitNo:
 		return Request{}, nil
 	}
-	return Request{}, r.ExitError()
+	return Request{}, CommandError{r.ExitError()}
 }
 
 // triggerTimeout is long, because needrestart reads every kernel image of the machine.

@@ -87,7 +87,7 @@ func TestSentinelFileIsTouched(t *testing.T) {
 			}
 		}
 		if r, err := withFile(f).askSentinelFile(t.Context()); err != nil || r.Why != "linux-image" || r.Made.Unix() != c.made {
-			t.Errorf("%+v: Wanted returned %q made at %v, %v", c, r, r.Made, err)
+			t.Errorf("%+v: Wanted returned %+v made at %v, %v", c, r, r.Made, err)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func TestNoSentinelFile(t *testing.T) {
 			write(t, filepath.Join(dir, "only.pkgs"), "linux")
 			r, err := withFile(c.file).askSentinelFile(t.Context())
 			if r != (Request{}) || (err != nil) != c.fail {
-				t.Errorf("Wanted returned %q, %v, want no request and an error: %t", r, err, c.fail)
+				t.Errorf("Wanted returned %+v, %v, want no request and an error: %t", r, err, c.fail)
 			}
 		})
 	}
@@ -167,7 +167,7 @@ func TestSentinelCommandHangs(t *testing.T) {
 	defer cancel()
 	r, err := withScript(`trap "" TERM; sleep 600 & echo wanted; wait`).askSentinelCommand(ctx)
 	if r.Why != "" || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Wanted returned %q, %v, want DeadlineExceeded", r, err)
+		t.Errorf("Wanted returned %+v, %v, want DeadlineExceeded", r, err)
 	}
 }
 
@@ -240,7 +240,7 @@ func TestNeedrestartDoesNotKnow(t *testing.T) {
 		write(t, answer, "NEEDRESTART-KSTA: "+status+"\n")
 		n.since = time.Time{} // long ago
 		if r, err := n.Wanted(t.Context()); r.Why != "" || err != nil {
-			t.Errorf("check %d returned %q, %v, want no request", i, r, err)
+			t.Errorf("check %d returned %+v, %v, want no request", i, r, err)
 		}
 	}
 	if got := strings.Count(log.String(), "does not know"); got != 2 {
@@ -256,7 +256,7 @@ func TestRealNeedrestart(t *testing.T) {
 	if err != nil && !strings.Contains(err.Error(), "no NEEDRESTART-KSTA") { // as in a container
 		t.Error(err)
 	}
-	t.Logf("needrestart reports %q", why)
+	t.Logf("needrestart reports %+v", why)
 }
 
 // TestNeedrestartRunsRarely: a run costs seconds of CPU time, and the agent
@@ -269,7 +269,7 @@ func TestNeedrestartRunsRarely(t *testing.T) {
 		t.Helper()
 		r, err := n.Wanted(t.Context())
 		if (err != nil) != fails || (r.Why == "") != fails {
-			t.Errorf("Wanted returned %q, %v, want an error: %t", r, err, fails)
+			t.Errorf("Wanted returned %+v, %v, want an error: %t", r, err, fails)
 		}
 		if b, err := os.ReadFile(runs); err != nil || len(b) != wantRuns {
 			t.Errorf("needrestart ran %d times, want %d: %v", len(b), wantRuns, err)

@@ -53,6 +53,8 @@ type State struct {
 
 	JobWait handover.JobWait `json:"job_wait,omitzero"` // of the current request
 
+	Answer Answer `json:"answer,omitzero"` // of the sentinel command
+
 	Need    Need      `json:"need,omitzero"`
 	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks
 	Updated time.Time `json:"updated,omitzero"` // when the last one ended

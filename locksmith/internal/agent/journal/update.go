@@ -18,6 +18,7 @@ const (
 	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
 	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
 	NotRestarted PackageList = "old-code"     // the services that it has left with old code
+	Ran          PackageList = "ran"          // the enabled daemons that have been part of it
 	Suspect      PackageList = "suspect"      // the elected services that have failed on this canary, until one passes a soak here
 )
 
@@ -38,6 +39,11 @@ type Update struct {
 	HasFailed bool `json:"has_failed,omitempty"`
 	// IsIncomplete says that the package manager has left out updates that cannot be installed.
 	IsIncomplete bool `json:"is_incomplete,omitempty"`
+
+	// EarlierShutdown is the time, in microseconds since 1970, of a shutdown that was scheduled before the update began, or 0.
+	EarlierShutdown int64 `json:"earlier_shutdown,omitempty"`
+	// MayShutDown says that another shutdown was scheduled when the unit ended, or that logind did not tell.
+	MayShutDown bool `json:"may_shut_down,omitempty"`
 }
 
 // UpdatePhase is how far an update is. Package updater has the transitions.

@@ -37,6 +37,21 @@ func (j *Journal) SetNeed(n Need) {
 	}
 }
 
+// Answer is the request that the sentinel command makes, or the zero value while it makes none.
+type Answer struct {
+	Why     string `json:"why"`
+	BootID  string `json:"boot_id"`         // in which the command began to give it
+	IsSpent bool   `json:"spent,omitempty"` // it is known to outlast a reboot, and that is no failure
+}
+
+// SetAnswer saves the answer.
+func (j *Journal) SetAnswer(a Answer) {
+	if j.Answer != a {
+		j.Answer = a
+		j.Save()
+	}
+}
+
 // IsDone reports whether a reboot was requested, and the machine has booted since.
 func (u Upgrade) IsDone(bootID string) bool { return u.BootID != "" && u.BootID != bootID }
 

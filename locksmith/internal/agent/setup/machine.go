@@ -56,4 +56,5 @@ type Machine interface {
 	Reboot(ctx context.Context) error
 	GoingDown(ctx context.Context) (bool, error)                // whether a shutdown is in progress
 	OtherShutdown(ctx context.Context) (note string, err error) // that another program has scheduled
+	ScheduledShutdown(ctx context.Context) (time.Time, error)   // the time of that shutdown, or zero
 }

@@ -59,7 +59,12 @@ func (s *handledRequests) completed(r host.Request, booted, now time.Time) bool 
 	if r.Made.After(booted) && !r.Made.After(now) { // ignore a time in the future
 		return false
 	}
-	return s.all || strings.Contains("; "+s.reasons+"; ", "; "+r.Why+"; ")
+	return s.all || s.names(r)
+}
+
+// names reports whether a request with the same text is among the completed ones.
+func (s *handledRequests) names(r host.Request) bool {
+	return strings.Contains("; "+s.reasons+"; ", "; "+r.Why+"; ")
 }
 
 // ReviewMeanwhile is review during the verification of a return. It notices when a

@@ -42,6 +42,7 @@ func (q *Requests) Ask(ctx context.Context, ofRollouts []host.Request, now time.
 	q.review(ctx, requests, err, now)
 	q.IsOwn = len(requests) > 0 && q.handled.isZero()
 	q.noteNeed(requests, err, now)
+	_ = q.noteAnswer(requests, err) // without an answer, the last one stays
 	requests = append(requests, ofRollouts...)
 	q.undone.review(requests, now, q.Settings)
 	if q.Wanted == "" || q.Since.After(now) { // the clock may have been ahead

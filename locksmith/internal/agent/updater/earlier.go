@@ -32,7 +32,7 @@ func (u *Updater) addEarlier(list daemons.List, names []string) daemons.List {
 	for _, name := range names {
 		list = slices.DeleteFunc(list, func(d daemons.Daemon) bool { return d.Name == name && d.IsBroken })
 		if !list.Has(name) {
-			list = append(list, daemons.Daemon{Name: name, BootID: u.BootID, StartsAtBoot: true, IsDrained: u.awaitsUndrain()})
+			list = append(list, daemons.Daemon{Name: name, BootID: u.BootID, StartsAtBoot: true, MayLeave: true, IsDrained: u.awaitsUndrain()})
 		}
 	}
 	return list

@@ -85,7 +85,7 @@ func (u *Updater) drainBreaksChecks() bool {
 // Start records the update on the disk, and then starts its unit. If Start returns a reason, the update has not begun.
 // Otherwise [Updater.Poll] finds out what has become of the unit.
 func (u *Updater) Start(ctx context.Context, unit string, now time.Time) reason.List {
-	if err := u.recordStart(unit); err != nil {
+	if err := u.recordStart(ctx, unit); err != nil {
 		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
 		u.participant.Fail(why, now)
 		return reason.List{why}
@@ -95,7 +95,7 @@ func (u *Updater) Start(ctx context.Context, unit string, now time.Time) reason.
 }
 
 // recordStart tells the unit which versions to install, and the next agent that the unit runs.
-func (u *Updater) recordStart(unit string) error {
+func (u *Updater) recordStart(ctx context.Context, unit string) error {
 	recordID := u.preparation.recordID
 	if u.preparation.phase == unsupported {
 		recordID = ""
@@ -112,6 +112,8 @@ func (u *Updater) recordStart(unit string) error {
 		IsRunning:     true,
 		UndrainsFirst: u.drainBreaksChecks(),
 		NeedsRepair:   u.journal.Update.NeedsRepair,
+
+		EarlierShutdown: u.earlierShutdown(ctx),
 	})
 }
 
@@ -189,6 +191,7 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	}
 	if u.BeganInThisBoot() {
 		u.noteNewDaemons(ctx, now)
+		record.MayShutDown = u.findShutdown(ctx) != nil
 	}
 	u.participant.ReportFindings(findings)
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)

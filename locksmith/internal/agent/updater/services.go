@@ -3,10 +3,12 @@ package updater
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/line"
 )
@@ -19,6 +21,21 @@ const retirePoll = time.Minute
 
 func (u *Updater) daemons() daemons.Machine {
 	return daemons.Machine{Systemd: u.Machine.Systemd(), Candidates: u.Candidates, BootID: u.BootID, IsDrained: u.awaitsUndrain()}
+}
+
+// record lists the daemons for the next update.
+func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
+	machine := u.daemons()
+	if u.participant.NextUpdate(now).IsCanary {
+		machine.Vouched = u.journal.Packages(journal.Ran)
+	}
+	return machine.Record(ctx, u.journal.Daemons(), now)
+}
+
+// rememberDaemons saves which enabled daemons have been part of an update that is over. Each machine does so, because any may
+// be the canary of the next update.
+func (u *Updater) rememberDaemons() {
+	u.journal.SetPackages(journal.Ran, u.journal.Daemons().Enabled())
 }
 
 // awaitsUndrain reports whether hooks may keep daemons from running.
@@ -34,7 +51,7 @@ func (u *Updater) RecordDaemons(ctx context.Context, now time.Time) (daemons.Lis
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return u.daemons().Record(ctx, u.journal.Daemons(), now)
+	return u.record(ctx, now)
 }
 
 // KeepDaemons saves the list that RecordDaemons has made at a time. It follows the handover, and precedes the hooks.
@@ -89,7 +106,7 @@ func (u *Updater) saveDaemons(list daemons.List) {
 	u.Warn("cannot save the list of services", u.journal.SetDaemons(list))
 }
 
-// recordIfAllPass records the daemons for an update that installs nothing. It reports false if the last update has broken one.
+// recordIfAllPass records the daemons for an update that installs nothing. It reports false if one that counts has failed.
 func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -99,14 +116,15 @@ func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
 		return false
 	}
 
-	list, err := u.daemons().Record(ctx, u.journal.Daemons(), now)
-	if err != nil {
+	list, err := u.record(ctx, now)
+	if err != nil || list.HasFailed() {
 		return false
 	}
 
 	u.hasRecoveredOnce = false
 	u.saveDaemons(list)
 	u.noteDrain(ctx)
+	u.rememberDaemons()
 	return true
 }
 
@@ -118,8 +136,9 @@ func (u *Updater) StartDaemons(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	list := u.journal.Daemons()
-	started, err := u.daemons().Start(ctx, list)
+	machine, list := u.daemons(), u.journal.Daemons()
+	machine.InstalledNothing = len(u.journal.Packages(journal.ByUpdate)) == 0
+	started, err := machine.Start(ctx, list)
 	if len(started) > 0 {
 		u.Log.Info("starting services that ran before the update", "services", started)
 	}
@@ -160,8 +179,7 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 	if failing := verdict.Failing(); len(failing) > 0 {
-		advice := u.journal.Daemons().Advice(failing[0])
-		err := fmt.Errorf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", failing[0], advice)
+		err := errors.New(u.daemons().Explain(ctx, u.journal.Daemons(), failing[0]))
 		if others := failing[1:]; len(others) > 0 { // one of them may be the cause
 			const maxNames = 3
 			err = fmt.Errorf("%w; also failing: %s", err, line.Few(others, ", ", maxNames))

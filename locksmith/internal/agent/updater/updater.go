@@ -7,6 +7,7 @@
 //   - install.go has the steps on the drained machine. They lead through [journal.UpdateRuns] to [journal.UpdateInstalled].
 //   - failure.go has the ways into and out of [journal.UpdateFailed], and the soak that follows [Updater.Finish].
 //   - services.go has the check of the daemons that ran before the update.
+//   - shutdown.go has the check of a shutdown that the update has scheduled.
 //   - takeover.go moves the elected services to a canary, and elected.go checks them.
 package updater
 
@@ -61,6 +62,9 @@ func (u *Updater) UndrainsFirst() bool { return u.journal.Update.UndrainsFirst }
 func (u *Updater) Finish(ctx context.Context, now time.Time) {
 	if u.awaitsChecks() && !u.participant.AwaitsReboot() {
 		u.reportDaemons(ctx, now)
+	}
+	if u.IsUnverified() {
+		u.rememberDaemons()
 	}
 	u.journal.FinishUpdate()
 }

@@ -3,6 +3,7 @@ package daemons_test
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -134,7 +135,12 @@ func TestSituations(t *testing.T) {
 
 		"removed":  {update: all(stop, func(n *night) { n.app.Load = "not-found" }), want: left},
 		"masked":   {update: all(breakApp, func(n *night) { n.app.Load = "masked" }), want: left},
-		"disabled": {update: all(breakApp, disable), want: left},
+		"disabled": {update: all(stop, disable), want: dead},
+
+		"disabled, and down after the reboot": {update: disable, afterHooks: all(reboot, stop), want: dead},
+		"its target was started by hand": {
+			before: func(n *night) { n.app.WantedBy = []string{n.systemd.Add("app.target").ID} }, update: all(reboot, stop, disable), want: left,
+		},
 
 		"not enabled, and moved by the drain": {before: disable, drain: stop, want: left},
 		"not enabled, with its socket":        {before: all(disable, listen, disableSocket), update: all(stop, stopSocket), want: dead},
@@ -245,6 +251,7 @@ func TestRetryWithADaemonThatTheAgentMayNotStart(t *testing.T) {
 	}{
 		"not enabled, and has ended":  {before: disable, update: stop, want: daemons.Verdict{Left: app}},
 		"not enabled, and has failed": {before: disable, update: breakApp, want: daemons.Verdict{Dead: app}},
+		"disabled by its package":     {update: all(breakApp, disable), want: daemons.Verdict{Left: app}},
 		"stopped with the handover":   {handover: stop, want: daemons.Verdict{Dead: app}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -283,5 +290,55 @@ func TestRecordOnADrainedMachine(t *testing.T) {
 	want := daemons.Verdict{Dead: []string{n.db.ID}, Restarting: []string{n.app.ID}}
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !reflect.DeepEqual(got, want) || len(n.systemd.Started) > 0 {
 		t.Errorf("the verdict is %+v after the starts %q, want %+v after none", got, n.systemd.Started, want)
+	}
+}
+
+// The retry excuses only what the operator has seen.
+func TestPackageOfARetryCannotExcuseItsDaemon(t *testing.T) {
+	n := newNight(t)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	n.app.Break()
+
+	list = must.Get(n.Record(t.Context(), list, installedAt))
+	disable(n)
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
+		t.Errorf("the verdict is %+v, want a dead app", got)
+	}
+}
+
+func TestDaemonThatRunsDisabledIsAWarning(t *testing.T) {
+	n := newNight(t)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	disable(n)
+	if got := n.Warnings(t.Context(), list, judgedAt); len(got) != 1 || !strings.HasSuffix(got[0], "does not start them: app.service") {
+		t.Errorf("the warnings are %q", got)
+	}
+}
+
+func TestWhatACanaryMustRun(t *testing.T) {
+	for name, c := range map[string]struct {
+		lastNight, since step
+		counts           bool
+	}{
+		"has failed":        {since: breakApp, counts: true},
+		"keeps crashing":    {since: func(n *night) { n.app.Restart("signal", recordedAt) }, counts: true},
+		"was stopped":       {since: stop},
+		"failed, disabled":  {since: all(breakApp, disable)},
+		"had failed before": {lastNight: breakApp},
+		"was not enabled":   {lastNight: disable, since: all(breakApp, func(n *night) { n.app.Enable() })},
+		"has a timer":       {lastNight: addTimer, since: breakApp},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			c.lastNight.take(n)
+			n.Vouched = must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))).Enabled()
+			c.since.take(n)
+
+			list := must.Get(n.Record(t.Context(), nil, recordedAt))
+			failing := must.Get(n.Judge(t.Context(), list, recordedAt.Add(-time.Second), judgedAt)).Failing()
+			if got := slices.Contains(failing, n.app.ID); got != c.counts || list.HasFailed() != c.counts {
+				t.Errorf("the failing daemons are %q with the list %+v; want app among them: %t", failing, list, c.counts)
+			}
+		})
 	}
 }

@@ -178,8 +178,8 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool
 		return false, err
 	}
 
-	if d.StartsAtBoot { // somebody has disabled it
-		return true, nil
+	if d.StartsAtBoot { // a package can disable it as well as an operator can
+		return !d.isEnabled(), nil
 	}
 
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it

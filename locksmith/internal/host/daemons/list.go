@@ -34,7 +34,13 @@ type Daemon struct {
 	IsFlaky      bool `json:"flaky,omitempty"`   // it crashed now and then
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
+	IsJob        bool `json:"job,omitempty"`     // it has a timer
 
+	// HadFailed says that it had failed or was crashing, and counts all the same: see [Machine.Vouched].
+	HadFailed bool `json:"had_failed,omitempty"`
+	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
+	// somebody had started pulled it in. Or an operator has repeated the update while it was disabled.
+	MayLeave bool `json:"may_leave,omitempty"`
 	// IsStranded says that it has stopped with the handover of an elected service, which does not start it on the next leader.
 	// Start leaves it alone, because it may be meant to run only beside that service.
 	IsStranded bool `json:"stranded,omitempty"`
@@ -53,15 +59,22 @@ func (l List) index(name string) int {
 	return slices.IndexFunc(l, func(d Daemon) bool { return d.Name == name })
 }
 
-// Advice says what an operator can do about a failing daemon of the list.
-func (l List) Advice(name string) string {
-	switch i := l.index(name); {
-	case i >= 0 && l[i].IsStranded:
-		return "it stops with an elected service: give it PartOf=, or use Wants= and start it"
-	case i >= 0 && !l[i].StartsAtBoot && !l[i].IsElected:
-		return "if it may stay down, retry after systemctl reset-failed " + name
+// isEnabled reports whether each boot had to start the daemon when it was recorded.
+func (d *Daemon) isEnabled() bool { return d.StartsAtBoot && !d.MayLeave && !d.IsElected }
+
+// Enabled returns the names of the enabled daemons that count for the update, and that no timer starts.
+func (l List) Enabled() (names []string) {
+	for _, d := range l {
+		if d.isEnabled() && !d.IsBroken && !d.IsJob {
+			names = append(names, d.Name)
+		}
 	}
-	return "restart, disable, mask or remove it"
+	return names
+}
+
+// HasFailed reports whether a daemon of the list counts although it had failed when it was recorded.
+func (l List) HasFailed() bool {
+	return slices.ContainsFunc(l, func(d Daemon) bool { return d.HadFailed })
 }
 
 // Has reports whether a service is on the list.
@@ -74,6 +87,11 @@ type Machine struct {
 	BootID     string
 	// IsDrained says that the hooks before an update have run, and those after it have not.
 	IsDrained bool
+	// Vouched names the daemons that ran in the last update of a canary. While such a daemon is enabled, it counts even if it has
+	// failed since. Otherwise the canary would vouch for a version that does not run on it.
+	Vouched []string
+	// InstalledNothing says that the update has changed no package. A start would then only hide why a daemon had failed.
+	InstalledNothing bool
 }
 
 // Record returns the daemons of the machine, and those of an earlier list that have not passed.
@@ -87,6 +105,13 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""
+
+		// The same goes for one that is disabled by now. Until here, that may have been the work of a package.
+		isDisabled, err := m.isDisabled(ctx, &list[i])
+		if err != nil {
+			return nil, err
+		}
+		list[i].MayLeave = list[i].MayLeave || isDisabled
 	}
 
 	err = m.eachDaemon(ctx, now, func(d Daemon, c *bus.Component) {
@@ -106,6 +131,9 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		d.IsFlaky = m.hasCrashed(ctx, c, now.Add(-flakyTime))
 		d.IsWorker = c.Restarts > 0 || state == unitstate.Pausing
 		d.IsDrained = true
+		if d.IsBroken && d.isEnabled() && slices.Contains(m.Vouched, d.Name) {
+			d.HadFailed, d.IsBroken, d.IsFlaky = true, false, false
+		}
 		list = append(list, d)
 	})
 	return list, err
@@ -149,9 +177,18 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		if err != nil {
 			return err
 		}
-		if isDaemon {
-			visit(Daemon{Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: startsAtBoot, IsElected: isGated(c)}, c)
+		if !isDaemon {
+			continue
 		}
+
+		isEnabled, err := m.isEnabled(ctx, c)
+		if err != nil {
+			return err
+		}
+		visit(Daemon{
+			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
+			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
+		}, c)
 	}
 	return nil
 }
@@ -217,29 +254,4 @@ func (m Machine) Unpassed(ctx context.Context, list List, now time.Time) (List, 
 
 	names := slices.Concat(v.Failing(), v.Restarting, v.Unsettled)
 	return slices.DeleteFunc(slices.Clone(list), func(d Daemon) bool { return !slices.Contains(names, d.Name) }), nil
-}
-
-// Warnings names the services that do not run after an update, and do not count against it.
-func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnings []string) {
-	verdict, err := m.Judge(ctx, list, now, now)
-	if err != nil {
-		return []string{"cannot tell which services run: " + err.Error()}
-	}
-	if len(verdict.Left) > 0 {
-		warnings = append(warnings, "services have ended with the update, and stay down because they are removed, masked or not enabled: "+strings.Join(verdict.Left, ", "))
-	}
-
-	failed, err := m.Systemd.ServicesIn(ctx, "failed")
-	if err != nil {
-		return append(warnings, "cannot list the failed services: "+err.Error())
-	}
-
-	slices.Sort(failed)
-	failed = slices.DeleteFunc(failed, func(name string) bool {
-		return strings.HasPrefix(name, "locksmith-") || slices.Contains(verdict.Left, name)
-	})
-	if len(failed) > 0 {
-		warnings = append(warnings, "failed services have not tried the update: "+strings.Join(failed, ", "))
-	}
-	return warnings
 }

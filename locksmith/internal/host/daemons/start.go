@@ -30,6 +30,9 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 		if d.IsBroken || d.IsDrained || d.IsStranded || isGated(c) || c.IsJob() || d.StartedIn == phase {
 			continue
 		}
+		if d.HadFailed && m.InstalledNothing {
+			continue
+		}
 
 		action, err := m.choose(ctx, d, c, list)
 		if err != nil {

@@ -98,6 +98,28 @@ func (m Machine) startsAtBoot(ctx context.Context, service *bus.Component) (bool
 	})
 }
 
+// isEnabled reports whether each boot starts a service. Unlike startsAtBoot, that does not depend on what has happened in this one.
+func (m Machine) isEnabled(ctx context.Context, service *bus.Component) (bool, error) {
+	return m.reaches(ctx, service, starters, func(c *bus.Component) bool {
+		return c.ID == "multi-user.target" || c.ID == "graphical.target"
+	})
+}
+
+// isDisabled reports whether a daemon that was enabled still has its unit, and no boot starts it anymore.
+func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
+	if !d.isEnabled() {
+		return false, nil
+	}
+
+	c, err := m.read(ctx, d.Name)
+	if err != nil || c.Load != "loaded" {
+		return false, err
+	}
+
+	startsAtBoot, err := m.startsAtBoot(ctx, c)
+	return !startsAtBoot, err
+}
+
 // startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.
 func (m Machine) startsOnDemand(ctx context.Context, service *bus.Component) (bool, error) {
 	requirements := func(c *bus.Component) []string {

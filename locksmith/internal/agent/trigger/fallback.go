@@ -1,0 +1,66 @@
+package trigger
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/host"
+)
+
+// On a system with images, the sentinel command says whether an image waits for its boot. If it gives the same answer after the
+// reboot, the boot loader has fallen back to the old image. The machine is healthy then, but the next one must not follow.
+
+// noteAnswer remembers since which boot the sentinel command gives its answer. failed is the error of the triggers that did not
+// answer. noteAnswer returns that of the command.
+func (q *Requests) noteAnswer(requests []host.Request, failed error) error {
+	if err, ok := errors.AsType[host.CommandError](failed); ok {
+		return err
+	}
+
+	i := slices.IndexFunc(requests, func(r host.Request) bool { return r.EndsWithReboot })
+	switch {
+	case i < 0:
+		q.Journal.SetAnswer(journal.Answer{})
+	case requests[i].Why != q.Journal.Answer.Why:
+		// An agent of an earlier release may have rebooted for it.
+		isSpent := q.handled.names(requests[i])
+		q.Journal.SetAnswer(journal.Answer{Why: requests[i].Why, BootID: q.BootID, IsSpent: isSpent})
+	}
+	return nil
+}
+
+// hasOutlastedBoot reports whether the last answer of the command is from an earlier boot, and nobody has accepted that.
+func (q *Requests) hasOutlastedBoot() bool {
+	answer := q.Journal.Answer
+	return answer.Why != "" && answer.BootID != q.BootID && !answer.IsSpent
+}
+
+// CheckFallback is a health check. It fails while the sentinel command asks for the reboot that has happened.
+func (q *Requests) CheckFallback(ctx context.Context) error {
+	if !q.hasOutlastedBoot() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
+	defer cancel()
+	if err := q.noteAnswer(q.Machine.Wanted(ctx)); err != nil {
+		return fmt.Errorf("the sentinel command does not say whether the reboot has ended its request: %w", err)
+	}
+	if q.hasOutlastedBoot() {
+		return fmt.Errorf("it may run its old image, because the reboot has not ended the request; unlock accepts that: %s", q.Journal.Answer.Why)
+	}
+	return nil
+}
+
+// AcceptFallback ends a failure of CheckFallback. The check does not fail for the same answer again.
+func (q *Requests) AcceptFallback() {
+	if q.hasOutlastedBoot() {
+		answer := q.Journal.Answer
+		answer.IsSpent = true
+		q.Journal.SetAnswer(answer)
+	}
+}

@@ -1,0 +1,64 @@
+package updater
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/recipes/human"
+)
+
+// Some units end with "shutdown -r +1". The machine is healthy until then, and would go down after it has passed its slot on.
+// So a shutdown that was scheduled while the unit ran is a failing check, until the boot or until somebody cancels it.
+
+// earlierShutdown returns [journal.Update.EarlierShutdown] for an update that is about to begin.
+func (u *Updater) earlierShutdown(ctx context.Context) int64 {
+	if u.BeganInThisBoot() && u.journal.Update.MayShutDown { // the shutdown of the first attempt counts for a retry too
+		return u.journal.Update.EarlierShutdown
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+	at, err := u.Machine.ScheduledShutdown(ctx)
+	if err != nil || at.IsZero() {
+		return 0
+	}
+	return at.UnixMicro()
+}
+
+// findShutdown returns an error if the machine is going down, or will do so at another time than before the update. It also
+// does so if logind does not answer, unless the machine has no logind.
+func (u *Updater) findShutdown(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
+	defer cancel()
+
+	at, err := u.Machine.ScheduledShutdown(ctx)
+	hasLogind := u.journal.Placeholder == u.BootID || u.journal.Update.MayShutDown
+	switch {
+	case err != nil && hasLogind:
+		return fmt.Errorf("cannot find out whether the update has scheduled a shutdown: %w", err)
+	case err != nil:
+		return nil
+	case !at.IsZero() && at.UnixMicro() != u.journal.Update.EarlierShutdown:
+		return fmt.Errorf("the update has scheduled a shutdown for %s; to go on without it, run: shutdown -c", human.Time(at))
+	}
+
+	// logind forgets the schedule when its time has come, so this question must be the second.
+	isGoingDown, err := u.Machine.GoingDown(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot find out whether the machine is shutting down: %w", err)
+	}
+	if isGoingDown {
+		return errors.New("the machine is shutting down")
+	}
+	return nil
+}
+
+// CheckShutdown is a health check that fails while a shutdown is pending that the update has scheduled.
+func (u *Updater) CheckShutdown(ctx context.Context) error {
+	if !u.BeganInThisBoot() || !u.journal.Update.MayShutDown {
+		return nil
+	}
+	return u.findShutdown(ctx)
+}

@@ -1,0 +1,63 @@
+package daemons
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Explain says what is wrong with a failing daemon of a list, and what an operator can do.
+func (m Machine) Explain(ctx context.Context, list List, name string) string {
+	d := &list[list.index(name)]
+	isDisabled, _ := m.isDisabled(ctx, d) // after an error, the general advice is right too
+
+	advice := "restart, mask or remove it, or disable it and retry"
+	switch {
+	case isDisabled:
+		return name + " is down and was disabled; if that is meant, disable and stop it on the remaining machines, and retry"
+	case d.HadFailed:
+		return fmt.Sprintf("%s had failed before the update, and a canary must run it (journalctl -u %[1]s); %s", name, advice)
+	case d.IsStranded:
+		advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
+	case !d.StartsAtBoot && !d.IsElected:
+		advice = "if it may stay down, retry after systemctl reset-failed " + name
+	}
+	return fmt.Sprintf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", name, advice)
+}
+
+// Warnings names the services that do not run after an update, and do not count against it.
+func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnings []string) {
+	verdict, err := m.Judge(ctx, list, now, now)
+	if err != nil {
+		return []string{"cannot tell which services run: " + err.Error()}
+	}
+	if len(verdict.Left) > 0 {
+		warnings = append(warnings, "services have ended with the update, and stay down because they are removed, masked or not enabled: "+strings.Join(verdict.Left, ", "))
+	}
+
+	var disabled []string
+	for i, d := range list {
+		if is, err := m.isDisabled(ctx, &list[i]); is && err == nil && !d.IsBroken && !slices.Contains(verdict.Left, d.Name) {
+			disabled = append(disabled, d.Name)
+		}
+	}
+	if len(disabled) > 0 {
+		warnings = append(warnings, "services were disabled during the update, so the next boot does not start them: "+strings.Join(disabled, ", "))
+	}
+
+	failed, err := m.Systemd.ServicesIn(ctx, "failed")
+	if err != nil {
+		return append(warnings, "cannot list the failed services: "+err.Error())
+	}
+
+	slices.Sort(failed)
+	failed = slices.DeleteFunc(failed, func(name string) bool {
+		return strings.HasPrefix(name, "locksmith-") || slices.Contains(verdict.Left, name)
+	})
+	if len(failed) > 0 {
+		warnings = append(warnings, "failed services have not tried the update: "+strings.Join(failed, ", "))
+	}
+	return warnings
+}
