@@ -24,11 +24,12 @@ import (
 )
 
 const (
-	// patchSettings fill in the hooks of the guide's file, and shorten its times. In a container, needrestart checks no kernel.
+	// patchSettings fill in the hooks of the guide's file, and shorten its times. In a container, needrestart checks no kernel,
+	// and these machines run no sshd.
 	patchSettings = `machine: {stage: %d}
 triggers: {needrestart: false}
 hooks: {before: [[/usr/local/bin/serve]], after: [[/usr/local/bin/serve]]}
-health: {stable_for: 1s, deadline: %s}
+health: {stable_for: 1s, deadline: %s, exec: []}
 notify: {format: json, url: "%s/message"}
 silence: {url: "%s", matchers: ['instance="{hostname}"']}
 poll: 500ms
