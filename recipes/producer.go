@@ -35,9 +35,10 @@ const (
 type putCall struct {
 	newItem
 
-	// The result is owned by the call that has the turn.
-	item string
-	err  error
+	// Owned by the call that has the turn.
+	item      string
+	err       error
+	goesAlone bool // the store has refused a batch with this item
 }
 
 // producer puts the items of one client into one queue.
@@ -50,6 +51,7 @@ type producer struct {
 	// Owned by the call that has the turn. If that gives up, the next one continues here.
 	batch     []*putCall // of the last try; it stays the same while ambiguous is set
 	ambiguous *appendTxn // a transaction of unknown outcome that may have put batch, or nil
+	inFlight  bool       // a copy of ambiguous has had no answer, and can still be applied
 }
 
 func newProducer(producerKey) *producer { return &producer{turn: make(chan struct{}, 1)} }
@@ -70,9 +72,9 @@ func (p *producer) put(ctx context.Context, q *Queue, call *putCall) error {
 
 	for call.item == "" && call.err == nil {
 		err := p.race(ctx, q)
-		isRefused := storeerr.IsPermanent(err) || errors.Is(err, ErrInDoubt)
-		if isRefused && ctx.Err() == nil && len(p.batch) > 0 { // the answer holds for each item of the batch
-			p.finish(nil, err)
+		isFinal := storeerr.IsPermanent(err) || errors.Is(err, ErrInDoubt)
+		if isFinal && ctx.Err() == nil && len(p.batch) > 0 {
+			p.splitOrFail(err)
 		} else if err != nil {
 			return err
 		}
@@ -80,9 +82,22 @@ func (p *producer) put(ctx context.Context, q *Queue, call *putCall) error {
 	return call.err
 }
 
+// splitOrFail deals with a refused batch. A quota may have room for some of its items, so each gets an answer of its own.
+// That is impossible while the batch as a whole may still be put.
+func (p *producer) splitOrFail(refusal error) {
+	if len(p.batch) == 1 || p.batch[0].goesAlone || p.inFlight || errors.Is(refusal, ErrInDoubt) {
+		p.finish(nil, refusal)
+		return
+	}
+	for _, call := range p.batch {
+		call.goesAlone = true
+	}
+}
+
 // race puts one batch, against the producers of other clients.
 func (p *producer) race(ctx context.Context, q *Queue) error {
 	var end *queueEnd // from the answer to a lost race
+	roundTrip := maxRacePause
 	for losses := 1; ; losses++ {
 		sent := time.Now()
 		err := q.session.retry(ctx, func(ctx context.Context) (err error) {
@@ -92,13 +107,14 @@ func (p *producer) race(ctx context.Context, q *Queue) error {
 		if err != nil || end == nil {
 			return err
 		}
+		roundTrip = min(roundTrip, time.Since(sent)) // a try that has waited for a degraded member says nothing about the race
 
 		// The loser knows the new end of the queue, while the winner must read it for its next item. So every other try
 		// follows at once, and a producer that never rests cannot starve this one.
 		if losses%2 == 1 {
 			continue
 		}
-		if !giveWay(ctx, losses, time.Since(sent)) {
+		if !giveWay(ctx, losses, roundTrip) {
 			return context.Cause(ctx)
 		}
 		end = nil
@@ -111,6 +127,10 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 		if end, err = q.readEnd(ctx); err != nil {
 			return nil, err
 		}
+	}
+
+	if put, err := p.settle(ctx, q, end); put || err != nil {
+		return nil, err
 	}
 	if p.ambiguous == nil {
 		p.batch = p.nextBatch()
@@ -125,31 +145,41 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 		return nil, err
 	}
 
-	if p.ambiguous != nil && p.ambiguous.last != next.last {
-		put, err := q.wasPut(ctx, p.ambiguous, next.last)
-		if err != nil {
-			return nil, err
-		}
-		if put {
-			p.finish(p.ambiguous, nil)
-			return nil, nil
-		}
-		p.ambiguous = nil
-	}
-
 	// The request is hedged, because other calls wait for it. At most one copy can succeed.
 	resp, repeated, err := sendHedged(q.session.client)(ctx, next.transaction)
 	if repeated || err != nil && storeerr.MayHaveApplied(err) {
-		p.ambiguous = next
+		p.ambiguous = next // etcd may have applied even what it refuses for lack of space
+		p.inFlight = p.inFlight || repeated || !storeerr.IsPermanent(err)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if !resp.Succeeded {
-		return &queueEnd{resp.Responses[0].GetResponseRange().GetKvs(), resp.Header.Revision}, nil
+		return &queueEnd{keyOf(resp, 0), resp.Header.Revision}, nil
 	}
 	p.finish(next, nil)
 	return nil, nil
+}
+
+// settle finds out what has become of an ambiguous transaction, unless that can still be applied.
+func (p *producer) settle(ctx context.Context, q *Queue, end *queueEnd) (put bool, err error) {
+	if p.ambiguous == nil {
+		return false, nil
+	}
+
+	if changed := end.last.GetModRevision(); changed != p.ambiguous.last {
+		if put, err = q.wasPut(ctx, p.ambiguous, changed); err != nil {
+			return false, err
+		}
+	} else if p.inFlight {
+		return false, nil
+	}
+
+	if put {
+		p.finish(p.ambiguous, nil)
+	}
+	p.ambiguous, p.inFlight = nil, false
+	return put, nil
 }
 
 // nextBatch returns the oldest calls that fit into a transaction.
@@ -160,7 +190,7 @@ func (p *producer) nextBatch() (batch []*putCall) {
 	size := 0
 	for _, call := range p.waiting[:min(len(p.waiting), maxBatchItems)] {
 		size += len(call.value)
-		if size > maxBatchBytes && len(batch) > 0 {
+		if len(batch) > 0 && (size > maxBatchBytes || batch[0].goesAlone || call.goesAlone) {
 			break
 		}
 		batch = append(batch, call)
@@ -177,7 +207,7 @@ func (p *producer) finish(applied *appendTxn, err error) {
 		call.err = err
 		p.remove(call)
 	}
-	p.batch, p.ambiguous = nil, nil
+	p.batch, p.ambiguous, p.inFlight = nil, nil, false
 }
 
 func (p *producer) remove(call *putCall) {

@@ -93,3 +93,39 @@ func TestLargeItemsShareNoTransaction(t *testing.T) {
 	}
 	calls.Wait()
 }
+
+// The store refuses each transaction with the large item, as a quota does.
+func TestPutGetsNoRefusalOfAnotherItem(t *testing.T) {
+	onEachStoreWithFaults(t, func(f *fixture, faults *faults) {
+		values := []string{"a", "b", "large", "c"}
+		q := f.workQueue(f.session)
+		var first sync.Once
+		faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+			var err error
+			first.Do(func() { // so the second try has all items
+				awaitPutCalls(q, len(values))
+				err = rpctypes.ErrGRPCNoLeader
+			})
+			if err != nil {
+				return err
+			}
+			if strings.Contains(req.String(), "large") {
+				return rpctypes.ErrGRPCNoSpace
+			}
+			return send(ctx)
+		})
+
+		var calls sync.WaitGroup
+		for _, value := range values {
+			calls.Go(func() {
+				if _, err := q.Put(f.Context(), []byte(value)); (err != nil) != (value == "large") {
+					f.Errorf("Put of %q returned %v", value, err)
+				}
+			})
+		}
+		calls.Wait()
+		if keys := f.below(q.path + itemsDir); len(keys) != len(values)-1 {
+			f.Errorf("the queue has %q, want all items but the large one", keys)
+		}
+	})
+}

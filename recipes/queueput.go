@@ -15,7 +15,7 @@ import (
 )
 
 // ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
-// compacted its history since. If the item was put, a consumer has finished with it.
+// compacted its history since. If the item was put, a consumer has finished with it, or with the first item of its commit.
 var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
 
 // Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. Calls
@@ -92,7 +92,7 @@ type appendTxn struct {
 
 // queueEnd is the answer to a read of lastKey.
 type queueEnd struct {
-	found    []*mvccpb.KeyValue
+	last     *mvccpb.KeyValue // nil in a new queue
 	revision int64
 }
 
@@ -101,7 +101,11 @@ func (q *Queue) readEnd(ctx context.Context) (*queueEnd, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &queueEnd{resp.Kvs, resp.Header.Revision}, nil
+	end := &queueEnd{revision: resp.Header.Revision}
+	if len(resp.Kvs) > 0 {
+		end.last = resp.Kvs[0]
+	}
+	return end, nil
 }
 
 // nextItem reads the number of the youngest item, and returns how to put the next one.
@@ -116,7 +120,7 @@ func (q *Queue) nextItem(ctx context.Context, name, value string) (*appendTxn, e
 // appendAt returns the transaction that puts items at the end that was read. If that has moved, it reads lastKey again.
 func (q *Queue) appendAt(end *queueEnd, items ...newItem) (_ *appendTxn, err error) {
 	a, number := &appendTxn{read: end.revision}, uint64(0)
-	for _, kv := range end.found {
+	if kv := end.last; kv != nil {
 		if number, err = strconv.ParseUint(string(kv.Value), 10, 63); err != nil {
 			return nil, fmt.Errorf("%w: %s is %q", ErrNotQueue, kv.Key, kv.Value)
 		}
