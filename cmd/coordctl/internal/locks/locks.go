@@ -167,16 +167,17 @@ func (q *contenderQuery) show(r cli.Request) error {
 	if err := r.PrintUnless(found.result(), err); err != nil {
 		return err
 	}
+	var onlyBarrier error
 	for _, name := range r.Args {
 		switch {
 		case slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }), found.hasParties(name):
 		case !found.hasBarrierOrLatch(name):
 			return nothingHeld(name)
 		case q.kind == "": // scripts take the exit code for whether the lock is free
-			return exit.Quietly(nothingHeld(name))
+			onlyBarrier = exit.Quietly(nothingHeld(name))
 		}
 	}
-	return nil
+	return onlyBarrier
 }
 
 // checkReadable fails if the user may not read one of the names or keys. Otherwise it would seem that nobody holds it.
