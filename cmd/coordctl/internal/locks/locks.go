@@ -82,6 +82,11 @@ With --watch -w json, each list is one line.`,
 	}
 }
 
+// queryOfKind selects one of the kinds that have holders, or all of them for "".
+func queryOfKind(kind string) *contenderQuery {
+	return &contenderQuery{known: recipes.Kinds(), kind: kind}
+}
+
 func bindContenderQuery(f *pflag.FlagSet, known []recipes.Kind) *contenderQuery {
 	q := &contenderQuery{known: known}
 	f.StringVar(&q.kind, "kind", "", "show only one kind: "+strings.Join(q.kindNames(), ", "))
@@ -289,7 +294,7 @@ func (l listings) printAfter(r cli.Request, previous *listings, screen bool) err
 
 // NamesInUse returns the names of one kind that have holders or waiters, or those of all kinds for "".
 func NamesInUse(r cli.Request, kind string) (names []string, err error) {
-	found, err := (&contenderQuery{known: recipes.Kinds(), kind: kind}).list(r, nil)
+	found, err := queryOfKind(kind).list(r, nil)
 	for _, l := range found.Listings {
 		names = append(names, l.Name)
 	}

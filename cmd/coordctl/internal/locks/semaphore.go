@@ -49,7 +49,7 @@ slots of a client that crashes become free.`,
   coordctl semaphore status builders -w json`,
 			Formats: output.TableFormats,
 			Args:    cli.AtLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)"),
-			Run:     func(r cli.Request) error { return r.Call((&contenderQuery{kind: "semaphore"}).show) },
+			Run:     func(r cli.Request) error { return r.Call(queryOfKind("semaphore").show) },
 		}},
 	}
 }
