@@ -107,6 +107,36 @@ func TestRecheckReleasesARepairedUnit(t *testing.T) {
 	})
 }
 
+func TestRecheckTakesTheSlotOfARestartWithoutSuccessor(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		c := w.restartCommand()
+		c.IsSuperseded = func(context.Context) bool { return true }
+		ctx, interrupt := context.WithCancel(w.Context())
+		defer interrupt()
+		w.units.onRestart = func(context.Context) error {
+			interrupt()
+			return ctx.Err()
+		}
+		if err := restart.Run(ctx, c, w.units); !errors.Is(err, restart.ErrSuperseded) {
+			w.Fatalf("the restart returned %v", err)
+		}
+		w.units.isStopped = true
+
+		w.recheckFor(4 * time.Second)
+		if failed := w.unitHolders(1)[0].Failed; failed != "" {
+			w.Fatalf("the successor had no time to begin: %s", failed)
+		}
+		w.keepsRestartSlot(true, "inactive")
+		if failed := w.unitHolders(1)[0].Failed; !strings.Contains(failed, "has not begun") {
+			w.Fatalf("the failure is %q", failed)
+		}
+
+		w.units.startByHand()
+		w.recheckFor(2 * restartStableFor)
+		w.unitHolders(0)
+	})
+}
+
 func TestRecheckReleasesAllSlots(t *testing.T) {
 	for name, change := range map[string]func(*world, *restart.Config){
 		"the agent's group": func(w *world, c *restart.Config) { c.Group = w.group },

@@ -20,7 +20,7 @@ type rechecks []*restart.Recheck
 func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
 	var found rechecks
 	for _, slot := range held {
-		if p.Units == nil || !p.isOwnFailedRestart(&slot.Record) {
+		if p.Units == nil || !p.isOwnRestart(&slot.Record) || !restart.HasEnded(p.Units, slot) {
 			continue
 		}
 		r := &restart.Recheck{}
@@ -35,9 +35,9 @@ func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
 	p.rechecks = found
 }
 
-// isOwnFailedRestart keeps the agent from commenting on a clone's slot. A release needs more: see [restart.Recheck].
-func (p *Participant) isOwnFailedRestart(r *slots.Record) bool {
-	if r.TakenBy != slots.TakenByRestart || r.Failed == "" || r.BootID == "" {
+// isOwnRestart keeps the agent from commenting on a clone's slot. A release needs more: see [restart.Recheck].
+func (p *Participant) isOwnRestart(r *slots.Record) bool {
+	if r.TakenBy != slots.TakenByRestart || r.BootID == "" {
 		return false
 	}
 	isItsBoot := func(id string) bool { return strings.HasPrefix(id, r.BootID) } // agents append their soft reboots
@@ -94,7 +94,9 @@ func (p *Participant) finishRepaired(rolloutID string, now time.Time) {
 // RecheckNotes tells operators why failed restarts still have their slots.
 func (p *Participant) RecheckNotes() (notes []string) {
 	for _, r := range p.rechecks.remaining() {
-		notes = append(notes, line.Of(r.Note, maxWhy))
+		if r.Note != "" {
+			notes = append(notes, line.Of(r.Note, maxWhy))
+		}
 	}
 	return notes
 }

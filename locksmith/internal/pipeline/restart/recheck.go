@@ -19,6 +19,9 @@ import (
 // recheckTimeout limits one round of checks. The agent and new restarts of the unit wait meanwhile.
 const recheckTimeout = time.Minute
 
+// successorWait is how long the slot of a superseded restart may be without a restart before that counts as a failure.
+const successorWait = 10 * time.Second
+
 // Host is what a [Recheck] needs from its machine.
 type Host interface {
 	Systemd
@@ -48,6 +51,19 @@ type Recheck struct {
 
 	failure  failure // that the pipeline verifies; zero: none
 	pipeline pipeline.Pipeline
+	leftAt   time.Time // since when no restart has run, if the record has no failure
+}
+
+// HasEnded reports whether a restart is over, and has kept its slot: it has failed, or it was superseded and no newer one has begun.
+func HasEnded(h Host, slot *slots.Slot) bool {
+	if slot.Record.Failed != "" {
+		return true
+	}
+	c, err := Agent{Host: h}.configOf(slot)
+	if err == nil {
+		_, err = c.readFailure(slot)
+	}
+	return err == nil
 }
 
 // Covers reports whether the slot is the one of Config.Former that r releases too.
@@ -69,6 +85,9 @@ func (r *Recheck) Step(ctx context.Context, a Agent, now time.Time) error {
 		return r.refuse(ctx, a, err)
 	}
 	defer lock.Close()
+	if r.Slot.Record.Failed == "" {
+		return r.awaitSuccessor(ctx, a, now)
+	}
 
 	checking, cancel := context.WithTimeout(ctx, recheckTimeout)
 	defer cancel()
@@ -88,6 +107,19 @@ func (r *Recheck) Step(ctx context.Context, a Agent, now time.Time) error {
 		return r.setRechecking(ctx, a, true)
 	}
 	return a.InStore(ctx, func(ctx context.Context) error { return r.release(ctx, a, c, now) })
+}
+
+// awaitSuccessor records a failure if the newer restart does not come, for example because its settings are wrong.
+func (r *Recheck) awaitSuccessor(ctx context.Context, a Agent, now time.Time) error {
+	if r.leftAt.IsZero() || !HasEnded(a, r.Slot) {
+		r.leftAt = now
+	}
+	if now.Sub(r.leftAt) < successorWait {
+		return nil
+	}
+
+	why := fmt.Sprintf("the restart of %s was interrupted for a newer one, which has not begun", r.Slot.Record.RestartedUnit())
+	return slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error { return r.Slot.Fail(ctx, why, now) }))
 }
 
 // configOf returns as much of a slot's restart as its lock needs.

@@ -273,7 +273,7 @@ func (c *Config) isSuperseded(ctx context.Context) bool {
 func (c *Config) leaveToSuccessor(ctx context.Context, t *turn, before bus.Unit) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
 	defer cancel()
-	_ = c.saveFailure(ctx, t.Slot(), before) // the agent needs it only if the successor is stopped before it has begun
+	_ = c.saveFailure(ctx, t.Slot(), before) // the agent needs it only if the successor never begins
 	return ErrSuperseded
 }
 
