@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
@@ -106,11 +108,23 @@ func (j *recordedRun) run(ctx context.Context) error {
 	})
 	defer stop()
 	j.outcome = j.child.run(j.hold)
-	if !j.child.finished {
+	if !j.child.finished || (j.outcome != nil && isShuttingDown(ctx)) {
 		j.interrupt()
 		return nil
 	}
 	return j.outcome
+}
+
+// systemctlTimeout limits the question whether the host shuts down.
+const systemctlTimeout = 5 * time.Second
+
+// isShuttingDown reports whether systemd says that the host shuts down. A job of cron gets no signal until the shutdown ends, but
+// fails when what it needs has stopped.
+func isShuttingDown(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
+	defer cancel()
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // it fails for every state but "running"
+	return strings.TrimSpace(string(state)) == "stopping"
 }
 
 // runByHand runs the child for no due time. If the lock is that of a job, the job's history shows the run.
