@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 on_client batches --lock-prefix import/
 text batches '#!/bin/sh' >worker
 example batches 'sh worker monday north'
@@ -6,7 +7,7 @@ example batches 'coordctl locks'
 
 # Nobody has begun the second step, and a worker that is started again does not stand in for the third.
 (! timeout 2 sh worker monday north)
-(! ls results/monday | grep transform)
+(! compgen -G "results/monday/*transform*")
 
 example batches 'sh worker monday west'
 wait
