@@ -95,20 +95,41 @@ func TestSameAnswerAfterTheRebootFailsTheUpdate(t *testing.T) {
 		w.reported(r, rollout.Checking, oldImage)
 		w.failsInTime(r, oldImage)
 
-		// A retry that stages nothing new does not pass either.
+		// A retry may have staged another image. It falls back too.
 		w.retry(r)
 		w.later(time.Minute)
 		w.runs(r, 2)
 		w.endUpdate("")
+		w.rebooted(2)
+		w.boot()
+		w.settle()
 		w.failsInTime(r, oldImage)
 
 		w.unlock()
 		w.later(time.Minute)
 		w.later(time.Minute)
 		w.phases()
-		if w.agent.State() == Failed || w.machine.reboots != 1 {
+		if w.agent.State() == Failed || w.machine.reboots != 2 {
 			t.Errorf("after the unlock, the agent is %v with %d reboots", w.agent.State(), w.machine.reboots)
 		}
+	})
+}
+
+func TestNextUpdateRebootsForAnAcceptedAnswer(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		w.stagesImage()
+		w.boot()
+		w.settle()
+		w.unlock()
+		w.later(time.Minute)
+
+		r := w.startPrepared()
+		w.runs(r, 2)
+		w.endUpdate("")
+		w.rebooted(2)
+		w.boot()
+		w.settle()
+		w.failsInTime(r, oldImage)
 	})
 }
 

@@ -64,6 +64,7 @@ func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 		a.abort(now, BackingOff, refusal...)
 		return nil
 	}
+	a.requests.RenewAnswer()
 	a.transition(Installing, now)
 	return nil
 }

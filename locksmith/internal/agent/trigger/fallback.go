@@ -56,11 +56,21 @@ func (q *Requests) CheckFallback(ctx context.Context) error {
 	return nil
 }
 
-// AcceptFallback ends a failure of CheckFallback. The check does not fail for the same answer again.
+// AcceptFallback ends a failure of CheckFallback. The check does not fail for the same answer again before the next update.
 func (q *Requests) AcceptFallback() {
 	if q.hasOutlastedBoot() {
 		answer := q.Journal.Answer
 		answer.IsSpent = true
 		q.Journal.SetAnswer(answer)
+	}
+}
+
+// RenewAnswer is for an update that has begun. It may stage another image for which the command gives the same answer, so an
+// answer that has had its reboot is a new request again. Otherwise a canary would pass an image that it has never booted.
+func (q *Requests) RenewAnswer() {
+	if answer := q.Journal.Answer; answer.IsSpent || q.hasOutlastedBoot() {
+		q.handled = handledRequests{}
+		q.Journal.RemoveLastReboot()
+		q.Journal.SetAnswer(journal.Answer{Why: answer.Why, BootID: q.BootID})
 	}
 }
