@@ -25,8 +25,9 @@ func (u *Updater) daemons() daemons.Machine {
 
 // record lists the daemons for the next update.
 func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
-	machine := u.daemons()
-	if u.participant.NextUpdate(now).IsCanary {
+	machine, next := u.daemons(), u.participant.NextUpdate(now)
+	machine.IsFirstAttempt = !next.IsRetry
+	if next.IsCanary {
 		machine.Vouched = u.journal.Packages(journal.Ran)
 	}
 	return machine.Record(ctx, u.journal.Daemons(), now)

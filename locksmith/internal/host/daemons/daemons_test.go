@@ -306,12 +306,52 @@ func TestPackageOfARetryCannotExcuseItsDaemon(t *testing.T) {
 	}
 }
 
-func TestDaemonThatRunsDisabledIsAWarning(t *testing.T) {
+func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
+	for name, update := range map[string]step{"it runs": disable, "it is down": all(stop, disable)} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			n.IsFirstAttempt = true
+			list := must.Get(n.Record(t.Context(), nil, recordedAt))
+			update(n)
+			failing := func() []string { return must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)).Failing() }
+			if got := failing(); !slices.Equal(got, []string{n.app.ID}) {
+				t.Errorf("after the update, %q fail", got)
+			}
+
+			list = must.Get(n.Record(t.Context(), list, installedAt))
+			if got := failing(); !slices.Equal(got, []string{n.app.ID}) {
+				t.Errorf("in the next rollout, %q fail", got)
+			}
+
+			n.IsFirstAttempt = false
+			list = must.Get(n.Record(t.Context(), list, installedAt))
+			if got := failing(); len(got) > 0 {
+				t.Errorf("in a retry, %q fail", got)
+			}
+		})
+	}
+}
+
+func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
 	n := newNight(t)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
-	disable(n)
-	if got := n.Warnings(t.Context(), list, judgedAt); len(got) != 1 || !strings.HasSuffix(got[0], "does not start them: app.service") {
-		t.Errorf("the warnings are %q", got)
+	stop(n)
+	for range 2 {
+		n.Vouched = list.Enabled()
+		list = must.Get(n.Record(t.Context(), nil, recordedAt))
+		if started := must.Get(n.Start(t.Context(), list)); len(started) > 0 {
+			t.Errorf("%q were started", started)
+		}
+		if got := n.Warnings(t.Context(), list, judgedAt); len(got) != 1 || !strings.HasSuffix(got[0], "have not tried the update: app.service") {
+			t.Errorf("the warnings are %q", got)
+		}
+	}
+
+	// It counts if the installation starts it.
+	breakApp(n)
+	list = must.Get(n.AddNew(t.Context(), list, installedAt))
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
+		t.Errorf("the verdict is %+v, want a dead app", got)
 	}
 }
 

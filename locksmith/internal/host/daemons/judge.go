@@ -22,6 +22,7 @@ const (
 type Verdict struct {
 	Dead     []string // they are down, and systemd does not start them again
 	Crashing []string // they have crashed, and systemd restarts them
+	Disabled []string // they run, but are no longer enabled, so the next boot would not start them
 	// Restarting daemons may do so by habit: they are flaky and have crashed, or have exited with 0 right after their start.
 	Restarting []string
 	Unsettled  []string // they start or stop, or have run for less than SettleTime
@@ -29,7 +30,7 @@ type Verdict struct {
 }
 
 // Failing returns the daemons that are worse off than before the update.
-func (v Verdict) Failing() []string { return slices.Concat(v.Dead, v.Crashing) }
+func (v Verdict) Failing() []string { return slices.Concat(v.Dead, v.Crashing, v.Disabled) }
 
 // Judge looks at each daemon of a list once. A crash counts if the daemon has come back from it later than since.
 func (m Machine) Judge(ctx context.Context, list List, since, now time.Time) (Verdict, error) {
@@ -63,12 +64,19 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		return err
 	}
 
+	isDisabled, err := m.isDisabled(ctx, d)
+	if err != nil {
+		return err
+	}
+
 	var group *[]string
 	switch hasCrashed := m.hasCrashed(ctx, c, since); {
 	case isDead:
 		group = &v.Dead
 	case hasCrashed && !d.IsFlaky:
 		group = &v.Crashing
+	case isDisabled:
+		group = &v.Disabled
 	case hasCrashed, !d.IsWorker && unitstate.Of(c) == unitstate.Pausing && c.LastRun < minRun:
 		group = &v.Restarting
 	case isUnsettled(c, now):

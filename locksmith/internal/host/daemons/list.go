@@ -38,8 +38,10 @@ type Daemon struct {
 
 	// HadFailed says that it had failed or was crashing, and counts all the same: see [Machine.Vouched].
 	HadFailed bool `json:"had_failed,omitempty"`
+	// WasStopped says that it ran in the last update of a canary, and had ended without a failure since. IsBroken is set too.
+	WasStopped bool `json:"was_stopped,omitempty"`
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
-	// somebody had started pulled it in. Or an operator has repeated the update while it was disabled.
+	// somebody had started pulled it in. Or an operator has retried the update while it was disabled.
 	MayLeave bool `json:"may_leave,omitempty"`
 	// IsStranded says that it has stopped with the handover of an elected service, which does not start it on the next leader.
 	// Start leaves it alone, because it may be meant to run only beside that service.
@@ -62,10 +64,10 @@ func (l List) index(name string) int {
 // isEnabled reports whether each boot had to start the daemon when it was recorded.
 func (d *Daemon) isEnabled() bool { return d.StartsAtBoot && !d.MayLeave && !d.IsElected }
 
-// Enabled returns the names of the enabled daemons that count for the update, and that no timer starts.
+// Enabled returns the names of the enabled daemons that count for the update or were only stopped, and that no timer starts.
 func (l List) Enabled() (names []string) {
 	for _, d := range l {
-		if d.isEnabled() && !d.IsBroken && !d.IsJob {
+		if d.isEnabled() && (!d.IsBroken || d.WasStopped) && !d.IsJob {
 			names = append(names, d.Name)
 		}
 	}
@@ -90,6 +92,8 @@ type Machine struct {
 	// Vouched names the daemons that ran in the last update of a canary. While such a daemon is enabled, it counts even if it has
 	// failed since. Otherwise the canary would vouch for a version that does not run on it.
 	Vouched []string
+	// IsFirstAttempt says that no operator has asked to repeat an update, so nobody has accepted what the last one has disabled.
+	IsFirstAttempt bool
 	// InstalledNothing says that the update has changed no package. A start would then only hide why a daemon had failed.
 	InstalledNothing bool
 }
@@ -106,12 +110,12 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""
 
-		// The same goes for one that is disabled by now. Until here, that may have been the work of a package.
+		// A retry does the same for one that is disabled by now. Until then, that may have been the work of a package.
 		isDisabled, err := m.isDisabled(ctx, &list[i])
 		if err != nil {
 			return nil, err
 		}
-		list[i].MayLeave = list[i].MayLeave || isDisabled
+		list[i].MayLeave = list[i].MayLeave || (isDisabled && !m.IsFirstAttempt)
 	}
 
 	err = m.eachDaemon(ctx, now, func(d Daemon, c *bus.Component) {
@@ -136,12 +140,39 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		}
 		list = append(list, d)
 	})
-	return list, err
+	if err != nil {
+		return nil, err
+	}
+	return m.addStopped(ctx, list, now)
+}
+
+// addStopped adds the daemons of Vouched that are enabled, and have ended without a failure. Nothing tells whether an operator has
+// stopped such a daemon, so it is neither started nor judged. The report names it.
+func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List, error) {
+	for _, name := range m.Vouched {
+		c, err := m.read(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if list.Has(name) || c.Load != "loaded" || !isDown(unitstate.Of(c)) {
+			continue
+		}
+
+		isEnabled, err := m.isEnabled(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		if isEnabled {
+			list = append(list, Daemon{Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: true, IsBroken: true, WasStopped: true})
+		}
+	}
+	return list, nil
 }
 
 // AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
 	err := m.eachDaemon(ctx, now, func(d Daemon, _ *bus.Component) {
+		list = slices.DeleteFunc(list, func(old Daemon) bool { return old.Name == d.Name && old.WasStopped })
 		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
 			d.IsNew = true
 			list = append(list, d)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 )
 
 // Explain says what is wrong with a failing daemon of a list, and what an operator can do.
@@ -16,9 +18,9 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 	advice := "restart, mask or remove it, or disable it and retry"
 	switch {
 	case isDisabled:
-		return name + " is down and was disabled; if that is meant, disable and stop it on the remaining machines, and retry"
+		return name + " was disabled during an update; if that is meant, disable and stop it on the remaining machines, and retry"
 	case d.HadFailed:
-		return fmt.Sprintf("%s had failed before the update, and a canary must run it (journalctl -u %[1]s); %s", name, advice)
+		return fmt.Sprintf("%s had failed before the update and still fails, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
 	case d.IsStranded:
 		advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
 	case !d.StartsAtBoot && !d.IsElected:
@@ -37,14 +39,17 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		warnings = append(warnings, "services have ended with the update, and stay down because they are removed, masked or not enabled: "+strings.Join(verdict.Left, ", "))
 	}
 
-	var disabled []string
-	for i, d := range list {
-		if is, err := m.isDisabled(ctx, &list[i]); is && err == nil && !d.IsBroken && !slices.Contains(verdict.Left, d.Name) {
-			disabled = append(disabled, d.Name)
+	var stopped []string
+	for _, d := range list {
+		if !d.WasStopped {
+			continue
+		}
+		if c, err := m.read(ctx, d.Name); err != nil || isDown(unitstate.Of(c)) {
+			stopped = append(stopped, d.Name)
 		}
 	}
-	if len(disabled) > 0 {
-		warnings = append(warnings, "services were disabled during the update, so the next boot does not start them: "+strings.Join(disabled, ", "))
+	if len(stopped) > 0 {
+		warnings = append(warnings, "enabled services are stopped on this canary, and have not tried the update: "+strings.Join(stopped, ", "))
 	}
 
 	failed, err := m.Systemd.ServicesIn(ctx, "failed")

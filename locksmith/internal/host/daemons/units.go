@@ -112,7 +112,7 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 	}
 
 	c, err := m.read(ctx, d.Name)
-	if err != nil || c.Load != "loaded" {
+	if err != nil || c.Load != "loaded" || isGated(c) {
 		return false, err
 	}
 
