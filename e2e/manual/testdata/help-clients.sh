@@ -99,6 +99,7 @@ help 'coordctl barrier wait *'
 help 'coordctl barrier enter *' 3=1 10=1
 help 'coordctl latch set *'
 help 'coordctl latch count*'
+help 'coordctl locks --kind latch' | has index
 help 'coordctl latch wait *'
 help 'coordctl latch delete *'
 
