@@ -71,6 +71,9 @@ func TestDocsExamples(t *testing.T) {
 			t.Errorf("%s has no example", page)
 		}
 		for _, example := range examples {
+			if strings.Contains(example[2], "ansible.builtin.") { // a task, which e2e/machines runs
+				continue
+			}
 			load(t, Input{Root: tree(t, map[string]string{etc: regexp.MustCompile("(?m)^"+example[1]).ReplaceAllString(example[2], "")})})
 		}
 	}
