@@ -106,6 +106,7 @@ var startsGoroutines = []string{
 	"recipes/electionmirror.go",
 	"recipes/internal/hedging/hedging.go",
 	"recipes/list.go",
+	"recipes/listlocks.go",
 	"recipes/session.go",
 }
 
