@@ -119,7 +119,12 @@ func (r *Recheck) awaitSuccessor(ctx context.Context, a Agent, now time.Time) er
 	}
 
 	why := fmt.Sprintf("the restart of %s was interrupted for a newer one, which has not begun", r.Slot.Record.RestartedUnit())
-	return slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error { return r.Slot.Fail(ctx, why, now) }))
+	return slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error {
+		if current, err := r.Slot.Verify(ctx); err != nil || current.Failed != "" { // it may have come, and failed
+			return err
+		}
+		return r.Slot.Fail(ctx, why, now)
+	}))
 }
 
 // configOf returns as much of a slot's restart as its lock needs.
