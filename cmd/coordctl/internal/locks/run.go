@@ -71,8 +71,8 @@ This work can continue without the lock, and only a check of the token protects 
 latest due time, or to the next one if that is at most a minute away, and at most a tenth of the time between the two. The
 job runs once for each due time. The other hosts wait while it runs, say that they skip it, and exit with 0, even if the job
 has failed. Another host runs the job if it was interrupted: its host died or lost the lock, or coordctl got INT, TERM, HUP
-or QUIT. A command that dies of a signal has failed, unless one of these happens before, or within a second. A command that
-fails while systemd shuts its host down counts as interrupted too.
+or QUIT. A command that dies of a signal has failed, unless one of these happens before, or within a second. A command of
+root that fails while systemd stops its host's units for a shutdown counts as interrupted too.
 A job does not begin while the store has no space to record it.
 coordctl jobs shows the last runs, and has the commands retry and cancel. Without --schedule, a command under the lock of
 a job is recorded as a run by hand.

@@ -119,7 +119,7 @@ func (j *recordedRun) run(ctx context.Context) error {
 const systemctlTimeout = 5 * time.Second
 
 // isShuttingDown reports whether systemd says that the host shuts down. A job of cron gets no signal until the shutdown ends, but
-// fails when what it needs has stopped.
+// fails when what it needs has stopped. Users other than root get no answer once the system bus has ended.
 func isShuttingDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
 	defer cancel()
