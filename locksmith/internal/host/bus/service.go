@@ -110,6 +110,12 @@ func durationOf(micros uint64) time.Duration {
 	return time.Duration(min(micros, maxMicros)) * time.Microsecond
 }
 
+// FileState returns what systemctl is-enabled prints. Unlike the properties of a unit, it comes from the disk, and needs no reload.
+func (Systemd) FileState(ctx context.Context, unit string) (state string, err error) {
+	err = manager.call(ctx, "GetUnitFileState", []any{unit}, &state)
+	return state, err
+}
+
 // Reload runs the generators, and reads all units again.
 func (Systemd) Reload(ctx context.Context) error { return manager.call(ctx, "Reload", nil) }
 
@@ -121,8 +127,8 @@ func (Systemd) IsEnabled(ctx context.Context, unit string) (bool, error) {
 }
 
 // HasUnitFile reports whether a unit or a template is installed. It loads no unit.
-func (Systemd) HasUnitFile(ctx context.Context, name string) (bool, error) {
-	err := manager.call(ctx, "GetUnitFileState", []any{name}, new(string))
+func (m Systemd) HasUnitFile(ctx context.Context, name string) (bool, error) {
+	_, err := m.FileState(ctx, name)
 	if IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound") {
 		return false, nil
 	}

@@ -307,7 +307,11 @@ func TestPackageOfARetryCannotExcuseItsDaemon(t *testing.T) {
 }
 
 func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
-	for name, update := range map[string]step{"it runs": disable, "it is down": all(stop, disable)} {
+	for name, update := range map[string]step{
+		"it runs":          disable,
+		"it is down":       all(stop, disable),
+		"without a reload": func(n *night) { n.app.LacksLinks = true },
+	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
 			n.IsFirstAttempt = true
@@ -329,6 +333,18 @@ func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 				t.Errorf("in a retry, %q fail", got)
 			}
 		})
+	}
+}
+
+func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
+	n := newNight(t)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	disable(n)
+
+	list = must.Get(n.Record(t.Context(), list, installedAt))
+	breakApp(n)
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
+		t.Errorf("the verdict is %+v, want a dead app", got)
 	}
 }
 

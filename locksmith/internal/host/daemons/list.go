@@ -35,6 +35,7 @@ type Daemon struct {
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 	IsJob        bool `json:"job,omitempty"`     // it has a timer
+	HadLinks     bool `json:"links,omitempty"`   // its own unit file was enabled
 
 	// HadFailed says that it had failed or was crashing, and counts all the same: see [Machine.Vouched].
 	HadFailed bool `json:"had_failed,omitempty"`
@@ -110,12 +111,11 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""
 
-		// A retry does the same for one that is disabled by now. Until then, that may have been the work of a package.
-		isDisabled, err := m.isDisabled(ctx, &list[i])
-		if err != nil {
-			return nil, err
+		if !m.IsFirstAttempt {
+			if err := m.acceptDisabling(ctx, &list[i]); err != nil {
+				return nil, err
+			}
 		}
-		list[i].MayLeave = list[i].MayLeave || (isDisabled && !m.IsFirstAttempt)
 	}
 
 	err = m.eachDaemon(ctx, now, func(d Daemon, c *bus.Component) {
@@ -144,6 +144,25 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		return nil, err
 	}
 	return m.addStopped(ctx, list, now)
+}
+
+// acceptDisabling is how a retry goes on with a daemon that is disabled by now. Until then, that may have been the work of a package.
+// One that is down may stay so. One that runs is judged as if it had never been enabled, so its failure still counts.
+func (m Machine) acceptDisabling(ctx context.Context, d *Daemon) error {
+	if isDisabled, err := m.isDisabled(ctx, d); err != nil || !isDisabled {
+		return err
+	}
+
+	c, err := m.read(ctx, d.Name)
+	if err != nil {
+		return err
+	}
+	if unitstate.Of(c) == unitstate.Running {
+		d.StartsAtBoot = false
+	} else {
+		d.MayLeave = true
+	}
+	return nil
 }
 
 // addStopped adds the daemons of Vouched that are enabled, and have ended without a failure. Nothing tells whether an operator has
@@ -219,6 +238,7 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
+			HadLinks: m.hasFileState(ctx, "enabled", name),
 		}, c)
 	}
 	return nil

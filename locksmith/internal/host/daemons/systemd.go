@@ -13,6 +13,7 @@ type Systemd interface {
 	ServicesIn(ctx context.Context, states ...string) ([]string, error)
 	Component(ctx context.Context, name string) (bus.Component, error)
 	Processes(ctx context.Context, unit string) ([]bus.Process, error)
+	FileState(ctx context.Context, unit string) (string, error)
 	// LastResult returns the result of the last run of a service that has ended, or "" if that is unknown.
 	LastResult(ctx context.Context, unit string) string
 	Start(ctx context.Context, unit string) error

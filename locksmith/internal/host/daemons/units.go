@@ -116,8 +116,21 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 		return false, err
 	}
 
+	// The relations of units are those of systemd's last reload, and a package need not reload. So the disk comes first.
+	if d.HadLinks && m.hasFileState(ctx, "disabled", c.ID) && !m.hasFileState(ctx, "enabled", c.Triggers...) {
+		return true, nil
+	}
+
 	startsAtBoot, err := m.startsAtBoot(ctx, c)
 	return !startsAtBoot, err
+}
+
+// hasFileState reports whether systemctl is-enabled prints a state for one of the units. A unit without a file has none.
+func (m Machine) hasFileState(ctx context.Context, want string, names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		state, err := m.Systemd.FileState(ctx, name)
+		return err == nil && state == want
+	})
 }
 
 // startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.

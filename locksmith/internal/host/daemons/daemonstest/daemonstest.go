@@ -24,6 +24,7 @@ type Unit struct {
 	Command    string // of its process
 	LastResult string // of the run before a restart
 	FailsStart bool
+	LacksLinks bool   // it is disabled on the disk, and systemd has not reloaded
 	OnStart    func() // may be nil
 }
 
@@ -115,6 +116,14 @@ func (s *Systemd) Start(ctx context.Context, name string) error {
 		return nil
 	}
 	return s.QueueRestart(ctx, name)
+}
+
+// FileState implements daemons.Systemd.
+func (s *Systemd) FileState(_ context.Context, name string) (string, error) {
+	if u := s.units[name]; u != nil && len(u.WantedBy) > 0 && !u.LacksLinks {
+		return "enabled", nil
+	}
+	return "disabled", nil
 }
 
 // QueueRestart implements daemons.Systemd. A unit that starts has settled at once.
