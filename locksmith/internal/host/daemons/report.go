@@ -15,7 +15,7 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 	d := &list[list.index(name)]
 	isDisabled, _ := m.isDisabled(ctx, d) // after an error, the general advice is right too
 
-	advice := "restart, mask or remove it, or disable it and retry"
+	advice := "restart, mask or remove it"
 	switch {
 	case isDisabled:
 		return name + " was disabled during an update; enable it first or, if that is meant, disable and stop it on the remaining machines, and retry"
