@@ -329,8 +329,8 @@ func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 
 			n.IsFirstAttempt = false
 			list = must.Get(n.Record(t.Context(), list, installedAt))
-			if got := failing(); len(got) > 0 {
-				t.Errorf("in a retry, %q fail", got)
+			if got, runs := failing(), n.app.IsActive(); (len(got) > 0) != runs {
+				t.Errorf("in a retry, %q fail; the daemon runs: %t", got, runs)
 			}
 		})
 	}
@@ -343,6 +343,20 @@ func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
 
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 	breakApp(n)
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
+		t.Errorf("the verdict is %+v, want a dead app", got)
+	}
+}
+
+func TestDaemonThatIsEnabledAgainLosesItsExcuse(t *testing.T) {
+	n := newNight(t)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	all(breakApp, disable)(n)
+	list = must.Get(n.Record(t.Context(), list, installedAt))
+
+	n.app.Enable()
+	list = must.Get(n.Record(t.Context(), list, installedAt))
+	all(stop, disable)(n)
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
 		t.Errorf("the verdict is %+v, want a dead app", got)
 	}

@@ -122,6 +122,9 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		state := unitstate.Of(c)
 		if i := list.index(d.Name); i >= 0 {
 			list[i].IsDrained = list[i].IsDrained || state != unitstate.Failed
+			if d.isEnabled() { // an operator may have enabled it again
+				list[i].StartsAtBoot, list[i].MayLeave, list[i].HadLinks = true, false, list[i].HadLinks || d.HadLinks
+			}
 			return
 		}
 
@@ -147,7 +150,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 }
 
 // acceptDisabling is how a retry goes on with a daemon that is disabled by now. Until then, that may have been the work of a package.
-// One that is down may stay so. One that runs is judged as if it had never been enabled, so its failure still counts.
+// One that still runs is not excused: the operator must say what is meant, by enabling it or by stopping it.
 func (m Machine) acceptDisabling(ctx context.Context, d *Daemon) error {
 	if isDisabled, err := m.isDisabled(ctx, d); err != nil || !isDisabled {
 		return err
@@ -157,11 +160,7 @@ func (m Machine) acceptDisabling(ctx context.Context, d *Daemon) error {
 	if err != nil {
 		return err
 	}
-	if unitstate.Of(c) == unitstate.Running {
-		d.StartsAtBoot = false
-	} else {
-		d.MayLeave = true
-	}
+	d.MayLeave = isDown(unitstate.Of(c))
 	return nil
 }
 

@@ -18,7 +18,7 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 	advice := "restart, mask or remove it"
 	switch {
 	case isDisabled:
-		return name + " was disabled during an update; enable it first or, if that is meant, disable and stop it on the remaining machines, and retry"
+		return name + " was disabled during an update; enable it or, if that is meant, stop it here, disable and stop it on the remaining machines, and retry"
 	case d.HadFailed:
 		return fmt.Sprintf("%s had failed before the update and still fails, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
 	case d.IsStranded:
