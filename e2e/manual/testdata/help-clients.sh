@@ -91,7 +91,7 @@ hold scheduler elect scheduler first
 help 'coordctl elect --listen *' until 'printed first'
 help 'coordctl locks ask scheduler *'
 
-use_credentials --lock-prefix upgrade --lock-prefix step-1 --lock-prefix load-test --lock-prefix index
+use_credentials --lock-prefix upgrade --lock-prefix start --lock-prefix load-test --lock-prefix index
 help 'coordctl barrier hold *'; coordctl barrier release upgrade
 coordctl barrier hold upgrade
 help 'coordctl barrier release *'
