@@ -139,7 +139,7 @@ func (a *action) grantAdvice(user string, l listing) string {
 // etcdKeyPattern matches the key of a place in etcd's layout: its name, its lease, and perhaps more.
 var etcdKeyPattern = regexp.MustCompile(`(?s)^(.*)/[0-9a-f]+(-[^/]*)?$`)
 
-// namesOf returns the names whose places can match a target: the target itself, and the name of which it may be a key.
+// namesOf returns the lock names to read for a target. The target may be a name, or a key that contains one.
 func (a *action) namesOf(target string) []string {
 	for _, k := range a.kinds() {
 		rest, isBelow := strings.CutPrefix(target, k.Prefix+"/")

@@ -15,8 +15,8 @@ import "go.etcd.io/raft/v3/raftpb"
 // Entries are told apart by index and term. If both histories have used the same term, only the comparison of the stores finds them.
 // A snapshot cannot be compared with a log, so a member that has seen a conflict of logs accepts none.
 //
-// A leader whose log no longer reaches back to the follower's compares the stores before it sends a snapshot: see history.go in
-// package peer. If they conflict, it ignores the follower for as long as that has the same store.
+// Before a leader sends a snapshot, it compares the two stores: see history.go in package peer. If they conflict, it ignores the
+// follower until the follower has another store.
 //
 // Safe: any message may be lost.
 //

@@ -42,7 +42,7 @@ type Daemon struct {
 	// WasStopped says that it ran in the last update of a canary, and had ended without a failure since. IsBroken is set too.
 	WasStopped bool `json:"was_stopped,omitempty"`
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
-	// somebody had started pulled it in. Or an operator has retried the update while it was disabled.
+	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
 	// IsStranded says that it has stopped with the handover of an elected service, which does not start it on the next leader.
 	// Start leaves it alone, because it may be meant to run only beside that service.

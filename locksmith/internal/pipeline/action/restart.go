@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run], but a standby succeeds,
-// and so does a restart that is superseded: whoever waits for it gets the result of the newer one from systemd.
+// Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run], but a standby succeeds.
+// A superseded restart succeeds too, because systemd gives its caller the result of the newer restart.
 func (m *Machine) Restart(ctx context.Context, c *restart.Config) error {
 	if err := m.prepareRestart(c); err != nil {
 		return err
