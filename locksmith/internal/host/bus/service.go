@@ -110,9 +110,17 @@ func durationOf(micros uint64) time.Duration {
 	return time.Duration(min(micros, maxMicros)) * time.Microsecond
 }
 
-// FileState returns what systemctl is-enabled prints. Unlike the properties of a unit, it comes from the disk, and needs no reload.
+// FileState returns what systemctl is-enabled prints. Unlike the properties of a unit, it comes from the disk, and
+// needs no reload. It is "not-found" for a unit without a file, and "bad" if systemd cannot follow the file's links.
+// An error means that systemd has told nothing about the file.
 func (Systemd) FileState(ctx context.Context, unit string) (state string, err error) {
 	err = manager.call(ctx, "GetUnitFileState", []any{unit}, &state)
+	switch {
+	case IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound"):
+		return "not-found", nil
+	case IsRefused(err, "System.Error.ENOLINK", "System.Error.ELOOP", "System.Error.EXDEV", "System.Error.EUNATCH"):
+		return "bad", nil
+	}
 	return state, err
 }
 
@@ -128,11 +136,8 @@ func (Systemd) IsEnabled(ctx context.Context, unit string) (bool, error) {
 
 // HasUnitFile reports whether a unit or a template is installed. It loads no unit.
 func (m Systemd) HasUnitFile(ctx context.Context, name string) (bool, error) {
-	_, err := m.FileState(ctx, name)
-	if IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound") {
-		return false, nil
-	}
-	return err == nil, err
+	state, err := m.FileState(ctx, name)
+	return err == nil && state != "not-found" && state != "bad", err
 }
 
 // Start queues a job that starts a unit, and does not wait for it. It first clears a failure, and with that the limit of starts.

@@ -1,6 +1,7 @@
 package daemons_test
 
 import (
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -345,6 +346,20 @@ func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
 	breakApp(n)
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
 		t.Errorf("the verdict is %+v, want a dead app", got)
+	}
+}
+
+// A daemon whose links went unrecorded could later be disabled unnoticed.
+func TestUnknownStateOfAUnitFileIsAnError(t *testing.T) {
+	n := newNight(t)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+
+	n.systemd.FileErr = errors.New("systemd has left the bus")
+	if _, err := n.Record(t.Context(), nil, recordedAt); !errors.Is(err, n.systemd.FileErr) {
+		t.Errorf("Record returned %v, want systemd's error", err)
+	}
+	if _, err := n.Judge(t.Context(), list, installedAt, judgedAt); !errors.Is(err, n.systemd.FileErr) {
+		t.Errorf("Judge returned %v, want systemd's error", err)
 	}
 }
 

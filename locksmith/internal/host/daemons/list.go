@@ -234,10 +234,15 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		if err != nil {
 			return err
 		}
+
+		hasLinks, err := m.hasFileState(ctx, "enabled", name)
+		if err != nil {
+			return err
+		}
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
-			HadLinks: m.hasFileState(ctx, "enabled", name),
+			HadLinks: hasLinks,
 		}, c)
 	}
 	return nil

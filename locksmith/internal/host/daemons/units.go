@@ -117,20 +117,42 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 	}
 
 	// The relations of units are those of systemd's last reload, and a package need not reload. So the disk comes first.
-	if d.HadLinks && m.hasFileState(ctx, "disabled", c.ID) && !m.hasFileState(ctx, "enabled", c.Triggers...) {
-		return true, nil
+	if d.HadLinks {
+		if hasLostLinks, err := m.isDisabledOnDisk(ctx, c); err != nil || hasLostLinks {
+			return hasLostLinks, err
+		}
 	}
 
 	startsAtBoot, err := m.startsAtBoot(ctx, c)
 	return !startsAtBoot, err
 }
 
-// hasFileState reports whether systemctl is-enabled prints a state for one of the units. A unit without a file has none.
-func (m Machine) hasFileState(ctx context.Context, want string, names ...string) bool {
-	return slices.ContainsFunc(names, func(name string) bool {
+// isDisabledOnDisk reports whether neither a service nor a socket or timer that starts it has the links of systemctl enable.
+func (m Machine) isDisabledOnDisk(ctx context.Context, service *bus.Component) (bool, error) {
+	isDisabled, err := m.hasFileState(ctx, "disabled", service.ID)
+	if err != nil || !isDisabled {
+		return false, err
+	}
+
+	hasEnabledTrigger, err := m.hasFileState(ctx, "enabled", service.Triggers...)
+	if err != nil {
+		return false, err
+	}
+	return !hasEnabledTrigger, nil
+}
+
+// hasFileState reports whether systemctl is-enabled prints a state for one of the units.
+func (m Machine) hasFileState(ctx context.Context, want string, names ...string) (bool, error) {
+	for _, name := range names {
 		state, err := m.Systemd.FileState(ctx, name)
-		return err == nil && state == want
-	})
+		if err != nil {
+			return false, fmt.Errorf("is %s enabled: %w", name, err)
+		}
+		if state == want {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.

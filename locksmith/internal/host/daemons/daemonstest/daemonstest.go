@@ -14,6 +14,7 @@ import (
 type Systemd struct {
 	Started []string // the units that were started or restarted, in order
 	Err     error    // of the list of services
+	FileErr error    // of the state of a unit file
 
 	units map[string]*Unit
 }
@@ -120,6 +121,9 @@ func (s *Systemd) Start(ctx context.Context, name string) error {
 
 // FileState implements daemons.Systemd.
 func (s *Systemd) FileState(_ context.Context, name string) (string, error) {
+	if s.FileErr != nil {
+		return "", s.FileErr
+	}
 	if u := s.units[name]; u != nil && len(u.WantedBy) > 0 && !u.LacksLinks {
 		return "enabled", nil
 	}
