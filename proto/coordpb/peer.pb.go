@@ -1208,8 +1208,16 @@ func (x *StoreChunk) GetConfState() []byte {
 }
 
 type LeaseRenewRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// id is the lease to renew if ids is empty. The call fails unless the leader renews the lease or
+	// knows that it does not exist.
+	Id int64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// ids are leases to renew under one proof of leadership. A leader of an earlier release ignores
+	// them, and answers without ttls_seconds.
+	Ids []int64 `protobuf:"varint,2,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	// may_write lets the leader wait for a log entry, which it needs to renew those of ids that have
+	// a checkpoint.
+	MayWrite      bool `protobuf:"varint,3,opt,name=may_write,json=mayWrite,proto3" json:"may_write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1251,10 +1259,27 @@ func (x *LeaseRenewRequest) GetId() int64 {
 	return 0
 }
 
+func (x *LeaseRenewRequest) GetIds() []int64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *LeaseRenewRequest) GetMayWrite() bool {
+	if x != nil {
+		return x.MayWrite
+	}
+	return false
+}
+
 type LeaseRenewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ttl_seconds is 0 if the lease does not exist.
-	TtlSeconds    int64 `protobuf:"varint,1,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	TtlSeconds int64 `protobuf:"varint,1,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// ttls_seconds has a TTL for each of ids: 0 if the lease does not exist, and -1 if the leader
+	// confirms nothing about it.
+	TtlsSeconds   []int64 `protobuf:"varint,2,rep,packed,name=ttls_seconds,json=ttlsSeconds,proto3" json:"ttls_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1294,6 +1319,13 @@ func (x *LeaseRenewResponse) GetTtlSeconds() int64 {
 		return x.TtlSeconds
 	}
 	return 0
+}
+
+func (x *LeaseRenewResponse) GetTtlsSeconds() []int64 {
+	if x != nil {
+		return x.TtlsSeconds
+	}
+	return nil
 }
 
 type LeaseTimeToLiveRequest struct {
@@ -2224,12 +2256,15 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x12\x14\n" +
 	"\x05delta\x18\x06 \x01(\bR\x05delta\x12\x1d\n" +
 	"\n" +
-	"conf_state\x18\a \x01(\fR\tconfState\"#\n" +
+	"conf_state\x18\a \x01(\fR\tconfState\"R\n" +
 	"\x11LeaseRenewRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x03R\x02id\"5\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\x03R\x03ids\x12\x1b\n" +
+	"\tmay_write\x18\x03 \x01(\bR\bmayWrite\"X\n" +
 	"\x12LeaseRenewResponse\x12\x1f\n" +
 	"\vttl_seconds\x18\x01 \x01(\x03R\n" +
-	"ttlSeconds\"(\n" +
+	"ttlSeconds\x12!\n" +
+	"\fttls_seconds\x18\x02 \x03(\x03R\vttlsSeconds\"(\n" +
 	"\x16LeaseTimeToLiveRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\"}\n" +
 	"\x17LeaseTimeToLiveResponse\x122\n" +

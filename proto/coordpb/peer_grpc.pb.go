@@ -77,7 +77,7 @@ type PeerClient interface {
 	// Store sends a snapshot to a member whose own store is damaged, or to an observer: first a
 	// chunk with the position, then the data, and then the checksum.
 	Store(ctx context.Context, in *StoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StoreChunk], error)
-	// LeaseRenew renews a lease. Followers forward it to the leader.
+	// LeaseRenew renews one lease or many. Followers forward their clients' renewals to the leader.
 	LeaseRenew(ctx context.Context, in *LeaseRenewRequest, opts ...grpc.CallOption) (*LeaseRenewResponse, error)
 	// LeaseTimeToLive returns the remaining time of a lease. Followers forward it to the leader.
 	LeaseTimeToLive(ctx context.Context, in *LeaseTimeToLiveRequest, opts ...grpc.CallOption) (*LeaseTimeToLiveResponse, error)
@@ -344,7 +344,7 @@ type PeerServer interface {
 	// Store sends a snapshot to a member whose own store is damaged, or to an observer: first a
 	// chunk with the position, then the data, and then the checksum.
 	Store(*StoreRequest, grpc.ServerStreamingServer[StoreChunk]) error
-	// LeaseRenew renews a lease. Followers forward it to the leader.
+	// LeaseRenew renews one lease or many. Followers forward their clients' renewals to the leader.
 	LeaseRenew(context.Context, *LeaseRenewRequest) (*LeaseRenewResponse, error)
 	// LeaseTimeToLive returns the remaining time of a lease. Followers forward it to the leader.
 	LeaseTimeToLive(context.Context, *LeaseTimeToLiveRequest) (*LeaseTimeToLiveResponse, error)

@@ -12,7 +12,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
 )
@@ -173,33 +172,6 @@ func (c *client) compareRange(req *pb.RangeRequest, got *pb.RangeResponse) {
 	w.require(err == nil, "client %d has a range at revision %d, where the model says %v", c.id, req.Revision, err)
 	want.Header.Revision = got.Header.Revision
 	w.require(proto.Equal(got, want), "client %d reads at revision %d\n%v\nand not\n%v", c.id, req.Revision, got, want)
-}
-
-// keepAlive renews a lease through the leader, as package rpc does. It reports whether an answer
-// came.
-func (c *client) keepAlive(p *process, id int64) (answered bool) {
-	w := c.world
-	sent := w.now
-	r := c.call(p, c.leader(), func(n taskNode) kvcore.Result {
-		ttl, err := etcdapi.LeaderLeases{Node: n, Table: n.machine.store.Leases(), Now: n.machine.now, Await: n.await}.Renew(context.Background(), id)
-		return kvcore.Result{Response: &pb.LeaseKeepAliveResponse{TTL: ttl}, Err: err}
-	})
-	w.note("keepalive "+outcomeOf(r.Err), uint64(c.id))
-	if r.Err == nil {
-		c.renewed(id, r.Response.(*pb.LeaseKeepAliveResponse).TTL, sent)
-	}
-	return r.Err == nil
-}
-
-// renewed checks the answer to a renewal that was sent at the given time. A TTL of 0 means that the
-// lease does not exist.
-func (c *client) renewed(id, ttlSeconds int64, sent time.Duration) {
-	w := c.world
-	if ttlSeconds > 0 {
-		w.oracle.promise(id, ttlSeconds, sent)
-	} else if _, ended := w.oracle.ended[id]; !ended {
-		w.violate("client %d is told that lease %x is no more, but it is", c.id, id)
-	}
 }
 
 // leader returns a machine that believes it is the leader, or any machine if there is none.

@@ -60,7 +60,7 @@ func (w *world) checkAlive() {
 	c := w.newClient(2000, "keeper")
 	for _, id := range slices.Sorted(maps.Keys(w.oracle.model.Leases)) {
 		renewals = append(renewals, w.spawn(func(p *process) {
-			for !c.keepAlive(p, id) { // the answer may be that the lease has ended
+			for !c.keepAlive(p, c.leader(), id) { // the answer may be that the lease has ended
 				p.sleep(100 * time.Millisecond)
 			}
 		}))

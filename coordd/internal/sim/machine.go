@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
@@ -52,13 +53,14 @@ type machine struct {
 	store    *observed
 	node     *raftnode.Stepped
 	voters   *maintenance.Voters // nil outside of a fleet
-	failure  error               // why the node stopped
-	applier  *process            // task of the node's applier
-	flushing *process            // the flusher's task while it locks the store
-	flushed  []func()            // resume the tasks that wait for the end of the flush
-	refused  bool                // it knows that it was removed, or that it gets another role
-	hung     bool                // the process does not run
-	held     []func()            // events to run after the hang
+	renewer  *etcdapi.Renewer
+	failure  error    // why the node stopped
+	applier  *process // task of the node's applier
+	flushing *process // the flusher's task while it locks the store
+	flushed  []func() // resume the tasks that wait for the end of the flush
+	refused  bool     // it knows that it was removed, or that it gets another role
+	hung     bool     // the process does not run
+	held     []func() // events to run after the hang
 	tasks    []*process
 	waiting  []waiter
 	seen     raftnode.Status
@@ -140,6 +142,7 @@ func (m *machine) start() {
 // startTasks starts what a real process has goroutines for.
 func (m *machine) startTasks() {
 	n, c := m.node, &m.world.config
+	m.renewer = m.newRenewer()
 	m.task(m.tick)
 	brief := func() time.Duration { return between(m.random, 0, time.Millisecond) }
 	m.worker(n.Loop, func() bool { return n.Due().Loop }, brief)

@@ -134,7 +134,13 @@ func (c *client) keepOneAlive(p *process) {
 	if _, ended := c.world.oracle.ended[id]; ended && c.random.IntN(4) > 0 {
 		c.leases = slices.DeleteFunc(c.leases, func(l int64) bool { return l == id })
 	}
-	c.keepAlive(p, id)
+
+	// A client with many sessions renews them together.
+	ids := []int64{id}
+	if c.random.IntN(3) == 0 {
+		ids = append(ids, c.leases...)
+	}
+	c.keepAlive(p, oneOf(c.random, c.leader(), c.anyMachine()), ids...)
 }
 
 func (c *client) revoke(p *process) {

@@ -24,11 +24,13 @@ type Services struct {
 	*rpc.Server
 
 	leaseCounter *admission.LeaseCounter
+	renewer      Renewer
 }
 
 // Register adds etcd's services to a server that has not started.
 func Register(core *rpc.Server) *Services {
 	s := &Services{Server: core, leaseCounter: admission.NewLeaseCounter(&core.Limits.Leases, core.Store.Leases())}
+	s.renewer.Go = s.goRenew
 	pb.RegisterKVServer(s.GRPC, s)
 	pb.RegisterWatchServer(s.GRPC, s)
 	pb.RegisterLeaseServer(s.GRPC, s)

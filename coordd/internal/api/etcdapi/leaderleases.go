@@ -27,64 +27,114 @@ type LeaderLeases struct {
 	Await func(ctx context.Context, done <-chan struct{}) error
 }
 
-// Renew restarts the TTL of a lease and returns the TTL in seconds, or 0 if the lease does not exist. After an error,
-// this member may not be the leader: the cluster does not count the lease as renewed.
-func (l LeaderLeases) Renew(ctx context.Context, id int64) (ttlSeconds int64, err error) {
-	// A missing lease may be granted but not yet applied here. asLeader waits until it is applied, so the second lookup
-	// decides.
-	for range 2 {
-		var found bool
-		err := l.asLeader(ctx, func(term uint64) (err error) {
-			ttlSeconds, err = l.Table.Renew(lease.ID(id), l.Now())
-			if found = err == nil; errors.Is(err, lease.ErrNotFound) {
-				return nil
+// undecided stands in place of the TTL of a lease that is neither renewed nor known to be gone.
+const undecided = -1
+
+// errUndecided is the error of a single renewal that is undecided. A lease that has expired but is not revoked yet may
+// survive: if the leader fails, its revocation may be lost.
+var errUndecided = errors.New("rpc: the lease cannot be renewed right now")
+
+// Renew answers a request of the method LeaseRenew, which peer.proto documents. After an error, this member may not be
+// the leader: the cluster counts no lease of the request as renewed.
+func (l LeaderLeases) Renew(ctx context.Context, r *coordpb.LeaseRenewRequest) (*coordpb.LeaseRenewResponse, error) {
+	if len(r.GetIds()) > 0 {
+		ttls, err := l.renewAll(ctx, r.GetIds(), r.GetMayWrite())
+		return &coordpb.LeaseRenewResponse{TtlsSeconds: ttls}, err
+	}
+
+	ttls, err := l.renewAll(ctx, []int64{r.GetId()}, true)
+	if err != nil {
+		return nil, err
+	}
+	if ttls[0] == undecided {
+		return nil, errUndecided
+	}
+	return &coordpb.LeaseRenewResponse{TtlSeconds: ttls[0]}, nil
+}
+
+// renewAll restarts the TTLs of leases under one proof that this member leads. For each lease, it returns the TTL in
+// seconds, 0 if the lease does not exist, or undecided. Without mayWrite it never waits for a log entry, and the leases
+// that have a checkpoint are undecided.
+func (l LeaderLeases) renewAll(ctx context.Context, ids []int64, mayWrite bool) (ttlsSeconds []int64, err error) {
+	ttlsSeconds = make([]int64, len(ids))
+	err = l.asLeader(ctx, func(term uint64) error {
+		now, renewed := l.Now(), make([]lease.ID, 0, len(ids))
+		for i, id := range ids {
+			ttl, err := l.Table.Renew(lease.ID(id), now)
+			if errors.Is(err, lease.ErrNotFound) {
+				continue
 			}
 			if err != nil {
 				return err
 			}
-			return l.restore(ctx, id, term)
-		})
-		if err != nil {
-			return 0, err
+			ttlsSeconds[i], renewed = ttl, append(renewed, lease.ID(id))
 		}
-		if !found {
+
+		if mayWrite {
+			if err := l.restore(ctx, renewed, term); err != nil {
+				return err
+			}
+		}
+		l.withholdShortened(ids, ttlsSeconds)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	l.withholdShortened(ids, ttlsSeconds) // another leader's checkpoint may have been applied meanwhile
+
+	// The proof has waited until all earlier grants were applied here, so a lease that is missing now does not exist.
+	// One that is there but was not renewed has just been granted, or has expired and waits for its revocation.
+	for i, id := range ids {
+		if ttlsSeconds[i] != 0 {
 			continue
 		}
-		if _, shortened, _ := l.Table.Shortened(lease.ID(id)); shortened {
-			return 0, raftnode.ErrNotLeader // another leader's checkpoint was applied meanwhile
+		if _, exists := l.Table.Lookup(lease.ID(id)); exists {
+			ttlsSeconds[i] = undecided
 		}
-		return ttlSeconds, nil
 	}
-	if _, ok := l.Table.Lookup(lease.ID(id)); ok {
-		return 0, errLeaseEnding
-	}
-	return 0, nil
+	return ttlsSeconds, nil
 }
 
-// errLeaseEnding says that a lease has expired but is not revoked yet. It may survive: if the leader fails, its
-// revocation may be lost.
-var errLeaseEnding = errors.New("rpc: the lease is ending")
-
-// restore proposes a checkpoint with the full TTL for a renewed lease if the log may hold a shorter one: the next
+// withholdShortened makes the renewals of leases undecided for which the log may hold less than the full TTL: the next
 // leader starts from the TTL in the log.
-func (l LeaderLeases) restore(ctx context.Context, id int64, term uint64) error {
-	for {
-		number, shortened, proposing := l.Table.Shortened(lease.ID(id))
-		if !shortened {
-			return nil
-		}
-		if proposing == nil {
-			// The entry has no effect in another term, and then asLeader fails.
-			_, err := l.Node.Propose(ctx, &coordpb.LeaseCheckpointRequest{Term: term, Checkpoints: []*coordpb.LeaseCheckpoint{{Id: id}}})
-			if err == nil {
-				l.Table.Restored(lease.ID(id), number)
-			}
-			return err
-		}
-		if err := l.Await(ctx, proposing); err != nil {
-			return err
+func (l LeaderLeases) withholdShortened(ids, ttlsSeconds []int64) {
+	for i, id := range ids {
+		if _, shortened, _ := l.Table.Shortened(lease.ID(id)); shortened {
+			ttlsSeconds[i] = undecided
 		}
 	}
+}
+
+// restore proposes one entry that gives the full TTL back to all renewed leases for which the log may hold a shorter one.
+func (l LeaderLeases) restore(ctx context.Context, renewed []lease.ID, term uint64) error {
+	request := &coordpb.LeaseCheckpointRequest{Term: term}
+	numbers := map[lease.ID]uint64{} // of the checkpoints that the request undoes
+	for _, id := range renewed {
+		number, shortened, proposing := l.Table.Shortened(id)
+		for proposing != nil { // the request must follow the checkpoint in the log
+			if err := l.Await(ctx, proposing); err != nil {
+				return err
+			}
+			number, shortened, proposing = l.Table.Shortened(id)
+		}
+		if shortened {
+			numbers[id] = number
+			request.Checkpoints = append(request.Checkpoints, &coordpb.LeaseCheckpoint{Id: int64(id)})
+		}
+	}
+	if len(numbers) == 0 {
+		return nil
+	}
+
+	// The entry has no effect in another term, and then asLeader fails.
+	if _, err := l.Node.Propose(ctx, request); err != nil {
+		return err
+	}
+	for id, number := range numbers {
+		l.Table.Restored(id, number)
+	}
+	return nil
 }
 
 // TimeToLive returns the whole seconds until a lease expires and its granted TTL, or -1 and 0 if the lease does not

@@ -65,12 +65,20 @@ func (s *Services) askLeader(ctx context.Context, ask func(ctx context.Context, 
 		case <-changed:
 		case <-time.After(leaderRetryInterval):
 		case <-ctx.Done():
-			if cause := context.Cause(ctx); !errors.Is(cause, raftnode.ErrTimeout) || leader != 0 {
+			if cause := context.Cause(ctx); !errors.Is(cause, raftnode.ErrTimeout) {
 				return cause
 			}
-			return raftnode.ErrNoLeader
+			return timeoutError(leader)
 		}
 	}
+}
+
+// timeoutError returns the error of a request that the leader has not answered in time. leader is 0 if there is none.
+func timeoutError(leader uint64) error {
+	if leader == 0 {
+		return raftnode.ErrNoLeader
+	}
+	return raftnode.ErrTimeout
 }
 
 // askLeaderOnce calls ask with the present leader, and with a context that ends when the leader changes.

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
@@ -113,10 +114,16 @@ func TestLeaseExpires(t *testing.T) {
 	}
 }
 
+// renewOne renews a lease as a member of an earlier release asks for it.
+func renewOne(t *testing.T, leases LeaderLeases, id int64) (ttlSeconds int64, err error) {
+	response, err := leases.Renew(t.Context(), &coordpb.LeaseRenewRequest{Id: id})
+	return response.GetTtlSeconds(), err
+}
+
 func TestOnlyTheLeaderAnswersForLeases(t *testing.T) {
 	r := newHarness(t, nil, 2, 3)
 	leases := LeaderLeases{Node: r.Node, Table: r.Store.Leases(), Now: time.Now, Await: rpc.Await}
-	if _, err := leases.Renew(t.Context(), 1); !errors.Is(err, raftnode.ErrNotLeader) {
+	if _, err := renewOne(t, leases, 1); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("renewal on a member that does not lead: %v, want %v", err, raftnode.ErrNotLeader)
 	}
 	if _, _, err := leases.TimeToLive(t.Context(), 1); !errors.Is(err, raftnode.ErrNotLeader) {
@@ -133,11 +140,11 @@ func TestRenewalNeedsTheCurrentTerm(t *testing.T) {
 		t.Fatal(err)
 	}
 	leases := LeaderLeases{Node: r.Node, Table: r.Store.Leases(), Now: time.Now, Await: rpc.Await}
-	if _, err := leases.Renew(t.Context(), int64(granted.ID)); err != nil {
+	if _, err := renewOne(t, leases, int64(granted.ID)); err != nil {
 		t.Fatal(err)
 	}
 	r.Store.Leases().Promote(time.Now(), r.Node.Status().Term-1)
-	if _, err := leases.Renew(t.Context(), int64(granted.ID)); !errors.Is(err, lease.ErrNotPromoted) {
+	if _, err := renewOne(t, leases, int64(granted.ID)); !errors.Is(err, lease.ErrNotPromoted) {
 		t.Errorf("renewal with the deadlines of an earlier term: %v, want %v", err, lease.ErrNotPromoted)
 	}
 }
@@ -204,15 +211,62 @@ func TestRenewalSeesConcurrentCheckpoints(t *testing.T) {
 	id := lease.ID(granted.ID)
 	node := asked{r.Node, sync.OnceFunc(func() { r.Store.Leases().SetRemaining(id, 0, 400) })}
 	leases := LeaderLeases{Node: node, Table: r.Store.Leases(), Now: time.Now, Await: rpc.Await}
-	if ttl, err := leases.Renew(t.Context(), int64(id)); err == nil {
+	if ttl, err := renewOne(t, leases, int64(id)); err == nil {
 		t.Errorf("a renewal during a checkpoint promised %d s, want an error", ttl)
 	}
-	if ttl, err := leases.Renew(t.Context(), int64(id)); err != nil || ttl != 1000 {
+	if ttl, err := renewOne(t, leases, int64(id)); err != nil || ttl != 1000 {
 		t.Errorf("the next renewal returned %d s, %v; want 1000 s", ttl, err)
 	}
 	if l, _ := r.Store.Leases().Lookup(id); l.RemainingSeconds != 0 {
 		t.Errorf("after the renewal, the checkpoint still has %d s left", l.RemainingSeconds)
 	}
+}
+
+func TestRenewalOfABatch(t *testing.T) {
+	r, ctx := newHarness(t, nil), apitest.Minute(t)
+	const onTime, late, alsoLate, expired, missing = 1, 2, 3, 4, 5
+	for id, ttl := range map[int64]int64{onTime: 3000, late: 4000, alsoLate: 5000, expired: 100} {
+		if _, err := pb.NewLeaseClient(r.Conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	table := r.Store.Leases()
+	apitest.Eventually(ctx, t, func() bool { return len(table.Due(time.Now(), 1))+len(table.Due(time.Now().Add(200*time.Second), 1)) > 0 })
+	table.SetRemaining(late, 0, 400)
+	table.SetRemaining(alsoLate, 0, 400)
+
+	for _, c := range []struct {
+		mayWrite    bool
+		want        []int64
+		wantEntries int
+	}{
+		{false, []int64{3000, undecided, undecided, undecided, 0, 3000}, 0},
+		{true, []int64{3000, 4000, 5000, undecided, 0, 3000}, 1},
+		{true, []int64{3000, 4000, 5000, undecided, 0, 3000}, 0},
+	} {
+		node := &proposing{Node: r.Node}
+		leases := LeaderLeases{Node: node, Table: table, Now: time.Now, Await: rpc.Await}
+		got, err := leases.Renew(ctx, &coordpb.LeaseRenewRequest{Ids: []int64{onTime, late, alsoLate, expired, missing, onTime}, MayWrite: c.mayWrite})
+		if err != nil || !slices.Equal(got.GetTtlsSeconds(), c.want) || node.entries != c.wantEntries {
+			t.Errorf("mayWrite %t: %v, %v with %d entries; want %v with %d", c.mayWrite, got, err, node.entries, c.want, c.wantEntries)
+		}
+	}
+	for _, id := range []lease.ID{late, alsoLate} {
+		if l, _ := table.Lookup(id); l.RemainingSeconds != 0 {
+			t.Errorf("lease %d was renewed, but its checkpoint still has %d s left", id, l.RemainingSeconds)
+		}
+	}
+}
+
+// proposing is a node that counts the entries that it proposes.
+type proposing struct {
+	*raftnode.Node
+	entries int
+}
+
+func (p *proposing) Propose(ctx context.Context, request proto.Message) (proto.Message, error) {
+	p.entries++
+	return p.Node.Propose(ctx, request)
 }
 
 // TestParallelKeepAlives checks that renewals in parallel are answered in the order of their requests.

@@ -24,8 +24,8 @@ func (s *Services) Peer() Peer { return Peer{s: s} }
 func (p Peer) LeaseRenew(ctx context.Context, q *coordpb.LeaseRenewRequest) (*coordpb.LeaseRenewResponse, error) {
 	ctx, cancel := p.s.Node.UntilChanged(ctx)
 	defer cancel()
-	ttl, err := p.s.leaderLeases().Renew(ctx, q.GetId())
-	return &coordpb.LeaseRenewResponse{TtlSeconds: ttl}, rpc.WithCause(ctx, err)
+	response, err := p.s.leaderLeases().Renew(ctx, q)
+	return response, rpc.WithCause(ctx, err)
 }
 
 func (p Peer) LeaseTimeToLive(ctx context.Context, q *coordpb.LeaseTimeToLiveRequest) (*coordpb.LeaseTimeToLiveResponse, error) {
