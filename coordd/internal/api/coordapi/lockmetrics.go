@@ -2,8 +2,6 @@ package coordapi
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"hash/maphash"
 	"math"
 	"sync/atomic"
@@ -11,21 +9,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-const (
-	// lockSampleInterval is out of step with cron. Otherwise each sample could miss the waiters that come once a minute.
-	lockSampleInterval = 53 * time.Second
-	// maxLockSampleBytes limits how much of the store one sample may read.
-	maxLockSampleBytes = 256 << 20
-)
-
-var errSampleTooLarge = errors.New("coordapi: the locks and semaphores have too many keys")
+// lockSampleInterval is out of step with cron. Otherwise each sample could miss the waiters that come once a minute.
+const lockSampleInterval = 53 * time.Second
 
 // lockSampler exports how many hold and wait for locks and semaphores, without their names. It leaves out elections and
 // the locks of jobs, whose waiters are standbys. Only the leader takes samples, and a scrape reads the latest one.
@@ -86,61 +76,31 @@ func (s *lockSampler) run(ctx context.Context) {
 // sample reads the locks, and compares their holders with those of the sample before. The times in the keys do not tell
 // how long a hold has lasted: they say when it was requested, by the clock of its client.
 func (s *lockSampler) sample(ctx context.Context) (lockSample, error) {
-	listings, err := s.readLocks(ctx)
-	if err != nil {
-		return lockSample{}, err
-	}
-
 	var sample lockSample
-	now, tenures := s.Now(), make(map[uint64]time.Time, len(listings))
-	for _, l := range listings {
-		holders := countHolders(l.Places)
+	now, tenures := s.Now(), make(map[uint64]time.Time, len(s.tenures))
+	err := s.scanLocks(ctx, func(places []recipes.Place) {
+		holders := countHolders(places)
 		sample.holders += float64(holders)
-		sample.waiters += float64(len(l.Places) - holders)
+		sample.waiters += float64(len(places) - holders)
 
 		// Without a holder, as behind another program's key, the first waiter shows whether the queue moves.
-		id := s.holdersID(l.Places[:max(holders, 1)])
+		id := s.holdersID(places[:max(holders, 1)])
 		since, known := s.tenures[id]
 		if !known {
 			since = now
 		}
 		tenures[id] = since
 
-		if holders < len(l.Places) {
+		if holders < len(places) {
 			sample.blockedSeconds = max(sample.blockedSeconds, now.Sub(since).Seconds())
 		}
+	})
+	if err != nil {
+		return lockSample{}, err
 	}
 
 	s.tenures = tenures
 	return sample, nil
-}
-
-// readLocks returns the semaphores and locks that have places, except for the locks of jobs.
-func (s *lockSampler) readLocks(ctx context.Context) (found []recipes.Listing, err error) {
-	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxLockSampleBytes, errSampleTooLarge)})
-	defer client.Close()
-
-	jobs, err := recipes.ListJobs(ctx, client)
-	if err != nil {
-		return nil, fmt.Errorf("list jobs: %w", err)
-	}
-	isJob := make(map[string]bool, len(jobs))
-	for _, job := range jobs {
-		isJob[job.Name] = true
-	}
-
-	kinds, err := recipes.ListKinds(ctx, client, []recipes.Kind{lockKind, semaphoreKind})
-	if err != nil {
-		return nil, fmt.Errorf("list locks: %w", err)
-	}
-	for _, of := range kinds {
-		for _, l := range of.Listings {
-			if len(l.Places) > 0 && (of.Kind != lockKind || !isJob[l.Name]) {
-				found = append(found, l)
-			}
-		}
-	}
-	return found, nil
 }
 
 // countHolders counts the places that keep others out. They come before the waiters.

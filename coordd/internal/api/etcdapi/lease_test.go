@@ -231,7 +231,9 @@ func TestRenewalOfABatch(t *testing.T) {
 		}
 	}
 	table := r.Store.Leases()
-	apitest.Eventually(ctx, t, func() bool { return len(table.Due(time.Now(), 1))+len(table.Due(time.Now().Add(200*time.Second), 1)) > 0 })
+	apitest.Eventually(ctx, t, func() bool {
+		return len(table.Due(time.Now(), 1))+len(table.Due(time.Now().Add(200*time.Second), 1)) > 0
+	})
 	table.SetRemaining(late, 0, 400)
 	table.SetRemaining(alsoLate, 0, 400)
 
