@@ -158,17 +158,23 @@ func coordctlRun(t *experiment.T, s *system, dir string) func(int) {
 	}
 }
 
-func pythonClient(t *experiment.T, s *system) func(int) {
-	return startWorker(t, append(s.environ(t), "PYTHONPATH=recipes/python"), "python3", "e2e/bench/workers/lock.py")
+func pythonClient(t *experiment.T, s *system) func(int) { return pythonWorker(t, s, lockName) }
+func nodeClient(t *experiment.T, s *system) func(int)   { return nodeWorker(t, s, lockName) }
+
+// worker starts a script of the directory workers, whose first lines explain the arguments.
+type worker func(t *experiment.T, s *system, args ...string) (call func(int))
+
+func pythonWorker(t *experiment.T, s *system, args ...string) func(int) {
+	return startWorker(t, append(s.environ(t), "PYTHONPATH=recipes/python"), "python3", "e2e/bench/workers/lock.py", args)
 }
 
-func nodeClient(t *experiment.T, s *system) func(int) {
-	return startWorker(t, s.environ(t), "node", "e2e/bench/workers/lock.mjs")
+func nodeWorker(t *experiment.T, s *system, args ...string) func(int) {
+	return startWorker(t, s.environ(t), "node", "e2e/bench/workers/lock.mjs", args)
 }
 
-// startWorker starts a script that takes and releases the lock for each line of its input, and then prints a line.
-func startWorker(t *experiment.T, variables []string, interpreter, script string) func(int) {
-	cmd := exec.CommandContext(t, interpreter, script, lockName)
+// startWorker starts a script that takes and releases a lock for each line of its input, and then prints a line.
+func startWorker(t *experiment.T, variables []string, interpreter, script string, args []string) func(int) {
+	cmd := exec.CommandContext(t, interpreter, append([]string{script}, args...)...)
 	cmd.Env = append(os.Environ(), variables...)
 	cmd.Stderr = os.Stderr
 	requests := must.Get(cmd.StdinPipe())

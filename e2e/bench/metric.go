@@ -46,6 +46,11 @@ const (
 	elections  metric = "elections"
 	leasesLost metric = "leases lost"
 
+	sessionsKept metric = "sessions kept" // the metrics of -sessions
+	sessionCPU   metric = "server CPU/session, µs/s"
+	renewalGap   metric = "longest without a renewal, s"
+	expiryDelay  metric = "all expired, s after the TTL"
+
 	connMemory    metric = "memory/connection, kB" // the metrics of -fanout
 	watchMemory   metric = "memory/watch, B"
 	membersRatio  metric = "members' CPU/op ÷ before" // without observers and proxies
@@ -56,7 +61,8 @@ const (
 var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
 	commandCPU, ofRelease,
 	segments, membersCPU, deviceWrites, countedWrites, syncTime, syncRatio,
-	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
+	ofPeak, recovered, highWater, elections, leasesLost, sessionsKept, sessionCPU, renewalGap, expiryDelay,
+	connMemory, watchMemory, membersRatio, laterByFronts}
 
 // result is one measurement.
 type result map[metric]float64

@@ -109,7 +109,7 @@ func TestReportEvaluates(t *testing.T) {
 func TestEveryTargetIsEvaluated(t *testing.T) {
 	b, targets := new(bench), 0
 	single := []setup{production(1), lockClientSetup(""), equalWorkSetup(1), memorySetup(1), observerSetup(1), overloadSetup(1)}
-	for _, r := range slices.Concat(single, plainSetups(100), lockSetups(), fanOutSetups(1), growthSetups(1)) {
+	for _, r := range slices.Concat(single, plainSetups(100), lockSetups(), sessionSetups(1), fanOutSetups(1), growthSetups(1)) {
 		for _, w := range r.workloads {
 			b.done, targets = append(b.done, w), targets+len(w.targets)
 		}

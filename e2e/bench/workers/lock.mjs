@@ -1,4 +1,7 @@
-// Takes and releases a lock for each line of the input, and then prints a line.
+// Usage: lock.mjs NAME [COUNT]
+//
+// Takes and releases a lock for each line of the input, and then prints a line. With COUNT, it first takes that many other
+// locks, and keeps them.
 import { readFileSync } from "node:fs";
 import { argv, env, stdin, stdout } from "node:process";
 import { createInterface } from "node:readline";
@@ -12,6 +15,13 @@ const tls = {
 };
 const [user, password] = env.ETCDCTL_USER.split(":");
 const client = new Client({ endpoints: env.ETCDCTL_ENDPOINTS.split(","), user, password, tls });
+
+for (let i = 0; i < Number(argv[3] ?? 0); i++) {
+  await new Promise((resolve, reject) => {
+    const keep = () => new Promise(() => resolve());
+    client.lock(`${argv[2]}-${i}`, {}, keep).catch(reject);
+  });
+}
 
 for await (const _ of createInterface({ input: stdin })) {
   await client.lock(argv[2], {}, async () => {});

@@ -1,5 +1,10 @@
-"""Takes and releases a lock for each line of the input, and then prints a line."""
+"""Usage: lock.py NAME [COUNT].
 
+Takes and releases a lock for each line of the input, and then prints a line. With COUNT, it first takes that many other
+locks, and keeps them.
+"""
+
+import contextlib
 import os
 import ssl
 import sys
@@ -11,7 +16,11 @@ tls.load_cert_chain(os.environ["ETCDCTL_CERT"], os.environ["ETCDCTL_KEY"])
 user, password = os.environ["ETCDCTL_USER"].split(":")
 client = coordd.Client(endpoints=os.environ["ETCDCTL_ENDPOINTS"].split(","), user=user, password=password, tls=tls)
 
-for _ in sys.stdin:
-    with client.lock(sys.argv[1]):
-        pass
-    print(flush=True)
+with contextlib.ExitStack() as kept:
+    for i in range(int(sys.argv[2]) if sys.argv[2:] else 0):
+        kept.enter_context(client.lock(f"{sys.argv[1]}-{i}"))
+
+    for _ in sys.stdin:
+        with client.lock(sys.argv[1]):
+            pass
+        print(flush=True)

@@ -32,7 +32,7 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	}
 	var waits atomic.Int64 // requests without an answer yet
 	var failed error       // of Recv; set before renewals is closed
-	renewals := make(chan keepAlive, maxParallelRenewals)
+	renewals := make(chan *keepAlive, maxParallelRenewals)
 	go func() { // ends with the stream, which ends with this call
 		defer close(renewals)
 		for {
@@ -101,18 +101,18 @@ type keepAlive struct {
 }
 
 // startKeepAlive begins to renew a lease, and does not wait.
-func (s *Services) startKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) keepAlive {
+func (s *Services) startKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) *keepAlive {
 	if _, _, err := s.Authorize(ctx, r); err != nil {
-		return keepAlive{refusal: err}
+		return &keepAlive{refusal: err}
 	}
 
 	// Read the revision before the renewal: a revision read later could be one at which the lease is already deleted.
 	header := s.Header(s.Store.Revision())
-	return keepAlive{renewal: s.renewer.Start(ctx, r.GetID()), header: header, deadline: time.Now().Add(s.RequestTimeout)}
+	return &keepAlive{renewal: s.renewer.Start(ctx, r.GetID()), header: header, deadline: time.Now().Add(s.RequestTimeout)}
 }
 
 // awaitKeepAlive returns the answer to a request. The request's timeout includes its time in the Renewer's queues.
-func (s *Services) awaitKeepAlive(ctx context.Context, k keepAlive) (*pb.LeaseKeepAliveResponse, error) {
+func (s *Services) awaitKeepAlive(ctx context.Context, k *keepAlive) (*pb.LeaseKeepAliveResponse, error) {
 	if k.refusal != nil {
 		return nil, k.refusal
 	}
