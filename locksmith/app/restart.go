@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // ErrNoSlot says that a restart got no slot in time. Nothing was restarted.
@@ -36,7 +36,7 @@ type RestartRequest struct {
 func (q *RestartRequest) Resolve(ctx context.Context) (group string) {
 	var c restart.Config
 	c.Unit = unitname.Full(q.Unit)
-	c.Resolve(ctx, bus.Systemd{})
+	c.Resolve(ctx, systemd.Manager{})
 	q.Unit, q.alias = c.Unit, c.Alias
 	return unitname.Group(q.Unit)
 }

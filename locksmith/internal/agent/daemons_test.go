@@ -11,8 +11,8 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons/daemonstest"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -20,11 +20,11 @@ import (
 const webHasFailed = web + " has failed"
 
 // withDaemon runs a test with a machine that has an update to install, and runs web without a health check.
-func withDaemon(t *testing.T, test func(w *world, daemon *daemonstest.Unit)) {
+func withDaemon(t *testing.T, test func(w *world, daemon *systemdtest.Unit)) {
 	withRepository(t, func(w *world, _ *repository) { test(w, w.systemd().Add(web).Enable()) })
 }
 
-func (w *world) systemd() *daemonstest.Systemd { return &w.machine.update.systemd }
+func (w *world) systemd() *systemdtest.Manager { return &w.machine.update.systemd }
 
 func (w *world) started(want ...string) {
 	w.Helper()
@@ -70,7 +70,7 @@ func (w *world) failsInTime(r *rollout.Rollout, why string) {
 }
 
 func TestDaemonThatTheUpdateHasStoppedIsStarted(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		daemon.Stop()
 		w.installs(r, "site 2")
@@ -79,7 +79,7 @@ func TestDaemonThatTheUpdateHasStoppedIsStarted(t *testing.T) {
 }
 
 func TestDaemonIsJudgedAfterTheReboot(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		daemon.Break()
 		w.machine.wanted = []string{"driver"}
@@ -97,7 +97,7 @@ func TestDaemonIsJudgedAfterTheReboot(t *testing.T) {
 func TestDaemonThatDiesWithTheRebootFailsTheUpdate(t *testing.T) {
 	for name, isPostponed := range map[string]bool{"with the same slot": false, "hours later": true} {
 		t.Run(name, func(t *testing.T) {
-			withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+			withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 				r := w.startPrepared()
 				w.machine.wanted = []string{"kernel"}
 				if isPostponed {
@@ -124,7 +124,7 @@ func TestDaemonThatDiesWithTheRebootFailsTheUpdate(t *testing.T) {
 
 // Without a soak and a stable period, the only look at the daemon is the one between the hooks and the release.
 func TestDaemonOfTheHooksIsJudgedAfterThem(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		w.useHooks(daemon.Fail, daemon.Fail)
 		r := w.startPrepared()
 		w.endUpdate("")
@@ -135,7 +135,7 @@ func TestDaemonOfTheHooksIsJudgedAfterThem(t *testing.T) {
 }
 
 func TestDaemonIsJudgedWithoutHooksAfterTheUpdate(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		w.useHooks(daemon.Stop, func() {})
 		w.hooks.After = nil
 		w.restart()
@@ -146,7 +146,7 @@ func TestDaemonIsJudgedWithoutHooksAfterTheUpdate(t *testing.T) {
 }
 
 func TestDaemonMustOutlastItsFirstSeconds(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		daemon.Run(w.now)
 		w.endUpdate("")
@@ -157,7 +157,7 @@ func TestDaemonMustOutlastItsFirstSeconds(t *testing.T) {
 }
 
 func TestRetryStartsTheDaemonThatTheFirstAttemptHasBroken(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		daemon.Break()
 		w.endUpdate("")
@@ -181,8 +181,8 @@ func TestRetryStartsTheDaemonThatTheFirstAttemptHasBroken(t *testing.T) {
 }
 
 func TestNoUpdateWithoutTheListOfDaemons(t *testing.T) {
-	withDaemon(t, func(w *world, _ *daemonstest.Unit) {
-		w.systemd().Err = errors.New("the bus is down")
+	withDaemon(t, func(w *world, _ *systemdtest.Unit) {
+		w.systemd().ListErr = errors.New("the bus is down")
 		w.startPrepared()
 		w.why("cannot record the running services")
 		w.untouched()
@@ -190,7 +190,7 @@ func TestNoUpdateWithoutTheListOfDaemons(t *testing.T) {
 }
 
 func TestDaemonMustSurviveTheSoak(t *testing.T) {
-	withDaemon(t, func(canary *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(canary *world, daemon *systemdtest.Unit) {
 		r, w := canary.soaking()
 		canary.restart()
 		daemon.Fail()
@@ -210,9 +210,9 @@ func TestDaemonMustSurviveTheSoak(t *testing.T) {
 }
 
 func TestCrashBetweenTwoChecksRestartsTheSoak(t *testing.T) {
-	withDaemon(t, func(canary *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(canary *world, daemon *systemdtest.Unit) {
 		r, w := canary.soaking()
-		daemon.Restart("signal", canary.now.Add(time.Second))
+		daemon.Restart(systemdtest.Signal, canary.now.Add(time.Second))
 		canary.later(5 * time.Minute)
 		canary.reported(r, rollout.Checking, webHasFailed)
 		w.prepareAfter(2 * time.Hour)
@@ -220,7 +220,7 @@ func TestCrashBetweenTwoChecksRestartsTheSoak(t *testing.T) {
 
 		canary.later(time.Minute)
 		canary.reported(r, rollout.Done, "")
-		daemon.Restart("signal", canary.now.Add(time.Second))
+		daemon.Restart(systemdtest.Signal, canary.now.Add(time.Second))
 		canary.later(time.Minute)
 		canary.later(5 * time.Minute)
 		canary.reported(r, rollout.Checking, webHasFailed) // the second crash counts for a whole soak
@@ -228,7 +228,7 @@ func TestCrashBetweenTwoChecksRestartsTheSoak(t *testing.T) {
 }
 
 func TestNextRolloutRemembersADaemonThatHasExited(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r, _ := w.soaking()
 		daemon.Stop()
 		daemon.FailsStart = true
@@ -244,7 +244,7 @@ func TestNextRolloutRemembersADaemonThatHasExited(t *testing.T) {
 }
 
 func TestNextRolloutGoesOnWatchingASoak(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r, _ := w.soaking()
 		w.cancel(r)
 		w.later(time.Minute)
@@ -258,7 +258,7 @@ func TestNextRolloutGoesOnWatchingASoak(t *testing.T) {
 }
 
 func TestDaemonMayBeStoppedAfterTheSoak(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r, _ := w.soaking()
 		w.cancel(r)
 		w.later(24 * time.Hour)
@@ -272,7 +272,7 @@ func TestDaemonMayBeStoppedAfterTheSoak(t *testing.T) {
 }
 
 func TestDaemonThatHadFailedIsOnlyAWarning(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		daemon.Fail()
 		r := w.startPrepared()
 		w.installs(r, "site 2")
@@ -293,7 +293,7 @@ func TestDaemonThatTheUpdateAddsIsJudged(t *testing.T) {
 }
 
 func TestUnlockAcceptsAFailedDaemon(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		daemon.Break()
 		w.endUpdate("")
@@ -305,7 +305,7 @@ func TestUnlockAcceptsAFailedDaemon(t *testing.T) {
 }
 
 func TestAgentJudgesTheUpdateThatHasInstalledIt(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		testenv.Must(t, os.Remove(filepath.Join(w.state, "daemons")))
 		testenv.Must(t, os.WriteFile(filepath.Join(w.state, "watched"), []byte(web), 0o600))
@@ -317,7 +317,7 @@ func TestAgentJudgesTheUpdateThatHasInstalledIt(t *testing.T) {
 }
 
 func TestPackageThatDisablesItsDaemonFailsTheUpdate(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		r := w.startPrepared()
 		daemon.Stop()
 		daemon.WantedBy = nil
@@ -333,7 +333,7 @@ func TestPackageThatDisablesItsDaemonFailsTheUpdate(t *testing.T) {
 }
 
 // failsAfterItsSoak updates a canary, whose daemon then fails long after the soak.
-func (w *world) failsAfterItsSoak(daemon *daemonstest.Unit) (later *world) {
+func (w *world) failsAfterItsSoak(daemon *systemdtest.Unit) (later *world) {
 	r, later := w.soaking()
 	w.cancel(r)
 	w.later(23 * time.Hour)
@@ -346,7 +346,7 @@ func (w *world) failsAfterItsSoak(daemon *daemonstest.Unit) (later *world) {
 }
 
 func TestCanaryThatInstallsNothingFailsWithoutItsDaemon(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		w.failsAfterItsSoak(daemon)
 		r := w.startPrepared()
 		w.endUpdate("")
@@ -356,7 +356,7 @@ func TestCanaryThatInstallsNothingFailsWithoutItsDaemon(t *testing.T) {
 }
 
 func TestCanaryStartsItsFailedDaemonAfterAnInstallation(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		w.failsAfterItsSoak(daemon)
 		w.manager().repository.version++
 		r := w.startPrepared()
@@ -369,7 +369,7 @@ func TestCanaryStartsItsFailedDaemonAfterAnInstallation(t *testing.T) {
 }
 
 func TestOnlyACanaryMustRunItsFailedDaemon(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *daemonstest.Unit) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
 		w.installs(w.startPrepared(), "site 2")
 		w.later(24 * time.Hour)
 		daemon.Fail()

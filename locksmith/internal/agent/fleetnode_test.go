@@ -6,11 +6,12 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -154,8 +155,8 @@ func (h nodeHost) Prepare(_ context.Context, c *restart.Config) (err error) {
 	return err
 }
 
-func (h nodeHost) Unit(context.Context, string) (bus.Unit, error) {
-	return bus.Unit{Load: "loaded", Active: "active", Invocation: strconv.Itoa(h.node.is().restarts)}, nil // only the health check knows better
+func (h nodeHost) Unit(context.Context, string) (systemd.Unit, error) {
+	return systemdtest.Service(systemdtest.Running, strconv.Itoa(h.node.is().restarts)), nil // only the health check knows better
 }
 
 func (h nodeHost) Restart(context.Context, string) error {

@@ -10,11 +10,12 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/participant"
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -56,14 +57,17 @@ func (u *simulatedUnits) Restart(ctx context.Context, _ string) error {
 	return u.onRestart(ctx)
 }
 
-func (u *simulatedUnits) Unit(context.Context, string) (bus.Unit, error) {
-	if u.isStopped {
-		return bus.Unit{Load: "loaded", Active: "inactive", Result: "success", OneShot: u.isOneShot, Invocation: u.invocation}, nil
+func (u *simulatedUnits) Unit(context.Context, string) (systemd.Unit, error) {
+	unit := systemdtest.Service(systemdtest.Running, u.invocation)
+	switch {
+	case u.isStopped:
+		unit.Activity, unit.OneShot = systemdtest.Inactive, u.isOneShot
+	case u.isMissing:
+		unit.Activity, unit.Load = systemdtest.Inactive, systemdtest.NotFound
+	default:
+		return unit, u.busErr
 	}
-	if u.isMissing {
-		return bus.Unit{Load: "not-found"}, nil
-	}
-	return bus.Unit{Load: "loaded", Active: "active", Invocation: u.invocation}, u.busErr
+	return unit, nil
 }
 
 // awaitJob waits until the job has news.

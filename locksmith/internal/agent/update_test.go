@@ -11,9 +11,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/daemons"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons/daemonstest"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -26,7 +26,7 @@ type simulatedUpdate struct {
 	result   *update.Result // nil: there is none
 	packages []string
 	starts   int
-	systemd  daemonstest.Systemd
+	systemd  systemdtest.Manager
 	manager  simulatedManager
 }
 

@@ -9,15 +9,15 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // units is [participant.Units] for this machine. Its restarts take turns with those of locksmithctl restart.
 type units struct {
-	bus.Systemd
+	systemd.Manager
 	site restart.Site
 	log  *slog.Logger
 }

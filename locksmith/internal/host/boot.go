@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -37,7 +38,7 @@ func (h *Host) boot(ctx context.Context) (b boot, err error) {
 	if len(h.Settings.Reboot.Command) > 0 {
 		return b, nil
 	}
-	if b.soft, err = (bus.Systemd{}).SoftReboots(ctx); err != nil {
+	if b.soft, err = (systemd.Manager{}).SoftReboots(ctx); err != nil {
 		return b, fmt.Errorf("agent: find out the number of soft reboots: %w", err)
 	}
 	if b.soft >= 0 {
@@ -99,7 +100,7 @@ func (h *Host) softReboot(ctx context.Context) error {
 
 // askSoftReboots forbids soft reboots that nobody counts. After one, the agent would request the next.
 func (h *Host) askSoftReboots(ctx context.Context) ([]string, error) {
-	if n, err := (bus.Systemd{}).SoftReboots(ctx); n >= 0 {
+	if n, err := (systemd.Manager{}).SoftReboots(ctx); n >= 0 {
 		return nil, err
 	}
 	return []string{"this systemd does not count soft reboots: use systemd 256, or set STATE_DIRECTORY as locksmithd.service does"}, nil
@@ -114,7 +115,7 @@ func (h *Host) Uptime(ctx context.Context) (time.Duration, error) {
 }
 
 func systemdUptime(ctx context.Context) (time.Duration, error) {
-	started, err := bus.Systemd{}.Started(ctx)
+	started, err := systemd.Manager{}.Started(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("read the boot time: %w", err)
 	}

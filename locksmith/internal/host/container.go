@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // Most containers show the boot id of their host, which their own reboot does not change. But it starts
@@ -33,7 +33,7 @@ func (h *Host) containerReboots(ctx context.Context, kernelBoot string) int64 {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	started, err := bus.Systemd{}.Started(ctx)
+	started, err := systemd.Manager{}.Started(ctx)
 	if err != nil || started == 0 || started == last {
 		return count
 	}

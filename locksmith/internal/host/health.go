@@ -16,9 +16,9 @@ import (
 
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/line"
 )
 
@@ -100,13 +100,13 @@ func (h *Host) check(ctx context.Context) (all probes) {
 }
 
 func (h *Host) checkUnit(ctx context.Context, name string) (invocation string, err error) {
-	u, err := bus.Systemd{}.Unit(ctx, name)
+	u, err := systemd.Manager{}.Unit(ctx, name)
 	switch {
 	case err != nil:
 		return "", err
 	case inactive(&u) == nil, h.Candidates.IsStandby(ctx, name):
 		return u.Invocation, nil
-	case u.Load == "not-found": // the name may be wrong
+	case u.Load.IsNotFound(): // the name may be wrong
 		return u.Invocation, inactive(&u)
 	}
 	return u.Invocation, health.AsOutage(inactive(&u))
@@ -177,24 +177,24 @@ func checkTCP(ctx context.Context, address string) error {
 	return requestError(err)
 }
 
-func inactive(u *bus.Unit) error {
+func inactive(u *systemd.Unit) error {
 	switch {
-	case slices.Contains([]string{"active", "reloading", "refreshing"}, u.Active): // like systemctl is-active
+	case u.IsActive():
 		return nil
-	case u.Load != "loaded":
+	case !u.Load.IsLoaded():
 		return fmt.Errorf("is %s", u.Load)
 	}
-	return fmt.Errorf("is %s (%s)", u.Active, u.Sub)
+	return fmt.Errorf("is %s", u.Activity)
 }
 
 // checkBootComplete checks boot-complete.target. Many distributions have no unit that starts
 // this target. There the default target counts instead.
 func checkBootComplete(ctx context.Context) error {
 	name := "boot-complete.target"
-	u, err := bus.Systemd{}.Unit(ctx, name)
-	if err == nil && u.Active != "active" && len(u.WantedBy) == 0 && len(u.RequiredBy) == 0 {
+	u, err := systemd.Manager{}.Unit(ctx, name)
+	if err == nil && !u.IsActive() && !u.IsWanted() {
 		name = "default.target"
-		u, err = bus.Systemd{}.Unit(ctx, name)
+		u, err = systemd.Manager{}.Unit(ctx, name)
 	}
 	if err != nil {
 		return err
@@ -208,11 +208,11 @@ func checkBootComplete(ctx context.Context) error {
 // checkSystem passes the failed unit of a standby: the loss of a leadership kills the service. It also passes a patch
 // night that was refused, or the machine would keep the group from the update that ends the refusal.
 func (h *Host) checkSystem(ctx context.Context) error {
-	state, err := bus.Systemd{}.State(ctx)
-	if err != nil || state == "running" {
+	state, err := systemd.Manager{}.SystemState(ctx)
+	if err != nil || state.IsRunning() {
 		return err
 	}
-	failed, err := bus.Systemd{}.Failed(ctx)
+	failed, err := systemd.Manager{}.FailedUnits(ctx)
 	if err != nil {
 		return fmt.Errorf("is %s; list the failed units: %w", state, err)
 	}
@@ -221,7 +221,7 @@ func (h *Host) checkSystem(ctx context.Context) error {
 		return strings.HasPrefix(unit, "locksmith-night@") || h.Candidates.IsStandby(ctx, unit)
 	})
 	switch {
-	case len(failed) == 0 && hasFailed && state == "degraded":
+	case len(failed) == 0 && hasFailed && state.IsDegraded():
 		return nil
 	case len(failed) == 0:
 		return fmt.Errorf("is %s", state)

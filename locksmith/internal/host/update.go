@@ -7,6 +7,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/host/update"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // ResetUpdate is [update.Unit.Reset].
@@ -29,7 +30,7 @@ func (h *Host) UpdateResult(ctx context.Context, unit string) (update.Result, er
 func (h *Host) Packages(ctx context.Context) ([]string, error) { return update.Packages(ctx) }
 
 // Systemd returns the service manager, for the daemons that must survive an update.
-func (h *Host) Systemd() daemons.Systemd { return daemons.LocalSystemd{} }
+func (h *Host) Systemd() daemons.Systemd { return systemd.Manager{} }
 
 // PackageManager is a [pkgmanager.Unit] or a simulation.
 type PackageManager interface {

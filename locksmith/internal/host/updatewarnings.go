@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/reason"
 )
 
@@ -20,8 +20,8 @@ func (h *Host) UpdateWarnings(ctx context.Context, unit string) reason.List {
 	ctx, cancel := context.WithTimeout(ctx, updateWarningsTimeout)
 	defer cancel()
 	return updateWarnings(ctx, unit, "/", func(timer string) bool {
-		state, err := bus.Systemd{}.Unit(ctx, timer)
-		return err == nil && state.Active == "active"
+		state, err := systemd.Manager{}.Unit(ctx, timer)
+		return err == nil && state.IsActive()
 	})
 }
 

@@ -102,7 +102,7 @@ func (c *Candidate) Run(ctx context.Context) error {
 // reject stops a service that is unfit for the election, and tells the store why. A name that is misspelled leaves no trace.
 func (c *Candidate) reject(ctx context.Context, why error) {
 	s, err := c.read(ctx)
-	if err != nil || s.Load != "loaded" || s.ID != c.Unit.Name {
+	if err != nil || !s.Load.IsLoaded() || s.ID != c.Unit.Name {
 		return
 	}
 	_ = c.beginStop(ctx) // a unit may refuse that, and why says so
@@ -230,7 +230,7 @@ func (c *Candidate) quit() {
 	defer cancel()
 	self, _ := c.readOf(ctx, leaderTemplate+"@"+c.Unit.Name) // without an answer, it only counts as down
 	switch {
-	case self.Load == "masked":
+	case self.Load.IsMasked():
 		c.changeReport(func(r *recipes.ServiceReport) { r.IsMasked = true })
 		c.leaveReport("lock-leader@ is masked")
 	case c.failedCleanup() != "":

@@ -5,17 +5,17 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // The gate of an elected service has two commands. An ExecStartPre= checks the permit, and an ExecStopPost= of the main unit
 // records its result. Both run with the settings of the unit, so the generator leaves them out where it sees a conflict.
 
-func (u *Unit) namesPermit(command bus.Command) bool {
+func (u *Unit) namesPermit(command systemd.Command) bool {
 	return slices.Contains(command.Argv, u.path(permitFile))
 }
 
-func (u *Unit) recordsResult(command bus.Command) bool {
+func (u *Unit) recordsResult(command systemd.Command) bool {
 	return slices.Contains(command.Argv, u.path(succeededFile))
 }
 
@@ -58,7 +58,7 @@ func (u *Unit) strandedDependents(ctx context.Context, s *set) (names []string) 
 	slices.Sort(names)
 
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		if !isService(name) || slices.ContainsFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool { return c.ID == name }) {
+		if !isService(name) || slices.ContainsFunc(append(s.owned(), s.shared...), func(c *systemd.Unit) bool { return c.ID == name }) {
 			return true
 		}
 		c, err := u.readOf(ctx, name) // after an error, the next survey asks again
@@ -67,12 +67,12 @@ func (u *Unit) strandedDependents(ctx context.Context, s *set) (names []string) 
 }
 
 // mayExitCleanly reports whether a service is meant to go on after it has exited with 0. Only then is its result needed.
-func mayExitCleanly(c *bus.Component) bool {
+func mayExitCleanly(c *systemd.Unit) bool {
 	return restartsAfterSuccess(c) || isTask(c) || slices.ContainsFunc(c.Triggers, isSocket)
 }
 
 // conflictingSetting returns the setting with which a unit cannot have the gate's ExecStopPost=, or "". It follows the generator.
-func conflictingSetting(c *bus.ExecContext) (setting, remedy string) {
+func conflictingSetting(c *systemd.ExecContext) (setting, remedy string) {
 	const startOnly = "Add RootDirectoryStartOnly=yes"
 	needed := []string{"/", "/run", "/usr", "/usr/bin", "/usr/lib", "/bin", "/lib", "/lib64"}
 	for _, hidden := range c.TemporaryFileSystems {
@@ -96,10 +96,10 @@ func conflictingSetting(c *bus.ExecContext) (setting, remedy string) {
 
 // whyCheckFails explains a unit that has failed because systemd could not run the check of the permit, or returns "". Only two
 // of systemd's steps can fail for that command and succeed for the unit's own.
-func (u *Unit) whyCheckFails(c *bus.Component) string {
+func (u *Unit) whyCheckFails(c *systemd.Unit) string {
 	const exitChdir, exitExec = 200, 203 // see systemd.exec(5)
 	i := slices.IndexFunc(c.ExecStartPre, u.namesPermit)
-	if i < 0 || c.Active != "failed" {
+	if i < 0 || !c.HasFailed() {
 		return ""
 	}
 

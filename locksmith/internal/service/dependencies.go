@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // dependencies returns the units that a unit starts.
-func dependencies(c *bus.Component) []string {
+func dependencies(c *systemd.Unit) []string {
 	return slices.Concat(c.Wants, c.Requires, c.BindsTo, c.Upholds, c.Activates)
 }
 
@@ -32,7 +32,7 @@ func (u *Unit) unitsOnDemand(ctx context.Context, s *set) (found []string) {
 		}
 		seen[name] = true
 		c, err := u.readOf(ctx, name) // after an error, the next survey asks again
-		if err != nil || c.Load != "loaded" || u.hasAnyGate(&c) || u.isForAllMachines(ctx, s, &c) {
+		if err != nil || !c.Load.IsLoaded() || u.hasAnyGate(&c) || u.isForAllMachines(ctx, s, &c) {
 			continue
 		}
 		if !isTarget(name) {
@@ -45,7 +45,7 @@ func (u *Unit) unitsOnDemand(ctx context.Context, s *set) (found []string) {
 }
 
 // hasAnyGate reports whether a unit needs the permit of this election or of another one.
-func (u *Unit) hasAnyGate(c *bus.Component) bool {
+func (u *Unit) hasAnyGate(c *systemd.Unit) bool {
 	return slices.ContainsFunc(c.Needs, func(path string) bool {
 		election := filepath.Base(filepath.Dir(path))
 		return path == filepath.Join(u.Dir.Of(election), permitFile)
@@ -55,12 +55,12 @@ func (u *Unit) hasAnyGate(c *bus.Component) bool {
 // isForAllMachines reports whether the system starts a unit without the set: through a chain of dependencies or sockets that begins
 // at one of systemd's own units, or at the default target. For a mount, only a chain of targets counts, because a service that
 // mounts the leader's disk on each machine is a mistake.
-func (u *Unit) isForAllMachines(ctx context.Context, s *set, unit *bus.Component) bool {
+func (u *Unit) isForAllMachines(ctx context.Context, s *set, unit *systemd.Unit) bool {
 	seen := map[string]bool{unit.ID: true}
 	for _, c := range s.owned() {
 		seen[c.ID] = true
 	}
-	for queue := []*bus.Component{unit}; len(queue) > 0; queue = queue[1:] {
+	for queue := []*systemd.Unit{unit}; len(queue) > 0; queue = queue[1:] {
 		c := queue[0]
 		users := slices.Concat(c.WantedBy, c.RequiredBy, c.BoundBy, socketsOf(c))
 		isDefaultTarget := isTarget(c.ID) && c.IsActive() && len(users) == 0
@@ -84,6 +84,6 @@ func (u *Unit) isForAllMachines(ctx context.Context, s *set, unit *bus.Component
 	return false
 }
 
-func socketsOf(c *bus.Component) []string {
+func socketsOf(c *systemd.Unit) []string {
 	return slices.DeleteFunc(slices.Clone(c.Triggers), func(name string) bool { return !isSocket(name) })
 }

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 const (
@@ -50,7 +50,7 @@ func (u *Unit) Fence(ctx context.Context) error {
 	}
 	err := u.recordFailedCommands(ctx, s)
 	for _, c := range s.owned() {
-		if !hasStopped(c) {
+		if !c.HasStopped() {
 			err = errors.Join(err, u.recordFailedCleanup(errNotStopped(c)))
 		}
 	}
@@ -97,7 +97,7 @@ func (u *Unit) killWorkload(ctx context.Context, s *set) (workload []uint32, _ e
 		if err != nil {
 			return nil, err
 		}
-		isCleaningUp := state.Sub == "stop-post" || (state.Sub == "stop" && state.IsStateOnly)
+		isCleaningUp := state.RunsExecStopPost() || (state.RunsExecStop() && state.IsStateOnly)
 		for _, p := range processes {
 			if isCleaningUp && u.Systemd.IsDescendant(p.PID, state.ControlPID) {
 				continue
@@ -115,7 +115,7 @@ func (u *Unit) killWorkload(ctx context.Context, s *set) (workload []uint32, _ e
 }
 
 // stopUnordered lets the units stop without waiting for any other unit.
-func (u *Unit) stopUnordered(ctx context.Context, units []*bus.Component) {
+func (u *Unit) stopUnordered(ctx context.Context, units []*systemd.Unit) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, c := range units {

@@ -7,19 +7,19 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // ErrUnfit says that a unit cannot run under a holder as it is. Another try will not help.
 var ErrUnfit = errors.New("cannot run")
 
 // isGated reports whether a unit starts only with the permit of u.
-func (u *Unit) isGated(c *bus.Component) bool { return slices.Contains(c.Needs, u.path(permitFile)) }
+func (u *Unit) isGated(c *systemd.Unit) bool { return slices.Contains(c.Needs, u.path(permitFile)) }
 
 // ungated returns the units of a set that need the gate and lack it. A socket that is not PartOf= the service needs none.
-func (u *Unit) ungated(s *set) []*bus.Component {
-	return slices.DeleteFunc(s.owned(), func(c *bus.Component) bool {
-		return u.isGated(c) || c.Load != "loaded" || (isSocket(c.ID) && len(c.PartOf) == 0)
+func (u *Unit) ungated(s *set) []*systemd.Unit {
+	return slices.DeleteFunc(s.owned(), func(c *systemd.Unit) bool {
+		return u.isGated(c) || !c.Load.IsLoaded() || (isSocket(c.ID) && len(c.PartOf) == 0)
 	})
 }
 
@@ -48,7 +48,7 @@ func (u *Unit) checkFit(ctx context.Context, template string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("status of %s: %w", u.Name, err)
-	case s.Load != "loaded":
+	case !s.Load.IsLoaded():
 		return fmt.Errorf("%w %s: systemd reports %s", ErrUnfit, u.Name, s.Load)
 	case s.ID != u.Name:
 		return fmt.Errorf("%w %s: it is an alias; use %s@%s", ErrUnfit, u.Name, template, strings.TrimSuffix(s.ID, ".service"))

@@ -33,7 +33,7 @@ func (u *Unit) stopGuard(ctx context.Context) error {
 	isStopping := false
 	if !poll(ctx, func() bool {
 		if s, err := u.readOf(ctx, u.guard()); err != nil || s.IsDown() {
-			return err == nil && (s.Active != "failed" || u.Systemd.ResetFailed(ctx, u.guard()) == nil)
+			return err == nil && (!s.HasFailed() || u.Systemd.ResetFailed(ctx, u.guard()) == nil)
 		}
 		isStopping = isStopping || u.Systemd.Stop(ctx, u.guard()) == nil
 		return false

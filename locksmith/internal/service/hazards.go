@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // findHazards says what of a set could run on two machines, each with its remedy.
@@ -48,7 +49,7 @@ func (u *Unit) findHazards(ctx context.Context, s *set) (hazards []string) {
 			"Give it an ExecStop=, or start its daemon with User= instead of su", u.Name))
 	}
 	for _, c := range s.owned() {
-		if c.Type == "forking" && c.Sub == "exited" {
+		if c.Type == "forking" && c.HasExited() {
 			hazards = append(hazards, fmt.Sprintf("%s is active without a process, so its daemon has ended or has left its cgroup. "+
 				"Use User= or setpriv instead of su or, if it has no daemon, Type=oneshot", c.ID))
 		}
@@ -104,13 +105,13 @@ func (u *Unit) escapedScopes(ctx context.Context) (own, untraced []string) {
 }
 
 // hasLeftCgroup reports whether the main process of a unit, or a child of one of its processes, is in another cgroup.
-func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
+func (u *Unit) hasLeftCgroup(ctx context.Context, c *systemd.Unit) bool {
 	if !c.IsActive() {
 		return false
 	}
 	isOutside := func(cgroup string) bool { return !strings.HasPrefix(cgroup+"/", c.Cgroup+"/") }
 	processes, _ := u.processesOf(ctx, c.ID) // the next survey asks again
-	return slices.ContainsFunc(processes, func(p bus.Process) bool {
+	return slices.ContainsFunc(processes, func(p systemd.Process) bool {
 		return (p.PID == c.MainPID && isOutside(p.Cgroup)) || slices.ContainsFunc(u.Systemd.CgroupsOfChildren(p.PID), isOutside)
 	})
 }
@@ -119,8 +120,8 @@ func (u *Unit) hasLeftCgroup(ctx context.Context, c *bus.Component) bool {
 // reaches, such as a container.
 func (u *Unit) isUnstoppable(ctx context.Context, s *set) bool {
 	c := s.main
-	isNotOfGate := func(command bus.Command) bool { return !u.recordsResult(command) }
-	if !c.OneShot || c.Sub != "exited" || len(c.ExecStop) > 0 || slices.ContainsFunc(c.ExecStopPost, isNotOfGate) {
+	isNotOfGate := func(command systemd.Command) bool { return !u.recordsResult(command) }
+	if !c.OneShot || !c.HasExited() || len(c.ExecStop) > 0 || slices.ContainsFunc(c.ExecStopPost, isNotOfGate) {
 		return false
 	}
 	if isPlaceholder(c) && (len(s.parts) > 0 || u.standsForInstances(ctx, s)) {
@@ -131,8 +132,8 @@ func (u *Unit) isUnstoppable(ctx context.Context, s *set) bool {
 }
 
 // isPlaceholder reports whether a service does nothing itself.
-func isPlaceholder(c *bus.Component) bool {
-	doesSomething := func(command bus.Command) bool { return filepath.Base(command.Path) != "true" }
+func isPlaceholder(c *systemd.Unit) bool {
+	doesSomething := func(command systemd.Command) bool { return filepath.Base(command.Path) != "true" }
 	return c.OneShot && !slices.ContainsFunc(c.ExecStart, doesSomething)
 }
 
@@ -143,8 +144,8 @@ func (u *Unit) standsForInstances(ctx context.Context, s *set) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	hasTemplate, _ := u.Systemd.HasUnitFile(ctx, u.short()+"@.service") // the next look asks again
-	return hasTemplate
+	template, _ := u.Systemd.UnitFile(ctx, u.short()+"@.service") // the next look asks again
+	return template.Exists
 }
 
 // lacksInstance reports whether the service stands for instances, of which a new leader would start none.
@@ -153,8 +154,8 @@ func (u *Unit) lacksInstance(ctx context.Context, s *set) bool {
 }
 
 // instances returns the loaded parts that come from the template with the name of the service.
-func (u *Unit) instances(s *set) []*bus.Component {
-	return slices.DeleteFunc(slices.Concat(s.parts, s.shared), func(c *bus.Component) bool {
+func (u *Unit) instances(s *set) []*systemd.Unit {
+	return slices.DeleteFunc(slices.Concat(s.parts, s.shared), func(c *systemd.Unit) bool {
 		return !strings.HasPrefix(c.ID, u.short()+"@")
 	})
 }

@@ -3,24 +3,25 @@ package service
 import (
 	"testing"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 func TestOneshotThatNothingStopsIsAHazard(t *testing.T) {
 	u := &Unit{Name: "app.service", Systemd: &fakeSystemd{t: t}}
-	oneshot := func(start string, stop ...bus.Command) *bus.Component {
-		c := &bus.Component{ExecStart: []bus.Command{{Path: start}}, ExecStopPost: stop}
-		c.Unit = bus.Unit{ID: u.Name, Active: "active", Sub: "exited", OneShot: true}
+	oneshot := func(start string, stop ...systemd.Command) *systemd.Unit {
+		c := &systemd.Unit{ExecStart: []systemd.Command{{Path: start}}, ExecStopPost: stop}
+		c.ID, c.Activity, c.OneShot = u.Name, systemdtest.Exited, true
 		return c
 	}
-	ofGate := bus.Command{Argv: []string{"/bin/sh", u.path(succeededFile)}}
-	preparation := []*bus.Component{oneshot("/bin/mkdir")}
+	ofGate := systemd.Command{Argv: []string{"/bin/sh", u.path(succeededFile)}}
+	preparation := []*systemd.Unit{oneshot("/bin/mkdir")}
 	for name, c := range map[string]struct {
 		set  set
 		want int
 	}{
 		"su":                     {set{main: oneshot("/bin/su", ofGate)}, 1},
-		"su with a stop command": {set{main: oneshot("/bin/su", bus.Command{Path: "/opt/stop"}, ofGate)}, 0},
+		"su with a stop command": {set{main: oneshot("/bin/su", systemd.Command{Path: "/opt/stop"}, ofGate)}, 0},
 		"a script with a part":   {set{main: oneshot("/opt/start"), parts: preparation}, 1},
 		"only its parts":         {set{main: oneshot("/bin/true"), parts: preparation}, 0},
 	} {

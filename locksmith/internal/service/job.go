@@ -9,8 +9,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
@@ -45,13 +45,12 @@ func (j *Job) self() string { return timerTemplate + "@" + j.Unit.Name }
 // Run serves the start that is queued, and those that become due meanwhile. It waits for the lock through outages.
 // Without a queued start, as at a boot, it repeats a run that was interrupted.
 func (j *Job) Run(ctx context.Context) error {
-	j.Systemd = retryingSystemd{j.Systemd}
 	if err := os.WriteFile(j.path(servingFile), []byte(servingMark), 0o600); err != nil {
 		return err
 	}
 	for {
 		err := j.claimAndServe(ctx)
-		if j.isReady || !isUnanswered(err) || !retry.Sleep(ctx, outagePause) {
+		if j.isReady || !systemd.IsUnanswered(err) || !retry.Sleep(ctx, outagePause) {
 			return err
 		}
 		j.report("waiting for systemd: " + err.Error())
@@ -103,7 +102,7 @@ func (j *Job) serve(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case !hasStopped(&s):
+	case !s.HasStopped():
 		j.report(j.Unit.Name + " runs already, without the lock")
 		return nil
 	case !s.HasJob && !j.isPulledInByTimer(ctx, &s):
@@ -129,7 +128,7 @@ func (j *Job) ready() {
 }
 
 // catchUp runs the job if no timer will fire for a run that it needs. It also serves a timer that fires meanwhile.
-func (j *Job) catchUp(ctx context.Context, s *bus.Component) error {
+func (j *Job) catchUp(ctx context.Context, s *systemd.Unit) error {
 	before := j.timers
 	if before.times == nil {
 		j.report("no timer of " + j.Unit.Name + " is active")
@@ -158,7 +157,7 @@ func (j *Job) catchUp(ctx context.Context, s *bus.Component) error {
 
 // serveStarts serves one start, and then the due times that pass before this process ends: systemd merges the timer's starts
 // with one that waits or runs. So this process is its own later start, and does not give up in an outage.
-func (j *Job) serveStarts(ctx context.Context, s *bus.Component) error {
+func (j *Job) serveStarts(ctx context.Context, s *systemd.Unit) error {
 	for j.isByHand || j.timers.times != nil {
 		start := j.timers.startAt(time.Now())
 		j.isExtra = j.isByHand
@@ -183,7 +182,7 @@ func (j *Job) serveStarts(ctx context.Context, s *bus.Component) error {
 }
 
 // waitWhileGoingDown also returns for a new start. It leaves no start queued, because systemd would merge that of a hook with it.
-func (j *Job) waitWhileGoingDown(ctx context.Context, s *bus.Component) error {
+func (j *Job) waitWhileGoingDown(ctx context.Context, s *systemd.Unit) error {
 	j.ready()
 	if err := j.skipServedStart(ctx); err != nil {
 		return err
@@ -210,7 +209,7 @@ func (j *Job) isDueAgain() bool {
 
 // serveStart waits for the lock, and runs the service if it should. The end of the session releases the lock.
 func (j *Job) serveStart(
-	ctx context.Context, client *clientv3.Client, session *recipes.Session, s *bus.Component, start recipes.JobStart,
+	ctx context.Context, client *clientv3.Client, session *recipes.Session, s *systemd.Unit, start recipes.JobStart,
 ) error {
 	hold, err := j.lock(ctx, session, start)
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godbus/dbus/v5"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -79,17 +79,18 @@ func TestStartByHandTakesOnlyAnOpenDueTime(t *testing.T) {
 func TestWhoHasStartedTheJob(t *testing.T) {
 	const skipped, byHand = "00:00 succeeded", "manual succeeded, 00:00 succeeded"
 	for name, c := range map[string]struct {
-		trigger, timerState string
-		hasNoDetails        bool
-		want                string
+		trigger      string
+		timerState   systemd.Activity
+		hasNoDetails bool
+		want         string
 	}{
-		"the timer":                  {"app.timer", "running", false, skipped},
-		"a timer that was restarted": {"app.timer", "waiting", false, skipped},
-		"a person":                   {"", "waiting", false, byHand},
-		"a person, after a skip":     {"", "running", false, byHand},
-		"a path unit":                {"app.path", "waiting", false, byHand},
-		"the timer of systemd 247":   {"", "running", true, skipped},
-		"a person with systemd 247":  {"", "waiting", true, byHand},
+		"the timer":                  {"app.timer", systemdtest.TimerFired, false, skipped},
+		"a timer that was restarted": {"app.timer", systemdtest.TimerWaiting, false, skipped},
+		"a person":                   {"", systemdtest.TimerWaiting, false, byHand},
+		"a person, after a skip":     {"", systemdtest.TimerFired, false, byHand},
+		"a path unit":                {"app.path", systemdtest.TimerWaiting, false, byHand},
+		"the timer of systemd 247":   {"", systemdtest.TimerFired, true, skipped},
+		"a person with systemd 247":  {"", systemdtest.TimerWaiting, true, byHand},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, func(f *fleet) {
@@ -124,7 +125,7 @@ func TestStartThatIsMergedWithTheTimersIsTheTimers(t *testing.T) {
 func TestOnlyFactsInterruptARun(t *testing.T) {
 	const failed, interrupted = "00:00 failed", "00:00 interrupted"
 	nothing := func(*host) {}
-	shutDown := func(h *host) { h.state = "stopping" }
+	shutDown := func(h *host) { h.state = systemdtest.ShuttingDown }
 	stop := func(h *host) { h.targetStopped = h.service.Starts + 2 }
 	for name, c := range map[string]struct {
 		signal syscall.Signal
@@ -149,7 +150,7 @@ func TestOnlyFactsInterruptARun(t *testing.T) {
 				time.AfterFunc(time.Minute, func() {
 					h.with(func() {
 						h.killService()
-						h.service.Signal, h.service.Result, h.service.MainExited = c.signal, c.result, h.service.Starts+1
+						h.service.Signal, h.service.Result, h.service.MainExited = c.signal, systemd.NewResult(c.result), h.service.Starts+1
 						if c.delay == 0 {
 							c.fact(h)
 						}
@@ -177,8 +178,8 @@ func TestLeftoversAreKilledOnlyAfterAnInterruption(t *testing.T) {
 				h := f.newHost()
 				time.AfterFunc(time.Minute, func() {
 					h.with(func() {
-						h.set("inactive", 0, true)
-						h.service.Result, h.state = c.result, c.state
+						h.set(systemdtest.Inactive, 0, true)
+						h.service.Result, h.state = systemd.NewResult(c.result), systemd.NewSystemState(c.state)
 					})
 				})
 				h.fire(false)
@@ -192,16 +193,16 @@ func TestLeftoversAreKilledOnlyAfterAnInterruption(t *testing.T) {
 
 func TestUnsupportedJobStillRunsAndIsReported(t *testing.T) {
 	other := []string{"db.service"}
-	for name, relate := range map[string]func(*bus.Component){
-		"Conflicts":    func(s *bus.Component) { s.Conflicts = append(s.Conflicts, other...) },
-		"ConflictedBy": func(s *bus.Component) { s.ConflictedBy = other },
-		"WantedBy":     func(s *bus.Component) { s.WantedBy = []string{"multi-user.target"} },
-		"RequiredBy":   func(s *bus.Component) { s.RequiredBy = []string{"app.timer"} },
-		"BoundBy":      func(s *bus.Component) { s.BoundBy = other },
-		"UpheldBy":     func(s *bus.Component) { s.UpheldBy = other },
-		"OnFailureOf":  func(s *bus.Component) { s.OnFailureOf = other },
-		"OnSuccessOf":  func(s *bus.Component) { s.OnSuccessOf = other },
-		"TriggeredBy":  func(s *bus.Component) { s.Triggers = append(s.Triggers, "app.path") },
+	for name, relate := range map[string]func(*systemd.Unit){
+		"Conflicts":    func(s *systemd.Unit) { s.Conflicts = append(s.Conflicts, other...) },
+		"ConflictedBy": func(s *systemd.Unit) { s.ConflictedBy = other },
+		"WantedBy":     func(s *systemd.Unit) { s.WantedBy = []string{"multi-user.target"} },
+		"RequiredBy":   func(s *systemd.Unit) { s.RequiredBy = []string{"app.timer"} },
+		"BoundBy":      func(s *systemd.Unit) { s.BoundBy = other },
+		"UpheldBy":     func(s *systemd.Unit) { s.UpheldBy = other },
+		"OnFailureOf":  func(s *systemd.Unit) { s.OnFailureOf = other },
+		"OnSuccessOf":  func(s *systemd.Unit) { s.OnSuccessOf = other },
+		"TriggeredBy":  func(s *systemd.Unit) { s.Triggers = append(s.Triggers, "app.path") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, func(f *fleet) {
@@ -431,38 +432,5 @@ func TestEnablingFailsWithoutAccess(t *testing.T) {
 		if h.wake() == nil {
 			f.Error("the unit does not fail")
 		}
-	})
-}
-
-// reexecuting is a systemd that is off the bus for two of three seconds.
-type reexecuting struct{ Systemd }
-
-func (reexecuting) call() error {
-	time.Sleep(300 * time.Millisecond)
-	if time.Now().Unix()%3 != 2 {
-		return dbus.Error{Name: bus.NoReply}
-	}
-	return nil
-}
-
-func (s reexecuting) Component(ctx context.Context, name string) (bus.Component, error) {
-	if isGuard(name) {
-		return s.Systemd.Component(ctx, name)
-	}
-	if err := s.call(); err != nil {
-		return bus.Component{}, err
-	}
-	return s.Systemd.Component(ctx, name)
-}
-
-func (s reexecuting) State(context.Context) (string, error) { return "running", s.call() }
-
-func TestReexecFailsNoRun(t *testing.T) {
-	inFleet(t, func(f *fleet) {
-		h := f.newHost()
-		h.runTime = time.Second
-		h.holder.Systemd = reexecuting{h.fakeSystemd}
-		h.fire(false)
-		f.wantRuns("00:00 succeeded")
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -14,7 +14,7 @@ import (
 type attempts struct {
 	job  *Job
 	term *term
-	last *bus.Component // the service at the last look
+	last *systemd.Unit // the service at the last look
 
 	// The following were so when the latest attempt was admitted.
 	invocation    string // of the service; it changes when that attempt begins
@@ -63,7 +63,7 @@ func (a *attempts) look() (ok bool) {
 
 	// systemctl reset-failed erases the result and the count of restarts, but the attempt has still failed.
 	now := *s.main
-	if a.last != nil && a.last.Invocation == now.Invocation && now.Result == "success" {
+	if a.last != nil && a.last.Invocation == now.Invocation && now.Result.IsSuccess() {
 		now.Result = a.last.Result
 	}
 	a.restarts = min(a.restarts, now.Restarts)
@@ -72,9 +72,9 @@ func (a *attempts) look() (ok bool) {
 }
 
 // followsSuccess reports whether the start that Restart= makes follows a success, and so belongs to no run.
-func followsSuccess(s *bus.Component) bool { return restartsAfterSuccess(s) && s.Result == "success" }
+func followsSuccess(s *systemd.Unit) bool { return restartsAfterSuccess(s) && s.Result.IsSuccess() }
 
-func restartsAfterSuccess(s *bus.Component) bool {
+func restartsAfterSuccess(s *systemd.Unit) bool {
 	return s.Restart == "always" || s.Restart == "on-success"
 }
 
@@ -82,19 +82,15 @@ func restartsAfterSuccess(s *bus.Component) bool {
 // service is not down after its run.
 func (a *attempts) isOver() bool {
 	s := a.last
-	awaitsRestart := s.Sub == "auto-restart" || s.Sub == restartQueued
-	return s.IsDown() || s.Sub == "exited" || (awaitsRestart && followsSuccess(s))
+	return s.IsDown() || s.HasExited() || (s.AwaitsRestart() && followsSuccess(s))
 }
 
-// restartQueued is the state of a service whose start by Restart= waits for other units. Before systemd 254, that is "dead".
-const restartQueued = "auto-restart-queued"
-
-func isBetweenAttempts(s *bus.Component) bool { return hasStopped(s) || s.Sub == restartQueued }
+func isBetweenAttempts(s *systemd.Unit) bool { return s.HasStopped() || s.IsRestartQueued() }
 
 // isHeldBack reports whether lock-wait@ runs, so that no start of the service can begin.
 func (a *attempts) isHeldBack() bool {
 	wait, err := a.job.readOf(a.term.safe, a.job.waitUnit())
-	return err == nil && wait.Active == "activating"
+	return err == nil && wait.IsActivating()
 }
 
 // decideOnStart handles a start that lock-wait@ holds back, and reports whether that start has ended the run.
@@ -111,7 +107,7 @@ func (a *attempts) decideOnStart(ctx context.Context) (hasEnded bool) {
 			_ = a.job.passStart(ctx)
 		}
 	case !isBetweenAttempts(s):
-	case s.Active != "failed" && (isAdmitted || isRetry): // a unit has failed only if Restart= has given up
+	case !s.HasFailed() && (isAdmitted || isRetry): // a unit has failed only if Restart= has given up
 		_ = a.admit(ctx)
 	default:
 		return true
@@ -136,7 +132,7 @@ func (a *attempts) admit(ctx context.Context) error {
 }
 
 // stoppedAt returns when somebody has last stopped or restarted the service, by the clock of its Starts, or 0.
-func (a *attempts) stoppedAt(target *bus.Component) uint64 {
+func (a *attempts) stoppedAt(target *systemd.Unit) uint64 {
 	isByRestartSetting := target.Deactivated == a.targetStopped || a.last.Restarts > a.restarts
 	if isByRestartSetting && !target.IsDown() {
 		return 0

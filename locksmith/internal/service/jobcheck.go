@@ -10,7 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
@@ -48,7 +48,7 @@ func (j *Job) checkAccess(ctx context.Context) error {
 }
 
 // warn reports what will probably not work as the operator expects.
-func (j *Job) warn(ctx context.Context, s *bus.Component, t timers) {
+func (j *Job) warn(ctx context.Context, s *systemd.Unit, t timers) {
 	if names := j.pulledInOneshots(ctx, s); len(names) > 0 {
 		j.report(fmt.Sprintf("Warning: %s pulls in %s, which each machine runs without the lock, even if it skips the job. "+
 			"To run such a step once, make it an ExecStartPre= or ExecStartPost= of %[1]s", j.Unit.Name, strings.Join(names, ", ")))
@@ -63,7 +63,7 @@ func (j *Job) warn(ctx context.Context, s *bus.Component, t timers) {
 
 // pulledInOneshots returns the services that run to their end with each start of s, also indirectly. They get no gate, because
 // others may need them. The search ends at units that stay active, such as a database or the targets of the boot.
-func (j *Job) pulledInOneshots(ctx context.Context, s *bus.Component) (names []string) {
+func (j *Job) pulledInOneshots(ctx context.Context, s *systemd.Unit) (names []string) {
 	seen := map[string]bool{s.ID: true, "sysinit.target": true, j.self(): true, j.waitUnit(): true}
 	for queue := slices.Concat(s.Wants, s.Requires); len(queue) > 0; queue = queue[1:] {
 		name := queue[0]

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // systemd makes the start of a job wait for lock-timer@ only until that unit is ready. Each later start, also one by Restart=,
@@ -25,12 +25,21 @@ const (
 func (u *Unit) waitUnit() string { return "lock-wait@" + u.Name }
 
 // hasWaitingStart reports whether lock-wait@ holds back a start of the service s.
-func (u *Unit) hasWaitingStart(ctx context.Context, s *bus.Component) bool {
-	if !s.HasJob || s.Active == "deactivating" || !u.has(servingFile) {
+func (u *Unit) hasWaitingStart(ctx context.Context, s *systemd.Unit) bool {
+	if !s.HasJob || s.IsDeactivating() || !u.has(servingFile) {
 		return false
 	}
 	wait, err := u.readOf(ctx, u.waitUnit())
 	return err == nil && wait.HasJob
+}
+
+// awaitUnit reads the state of a unit, however long systemd is away.
+func (j *Job) awaitUnit(ctx context.Context, name string) (u systemd.Unit, err error) {
+	poll(ctx, func() bool {
+		u, err = j.readOf(ctx, name)
+		return !systemd.IsUnanswered(err)
+	})
+	return u, err
 }
 
 // isStartedAgain reports whether somebody has queued a start since the run that has just ended.
@@ -65,10 +74,10 @@ func (j *Job) isStartByTimer(ctx context.Context, conclusion bool) (bool, error)
 		call, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		trigger, err = j.Systemd.Trigger(call, j.Unit.Name)
-		return !isUnanswered(err)
+		return !systemd.IsUnanswered(err)
 	})
 
-	if errors.Is(err, bus.ErrNoActivationDetails) {
+	if errors.Is(err, systemd.ErrNoActivationDetails) {
 		return conclusion, nil
 	}
 	return isTimer(trigger), err
@@ -105,7 +114,7 @@ const maxPullInTime = 5 * time.Second
 
 // isPulledInByTimer reports whether this process belongs to a start of s by the timer. systemd may have dropped that start already,
 // because a required unit has failed.
-func (j *Job) isPulledInByTimer(ctx context.Context, s *bus.Component) bool {
+func (j *Job) isPulledInByTimer(ctx context.Context, s *systemd.Unit) bool {
 	self, err := j.awaitUnit(ctx, j.self())
 	return err == nil && j.timers.fired > s.Starts && self.Starts < j.timers.fired+uint64(maxPullInTime.Microseconds())
 }

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
@@ -18,10 +18,10 @@ import (
 var errNotRun = errors.New("this run does not count")
 
 // unitFailedError is the result of a service that has failed.
-type unitFailedError struct{ *bus.Component }
+type unitFailedError struct{ *systemd.Unit }
 
 func (e unitFailedError) Error() string {
-	if e.Result == "success" {
+	if e.Result.IsSuccess() {
 		return fmt.Sprintf("%s has died of a signal (%v), although nobody has stopped it", e.ID, e.Signal)
 	}
 	return fmt.Sprintf("%s is %s", e.ID, e.Unit)
@@ -183,7 +183,7 @@ func (j *Job) beginRunTerm(ctx context.Context, hold *recipes.Hold, variables []
 
 // startOnce starts the service, which has the permit. If a start is queued, a second one would run the units that the service
 // pulls in again.
-func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
+func (j *Job) startOnce(ctx context.Context, before *systemd.Unit) error {
 	if !j.isReady {
 		j.ready()
 		return nil
@@ -200,11 +200,11 @@ func (j *Job) startOnce(ctx context.Context, before *bus.Component) error {
 const signalWait = time.Second
 
 // outcome is that of runUnit for a service that is down again. held ends when the lock is in danger, or this process must stop.
-func (j *Job) outcome(held context.Context, before *bus.Component, run *attempts) (result, interrupted error) {
+func (j *Job) outcome(held context.Context, before *systemd.Unit, run *attempts) (result, interrupted error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(held), reloadTimeout)
 	defer cancel()
 	s := run.last
-	if s.Starts == before.Starts || s.Result == "exec-condition" {
+	if s.Starts == before.Starts || s.Result.IsSkipped() {
 		return nil, j.errUnstarted(ctx)
 	}
 
@@ -219,7 +219,7 @@ func (j *Job) outcome(held context.Context, before *bus.Component, run *attempts
 	switch {
 	case interrupted != nil:
 		return nil, interrupted
-	case s.Result != "success", diedOfStopSignal(s): // for most types of services, systemd calls that a success
+	case !s.Result.IsSuccess(), diedOfStopSignal(s): // for most types of services, systemd calls that a success
 		return unitFailedError{s}, nil
 	}
 	return nil, nil
@@ -227,9 +227,9 @@ func (j *Job) outcome(held context.Context, before *bus.Component, run *attempts
 
 // diedOfStopSignal reports whether one of the signals that stop a program has ended the main process. That does not prove a stop:
 // a script may have sent it to itself. The signal of a timeout has a known cause, and does not count.
-func diedOfStopSignal(s *bus.Component) bool {
+func diedOfStopSignal(s *systemd.Unit) bool {
 	signals := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
-	return slices.Contains(signals, s.Signal) && s.Result != "timeout"
+	return slices.Contains(signals, s.Signal) && !s.Result.IsTimeout()
 }
 
 // interruption returns the stop or the shutdown that has cut a run short, or nil.
@@ -245,7 +245,7 @@ func (j *Job) interruption(ctx context.Context, run *attempts) error {
 	}
 
 	wasWatched := err == nil && (target.IsActive() || target.Deactivated > s.Starts)
-	isComplete := wasWatched && s.MainExited > s.Starts && s.Result == "success" && !diedOfStopSignal(s)
+	isComplete := wasWatched && s.MainExited > s.Starts && s.Result.IsSuccess() && !diedOfStopSignal(s)
 	if !isComplete && j.isShuttingDown(ctx) {
 		return fmt.Errorf("%w: %v", errNotRun, errShutdown)
 	}
@@ -253,14 +253,14 @@ func (j *Job) interruption(ctx context.Context, run *attempts) error {
 }
 
 // wasAtWork reports whether a service had commands of its start left at a time after s.Starts.
-func wasAtWork(s *bus.Component, at uint64) bool {
+func wasAtWork(s *systemd.Unit, at uint64) bool {
 	if s.MainExited < s.Starts || at < s.MainExited {
 		return true
 	}
 	if slices.ContainsFunc(s.Conflicts, isService) { // the job stops itself when its last step starts that service again
 		return false
 	}
-	return slices.ContainsFunc(s.ExecStartPost, func(step bus.Command) bool { return at < step.ExitedMonotonic })
+	return slices.ContainsFunc(s.ExecStartPost, func(step systemd.Command) bool { return at < step.ExitedMonotonic })
 }
 
 // runTarget returns the unit that stops when somebody stops the service.

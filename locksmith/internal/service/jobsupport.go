@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -19,7 +19,7 @@ import (
 // starts: systemd stops a conflicting service before the gate, and a gate that stayed shut would leave it stopped on all machines.
 
 // whyUnsupported returns the relations to other units with which a job does not run once in the fleet, or "".
-func whyUnsupported(s *bus.Component) string {
+func whyUnsupported(s *systemd.Unit) string {
 	var reasons []string
 	conflicting := slices.DeleteFunc(slices.Concat(s.Conflicts, s.ConflictedBy), isTarget)
 	if len(conflicting) > 0 {
@@ -39,7 +39,7 @@ func listUnits(names []string) string {
 }
 
 // checkSupport warns of a job that is not supported. It fails instead if neither the job nor its timer has pulled in this process.
-func (j *Job) checkSupport(ctx context.Context, s *bus.Component) error {
+func (j *Job) checkSupport(ctx context.Context, s *systemd.Unit) error {
 	why := whyUnsupported(s)
 	j.isUnsupported = why != ""
 	if !j.isUnsupported {
@@ -75,7 +75,7 @@ const gateDropIn = "50-" + timerTemplate + ".conf"
 // hasStartedWithTimer reports whether the start of the job's timer has pulled in this process. systemd does not record that, so it
 // follows from the order of events: the timer wanted this unit when it started, and this unit has not run since.
 // If systemd does not tell, the result is true.
-func (j *Job) hasStartedWithTimer(ctx context.Context, s *bus.Component) bool {
+func (j *Job) hasStartedWithTimer(ctx context.Context, s *systemd.Unit) bool {
 	self, err := j.awaitUnit(ctx, j.self())
 	if err != nil {
 		return true
@@ -87,7 +87,7 @@ func (j *Job) hasStartedWithTimer(ctx context.Context, s *bus.Component) bool {
 	// A boot may set the clock and reload systemd, and it lasts at least until this unit has started.
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if state, err := j.Systemd.State(ctx); err != nil || state == "initializing" || state == "starting" {
+	if state, err := j.Systemd.SystemState(ctx); err != nil || state.IsBooting() {
 		return true
 	}
 
@@ -98,7 +98,7 @@ func (j *Job) hasStartedWithTimer(ctx context.Context, s *bus.Component) bool {
 }
 
 // lastReload returns when the generator has written the gate of a job, or the zero time.
-func lastReload(s *bus.Component) time.Time {
+func lastReload(s *systemd.Unit) time.Time {
 	for _, path := range s.DropIns {
 		if info, err := os.Stat(path); err == nil && filepath.Base(path) == gateDropIn {
 			return info.ModTime()

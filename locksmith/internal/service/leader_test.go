@@ -15,8 +15,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -51,8 +52,9 @@ func (f *fleet) newHost() *host {
 	h := &host{fakeSystemd: &fakeSystemd{t: f.T, running: &f.running}, Line: f.server.NewLine()}
 	h.unit = &Unit{Name: "app.service", Dir: standby.Dir(f.TempDir() + "/lock-leader"), Systemd: h.fakeSystemd}
 	must.Succeed(os.MkdirAll(h.unit.path(""), 0o700))
-	h.service.Service = bus.Service{
-		Unit: bus.Unit{ID: h.unit.Name, Load: "loaded", Active: "inactive"}, Needs: []string{h.unit.path(permitFile)}, Triggers: []string{"app.timer"},
+	h.service = systemd.Unit{
+		ID: h.unit.Name, Load: systemdtest.Loaded, Activity: systemdtest.Inactive,
+		Needs: []string{h.unit.path(permitFile)}, Triggers: []string{"app.timer"},
 	}
 	h.holder = Holder{
 		Unit: *h.unit, Name: "app", TTL: ttl, Explain: error.Error, Ready: func() {},
@@ -189,29 +191,30 @@ func TestBrokenReleaseDoesNotCircle(t *testing.T) {
 }
 
 func TestMonitor(t *testing.T) {
-	active := func(invocation string, restarts uint32) bus.Service {
-		return bus.Service{Unit: bus.Unit{Active: "active", Invocation: invocation}, Restarts: restarts}
+	active := func(invocation string, restarts uint32) systemd.Unit {
+		return systemd.Unit{Activity: systemdtest.Running, Invocation: invocation, Restarts: restarts}
 	}
-	inState := func(state string) bus.Service {
-		return bus.Service{Unit: bus.Unit{Active: state, Invocation: "a"}, HasJob: true}
+	withJob := func(activity systemd.Activity) systemd.Unit {
+		return systemd.Unit{Activity: activity, Invocation: "a", HasJob: true}
 	}
+	starting, stopping, queued := withJob(systemdtest.Starting), withJob(systemdtest.Stopping), withJob(systemdtest.Inactive)
 	for name, c := range map[string]struct {
 		check  string
 		every  time.Duration
-		states []bus.Service
+		states []systemd.Unit
 		want   string // in the failure at the last state
 	}{
-		"a restart by hand":      {"true", time.Hour, []bus.Service{active("a", 0), inState("deactivating"), inState("activating"), active("b", 0)}, ""},
-		"rare crashes":           {"true", time.Minute, []bus.Service{active("a", 2), active("a", 2), active("b", 3), active("c", 4)}, ""},
-		"a crash loop":           {"true", time.Second, []bus.Service{active("a", 1), active("b", 2), active("c", 3)}, "3 times"},
-		"a long start":           {"false", time.Hour, []bus.Service{inState("activating"), inState("activating"), active("a", 0)}, ""},
-		"a start that waits":     {"true", time.Minute, []bus.Service{inState("inactive"), inState("inactive")}, "other units"},
-		"a check that never has": {"false", 30 * time.Second, []bus.Service{active("a", 0), active("a", 0), active("a", 0)}, "not passed within"},
+		"a restart by hand":      {"true", time.Hour, []systemd.Unit{active("a", 0), stopping, starting, active("b", 0)}, ""},
+		"rare crashes":           {"true", time.Minute, []systemd.Unit{active("a", 2), active("a", 2), active("b", 3), active("c", 4)}, ""},
+		"a crash loop":           {"true", time.Second, []systemd.Unit{active("a", 1), active("b", 2), active("c", 3)}, "3 times"},
+		"a long start":           {"false", time.Hour, []systemd.Unit{starting, starting, active("a", 0)}, ""},
+		"a start that waits":     {"true", time.Minute, []systemd.Unit{queued, queued}, "other units"},
+		"a check that never has": {"false", 30 * time.Second, []systemd.Unit{active("a", 0), active("a", 0), active("a", 0)}, "not passed within"},
 	} {
 		m, now := &monitor{unit: "app.service", check: []string{c.check}, deadline: time.Minute}, time.Now()
 		m.waitsSince = now
 		for i, s := range c.states {
-			err := m.judge(t.Context(), &set{main: &bus.Component{Service: s}}, false, now.Add(time.Duration(i)*c.every))
+			err := m.judge(t.Context(), &set{main: &s}, false, now.Add(time.Duration(i)*c.every))
 			if wantsFailure := i == len(c.states)-1 && c.want != ""; wantsFailure != (err != nil) || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s, at state %d: %v", name, i, err)
 			}
@@ -373,9 +376,9 @@ func TestBootRepeatsAnInterruptedRun(t *testing.T) {
 		h.runTime = time.Minute
 		boot := func() { must.Succeed((&Job{Holder: h.holder, Zone: time.UTC}).Run(f.Context())) }
 		boot()
-		time.AfterFunc(time.Second, func() { h.with(func() { h.state = "stopping"; h.killService() }) })
+		time.AfterFunc(time.Second, func() { h.with(func() { h.state = systemdtest.ShuttingDown; h.killService() }) })
 		h.fire(false)
-		h.state = "running"
+		h.state = systemd.SystemState{}
 		for range 2 {
 			if boot(); h.starts() != 2 {
 				t.Fatalf("%d starts, want the interrupted one and its repetition: %q", h.starts(), h.reports)
@@ -451,8 +454,8 @@ func TestDueTimeDuringARunIsServed(t *testing.T) {
 func TestEndByRuntimeMaxIsNoCrash(t *testing.T) {
 	for lifeSeconds, isCrash := range map[uint32]bool{20: false, 5: true} {
 		m := &monitor{unit: "app.service", deadline: time.Minute}
-		main := &bus.Component{RuntimeMax: 20 * time.Second}
-		main.Active = "active"
+		main := &systemd.Unit{RuntimeMax: 20 * time.Second}
+		main.Activity = systemdtest.Running
 		var err error
 		for second := uint32(0); second < 200 && err == nil; second++ {
 			main.Restarts = second / lifeSeconds

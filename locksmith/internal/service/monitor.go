@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
-	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -56,18 +55,18 @@ type monitor struct {
 // judge returns a [failure] if the machine must hand over. hasSucceeded says that the last run of the service has ended well.
 func (m *monitor) judge(ctx context.Context, s *set, hasSucceeded bool, now time.Time) error {
 	main := s.main
-	state := unitstate.Of(main)
-	isPausing := state == unitstate.Pausing
-	hasEnded := state == unitstate.Idle || state == unitstate.Stopped
+	state := main.State()
+	isPausing := state == systemd.Pausing
+	hasEnded := state == systemd.Idle || state == systemd.Stopped
 	isIdle := hasEnded && hasSucceeded && (isTask(main) || isListening(s))
-	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.Sub == "start")
+	works := main.IsActive() || isPausing || isIdle || (isTask(main) && main.RunsExecStart())
 	m.observe(s, works, hasSucceeded, now)
 	defer m.updateStability(now) // after the check
 	switch part := failedVitalPart(s); {
-	case state == unitstate.Failed:
-		return failure{fmt.Errorf("%s is %s", m.unit, main.Unit)}
+	case state == systemd.Failed:
+		return failure{fmt.Errorf("%s is %s", m.unit, main)}
 	case part != nil:
-		return failure{fmt.Errorf("%s is %s", part.ID, part.Unit)}
+		return failure{fmt.Errorf("%s is %s", part.ID, part)}
 	case hasEnded && !isIdle:
 		return failure{fmt.Errorf("%s has ended, was stopped by hand, or did not start. To keep it stopped, run on the standbys "+
 			"and then on the leader: systemctl mask --now %s@%s", m.unit, leaderTemplate, strings.TrimSuffix(m.unit, ".service"))}
@@ -104,8 +103,8 @@ func (m *monitor) observe(s *set, works, hasSucceeded bool, now time.Time) {
 		}
 		m.crashedAt = now
 	}
-	isChanging := func(c *bus.Component) bool { return c.Active == "activating" || c.Active == "deactivating" }
-	if main.Active != "inactive" || !main.HasJob || slices.ContainsFunc(s.parts, isChanging) { // systemd limits those itself
+	isChanging := func(c *systemd.Unit) bool { return c.IsActivating() || c.IsDeactivating() }
+	if !main.IsInactive() || !main.HasJob || slices.ContainsFunc(s.parts, isChanging) { // systemd limits those itself
 		m.waitsSince = now
 	}
 	m.invocation = main.Invocation
@@ -126,7 +125,7 @@ func (m *monitor) updateStability(now time.Time) {
 }
 
 // stableTimeOf is shorter than stableTime for a service that RuntimeMaxSec= ends before then, which systemd counts as a failure.
-func stableTimeOf(c *bus.Component) time.Duration {
+func stableTimeOf(c *systemd.Unit) time.Duration {
 	if c.RuntimeMax == 0 {
 		return stableTime
 	}
@@ -134,17 +133,17 @@ func stableTimeOf(c *bus.Component) time.Duration {
 }
 
 // isTask reports whether a service is meant to end, and is never active.
-func isTask(c *bus.Component) bool { return c.OneShot && !c.RemainsAfterExit }
+func isTask(c *systemd.Unit) bool { return c.OneShot && !c.RemainsAfterExit }
 
 // isListening reports whether a connection would start the service.
 func isListening(s *set) bool {
-	return slices.ContainsFunc(s.parts, func(c *bus.Component) bool { return c.IsActive() && slices.Contains(s.main.Triggers, c.ID) })
+	return slices.ContainsFunc(s.parts, func(c *systemd.Unit) bool { return c.IsActive() && slices.Contains(s.main.Triggers, c.ID) })
 }
 
-func hasFailed(c *bus.Component) bool { return unitstate.Of(c) == unitstate.Failed }
+func hasFailed(c *systemd.Unit) bool { return c.State() == systemd.Failed }
 
 // failedVitalPart returns a failed part without which the service does not work, or nil.
-func failedVitalPart(s *set) *bus.Component {
+func failedVitalPart(s *set) *systemd.Unit {
 	for _, part := range s.parts {
 		if hasFailed(part) && (slices.Contains(part.RequiredBy, s.main.ID) || wasLastDaemon(s, part)) {
 			return part
@@ -155,7 +154,7 @@ func failedVitalPart(s *set) *bus.Component {
 
 // stoppedVitalPart is failedVitalPart for a part that is only inactive. That is no reason to hand over: an operator may work on
 // it, or run it without systemd. A part that is no instance and has exited by itself may just be done.
-func stoppedVitalPart(s *set) *bus.Component {
+func stoppedVitalPart(s *set) *systemd.Unit {
 	for _, part := range s.parts {
 		if wasLastDaemon(s, part) && (strings.Contains(part.ID, "@") || part.Signal != 0) {
 			return part
@@ -166,10 +165,10 @@ func stoppedVitalPart(s *set) *bus.Component {
 
 // wasLastDaemon reports whether the service only stands for its daemons, of which part is one, and all are down. For an instance,
 // only those of its template count.
-func wasLastDaemon(s *set, part *bus.Component) bool {
-	isDaemon := func(c *bus.Component) bool { return isService(c.ID) && !c.OneShot }
+func wasLastDaemon(s *set, part *systemd.Unit) bool {
+	isDaemon := func(c *systemd.Unit) bool { return isService(c.ID) && !c.OneShot }
 	template := part.ID[:strings.Index(part.ID, "@")+1] // "" for a unit that is no instance
-	return unitstate.Of(s.main) == unitstate.Exited && isDaemon(part) && !slices.ContainsFunc(s.parts, func(c *bus.Component) bool {
+	return s.main.State() == systemd.Exited && isDaemon(part) && !slices.ContainsFunc(s.parts, func(c *systemd.Unit) bool {
 		return isDaemon(c) && !c.IsDown() && strings.HasPrefix(c.ID, template)
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // sharedDropIn is how the generator marks a part that another service uses too.
@@ -15,39 +15,37 @@ const sharedDropIn = "50-lock-leader-shared.conf"
 
 // set is the state of a service and of all that belongs to it.
 type set struct {
-	main *bus.Component
+	main *systemd.Unit
 	// parts are its sockets, and the units that are PartOf= it, also indirectly.
-	parts []*bus.Component
+	parts []*systemd.Unit
 	// shared are parts that another service uses too. systemd stops them with the service; the holder leaves them alone.
-	shared []*bus.Component
+	shared []*systemd.Unit
 }
 
 // owned returns the units that may run only on the leader.
-func (s *set) owned() []*bus.Component { return append([]*bus.Component{s.main}, s.parts...) }
+func (s *set) owned() []*systemd.Unit { return append([]*systemd.Unit{s.main}, s.parts...) }
 
 func (s *set) isDown() bool {
-	return !slices.ContainsFunc(s.owned(), func(c *bus.Component) bool { return !c.IsDown() })
+	return !slices.ContainsFunc(s.owned(), func(c *systemd.Unit) bool { return !c.IsDown() })
 }
 
 // hasStopped is isDown, but ignores jobs that are queued. Without the permit, those start nothing.
 func (s *set) hasStopped() bool {
-	return !slices.ContainsFunc(s.owned(), func(c *bus.Component) bool { return !hasStopped(c) })
+	return !slices.ContainsFunc(s.owned(), func(c *systemd.Unit) bool { return !c.HasStopped() })
 }
-
-func hasStopped(c *bus.Component) bool { return c.Active == "inactive" || c.Active == "failed" }
 
 // isBusy reports whether systemd starts or stops a unit of the set, or is about to.
 func (s *set) isBusy() bool {
-	return slices.ContainsFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool {
-		return c.HasJob || c.Active == "deactivating"
+	return slices.ContainsFunc(append(s.owned(), s.shared...), func(c *systemd.Unit) bool {
+		return c.HasJob || c.IsDeactivating()
 	})
 }
 
 // nextToStop returns the units whose stop is queued, and waits for no other unit of the set.
-func (s *set) nextToStop() []*bus.Component {
-	queued := slices.DeleteFunc(append(s.owned(), s.shared...), func(c *bus.Component) bool { return !c.HasJob })
-	return slices.DeleteFunc(slices.Clone(queued), func(c *bus.Component) bool {
-		return slices.ContainsFunc(queued, func(later *bus.Component) bool { return slices.Contains(c.Before, later.ID) })
+func (s *set) nextToStop() []*systemd.Unit {
+	queued := slices.DeleteFunc(append(s.owned(), s.shared...), func(c *systemd.Unit) bool { return !c.HasJob })
+	return slices.DeleteFunc(slices.Clone(queued), func(c *systemd.Unit) bool {
+		return slices.ContainsFunc(queued, func(later *systemd.Unit) bool { return slices.Contains(c.Before, later.ID) })
 	})
 }
 
@@ -64,7 +62,7 @@ func (u *Unit) readSet(ctx context.Context) (*set, error) {
 	if err != nil {
 		return nil, fmt.Errorf("status of %s: %w", u.Name, err)
 	}
-	if hasStopped(&main) && main.Restarts == 0 && !u.has(permitFile) && u.hasWaitingStart(ctx, &main) {
+	if main.HasStopped() && main.Restarts == 0 && !u.has(permitFile) && u.hasWaitingStart(ctx, &main) {
 		main.HasJob = false // that start belongs to the next run, so the end of this one neither cancels it nor waits for it
 	}
 	s := &set{main: &main}
@@ -90,14 +88,14 @@ func (u *Unit) readSet(ctx context.Context) (*set, error) {
 		s.parts = append(s.parts, &part)
 		queue = append(queue, part.ConsistsOf...)
 	}
-	byName := func(a, b *bus.Component) int { return strings.Compare(a.ID, b.ID) }
+	byName := func(a, b *systemd.Unit) int { return strings.Compare(a.ID, b.ID) }
 	slices.SortFunc(s.parts, byName)
 	slices.SortFunc(s.shared, byName)
 	return s, nil
 }
 
 // isShared follows the generator. Of a part that the generator has missed, only the loaded units tell. siblings are other parts.
-func (u *Unit) isShared(part *bus.Component, siblings []string) bool {
+func (u *Unit) isShared(part *systemd.Unit, siblings []string) bool {
 	if u.isGated(part) || len(part.PartOf) == 0 {
 		return false
 	}
@@ -112,13 +110,13 @@ func isService(name string) bool { return strings.HasSuffix(name, ".service") }
 func isMount(name string) bool   { return strings.HasSuffix(name, ".mount") }
 func isTarget(name string) bool  { return strings.HasSuffix(name, ".target") }
 
-func startsAtBoot(c *bus.Component) bool {
+func startsAtBoot(c *systemd.Unit) bool {
 	return slices.ContainsFunc(slices.Concat(c.WantedBy, c.RequiredBy), isTarget)
 }
 
 // starts reports whether a new leader starts a part: the part is enabled, or another unit of the set pulls it in.
-func (s *set) starts(part *bus.Component) bool {
-	return startsAtBoot(part) || slices.ContainsFunc(s.owned(), func(c *bus.Component) bool {
+func (s *set) starts(part *systemd.Unit) bool {
+	return startsAtBoot(part) || slices.ContainsFunc(s.owned(), func(c *systemd.Unit) bool {
 		return slices.Contains(dependencies(c), part.ID)
 	})
 }
@@ -134,7 +132,7 @@ func (u *Unit) start(ctx context.Context, also ...string) error {
 	for _, part := range s.parts {
 		wantedBy := slices.Concat(part.WantedBy, part.RequiredBy)
 		switch {
-		case part.Load != "loaded", part.RefusesStart, slices.Contains(wantedBy, u.Name):
+		case !part.Load.IsLoaded(), part.RefusesStart, slices.Contains(wantedBy, u.Name):
 		case !startsAtBoot(part):
 		case slices.Contains(part.Before, u.Name):
 			before = append(before, part.ID)

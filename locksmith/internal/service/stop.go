@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // deadlockTime is how long only holders must have jobs that run, until a stop counts as waiting for them.
@@ -71,7 +71,7 @@ func (u *Unit) stopOnce(ctx context.Context, cleanUp func(context.Context, *set)
 		case !u.waitsForHolders(ctx):
 			progressed = time.Now()
 			if u.isShuttingDown(ctx) { // a mount would wait for all services, although umount itself refuses while one uses it
-				u.stopUnordered(ctx, slices.DeleteFunc(s.nextToStop(), func(c *bus.Component) bool { return !isMount(c.ID) || !u.isGated(c) }))
+				u.stopUnordered(ctx, slices.DeleteFunc(s.nextToStop(), func(c *systemd.Unit) bool { return !isMount(c.ID) || !u.isGated(c) }))
 			}
 		case time.Since(progressed) >= deadlockTime:
 			u.stopUnordered(ctx, s.nextToStop())
@@ -104,8 +104,8 @@ func (u *Unit) waitsForHolders(ctx context.Context) bool {
 	})
 }
 
-func errNotStopped(c *bus.Component) error {
-	return fmt.Errorf("%s is still %s (%s)", c.ID, c.Active, c.Sub)
+func errNotStopped(c *systemd.Unit) error {
+	return fmt.Errorf("%s is still %s", c.ID, c.Activity)
 }
 
 // killLeftovers kills the processes of the units that are down, and reports whether there were none.
@@ -127,8 +127,8 @@ func (u *Unit) killLeftovers(ctx context.Context, s *set) (isEmpty bool) {
 
 // hasFailedStopCommand reports whether a unit may have left behind what it has set up. How a daemon ends does not matter, and a
 // timeout of an init script's unit is that of its daemon.
-func hasFailedStopCommand(c *bus.Component) bool {
-	return c.Active == "failed" && c.WasActive && c.IsStateOnly && (c.OneShot || c.Result != "timeout")
+func hasFailedStopCommand(c *systemd.Unit) bool {
+	return c.HasFailed() && c.WasActive && c.IsStateOnly && (c.OneShot || !c.Result.IsTimeout())
 }
 
 // recordFailedCommands moves the failures of stop commands from systemd, which forgets them at the next start, into the record.
@@ -189,7 +189,7 @@ func (u *Unit) recordUnmanaged(ctx context.Context, s *set) (err error) {
 
 // unmanagedProcess returns the living process in the PID file of a unit that is down, or 0. It keeps a copy of that file, which
 // systemd removes after the next start that fails.
-func (u *Unit) unmanagedProcess(ctx context.Context, c *bus.Component) uint32 {
+func (u *Unit) unmanagedProcess(ctx context.Context, c *systemd.Unit) uint32 {
 	if !strings.HasPrefix(c.PIDFile, "/run/") { // another file may be of an earlier boot
 		return 0
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 // withBusyMount returns a leader whose mount cannot stop, and its standby.
@@ -82,7 +83,7 @@ func TestStoppedHolderWaitsForItsMountUntilAShutdown(t *testing.T) {
 		if second.starts() != 0 {
 			f.Error("the standby has started beside the mount")
 		}
-		first.with(func() { first.state = "stopping" })
+		first.with(func() { first.state = systemdtest.ShuttingDown })
 		stopping.Wait()
 		time.Sleep(ttl / 2)
 		if second.starts() != 0 {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
 )
@@ -90,10 +90,10 @@ func (v *surveyor) audit(ctx context.Context, s *set) {
 	}
 }
 
-func describeFailed(units []*bus.Component) (failed []string) {
+func describeFailed(units []*systemd.Unit) (failed []string) {
 	for _, c := range units {
 		if hasFailed(c) {
-			failed = append(failed, fmt.Sprintf("%s is %s", c.ID, c.Unit))
+			failed = append(failed, fmt.Sprintf("%s is %s", c.ID, c))
 		}
 	}
 	return failed

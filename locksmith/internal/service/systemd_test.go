@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 const (
@@ -26,7 +28,7 @@ type fakeSystemd struct {
 	running *atomic.Int32 // services with processes, on all machines
 
 	mu        sync.Mutex
-	service   bus.Component
+	service   systemd.Unit
 	isMounted bool
 	token     string // of the last start
 	leftover  bool   // a process outlives a stop
@@ -45,12 +47,12 @@ type fakeSystemd struct {
 	exitsWithZero     bool
 	isFrozen          bool // the holder's calls block
 	calendar          string
-	timerState        string
+	timerState        systemd.Activity
 	trigger           string // of the start that is queued
 	hasNoDetails      bool   // as before systemd 252
 	timerSince        time.Time
 	isUnmet           bool // a condition of the service
-	state             string
+	state             systemd.SystemState
 	targetStopped     uint64 // when lock-run@ was stopped; 0: it is active
 }
 
@@ -74,16 +76,16 @@ func (f *fakeSystemd) call(change func()) {
 }
 
 func (f *fakeSystemd) isActive() (is bool) {
-	f.with(func() { is = f.service.Active == "active" })
+	f.with(func() { is = f.service.IsActive() })
 	return is
 }
 
 func (f *fakeSystemd) hasProcesses() bool { return f.service.MainPID != 0 || f.leftover }
 
 // set changes the processes of the service.
-func (f *fakeSystemd) set(active string, mainPID uint32, leftover bool) {
+func (f *fakeSystemd) set(activity systemd.Activity, mainPID uint32, leftover bool) {
 	had := f.hasProcesses()
-	f.service.Active, f.service.MainPID, f.service.HasJob, f.leftover = active, mainPID, active == "deactivating", leftover
+	f.service.Activity, f.service.MainPID, f.service.HasJob, f.leftover = activity, mainPID, activity.IsDeactivating(), leftover
 	if f.next != nil {
 		f.next.Stop()
 	}
@@ -105,27 +107,27 @@ func (f *fakeSystemd) startService() {
 		return
 	}
 	token, _ := os.ReadFile(f.unit.path(tokenFile))
-	f.token, f.service.Result, f.service.Signal = string(token), "success", 0
+	f.token, f.service.Result, f.service.Signal = string(token), systemdtest.Success, 0
 	f.service.Starts++
 	f.service.Restarts = 0
 	f.service.WasActive = true
 	f.isMounted = true
 	f.service.Invocation += "i"
-	f.set("active", 1, false)
+	f.set(systemdtest.Running, 1, false)
 	switch {
 	case f.isBroken:
-		f.after(time.Millisecond, func() { f.service.Result = "exit-code"; f.set("failed", 0, false) })
+		f.after(time.Millisecond, func() { f.service.Result = systemdtest.ExitCode; f.set(systemdtest.Failed, 0, false) })
 	case f.runTime > 0:
-		f.after(f.runTime, func() { f.set("inactive", 0, false) })
+		f.after(f.runTime, func() { f.set(systemdtest.Inactive, 0, false) })
 	}
 }
 
 func (f *fakeSystemd) killService() {
 	if f.service.MainPID != 0 {
-		f.service.Result, f.service.Signal = "signal", syscall.SIGKILL
-		f.set("failed", 0, false)
+		f.service.Result, f.service.Signal = systemdtest.Signal, syscall.SIGKILL
+		f.set(systemdtest.Failed, 0, false)
 	}
-	f.set(f.service.Active, 0, false)
+	f.set(f.service.Activity, 0, false)
 }
 
 // endGuard does what the first two commands of lock-guard@.service do.
@@ -142,28 +144,28 @@ func (f *fakeSystemd) endGuard() {
 
 func isGuard(name string) bool { return strings.HasPrefix(name, "lock-guard@") }
 
-func (f *fakeSystemd) Component(_ context.Context, name string) (s bus.Component, _ error) {
+func (f *fakeSystemd) Unit(_ context.Context, name string) (s systemd.Unit, _ error) {
 	f.call(func() {
 		switch {
 		case name == mountUnit:
-			s.Unit = bus.Unit{ID: name, Load: "loaded", Active: "inactive"}
+			s = systemd.Unit{ID: name, Load: systemdtest.Loaded, Activity: systemdtest.Inactive}
 			s.Needs = f.service.Needs
 			if f.isMounted {
-				s.Active = "active"
+				s.Activity = systemdtest.Running
 			}
 		case name == f.unit.waitUnit():
-			s.Active = "inactive"
+			s.Activity = systemdtest.Inactive
 		case strings.HasPrefix(name, "lock-run@"):
-			s.Active, s.Deactivated = "active", f.targetStopped
+			s.Activity, s.Deactivated = systemdtest.Running, f.targetStopped
 			if f.targetStopped != 0 {
-				s.Active = "inactive"
+				s.Activity = systemdtest.Inactive
 			}
 		case !isGuard(name):
 			s = f.service
 		case f.hasGuard:
-			s.Active, s.MainPID = "active", guardPID
+			s.Activity, s.MainPID = systemdtest.Running, guardPID
 		default:
-			s.Active = "inactive"
+			s.Activity = systemdtest.Inactive
 		}
 	})
 	return s, nil
@@ -189,12 +191,12 @@ func (f *fakeSystemd) Stop(_ context.Context, name string) error {
 		switch {
 		case isGuard(name):
 			f.endGuard()
-		case f.service.Active == "active" && f.failsToStop:
-			f.service.Result = "exit-code"
-			f.set("failed", 0, false)
-		case f.service.Active == "active":
-			f.set("deactivating", 1, false)
-			f.after(f.stopTime+time.Millisecond, func() { f.service.Signal = syscall.SIGTERM; f.set("inactive", 0, true) })
+		case f.service.IsActive() && f.failsToStop:
+			f.service.Result = systemdtest.ExitCode
+			f.set(systemdtest.Failed, 0, false)
+		case f.service.IsActive():
+			f.set(systemdtest.Stopping, 1, false)
+			f.after(f.stopTime+time.Millisecond, func() { f.service.Signal = syscall.SIGTERM; f.set(systemdtest.Inactive, 0, true) })
 		}
 	})
 	return nil
@@ -224,26 +226,26 @@ func (f *fakeSystemd) Uptime() time.Duration { return time.Since(time.Unix(0, 0)
 
 func (f *fakeSystemd) ResetFailed(_ context.Context, name string) error {
 	f.call(func() {
-		if !isGuard(name) && f.service.Active == "failed" {
-			f.service.Active = "inactive"
+		if !isGuard(name) && f.service.HasFailed() {
+			f.service.Activity = systemdtest.Inactive
 		}
 	})
 	return nil
 }
 
-func (f *fakeSystemd) Processes(context.Context, string) (all []bus.Process, _ error) {
+func (f *fakeSystemd) Processes(context.Context, string) (all []systemd.Process, _ error) {
 	f.call(func() {
 		if f.hasProcesses() {
-			all = []bus.Process{{PID: 1}}
+			all = []systemd.Process{{PID: 1}}
 		}
 	})
 	return all, nil
 }
 
-func (f *fakeSystemd) Timer(context.Context, string) (timer bus.Timer, _ error) {
+func (f *fakeSystemd) Timer(context.Context, string) (timer systemd.Timer, _ error) {
 	f.call(func() {
-		timer = bus.Timer{Unit: bus.Unit{Active: "active", Sub: f.timerState}, Calendar: []string{cmp.Or(f.calendar, "*-*-* *:00/10:00")}}
-		timer.Since = f.timerSince
+		timer = systemd.Timer{Unit: systemd.Unit{Activity: cmp.Or(f.timerState, systemdtest.TimerWaiting)}, Calendar: []string{cmp.Or(f.calendar, "*-*-* *:00/10:00")}}
+		timer.StartedAt = f.timerSince
 		timer.IsPersistent = f.isPersistent
 	})
 	return timer, nil
@@ -254,7 +256,7 @@ func (f *fakeSystemd) Trigger(context.Context, string) (trigger string, err erro
 		switch {
 		case !f.service.HasJob:
 		case f.hasNoDetails:
-			err = bus.ErrNoActivationDetails
+			err = systemd.ErrNoActivationDetails
 		default:
 			trigger = f.trigger
 		}
@@ -264,13 +266,13 @@ func (f *fakeSystemd) Trigger(context.Context, string) (trigger string, err erro
 
 // queueStart is a start of the service by its timer, or by hand.
 func (f *fakeSystemd) queueStart(byHand bool) {
-	f.service.HasJob, f.timerState, f.trigger = true, "running", "app.timer"
+	f.service.HasJob, f.timerState, f.trigger = true, systemdtest.TimerFired, "app.timer"
 	if byHand {
-		f.timerState, f.trigger = "waiting", ""
+		f.timerState, f.trigger = systemdtest.TimerWaiting, ""
 	}
 }
 
-func (f *fakeSystemd) State(context.Context) (state string, _ error) {
+func (f *fakeSystemd) SystemState(context.Context) (state systemd.SystemState, _ error) {
 	f.call(func() { state = f.state })
 	return state, nil
 }
@@ -289,7 +291,7 @@ func (f *fakeSystemd) StartAt(_ context.Context, _, _ string, at time.Time) erro
 
 func (f *fakeSystemd) RunningJobs(context.Context) (units []string, _ error) {
 	f.call(func() {
-		if f.state == "stopping" {
+		if f.state.IsStopping() {
 			units = []string{"lock-leader@app.service"}
 		}
 	})
@@ -298,6 +300,8 @@ func (f *fakeSystemd) RunningJobs(context.Context) (units []string, _ error) {
 
 func (f *fakeSystemd) CgroupsOfChildren(uint32) []string { return nil }
 
-func (f *fakeSystemd) HasUnitFile(context.Context, string) (bool, error) { return false, nil }
+func (f *fakeSystemd) UnitFile(context.Context, string) (systemd.UnitFile, error) {
+	return systemd.UnitFile{}, nil
+}
 
 func (f *fakeSystemd) AllSessions(context.Context) ([]bus.Session, error) { return nil, nil }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 func TestTakeOverWaitsUntilTheMachineStandsBy(t *testing.T) {
@@ -31,7 +32,7 @@ func TestOldVersionReturnsIfTheNewOneDoesNotStart(t *testing.T) {
 	for name, breakVersion := range map[string]func(*host){
 		"it fails": func(h *host) { h.isBroken = true },
 		"it hangs": func(h *host) {
-			time.AfterFunc(500*time.Millisecond, func() { h.with(func() { h.service.Active = "activating" }) })
+			time.AfterFunc(500*time.Millisecond, func() { h.with(func() { h.service.Activity = systemdtest.Starting }) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

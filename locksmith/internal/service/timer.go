@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/schedule"
@@ -18,7 +18,7 @@ type timers struct {
 	times        *schedule.Schedule // nil if there is no such timer
 	isRunning    bool               // one has queued the start of the service
 	isPersistent bool               // one makes up for a start that was missed
-	fired        uint64             // when one has last fired, see bus.Timer
+	fired        uint64             // when one has last fired, see systemd.Timer
 	since        time.Time          // when the last one was started
 	delay        time.Duration      // the most by which one fires after a due time
 }
@@ -28,7 +28,7 @@ func (t timers) startAt(now time.Time) recipes.JobStart {
 }
 
 // refreshTimers reads the timers again, because an operator may have changed them.
-func (j *Job) refreshTimers(ctx context.Context, s *bus.Component) error {
+func (j *Job) refreshTimers(ctx context.Context, s *systemd.Unit) error {
 	t, err := j.readTimers(ctx, s)
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func (j *Job) refreshTimers(ctx context.Context, s *bus.Component) error {
 	return nil
 }
 
-func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err error) {
+func (j *Job) readTimers(ctx context.Context, s *systemd.Unit) (all timers, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var events []string
@@ -51,17 +51,17 @@ func (j *Job) readTimers(ctx context.Context, s *bus.Component) (all timers, err
 		switch {
 		case err != nil:
 			return all, fmt.Errorf("status of %s: %w", name, err)
-		case t.Active != "active":
+		case !t.IsActive():
 		case len(t.Calendar) == 0:
 			return all, fmt.Errorf("%w %s: %s has no OnCalendar=, so the machines share no due times", ErrUnfit, j.Unit.Name, name)
 		default:
 			events = append(events, t.Calendar...)
 			all.fired = max(all.fired, t.Fired)
-			all.isRunning = all.isRunning || t.Sub == "running"
+			all.isRunning = all.isRunning || t.AwaitsItsUnit()
 			all.isPersistent = all.isPersistent || t.IsPersistent
 			all.delay = max(all.delay, t.Delay)
-			if t.Since.After(all.since) {
-				all.since = t.Since
+			if t.StartedAt.After(all.since) {
+				all.since = t.StartedAt
 			}
 		}
 	}

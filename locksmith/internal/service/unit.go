@@ -12,21 +12,22 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Systemd is what a holder needs from the service manager: a [Manager], or a simulation.
 type Systemd interface {
-	Component(ctx context.Context, name string) (bus.Component, error)
-	Timer(ctx context.Context, name string) (bus.Timer, error)
+	Unit(ctx context.Context, name string) (systemd.Unit, error)
+	Timer(ctx context.Context, name string) (systemd.Timer, error)
 	Trigger(ctx context.Context, unit string) (string, error)
 	IsEnabled(ctx context.Context, unit string) (bool, error)
-	Processes(ctx context.Context, unit string) ([]bus.Process, error)
-	HasUnitFile(ctx context.Context, name string) (bool, error)
+	Processes(ctx context.Context, unit string) ([]systemd.Process, error)
+	UnitFile(ctx context.Context, name string) (systemd.UnitFile, error)
 	AllSessions(context.Context) ([]bus.Session, error)
 	RunningJobs(context.Context) (units []string, err error)
-	State(context.Context) (string, error)
+	SystemState(context.Context) (systemd.SystemState, error)
 	Start(ctx context.Context, unit string) error
 	StartAt(ctx context.Context, name, unit string, at time.Time) error
 	Stop(ctx context.Context, unit string) error
@@ -49,12 +50,12 @@ type Systemd interface {
 }
 
 // Manager is the real service manager.
-type Manager struct{ bus.Systemd }
+type Manager struct{ systemd.Manager }
 
 // AllSessions asks logind only if it runs, because each call would try to start it.
 func (m Manager) AllSessions(ctx context.Context) ([]bus.Session, error) {
 	logind, err := m.Unit(ctx, "systemd-logind.service")
-	if err != nil || logind.Active != "active" {
+	if err != nil || !logind.IsActive() {
 		return nil, err
 	}
 	return bus.Logind{}.AllSessions(ctx)
@@ -96,16 +97,16 @@ func (u *Unit) has(file string) bool {
 // isJob reports whether lock-timer@ has claimed the unit.
 func (u *Unit) isJob() bool { return u.has(timerTemplate) }
 
-func (u *Unit) read(ctx context.Context) (bus.Component, error) { return u.readOf(ctx, u.Name) }
+func (u *Unit) read(ctx context.Context) (systemd.Unit, error) { return u.readOf(ctx, u.Name) }
 
-func (u *Unit) readOf(ctx context.Context, name string) (bus.Component, error) {
+func (u *Unit) readOf(ctx context.Context, name string) (systemd.Unit, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return u.Systemd.Component(ctx, name)
+	return u.Systemd.Unit(ctx, name)
 }
 
 // processesOf returns the processes of a service or a scope. Those of other units, such as umount, are no workload.
-func (u *Unit) processesOf(ctx context.Context, name string) ([]bus.Process, error) {
+func (u *Unit) processesOf(ctx context.Context, name string) ([]systemd.Process, error) {
 	if !isService(name) && !strings.HasSuffix(name, ".scope") {
 		return nil, nil
 	}
@@ -133,7 +134,7 @@ func (u *Unit) remove(file string) error {
 	return nil
 }
 
-func (u *Unit) resetFailed(ctx context.Context, units ...*bus.Component) {
+func (u *Unit) resetFailed(ctx context.Context, units ...*systemd.Unit) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, c := range units {
@@ -152,8 +153,8 @@ func (u *Unit) resetAllFailed(ctx context.Context) {
 func (u *Unit) isShuttingDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	state, err := u.Systemd.State(ctx)
-	return err != nil || state == "stopping"
+	state, err := u.Systemd.SystemState(ctx)
+	return err != nil || state.IsStopping()
 }
 
 // poll calls isDone until it returns true. It returns false if ctx ends first.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // unsteadyUnits finds what is no reason for a failover, but may be one against a new version: parts that fail or crash, and
@@ -24,8 +24,8 @@ func (u *unsteadyUnits) observe(s *set, now time.Time) string {
 	restarts := map[string]uint32{}
 	for _, c := range s.owned() {
 		restarts[c.ID] = c.Restarts
-		state := unitstate.Of(c)
-		if c.Restarts > u.restarts[c.ID] || state == unitstate.Pausing || state == unitstate.Crashed || state == unitstate.Failed {
+		state := c.State()
+		if c.Restarts > u.restarts[c.ID] || state == systemd.Pausing || state == systemd.Crashed || state == systemd.Failed {
 			u.seenAt[standby.UnsteadyName(c.ID)] = now
 		}
 	}

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -156,10 +157,10 @@ func TestBadVersionDoesNotBecomeTheMeasure(t *testing.T) {
 }
 
 func TestUnsteadyUnits(t *testing.T) {
-	worker, mailer := &bus.Component{}, &bus.Component{}
+	worker, mailer := &systemd.Unit{}, &systemd.Unit{}
 	worker.ID, worker.Restarts = "worker@1.service", 1
-	mailer.ID, mailer.Active = "mailer.service", "failed"
-	s := &set{main: &bus.Component{}, parts: []*bus.Component{worker, mailer}}
+	mailer.ID, mailer.Activity = "mailer.service", systemdtest.Failed
+	s := &set{main: &systemd.Unit{}, parts: []*systemd.Unit{worker, mailer}}
 	u, now := newUnsteadyUnits(), time.Now()
 	for _, want := range []string{"mailer.service worker@", "mailer.service worker@", "mailer.service"} {
 		if got := u.observe(s, now); got != want {

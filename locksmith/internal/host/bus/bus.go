@@ -1,5 +1,5 @@
-// Package bus calls services on the system's D-Bus message bus, above all [Logind] and [Systemd]. The names are those
-// of org.freedesktop.login1(5) and org.freedesktop.systemd1(5) in systemd 252. Comments mark those of later versions.
+// Package bus calls services on the system's D-Bus message bus, above all [Logind]. The names are those of
+// org.freedesktop.login1(5) in systemd 252. Comments mark those of later versions.
 //
 // Each question opens a new connection, which takes about a millisecond. So a restart of the
 // bus does no harm. Only a listener for signals keeps its connection.
@@ -57,27 +57,29 @@ func Call(ctx context.Context, object dbus.BusObject, method string, args []any,
 
 const properties = "org.freedesktop.DBus.Properties"
 
-// object is an interface of an object of a service.
-type object struct {
-	service string
-	path    dbus.ObjectPath
-	iface   string
-	conn    *dbus.Conn // nil: each call opens a new one
+// Object is an interface of an object of a service.
+type Object struct {
+	Service   string
+	Path      dbus.ObjectPath
+	Interface string
+
+	conn *dbus.Conn // nil: each call opens a new one
 }
 
-// call is Call for a method of the object's interface.
-func (o object) call(ctx context.Context, method string, args []any, results ...any) (err error) {
+// Call is the function [Call] for a method of the object's interface.
+func (o Object) Call(ctx context.Context, method string, args []any, results ...any) (err error) {
 	if o.conn == nil {
 		if o.conn, err = Connect(ctx); err != nil {
 			return err
 		}
 		defer o.conn.Close()
 	}
-	return Call(ctx, o.conn.Object(o.service, o.path), o.iface+"."+method, args, results...)
+	return Call(ctx, o.conn.Object(o.Service, o.Path), o.Interface+"."+method, args, results...)
 }
 
-func (o object) property(ctx context.Context, name string, value any) error {
-	return object{o.service, o.path, properties, o.conn}.call(ctx, "Get", []any{o.iface, name}, value)
+// Property stores a property of the object's interface in value.
+func (o Object) Property(ctx context.Context, name string, value any) error {
+	return Object{o.Service, o.Path, properties, o.conn}.Call(ctx, "Get", []any{o.Interface, name}, value)
 }
 
 // StoreReply stores the reply to a call that has ended, like Call.
@@ -99,33 +101,37 @@ func StoreReply(ctx context.Context, method string, call *dbus.Call, results ...
 	return nil
 }
 
-// allProperties returns the properties of all interfaces of an object, and stores some of
-// them in values, by name. If one of these is missing, that is an error.
-func allProperties(ctx context.Context, service string, path dbus.ObjectPath, values map[string]any) (map[string]dbus.Variant, error) {
+// Properties are the properties of an object, by name.
+type Properties map[string]dbus.Variant
+
+// AllProperties returns the properties of all interfaces of an object.
+func AllProperties(ctx context.Context, service string, path dbus.ObjectPath) (Properties, error) {
 	var all map[string]dbus.Variant
-	if err := (object{service, path, properties, nil}).call(ctx, "GetAll", []any{""}, &all); err != nil {
-		return nil, err
-	}
-	for name, value := range values {
-		v, exists := all[name]
-		if o, isOptional := value.(optional); isOptional {
-			if !exists {
-				continue
-			}
-			value = o.value
-		}
-		if !exists {
-			return nil, fmt.Errorf("bus: there is no property %s", name)
-		}
-		if err := v.Store(value); err != nil {
-			return nil, fmt.Errorf("bus: read property %s: %w", name, err)
-		}
-	}
-	return all, nil
+	err := Object{service, path, properties, nil}.Call(ctx, "GetAll", []any{""}, &all)
+	return all, err
 }
 
-// optional marks a value for allProperties whose property older versions of systemd lack.
-type optional struct{ value any }
+// Store stores some of the properties in values, by name. If one of these is missing, that is an error.
+func (p Properties) Store(values map[string]any) error {
+	for name := range values {
+		if _, exists := p[name]; !exists {
+			return fmt.Errorf("bus: there is no property %s", name)
+		}
+	}
+	return p.StoreKnown(values)
+}
+
+// StoreKnown is Store for properties that some versions of the service lack. Their values stay as they are.
+func (p Properties) StoreKnown(values map[string]any) error {
+	for name, value := range values {
+		if v, exists := p[name]; exists {
+			if err := v.Store(value); err != nil {
+				return fmt.Errorf("bus: read property %s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
 
 // ErrEnded says that the connection has ended: the bus was stopped, or has disconnected
 // this process.

@@ -10,7 +10,7 @@ import (
 // Inhibit takes a lock that blocks a shutdown, until the file is closed or the process ends.
 func (Logind) Inhibit(ctx context.Context, who, why string) (*os.File, error) {
 	var fd dbus.UnixFD
-	if err := logind.call(ctx, "Inhibit", []any{"shutdown", who, why, "block"}, &fd); err != nil {
+	if err := logind.Call(ctx, "Inhibit", []any{"shutdown", who, why, "block"}, &fd); err != nil {
 		return nil, err
 	}
 	return os.NewFile(uintptr(fd), "inhibitor"), nil

@@ -13,7 +13,7 @@ import (
 
 const login1 = "org.freedesktop.login1"
 
-var logind = object{login1, "/org/freedesktop/login1", login1 + ".Manager", nil}
+var logind = Object{login1, "/org/freedesktop/login1", login1 + ".Manager", nil}
 
 // Logind reboots the machine, and knows who blocks that. Its methods may be called concurrently.
 type Logind struct{}
@@ -32,7 +32,7 @@ type Inhibitor struct {
 // themselves. A block-weak lock counts, although systemd lets root and its owner ignore it: before systemd 257 every
 // block lock was like that.
 func (Logind) Inhibitors(ctx context.Context) (list []Inhibitor, err error) {
-	err = logind.call(ctx, "ListInhibitors", nil, &list)
+	err = logind.Call(ctx, "ListInhibitors", nil, &list)
 	return slices.DeleteFunc(list, func(i Inhibitor) bool {
 		return strings.HasPrefix(i.Mode, "delay") || !slices.Contains(strings.Split(i.What, ":"), "shutdown")
 	}), err
@@ -41,7 +41,7 @@ func (Logind) Inhibitors(ctx context.Context) (list []Inhibitor, err error) {
 // IsShuttingDown reports whether a shutdown is in progress, also one that somebody else has
 // requested.
 func (Logind) IsShuttingDown(ctx context.Context) (is bool, err error) {
-	err = logind.property(ctx, "PreparingForShutdown", &is)
+	err = logind.Property(ctx, "PreparingForShutdown", &is)
 	return is, err
 }
 
@@ -88,16 +88,19 @@ func (l Logind) Sessions(ctx context.Context) ([]Session, error) {
 // AllSessions also lists the sessions of programs, and those in which only background processes are left.
 func (Logind) AllSessions(ctx context.Context) (sessions []Session, err error) {
 	var listed []systemdlogin.Session
-	if err := logind.call(ctx, "ListSessions", nil, &listed); err != nil {
+	if err := logind.Call(ctx, "ListSessions", nil, &listed); err != nil {
 		return nil, err
 	}
 	for _, one := range listed {
 		s := Session{ID: one.ID, UID: one.UID, User: one.User}
 		var since uint64 // µs since 1970
-		_, err := allProperties(ctx, login1, one.Path, map[string]any{
-			"TTY": &s.TTY, "RemoteHost": &s.RemoteHost, "Class": &s.Class, "State": &s.State, "Timestamp": &since,
-			"Desktop": &s.Desktop, "Scope": &s.Scope, "Service": &s.Service,
-		})
+		all, err := AllProperties(ctx, login1, one.Path)
+		if err == nil {
+			err = all.Store(map[string]any{
+				"TTY": &s.TTY, "RemoteHost": &s.RemoteHost, "Class": &s.Class, "State": &s.State, "Timestamp": &since,
+				"Desktop": &s.Desktop, "Scope": &s.Scope, "Service": &s.Service,
+			})
+		}
 		if IsRefused(err, UnknownObject) {
 			continue // it has ended since it was listed
 		}

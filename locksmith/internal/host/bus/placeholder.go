@@ -56,6 +56,6 @@ func (Logind) RemovePlaceholder(ctx context.Context) error {
 		return err
 	}
 	var text string
-	_ = logind.property(ctx, "WallMessage", &text) // without it, the reboot is announced without its reason
+	_ = logind.Property(ctx, "WallMessage", &text) // without it, the reboot is announced without its reason
 	return cancelScheduled(ctx, text, false)
 }

@@ -56,7 +56,7 @@ func (Logind) Reboot(ctx context.Context, timeout time.Duration, soft bool) (err
 
 // shutdown is logind over one connection, whose end tells that the machine goes down.
 type shutdown struct {
-	object
+	Object
 	timeout time.Duration
 }
 
@@ -73,12 +73,12 @@ func (s *shutdown) request(ctx context.Context, soft bool) error {
 	if soft {
 		flags |= softReboot
 	}
-	err := s.call(asking, "RebootWithFlags", []any{flags})
+	err := s.Call(asking, "RebootWithFlags", []any{flags})
 	if soft && IsRefused(err, InvalidArgs, UnknownMethod) { // a logind that does not know the flag
 		return fmt.Errorf("%w: %w", ErrNotSupported, err)
 	}
 	if IsRefused(err, UnknownMethod) { // an older logind
-		err = s.call(asking, "Reboot", []any{false})
+		err = s.Call(asking, "Reboot", []any{false})
 	}
 	_, refused := errors.AsType[dbus.Error](err)
 	if err == nil || refused && !IsRefused(err, NoReply, operationInProgress) {
@@ -99,7 +99,7 @@ func uncertain(ctx context.Context, err error) error {
 func (s *shutdown) isPreparing(ctx context.Context) (preparing bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err = s.property(ctx, "PreparingForShutdown", &preparing)
+	err = s.Property(ctx, "PreparingForShutdown", &preparing)
 	return preparing, err
 }
 

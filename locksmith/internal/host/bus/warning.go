@@ -59,18 +59,18 @@ func (Logind) announce(ctx context.Context, text string, at time.Time, isOn bool
 
 // setWall sets the message to logged-in users. It lasts until logind is restarted.
 func setWall(ctx context.Context, text string, enable bool) error {
-	return logind.call(ctx, "SetWallMessage", []any{text, enable})
+	return logind.Call(ctx, "SetWallMessage", []any{text, enable})
 }
 
 func scheduleDryRun(ctx context.Context, at time.Time) error {
-	return logind.call(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
+	return logind.Call(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
 }
 
 // cancelScheduled cancels the scheduled shutdown, and leaves text as the message of later ones.
 func cancelScheduled(ctx context.Context, text string, tellUsers bool) error {
 	return errors.Join(
 		setWall(ctx, text, tellUsers),
-		logind.call(ctx, "CancelScheduledShutdown", nil, new(bool)),
+		logind.Call(ctx, "CancelScheduledShutdown", nil, new(bool)),
 		setWall(ctx, text, true))
 }
 
@@ -89,7 +89,7 @@ func scheduledShutdown(ctx context.Context) (kind string, at time.Time, err erro
 		Kind string
 		At   uint64 // µs since 1970
 	}
-	if err := logind.property(ctx, "ScheduledShutdown", &scheduled); err != nil {
+	if err := logind.Property(ctx, "ScheduledShutdown", &scheduled); err != nil {
 		return "", time.Time{}, err
 	}
 	if scheduled.Kind == "" || scheduled.At == 0 || scheduled.At == math.MaxUint64 { // after a cancelled reboot, logind keeps the kind

@@ -10,10 +10,10 @@ import (
 
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/locksmith/internal/host/daemons"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons/daemonstest"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 var (
@@ -26,10 +26,10 @@ var (
 type night struct {
 	*testing.T
 	daemons.Machine
-	systemd *daemonstest.Systemd
-	app, db *daemonstest.Unit
-	socket  *daemonstest.Unit // after listen
-	timer   *daemonstest.Unit // after addTimer
+	systemd *systemdtest.Manager
+	app, db *systemdtest.Unit
+	socket  *systemdtest.Unit // after listen
+	timer   *systemdtest.Unit // after addTimer
 }
 
 type step func(*night)
@@ -46,9 +46,9 @@ func disable(n *night)    { n.app.WantedBy = nil }
 func reboot(n *night)     { n.BootID = "second" }
 func requireDB(n *night)  { n.app.Requires = []string{n.db.ID} }
 func restartDB(n *night)  { n.db.Run(installedAt) }
-func crash(n *night)      { n.app.Restart("signal", judgedAt) }
-func crashed(n *night)    { n.app.Restart("signal", recordedAt.Add(-30*time.Minute)) }
-func exitAtOnce(n *night) { n.app.AwaitRestart("success") }
+func crash(n *night)      { n.app.Restart(systemdtest.Signal, judgedAt) }
+func crashed(n *night)    { n.app.Restart(systemdtest.Signal, recordedAt.Add(-30*time.Minute)) }
+func exitAtOnce(n *night) { n.app.AwaitRestart(systemdtest.Success) }
 
 func addTimer(n *night) {
 	n.timer = n.systemd.Add("app.timer").Enable()
@@ -111,17 +111,17 @@ func TestSituations(t *testing.T) {
 		"stopped with its database": {update: stop, starts: 1},
 		"cannot start":              {update: breakApp, starts: 1, want: dead},
 		"dies later":                {afterHooks: stop, want: dead},
-		"loses its forked daemon":   {update: func(n *night) { n.app.Sub = "exited" }, starts: 1},
-		"waits for its restart":     {update: func(n *night) { n.app.AwaitRestart("exit-code") }, want: daemons.Verdict{Crashing: app}},
+		"loses its forked daemon":   {update: func(n *night) { n.app.Activity = systemdtest.Exited }, starts: 1},
+		"waits for its restart":     {update: func(n *night) { n.app.AwaitRestart(systemdtest.ExitCode) }, want: daemons.Verdict{Crashing: app}},
 		"crashes":                   {update: crash, want: daemons.Verdict{Crashing: app}},
 		"has just started":          {update: func(n *night) { n.app.Run(judgedAt) }, want: daemons.Verdict{Unsettled: app}},
 
-		"worker ends a batch":         {update: func(n *night) { n.app.Restart("success", judgedAt) }},
+		"worker ends a batch":         {update: func(n *night) { n.app.Restart(systemdtest.Success, judgedAt) }},
 		"worker pauses as before":     {before: exitAtOnce},
 		"exits instead of starting":   {update: exitAtOnce, want: daemons.Verdict{Restarting: app}},
 		"was flaky, and crashes":      {before: crashed, update: crash, want: daemons.Verdict{Restarting: app}},
 		"was flaky, and dies":         {before: crashed, update: breakApp, starts: 1, want: dead},
-		"was crashing already":        {before: func(n *night) { n.app.Restart("signal", recordedAt) }, update: breakApp},
+		"was crashing already":        {before: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, update: breakApp},
 		"had failed":                  {before: breakApp},
 		"crashes with the handover":   {handover: crash, update: breakApp, starts: 1, want: dead},
 		"fails with the handover":     {handover: func(n *night) { n.app.Fail() }, starts: 1},
@@ -134,8 +134,8 @@ func TestSituations(t *testing.T) {
 		"new, and fails":    {before: stop, update: breakApp, starts: 1, want: dead},
 		"new, and finishes": {before: stop, update: func(n *night) { n.app.Run(installedAt) }, afterHooks: stop},
 
-		"removed":  {update: all(stop, func(n *night) { n.app.Load = "not-found" }), want: left},
-		"masked":   {update: all(breakApp, func(n *night) { n.app.Load = "masked" }), want: left},
+		"removed":  {update: all(stop, func(n *night) { n.app.Load = systemdtest.NotFound }), want: left},
+		"masked":   {update: all(breakApp, func(n *night) { n.app.Load = systemdtest.Masked }), want: left},
 		"disabled": {update: all(stop, disable), want: dead},
 
 		"disabled, and down after the reboot": {update: disable, afterHooks: all(reboot, stop), want: dead},
@@ -166,7 +166,7 @@ func TestSituations(t *testing.T) {
 		"oneshot":                     {before: func(n *night) { n.app.OneShot = true }, update: breakApp},
 		"with a timer, fails":         {before: all(disable, addTimer), update: breakApp, want: dead},
 		"with a timer, ends":          {before: addTimer, update: stop},
-		"with an elapsed timer, ends": {before: addTimer, update: all(stop, func(n *night) { n.timer.Sub = "elapsed" }), want: dead},
+		"with an elapsed timer, ends": {before: addTimer, update: all(stop, func(n *night) { n.timer.Activity = systemdtest.TimerElapsed }), want: dead},
 		"from systemd-run":            {before: func(n *night) { n.app.IsTransient = true }, update: breakApp},
 		"job under a lock":            {before: all(disable, func(n *night) { n.app.Command = "/usr/bin/coordctl run" }), update: breakApp},
 		"login":                       {before: func(n *night) { n.app = n.systemd.Add("user@1000.service") }, update: breakApp},
@@ -199,7 +199,7 @@ func TestSituations(t *testing.T) {
 }
 
 func newNight(t *testing.T) *night {
-	systemd := &daemonstest.Systemd{}
+	systemd := &systemdtest.Manager{}
 	return &night{
 		T:       t,
 		Machine: daemons.Machine{Systemd: systemd, BootID: "first"},
@@ -281,7 +281,7 @@ func TestRecordOnADrainedMachine(t *testing.T) {
 	n := newNight(t)
 	list := n.drainDB()
 	page := n.systemd.Add("maintenance-page.service")
-	n.app.AwaitRestart("success")
+	n.app.AwaitRestart(systemdtest.Success)
 
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 	must.Succeed(n.NoteDrain(t.Context(), list))
@@ -406,7 +406,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		counts           bool
 	}{
 		"has failed":        {since: breakApp, counts: true},
-		"keeps crashing":    {since: func(n *night) { n.app.Restart("signal", recordedAt) }, counts: true},
+		"keeps crashing":    {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
 		"was stopped":       {since: stop},
 		"failed, disabled":  {since: all(breakApp, disable)},
 		"had failed before": {lastNight: breakApp},

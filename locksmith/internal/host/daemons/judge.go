@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
-	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 const (
@@ -77,7 +76,7 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		group = &v.Crashing
 	case isDisabled:
 		group = &v.Disabled
-	case hasCrashed, !d.IsWorker && unitstate.Of(c) == unitstate.Pausing && c.LastRun < minRun:
+	case hasCrashed, !d.IsWorker && c.State() == systemd.Pausing && c.LastRun < minRun:
 		group = &v.Restarting
 	case isUnsettled(c, now):
 		group = &v.Unsettled
@@ -109,17 +108,17 @@ func (m Machine) HasFailed(ctx context.Context, name string, since time.Time) (b
 	if err != nil || c.IsJob() {
 		return false, err
 	}
-	return unitstate.Of(c) == unitstate.Failed || m.hasCrashed(ctx, c, since), nil
+	return c.State() == systemd.Failed || m.hasCrashed(ctx, c, since), nil
 }
 
 // hasFinished reports whether a service has ended cleanly, and is not missed: the update has brought it, or a timer starts it again.
-func (m Machine) hasFinished(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
-	state := unitstate.Of(c)
-	hasEnded := state == unitstate.Stopped || state == unitstate.Exited || state == unitstate.Pausing
+func (m Machine) hasFinished(ctx context.Context, d *Daemon, c *systemd.Unit) (bool, error) {
+	state := c.State()
+	hasEnded := state == systemd.Stopped || state == systemd.Exited || state == systemd.Pausing
 	if !c.IsJob() {
 		return d.IsNew && hasEnded, nil
 	}
-	if !hasEnded && state != unitstate.Idle {
+	if !hasEnded && state != systemd.Idle {
 		return false, nil
 	}
 
@@ -130,13 +129,13 @@ func (m Machine) hasFinished(ctx context.Context, d *Daemon, c *bus.Component) (
 }
 
 // isDown reports whether a daemon in this state has no process, and gets none by itself.
-func isDown(state unitstate.State) bool {
-	return state == unitstate.Failed || state == unitstate.Stopped || state == unitstate.Exited
+func isDown(state systemd.State) bool {
+	return state == systemd.Failed || state == systemd.Stopped || state == systemd.Exited
 }
 
 // isDead is isDown, and also holds for an idle daemon that demand cannot start.
-func (m Machine) isDead(ctx context.Context, c *bus.Component) (bool, error) {
-	if state := unitstate.Of(c); state != unitstate.Idle {
+func (m Machine) isDead(ctx context.Context, c *systemd.Unit) (bool, error) {
+	if state := c.State(); state != systemd.Idle {
 		return isDown(state), nil
 	}
 
@@ -145,25 +144,25 @@ func (m Machine) isDead(ctx context.Context, c *bus.Component) (bool, error) {
 }
 
 // isUnsettled leaves out a daemon that systemd has restarted, because a worker may never run for long.
-func isUnsettled(c *bus.Component, now time.Time) bool {
+func isUnsettled(c *systemd.Unit, now time.Time) bool {
 	if c.Restarts > 0 {
 		return false
 	}
 
-	state := unitstate.Of(c)
-	isYoung := state == unitstate.Running && now.Sub(c.ActiveSince).Abs() < SettleTime
-	return isYoung || state == unitstate.Starting || state == unitstate.Stopping
+	state := c.State()
+	isYoung := state == systemd.Running && now.Sub(c.ActiveSince).Abs() < SettleTime
+	return isYoung || state == systemd.Starting || state == systemd.Stopping
 }
 
 // hasCrashed reports whether a service has yet to come back from a crash, or has done so later than since. With Restart=, a daemon
 // that keeps crashing is running at almost any moment.
-func (m Machine) hasCrashed(ctx context.Context, c *bus.Component, since time.Time) bool {
-	state := unitstate.Of(c)
-	isRecent := state == unitstate.Starting || (state == unitstate.Running && c.ActiveSince.After(since))
+func (m Machine) hasCrashed(ctx context.Context, c *systemd.Unit, since time.Time) bool {
+	state := c.State()
+	isRecent := state == systemd.Starting || (state == systemd.Running && c.ActiveSince.After(since))
 	if c.Restarts > 0 && isRecent {
-		return !unitstate.IsEndByDesign(c, m.Systemd.LastResult(ctx, c.ID))
+		return !c.IsEndByDesign(m.Systemd.LastResult(ctx, c.ID))
 	}
-	return state == unitstate.Crashed
+	return state == systemd.Crashed
 }
 
 // runsElsewhere reports whether this machine stands by for an elected service, or takes no part in its election.
@@ -173,8 +172,8 @@ func (m Machine) runsElsewhere(ctx context.Context, name string) bool {
 }
 
 // hasLeft reports whether a daemon is no longer meant to run on this machine.
-func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool, error) {
-	if c.Load == "not-found" || c.Load == "masked" {
+func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool, error) {
+	if c.Load.IsNotFound() || c.Load.IsMasked() {
 		return true, nil
 	}
 	if isGated(c) {
@@ -193,5 +192,5 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *bus.Component) (bool
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it
 	// falls into the installation, or if the daemon has been started since.
 	hasOtherCause := d.IsDrained || d.MayEnd || d.BootID != m.BootID
-	return hasOtherCause && c.Active == "inactive" && d.RestartedIn != m.BootID, nil
+	return hasOtherCause && c.IsInactive() && d.RestartedIn != m.BootID, nil
 }

@@ -7,9 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
-	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 const (
@@ -118,10 +117,10 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		}
 	}
 
-	err = m.eachDaemon(ctx, now, func(d Daemon, c *bus.Component) {
-		state := unitstate.Of(c)
+	err = m.eachDaemon(ctx, now, func(d Daemon, c *systemd.Unit) {
+		state := c.State()
 		if i := list.index(d.Name); i >= 0 {
-			list[i].IsDrained = list[i].IsDrained || state != unitstate.Failed
+			list[i].IsDrained = list[i].IsDrained || state != systemd.Failed
 			if d.isEnabled() { // an operator may have enabled it again
 				list[i].StartsAtBoot, list[i].MayLeave, list[i].HadLinks = true, false, list[i].HadLinks || d.HadLinks
 			}
@@ -133,10 +132,10 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 			return
 		}
 
-		runs := state == unitstate.Running || state == unitstate.Pausing
+		runs := state == systemd.Running || state == systemd.Pausing
 		d.IsBroken = !runs || m.hasCrashed(ctx, c, now.Add(-crashLoopTime))
 		d.IsFlaky = m.hasCrashed(ctx, c, now.Add(-flakyTime))
-		d.IsWorker = c.Restarts > 0 || state == unitstate.Pausing
+		d.IsWorker = c.Restarts > 0 || state == systemd.Pausing
 		d.IsDrained = true
 		if d.IsBroken && d.isEnabled() && slices.Contains(m.Vouched, d.Name) {
 			d.HadFailed, d.IsBroken, d.IsFlaky = true, false, false
@@ -160,7 +159,7 @@ func (m Machine) acceptDisabling(ctx context.Context, d *Daemon) error {
 	if err != nil {
 		return err
 	}
-	d.MayLeave = isDown(unitstate.Of(c))
+	d.MayLeave = isDown(c.State())
 	return nil
 }
 
@@ -172,7 +171,7 @@ func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List
 		if err != nil {
 			return nil, err
 		}
-		if list.Has(name) || c.Load != "loaded" || !isDown(unitstate.Of(c)) {
+		if list.Has(name) || !c.Load.IsLoaded() || !isDown(c.State()) {
 			continue
 		}
 
@@ -189,7 +188,7 @@ func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List
 
 // AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
-	err := m.eachDaemon(ctx, now, func(d Daemon, _ *bus.Component) {
+	err := m.eachDaemon(ctx, now, func(d Daemon, _ *systemd.Unit) {
 		list = slices.DeleteFunc(list, func(old Daemon) bool { return old.Name == d.Name && old.WasStopped })
 		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
 			d.IsNew = true
@@ -200,8 +199,8 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 }
 
 // eachDaemon visits the daemons that run, start or have failed.
-func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemon, *bus.Component)) error {
-	names, err := m.Systemd.ServicesIn(ctx, "running", "reloading", "activating", "failed")
+func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemon, *systemd.Unit)) error {
+	names, err := m.Systemd.StartedServices(ctx)
 	if err != nil {
 		return fmt.Errorf("list the services: %w", err)
 	}
@@ -235,14 +234,14 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 			return err
 		}
 
-		hasLinks, err := m.hasFileState(ctx, "enabled", name)
+		file, err := m.readFile(ctx, name)
 		if err != nil {
 			return err
 		}
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
-			HadLinks: hasLinks,
+			HadLinks: file.IsEnabled,
 		}, c)
 	}
 	return nil
@@ -258,10 +257,10 @@ func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Ti
 			return nil, err
 		}
 
-		state := unitstate.Of(c)
-		if d.RecordedAt.Equal(recordedAt) && (state == unitstate.Stopped || state == unitstate.Failed) {
+		state := c.State()
+		if d.RecordedAt.Equal(recordedAt) && (state == systemd.Stopped || state == systemd.Failed) {
 			d.IsDrained = false
-			d.IsStranded = state == unitstate.Stopped // a client that has failed may work with the next leader
+			d.IsStranded = state == systemd.Stopped // a client that has failed may work with the next leader
 		}
 
 		if d.IsStranded {
@@ -286,9 +285,9 @@ func (m Machine) NoteDrain(ctx context.Context, list List) error {
 			return err
 		}
 
-		state := unitstate.Of(c)
-		runs := state == unitstate.Running && !c.HasJob // the job may be a stop
-		if runs || state == unitstate.Pausing || state == unitstate.Crashed {
+		state := c.State()
+		runs := state == systemd.Running && !c.HasJob // the job may be a stop
+		if runs || state == systemd.Pausing || state == systemd.Crashed {
 			list[i].IsDrained = false
 		}
 	}

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
 )
 
 // Explain says what is wrong with a failing daemon of a list, and what an operator can do.
@@ -44,7 +42,7 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		if !d.WasStopped {
 			continue
 		}
-		if c, err := m.read(ctx, d.Name); err != nil || isDown(unitstate.Of(c)) {
+		if c, err := m.read(ctx, d.Name); err != nil || isDown(c.State()) {
 			stopped = append(stopped, d.Name)
 		}
 	}
@@ -52,14 +50,14 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		warnings = append(warnings, "enabled services are stopped on this canary, and have not tried the update: "+strings.Join(stopped, ", "))
 	}
 
-	failed, err := m.Systemd.ServicesIn(ctx, "failed")
+	failed, err := m.Systemd.FailedUnits(ctx)
 	if err != nil {
 		return append(warnings, "cannot list the failed services: "+err.Error())
 	}
 
 	slices.Sort(failed)
 	failed = slices.DeleteFunc(failed, func(name string) bool {
-		return strings.HasPrefix(name, "locksmith-") || slices.Contains(verdict.Left, name)
+		return !strings.HasSuffix(name, ".service") || strings.HasPrefix(name, "locksmith-") || slices.Contains(verdict.Left, name)
 	})
 	if len(failed) > 0 {
 		warnings = append(warnings, "failed services have not tried the update: "+strings.Join(failed, ", "))

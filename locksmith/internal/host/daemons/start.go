@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
-	"github.com/coordd/coordd/locksmith/internal/host/unitstate"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // Start starts the daemons that are down and that a boot would start, each once, and notes that in the list. It returns their
@@ -73,15 +72,15 @@ const (
 	startNow
 )
 
-func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list List) (action, error) {
-	state := unitstate.Of(c)
-	if state == unitstate.Starting || state == unitstate.Stopping {
+func (m Machine) choose(ctx context.Context, d *Daemon, c *systemd.Unit, list List) (action, error) {
+	state := c.State()
+	if state == systemd.Starting || state == systemd.Stopping {
 		return postpone, nil
 	}
 
 	// Nobody may call an idle daemon in the soak, so only a start tries its new version.
-	isIdle := state == unitstate.Idle && !c.StopsWhenUnneeded
-	if c.Load != "loaded" || (!isDown(state) && !isIdle) {
+	isIdle := state == systemd.Idle && !c.StopsWhenUnneeded
+	if !c.Load.IsLoaded() || (!isDown(state) && !isIdle) {
 		return leaveAlone, nil
 	}
 
@@ -105,8 +104,8 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *bus.Component, list L
 	return startNow, nil
 }
 
-func (m Machine) start(ctx context.Context, c *bus.Component) error {
-	if unitstate.Of(c) == unitstate.Exited { // systemd does not start an active unit
+func (m Machine) start(ctx context.Context, c *systemd.Unit) error {
+	if c.State() == systemd.Exited { // systemd does not start an active unit
 		return m.Systemd.QueueRestart(ctx, c.ID)
 	}
 	return m.Systemd.Start(ctx, c.ID)

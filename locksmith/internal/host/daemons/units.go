@@ -7,18 +7,26 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // This file tells what kind of service a unit is, and what starts it.
 
-func (m Machine) read(ctx context.Context, name string) (*bus.Component, error) {
-	c, err := m.Systemd.Component(ctx, name)
+func (m Machine) read(ctx context.Context, name string) (*systemd.Unit, error) {
+	c, err := m.Systemd.Unit(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("state of %s: %w", name, err)
 	}
 	return &c, nil
+}
+
+func (m Machine) readFile(ctx context.Context, name string) (systemd.UnitFile, error) {
+	file, err := m.Systemd.UnitFile(ctx, name)
+	if err != nil {
+		return file, fmt.Errorf("is %s enabled: %w", name, err)
+	}
+	return file, nil
 }
 
 // IsJob reports whether the work of a service ends by itself, or runs under a lock.
@@ -37,7 +45,7 @@ func (m Machine) IsJob(ctx context.Context, name string) (bool, error) {
 // isDaemon reports whether a service is neither certainly a job nor a session. One that runs under a lock is a daemon if the
 // boot starts it. Nothing tells what one with a timer is, so it is watched, but it may end while its timer waits, and is
 // never started.
-func (m Machine) isDaemon(ctx context.Context, c *bus.Component, startsAtBoot bool) (bool, error) {
+func (m Machine) isDaemon(ctx context.Context, c *systemd.Unit, startsAtBoot bool) (bool, error) {
 	if c.OneShot || c.IsTransient || isSession(c) {
 		return false, nil
 	}
@@ -50,12 +58,12 @@ func (m Machine) isDaemon(ctx context.Context, c *bus.Component, startsAtBoot bo
 }
 
 // isSession reports whether a service ends with a login or with a connection.
-func isSession(c *bus.Component) bool {
+func isSession(c *systemd.Unit) bool {
 	hasSocket := slices.ContainsFunc(c.Triggers, func(unit string) bool { return strings.HasSuffix(unit, ".socket") })
 	return strings.HasPrefix(c.ID, "user@") || (hasSocket && strings.Contains(c.ID, "@") && !c.IsWanted())
 }
 
-func (m Machine) usesLock(ctx context.Context, c *bus.Component) (bool, error) {
+func (m Machine) usesLock(ctx context.Context, c *systemd.Unit) (bool, error) {
 	if c.Cgroup == "" {
 		return false, nil
 	}
@@ -65,24 +73,24 @@ func (m Machine) usesLock(ctx context.Context, c *bus.Component) (bool, error) {
 		return false, fmt.Errorf("processes of %s: %w", c.ID, err)
 	}
 
-	return slices.ContainsFunc(processes, func(p bus.Process) bool {
+	return slices.ContainsFunc(processes, func(p systemd.Process) bool {
 		program, _, _ := strings.Cut(p.Command, " ")
 		return slices.Contains([]string{"coordctl", "locksmithctl"}, filepath.Base(program))
 	}), nil
 }
 
 // isGated reports whether a unit starts only with the permit of lock-leader@ or lock-timer@.
-func isGated(c *bus.Component) bool {
+func isGated(c *systemd.Unit) bool {
 	return slices.ContainsFunc(c.Needs, func(path string) bool { return strings.HasPrefix(path, standby.Dir("").Of("")+"/") })
 }
 
 // starters returns the units that start a unit.
-func starters(c *bus.Component) []string {
+func starters(c *systemd.Unit) []string {
 	return slices.Concat(c.WantedBy, c.RequiredBy, c.BoundBy, c.UpheldBy, c.Triggers)
 }
 
 // followsElection reports whether a service is elected, or an elected one pulls it in. It then starts on each new leader.
-func (m Machine) followsElection(ctx context.Context, service *bus.Component) (bool, error) {
+func (m Machine) followsElection(ctx context.Context, service *systemd.Unit) (bool, error) {
 	if isGated(service) {
 		return true, nil
 	}
@@ -90,8 +98,8 @@ func (m Machine) followsElection(ctx context.Context, service *bus.Component) (b
 }
 
 // startsAtBoot reports whether a target of this boot or a device pulls a service in, also through other units.
-func (m Machine) startsAtBoot(ctx context.Context, service *bus.Component) (bool, error) {
-	return m.reaches(ctx, service, starters, func(c *bus.Component) bool {
+func (m Machine) startsAtBoot(ctx context.Context, service *systemd.Unit) (bool, error) {
+	return m.reaches(ctx, service, starters, func(c *systemd.Unit) bool {
 		isTarget := strings.HasSuffix(c.ID, ".target") && !c.IsDown()
 		// multi-user.target is down if the update has broken a unit that it requires.
 		return isTarget || c.ID == "multi-user.target" || strings.HasSuffix(c.ID, ".device")
@@ -99,8 +107,8 @@ func (m Machine) startsAtBoot(ctx context.Context, service *bus.Component) (bool
 }
 
 // isEnabled reports whether each boot starts a service. Unlike startsAtBoot, that does not depend on what has happened in this one.
-func (m Machine) isEnabled(ctx context.Context, service *bus.Component) (bool, error) {
-	return m.reaches(ctx, service, starters, func(c *bus.Component) bool {
+func (m Machine) isEnabled(ctx context.Context, service *systemd.Unit) (bool, error) {
+	return m.reaches(ctx, service, starters, func(c *systemd.Unit) bool {
 		return c.ID == "multi-user.target" || c.ID == "graphical.target"
 	})
 }
@@ -112,7 +120,7 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 	}
 
 	c, err := m.read(ctx, d.Name)
-	if err != nil || c.Load != "loaded" || isGated(c) {
+	if err != nil || !c.Load.IsLoaded() || isGated(c) {
 		return false, err
 	}
 
@@ -128,44 +136,30 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 }
 
 // isDisabledOnDisk reports whether neither a service nor a socket or timer that starts it has the links of systemctl enable.
-func (m Machine) isDisabledOnDisk(ctx context.Context, service *bus.Component) (bool, error) {
-	isDisabled, err := m.hasFileState(ctx, "disabled", service.ID)
-	if err != nil || !isDisabled {
+func (m Machine) isDisabledOnDisk(ctx context.Context, service *systemd.Unit) (bool, error) {
+	if file, err := m.readFile(ctx, service.ID); err != nil || !file.IsDisabled {
 		return false, err
 	}
 
-	hasEnabledTrigger, err := m.hasFileState(ctx, "enabled", service.Triggers...)
-	if err != nil {
-		return false, err
-	}
-	return !hasEnabledTrigger, nil
-}
-
-// hasFileState reports whether systemctl is-enabled prints a state for one of the units.
-func (m Machine) hasFileState(ctx context.Context, want string, names ...string) (bool, error) {
-	for _, name := range names {
-		state, err := m.Systemd.FileState(ctx, name)
-		if err != nil {
-			return false, fmt.Errorf("is %s enabled: %w", name, err)
-		}
-		if state == want {
-			return true, nil
+	for _, trigger := range service.Triggers {
+		if file, err := m.readFile(ctx, trigger); err != nil || file.IsEnabled {
+			return false, err
 		}
 	}
-	return false, nil
+	return true, nil
 }
 
 // startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.
-func (m Machine) startsOnDemand(ctx context.Context, service *bus.Component) (bool, error) {
-	requirements := func(c *bus.Component) []string {
+func (m Machine) startsOnDemand(ctx context.Context, service *systemd.Unit) (bool, error) {
+	requirements := func(c *systemd.Unit) []string {
 		if c.IsActive() { // it needs no start
 			return nil
 		}
 		return slices.Concat(c.Requires, c.BindsTo)
 	}
 
-	isBlocked, err := m.reaches(ctx, service, requirements, func(c *bus.Component) bool {
-		return c.Active == "failed" || (c.IsDown() && c.Load != "loaded")
+	isBlocked, err := m.reaches(ctx, service, requirements, func(c *systemd.Unit) bool {
+		return c.HasFailed() || (c.IsDown() && !c.Load.IsLoaded())
 	})
 	if err != nil || isBlocked {
 		return false, err
@@ -175,23 +169,21 @@ func (m Machine) startsOnDemand(ctx context.Context, service *bus.Component) (bo
 	}
 
 	// A timer with only OnBootSec= elapses once.
-	return m.hasAny(ctx, service.Triggers, func(trigger *bus.Component) bool { return !trigger.IsDown() && trigger.Sub != "elapsed" })
+	return m.hasAny(ctx, service.Triggers, func(trigger *systemd.Unit) bool { return !trigger.IsDown() && !trigger.HasElapsed() })
 }
 
 // pullsInDrained reports whether the start of a service would start a daemon that the drain has stopped.
-func (m Machine) pullsInDrained(ctx context.Context, service *bus.Component, list List) (bool, error) {
-	dependencies := func(c *bus.Component) []string {
-		return slices.Concat(c.Wants, c.Requires, c.BindsTo, c.Upholds)
-	}
+func (m Machine) pullsInDrained(ctx context.Context, service *systemd.Unit, list List) (bool, error) {
+	dependencies := func(c *systemd.Unit) []string { return append(c.Dependencies(), c.Upholds...) }
 
-	return m.reaches(ctx, service, dependencies, func(c *bus.Component) bool {
+	return m.reaches(ctx, service, dependencies, func(c *systemd.Unit) bool {
 		i := list.index(c.ID)
 		return i >= 0 && list[i].IsDrained && !list[i].IsBroken && c.IsDown()
 	})
 }
 
 // hasAny reports whether one of the units meets a condition.
-func (m Machine) hasAny(ctx context.Context, names []string, isMet func(*bus.Component) bool) (bool, error) {
+func (m Machine) hasAny(ctx context.Context, names []string, isMet func(*systemd.Unit) bool) (bool, error) {
 	for _, name := range names {
 		c, err := m.read(ctx, name)
 		if err != nil {
@@ -205,7 +197,7 @@ func (m Machine) hasAny(ctx context.Context, names []string, isMet func(*bus.Com
 }
 
 // reaches reports whether a chain of relations leads from a unit to another one that meets a condition.
-func (m Machine) reaches(ctx context.Context, from *bus.Component, next func(*bus.Component) []string, isGoal func(*bus.Component) bool) (bool, error) {
+func (m Machine) reaches(ctx context.Context, from *systemd.Unit, next func(*systemd.Unit) []string, isGoal func(*systemd.Unit) bool) (bool, error) {
 	seen := map[string]bool{from.ID: true}
 	for queue := next(from); len(queue) > 0; queue = queue[1:] {
 		name := queue[0]

@@ -9,13 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
-// Systemd is a [bus.Systemd] or a simulation.
+// Systemd is a [systemd.Manager] or a simulation.
 type Systemd interface {
-	Service(ctx context.Context, name string) (bus.Service, error)
-	Definition(ctx context.Context, name string) (bus.Definition, error)
+	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Start(ctx context.Context, unit string) error
 	Stop(ctx context.Context, unit string) error
 }
@@ -28,7 +27,7 @@ type Unit struct {
 }
 
 // Local returns a unit of this machine.
-func Local(name string) Unit { return Unit{Name: name, Dir: RunDir, Systemd: bus.Systemd{}} }
+func Local(name string) Unit { return Unit{Name: name, Dir: RunDir, Systemd: systemd.Manager{}} }
 
 // Manager returns "apt" or "dnf" for a shipped unit, and "" for any other.
 func (u Unit) Manager() string {
@@ -51,25 +50,25 @@ func (u Unit) CanPrepare(ctx context.Context) (bool, error) {
 	if u.Manager() == "" {
 		return false, nil
 	}
-	definition, err := u.Systemd.Definition(ctx, u.Name)
+	definition, err := u.Systemd.Unit(ctx, u.Name)
 	if err != nil {
 		return false, err
 	}
-	startsService := slices.ContainsFunc(definition.Dependencies, func(unit string) bool { return strings.HasSuffix(unit, ".service") })
-	if startsService || definition.HasOwnView {
+	startsService := slices.ContainsFunc(definition.Dependencies(), func(unit string) bool { return strings.HasSuffix(unit, ".service") })
+	if startsService || definition.ExecContext.HasOwnView {
 		return false, nil
 	}
 	shipped := []string{"upgrade", u.Manager(), "--", "$UPGRADE_OPTIONS"}
-	for _, argv := range definition.Commands {
-		if len(argv) == 0 || !slices.Equal(argv[1:], shipped) {
+	for _, command := range definition.Commands() {
+		if len(command.Argv) == 0 || !slices.Equal(command.Argv[1:], shipped) {
 			return false, nil
 		}
 	}
-	preparer, err := u.Systemd.Service(ctx, u.Preparer())
+	preparer, err := u.Systemd.Unit(ctx, u.Preparer())
 	if err != nil {
 		return false, err
 	}
-	return preparer.Load == "loaded", nil
+	return preparer.Load.IsLoaded(), nil
 }
 
 // Start begins the step Record or Download, and does not wait for its end. It first stops a preparation that runs.
@@ -77,11 +76,11 @@ func (u Unit) Start(ctx context.Context, request Request) error {
 	if err := u.Stop(ctx); err != nil {
 		return err
 	}
-	definition, err := u.Systemd.Definition(ctx, u.Name)
+	definition, err := u.Systemd.Unit(ctx, u.Name)
 	if err != nil {
 		return err
 	}
-	environment, err := environmentFile(definition)
+	environment, err := environmentFile(&definition.ExecContext)
 	if err != nil {
 		return fmt.Errorf("environment of %s: %w", u.Name, err)
 	}
@@ -96,7 +95,7 @@ func (u Unit) Start(ctx context.Context, request Request) error {
 
 // environmentFile returns all variables of a service in the format of EnvironmentFile=. They hold the options and the
 // proxy of the package manager. As in systemd, the files override Environment=.
-func environmentFile(definition bus.Definition) ([]byte, error) {
+func environmentFile(definition *systemd.ExecContext) ([]byte, error) {
 	var text []byte
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 	for _, variable := range definition.Environment {
@@ -124,7 +123,7 @@ const stopPoll = 100 * time.Millisecond
 // Stop ends a preparation that runs, and waits for that.
 func (u Unit) Stop(ctx context.Context) error {
 	for {
-		preparer, err := u.Systemd.Service(ctx, u.Preparer())
+		preparer, err := u.Systemd.Unit(ctx, u.Preparer())
 		if err != nil || preparer.IsDown() {
 			return err
 		}
@@ -141,7 +140,7 @@ func (u Unit) Stop(ctx context.Context) error {
 
 // Preparation returns the report of the step that Start has begun. After an error, the step may still run.
 func (u Unit) Preparation(ctx context.Context) (Report, error) {
-	preparer, err := u.Systemd.Service(ctx, u.Preparer())
+	preparer, err := u.Systemd.Unit(ctx, u.Preparer())
 	if err != nil || !preparer.IsDown() {
 		return Report{Outcome: Running}, err
 	}

@@ -1,57 +1,43 @@
 package pkgmanager
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 const aptUnit = "locksmith-apt-upgrade.service"
 
-// simulated is a systemd with the definition of an update unit, and the state of its preparer.
-type simulated struct {
-	definition bus.Definition
-	preparer   bus.Unit
-}
-
-func (s *simulated) Service(context.Context, string) (bus.Service, error) {
-	return bus.Service{Unit: s.preparer}, nil
-}
-
-func (s *simulated) Definition(context.Context, string) (bus.Definition, error) {
-	return s.definition, nil
-}
-
-func (s *simulated) Start(context.Context, string) error {
-	s.preparer.Active = "activating"
-	return nil
-}
-
-func (s *simulated) Stop(context.Context, string) error {
-	s.preparer.Active = "inactive"
-	return nil
+// newUnit returns the shipped unit for apt on a fake systemd, with its definition and its preparer.
+func newUnit(t *testing.T) (u Unit, definition, preparer *systemdtest.Unit) {
+	manager := &systemdtest.Manager{}
+	u = Unit{Name: aptUnit, Dir: t.TempDir(), Systemd: manager}
+	definition, preparer = manager.Add(aptUnit), manager.Add(u.Preparer())
+	definition.ExecStart = []systemd.Command{{Argv: []string{"/usr/local/bin/locksmithd", "upgrade", "apt", "--", "$UPGRADE_OPTIONS"}}}
+	preparer.Stop()
+	return u, definition, preparer
 }
 
 func TestOnlyShippedUnitsArePrepared(t *testing.T) {
-	shipped := []string{"/usr/local/bin/locksmithd", "upgrade", "apt", "--", "$UPGRADE_OPTIONS"}
-	for name, change := range map[string]func(*Unit, *simulated){
-		"shipped":       func(*Unit, *simulated) {},
-		"own unit":      func(u *Unit, _ *simulated) { u.Name = "own.service" },
-		"masked":        func(_ *Unit, s *simulated) { s.preparer.Load = "masked" },
-		"added command": func(_ *Unit, s *simulated) { s.definition.Commands = [][]string{{"snapshot"}, shipped} },
-		"added service": func(_ *Unit, s *simulated) { s.definition.Dependencies = []string{"vpn.service"} },
-		"own network":   func(_ *Unit, s *simulated) { s.definition.HasOwnView = true },
-		"earlier release": func(_ *Unit, s *simulated) {
-			s.definition.Commands = [][]string{{"/usr/lib/locksmith/upgrade", "apt", "$UPGRADE_OPTIONS"}}
+	for name, change := range map[string]func(u *Unit, definition, preparer *systemdtest.Unit){
+		"shipped":  func(*Unit, *systemdtest.Unit, *systemdtest.Unit) {},
+		"own unit": func(u *Unit, _, _ *systemdtest.Unit) { u.Name = "own.service" },
+		"masked":   func(_ *Unit, _, p *systemdtest.Unit) { p.Load = systemdtest.Masked },
+		"added command": func(_ *Unit, d, _ *systemdtest.Unit) {
+			d.ExecStartPre = []systemd.Command{{Argv: []string{"snapshot"}}}
+		},
+		"added service": func(_ *Unit, d, _ *systemdtest.Unit) { d.Wants = []string{"vpn.service"} },
+		"own network":   func(_ *Unit, d, _ *systemdtest.Unit) { d.ExecContext.HasOwnView = true },
+		"earlier release": func(_ *Unit, d, _ *systemdtest.Unit) {
+			d.ExecStart[0].Argv = []string{"/usr/lib/locksmith/upgrade", "apt", "$UPGRADE_OPTIONS"}
 		},
 	} {
-		systemd := &simulated{bus.Definition{Commands: [][]string{shipped}}, bus.Unit{Load: "loaded"}}
-		unit := Unit{Name: aptUnit, Systemd: systemd}
-		change(&unit, systemd)
+		unit, definition, preparer := newUnit(t)
+		change(&unit, definition, preparer)
 		if got, err := unit.CanPrepare(t.Context()); err != nil || got != (name == "shipped") {
 			t.Errorf("%s: CanPrepare returns %v, %v", name, got, err)
 		}
@@ -59,7 +45,7 @@ func TestOnlyShippedUnitsArePrepared(t *testing.T) {
 }
 
 func TestKilledPreparationDoesNotInheritASuccess(t *testing.T) {
-	unit := Unit{Name: aptUnit, Dir: t.TempDir(), Systemd: &simulated{}}
+	unit, _, _ := newUnit(t)
 	wantOutcome := func(want Outcome) {
 		t.Helper()
 		if report, err := unit.Preparation(t.Context()); err != nil || report.Outcome != want {
@@ -78,9 +64,9 @@ func TestKilledPreparationDoesNotInheritASuccess(t *testing.T) {
 
 func TestEnvironmentFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "proxy")
-	definition := bus.Definition{
+	definition := &systemd.ExecContext{
 		Environment:      []string{`UPGRADE_OPTIONS=-o "A=\b"`},
-		EnvironmentFiles: []bus.EnvironmentFile{{Pattern: path}, {Pattern: path + ".absent", IsOptional: true}},
+		EnvironmentFiles: []systemd.EnvironmentFile{{Pattern: path}, {Pattern: path + ".absent", IsOptional: true}},
 	}
 	if _, err := environmentFile(definition); err == nil {
 		t.Error("a missing file is no error")

@@ -1,7 +1,6 @@
 package update
 
 import (
-	"context"
 	"errors"
 	"io"
 	"os"
@@ -12,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 // inhibitor is a logind that hands out the writing end of a pipe, as the real one does.
@@ -24,23 +23,6 @@ func (i inhibitor) Inhibit(what, _, _, mode string) (dbus.UnixFD, *dbus.Error) {
 		return 0, dbus.MakeFailedError(errors.New("this lock would not block a shutdown"))
 	}
 	return i.fd, nil
-}
-
-// instant is a systemd whose update is over when its start returns.
-type instant struct {
-	Systemd
-	invocation string
-	update     func()
-}
-
-func (s *instant) Service(context.Context, string) (bus.Service, error) {
-	return bus.Service{Unit: bus.Unit{Load: "loaded", Active: "inactive", Result: "success", OneShot: true, Invocation: s.invocation}}, nil
-}
-
-func (s *instant) Start(context.Context, string) error {
-	s.invocation += "1"
-	s.update()
-	return nil
 }
 
 func TestRunBlocksShutdowns(t *testing.T) {
@@ -57,11 +39,17 @@ func TestRunBlocksShutdowns(t *testing.T) {
 		}
 	}
 	b.Serve("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager", inhibitor{dbus.UnixFD(w.Fd())})
-	systemd := &instant{update: func() {
+	systemd := &systemdtest.Manager{}
+	update := systemd.Add(name)
+	update.OneShot = true
+	update.Stop()
+	update.OnStart = func() {
+		update.Invocation = "1"
+		update.Stop()
 		if w.Close(); isReleased(0) {
 			t.Error("nothing blocks a shutdown during the update")
 		}
-	}}
+	}
 	testenv.Must(t, Unit{Name: name, Dir: t.TempDir(), Systemd: systemd}.Run(t.Context(), io.Discard))
 	if !isReleased(time.Minute) {
 		t.Error("the lock outlasts the update")

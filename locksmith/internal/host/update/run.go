@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 const (
@@ -39,7 +40,7 @@ func (u Unit) Run(ctx context.Context, log io.Writer) error {
 
 func (u Unit) run(ctx context.Context, log io.Writer) error {
 	// A timer may have started it. A service of another type may never end.
-	before := u.await(ctx, log, func(s *bus.Service) bool { return !isBusy(s) || !s.OneShot })
+	before := u.await(ctx, log, func(s *systemd.Unit) bool { return !isBusy(s) || !s.OneShot })
 	if err := checkFit(u.Name, &before); err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func (u Unit) run(ctx context.Context, log io.Writer) error {
 		return fmt.Errorf("systemd did not start %s: %w", u.Name, startErr)
 	case after.Invocation == before.Invocation:
 		return fmt.Errorf("systemd did not start %s: one of its conditions or dependencies has failed", u.Name)
-	case after.Result != "success":
+	case !after.Result.IsSuccess():
 		return fmt.Errorf("%s has ended with the result %s and the status %d", u.Name, after.Result, after.ExitStatus)
 	}
 	return nil
@@ -68,15 +69,15 @@ func (u Unit) call(ctx context.Context, method func(context.Context, string) err
 }
 
 // awaitRest waits until the unit does not run, and returns its state.
-func (u Unit) awaitRest(ctx context.Context, log io.Writer) bus.Service {
-	return u.await(ctx, log, func(s *bus.Service) bool { return !isBusy(s) })
+func (u Unit) awaitRest(ctx context.Context, log io.Writer) systemd.Unit {
+	return u.await(ctx, log, func(s *systemd.Unit) bool { return !isBusy(s) })
 }
 
 // await waits for a state of the unit, and returns it. An error says nothing: the update may be replacing systemd.
-func (u Unit) await(ctx context.Context, log io.Writer, isReached func(*bus.Service) bool) bus.Service {
+func (u Unit) await(ctx context.Context, log io.Writer, isReached func(*systemd.Unit) bool) systemd.Unit {
 	for wasFailing := false; ; time.Sleep(pollInterval) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		s, err := u.Systemd.Service(ctx, u.Name)
+		s, err := u.Systemd.Unit(ctx, u.Name)
 		cancel()
 		if err == nil && isReached(&s) {
 			return s

@@ -15,15 +15,15 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // defaultDir is the state directory of both the agent and locksmith-update@.service.
 const defaultDir = "/var/lib/locksmith"
 
-// Systemd is a [bus.Systemd] or a simulation.
+// Systemd is a [systemd.Manager] or a simulation.
 type Systemd interface {
-	Service(ctx context.Context, name string) (bus.Service, error)
+	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Start(ctx context.Context, unit string) error
 	Stop(ctx context.Context, unit string) error
 }
@@ -37,7 +37,7 @@ type Unit struct {
 
 // Local returns a unit of this machine.
 func Local(name string) Unit {
-	return Unit{Name: name, Dir: cmp.Or(os.Getenv("STATE_DIRECTORY"), defaultDir), Systemd: bus.Systemd{}}
+	return Unit{Name: name, Dir: cmp.Or(os.Getenv("STATE_DIRECTORY"), defaultDir), Systemd: systemd.Manager{}}
 }
 
 // Result is how far an update is.
@@ -52,12 +52,12 @@ func (u Unit) runner() string { return "locksmith-update@" + u.Name }
 func (u Unit) resultFile() string { return filepath.Join(u.Dir, "result-of-"+u.Name) }
 
 // isBusy reports whether a oneshot service runs, or is about to.
-func isBusy(s *bus.Service) bool { return !s.IsDown() && (s.HasJob || s.Sub != "exited") }
+func isBusy(s *systemd.Unit) bool { return !s.IsDown() && (s.HasJob || !s.HasExited()) }
 
 // Check returns why the update cannot start now, or nil.
 func (u Unit) Check(ctx context.Context) error {
 	for _, name := range []string{u.Name, u.runner()} {
-		s, err := u.Systemd.Service(ctx, name)
+		s, err := u.Systemd.Unit(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -71,9 +71,9 @@ func (u Unit) Check(ctx context.Context) error {
 	return nil
 }
 
-func checkFit(name string, s *bus.Service) error {
+func checkFit(name string, s *systemd.Unit) error {
 	switch {
-	case s.Load != "loaded":
+	case !s.Load.IsLoaded():
 		return fmt.Errorf("systemd cannot load %s (%s): see systemctl status %[1]s", name, s.Load)
 	case !s.OneShot:
 		return fmt.Errorf("%s needs Type=oneshot, so that systemd tells when the update has ended", name)
@@ -100,7 +100,7 @@ func (u Unit) Start(ctx context.Context) error { return u.Systemd.Start(ctx, u.r
 // Result returns the state of the update that was started last. After an error it may still run.
 func (u Unit) Result(ctx context.Context) (Result, error) {
 	for _, name := range []string{u.runner(), u.Name} { // in this order, because the first starts the second
-		if s, err := u.Systemd.Service(ctx, name); err != nil || isBusy(&s) {
+		if s, err := u.Systemd.Unit(ctx, name); err != nil || isBusy(&s) {
 			return Result{IsRunning: true}, err
 		}
 	}

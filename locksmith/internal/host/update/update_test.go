@@ -8,13 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 const (
@@ -37,47 +37,32 @@ type simulated struct {
 	startErr   error // the start does not happen
 	losesReply bool  // the start happens, and returns an error
 
-	mu       sync.Mutex
-	services map[string]*bus.Service
-	busErr   error
-	runs     int // that have ended
+	systemdtest.Manager
+	runs atomic.Int32 // that have ended
 }
 
 // simulate runs a test in a bubble, on a machine without logind.
 func simulate(t *testing.T, test func(*simulated)) {
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+filepath.Join(t.TempDir(), "no-bus"))
 	synctest.Test(t, func(t *testing.T) {
-		s := &simulated{T: t, services: map[string]*bus.Service{}}
+		s := &simulated{T: t}
 		s.unit = Unit{Name: name, Dir: t.TempDir(), Systemd: s}
 		for _, name := range []string{name, runner} {
-			s.services[name] = &bus.Service{Unit: bus.Unit{Load: "loaded", Active: "inactive", Sub: "dead", Result: "success", OneShot: true}}
+			u := s.Add(name)
+			u.OneShot = true
+			u.Stop()
 		}
 		test(s)
 	})
 }
 
-func (s *simulated) change(name string, do func(*bus.Service)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	do(s.services[name])
-}
-
-func (s *simulated) setBus(err error) { s.change(name, func(*bus.Service) { s.busErr = err }) }
-
-func (s *simulated) Service(ctx context.Context, name string) (bus.Service, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := errors.Join(s.busErr, ctx.Err()); err != nil {
-		return bus.Service{}, err
-	}
-	return *s.services[name], nil
-}
+func (s *simulated) setBus(err error) { s.Change(name, func(*systemdtest.Unit) { s.ReadErr = err }) }
 
 func (s *simulated) Start(ctx context.Context, unit string) error {
 	if err := errors.Join(s.startErr, ctx.Err()); err != nil {
 		return err
 	}
-	s.change(unit, func(u *bus.Service) {
+	s.Change(unit, func(u *systemdtest.Unit) {
 		if !u.IsDown() {
 			return
 		}
@@ -95,14 +80,14 @@ func (s *simulated) Start(ctx context.Context, unit string) error {
 }
 
 func (s *simulated) Stop(_ context.Context, unit string) error {
-	s.change(unit, func(u *bus.Service) {
-		if u.Active == "activating" {
+	s.Change(unit, func(u *systemdtest.Unit) {
+		if u.IsActivating() {
 			s.Error("the update was stopped while it ran")
 		}
 		u.HasJob = true
 	})
 	time.AfterFunc(time.Second, func() {
-		s.change(unit, func(u *bus.Service) { u.HasJob, u.Active, u.Sub = false, "inactive", "dead" })
+		s.Change(unit, func(u *systemdtest.Unit) { u.HasJob, u.Activity = false, systemdtest.Inactive })
 	})
 	return nil
 }
@@ -110,20 +95,20 @@ func (s *simulated) Stop(_ context.Context, unit string) error {
 func (s *simulated) runUpdate() {
 	time.Sleep(time.Second)
 	if s.isSkipped {
-		s.change(name, func(u *bus.Service) { u.HasJob = false })
+		s.Change(name, func(u *systemdtest.Unit) { u.HasJob = false })
 		return
 	}
-	s.change(name, func(u *bus.Service) {
-		u.Active, u.Sub, u.Result, u.Invocation = "activating", "start", "success", fmt.Sprint(s.runs)
+	s.Change(name, func(u *systemdtest.Unit) {
+		u.Activity, u.Result, u.Invocation = systemdtest.Starting, systemdtest.Success, fmt.Sprint(s.runs.Load())
 	})
 	time.Sleep(duration)
-	s.change(name, func(u *bus.Service) {
-		s.runs++
-		u.HasJob, u.Active, u.Sub, u.ExitStatus = false, "inactive", "dead", s.status
+	s.Change(name, func(u *systemdtest.Unit) {
+		s.runs.Add(1)
+		u.HasJob, u.Activity, u.ExitStatus = false, systemdtest.Inactive, s.status
 		if s.status != 0 {
-			u.Active, u.Sub, u.Result = "failed", "failed", "exit-code"
+			u.Fail()
 		} else if s.remains {
-			u.Active, u.Sub = "active", "exited"
+			u.Activity = systemdtest.Exited
 		}
 	})
 }
@@ -131,7 +116,7 @@ func (s *simulated) runUpdate() {
 func (s *simulated) runRunner() {
 	time.Sleep(time.Second)
 	_ = s.unit.Run(s.Context(), &s.log) // the agent reads only the file
-	s.change(runner, func(u *bus.Service) { u.HasJob = false })
+	s.Change(runner, func(u *systemdtest.Unit) { u.HasJob = false })
 }
 
 // begin starts an update as the agent does.
@@ -148,10 +133,8 @@ func (s *simulated) ends(failure string, runs int) {
 	for deadline := time.Now().Add(5 * duration); r.IsRunning && time.Now().Before(deadline); time.Sleep(700 * time.Millisecond) {
 		r, _ = s.unit.Result(s.Context()) // after an error it still runs
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if r.IsRunning || (r.Failure == "") != (failure == "") || !strings.Contains(r.Failure, failure) || s.runs != runs {
-		s.Errorf("the result is %+v after %d runs, want the failure %q after %d", r, s.runs, failure, runs)
+	if r.IsRunning || (r.Failure == "") != (failure == "") || !strings.Contains(r.Failure, failure) || int(s.runs.Load()) != runs {
+		s.Errorf("the result is %+v after %d runs, want the failure %q after %d", r, s.runs.Load(), failure, runs)
 	}
 }
 
@@ -177,7 +160,9 @@ func TestResults(t *testing.T) {
 			s.status = 100
 			s.begin()
 			s.ends("result exit-code and the status 100", 1)
-			s.change(name, func(u *bus.Service) { u.Active, u.Sub, u.Result, s.status = "inactive", "dead", "success", 0 })
+			s.Change(name, func(u *systemdtest.Unit) {
+				u.Activity, u.Result, s.status = systemdtest.Inactive, systemdtest.Success, 0
+			})
 			s.ends("status 100", 1)
 			s.begin()
 			s.ends("", 2)
@@ -235,7 +220,7 @@ func TestResults(t *testing.T) {
 			s.ends("", 1)
 			testenv.Must(s, s.unit.Reset(s.Context()))
 			testenv.Must(s, s.Start(s.Context(), name))
-			s.change(runner, func(u *bus.Service) { u.Active, u.Result = "failed", "signal" })
+			s.Change(runner, func(u *systemdtest.Unit) { u.Activity, u.Result = systemdtest.Failed, systemdtest.Signal })
 			s.ends("has left no result", 2)
 		},
 		"the runner is killed while it writes": func(s *simulated) {
@@ -252,15 +237,15 @@ func TestResults(t *testing.T) {
 }
 
 func TestUnfitUnits(t *testing.T) {
-	for want, spoil := range map[string]func(*bus.Service){
-		"Type=oneshot":      func(u *bus.Service) { u.OneShot = false },
-		"(not-found)":       func(u *bus.Service) { u.Load = "not-found" },
-		"RefuseManualStart": func(u *bus.Service) { u.RefusesStart = true },
+	for want, spoil := range map[string]func(*systemdtest.Unit){
+		"Type=oneshot":      func(u *systemdtest.Unit) { u.OneShot = false },
+		"(not-found)":       func(u *systemdtest.Unit) { u.Load = systemdtest.NotFound },
+		"RefuseManualStart": func(u *systemdtest.Unit) { u.RefusesStart = true },
 	} {
 		for _, unit := range []string{name, runner} {
 			t.Run(want+" of "+unit, func(t *testing.T) {
 				simulate(t, func(s *simulated) {
-					s.change(unit, spoil)
+					s.Change(unit, spoil)
 					if err := s.unit.Reset(s.Context()); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), unit) {
 						s.Errorf("Reset returned %v", err)
 					}
@@ -276,14 +261,14 @@ func TestUnfitUnits(t *testing.T) {
 // A service with Type=simple may run for ever.
 func TestRunDoesNotWaitForADaemon(t *testing.T) {
 	simulate(t, func(s *simulated) {
-		s.change(name, func(u *bus.Service) { u.OneShot, u.Active, u.Sub = false, "active", "running" })
+		s.Change(name, func(u *systemdtest.Unit) { u.OneShot, u.Activity = false, systemdtest.Running })
 		ended := make(chan error, 1)
 		go func() { ended <- s.unit.Run(s.Context(), io.Discard) }()
 		time.Sleep(time.Minute)
 		if len(ended) == 0 {
 			s.Error("Run blocks shutdowns for a unit that it will refuse")
 		}
-		s.change(name, func(u *bus.Service) { u.Active, u.Sub = "inactive", "dead" })
+		s.Change(name, (*systemdtest.Unit).Stop)
 		if err := <-ended; err == nil || !strings.Contains(err.Error(), "Type=oneshot") {
 			s.Errorf("Run returned %v", err)
 		}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -44,7 +44,7 @@ func (m *Machine) runRestart(ctx context.Context, c *restart.Config) error {
 		return err
 	}
 	m.warnIfUnhealthy(ctx, c)
-	return restart.Run(ctx, *c, bus.Systemd{})
+	return restart.Run(ctx, *c, systemd.Manager{})
 }
 
 // isSuperseded reports whether this process belongs to lock-restart@, and systemd stops that unit in order to start it again.
@@ -52,8 +52,8 @@ func isSuperseded(ctx context.Context) bool {
 	const timeout = 10 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	unit, jobType, err := bus.Systemd{}.OwnJob(ctx)
-	return err == nil && restart.TemplateOf(unit) == "lock-restart@.service" && jobType == "restart"
+	unit, isRestart, err := systemd.Manager{}.OwnJob(ctx)
+	return err == nil && restart.TemplateOf(unit) == "lock-restart@.service" && isRestart
 }
 
 // CleanUpRestart is [restart.Release].
@@ -94,7 +94,7 @@ func (m *Machine) TryRestart(ctx context.Context, c *restart.Config) (*slots.Slo
 	if err != nil {
 		return nil, err
 	}
-	if err := c.CheckUnit(short, bus.Systemd{}); errors.Is(err, restart.ErrNoUnit) { // a dry run also works without systemd
+	if err := c.CheckUnit(short, systemd.Manager{}); errors.Is(err, restart.ErrNoUnit) { // a dry run also works without systemd
 		m.Warn("the restart would fail: " + err.Error())
 	}
 	if why := c.WhyBlocked(ctx); len(why) > 0 {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // effect is what an action does to a member that runs on its machine.
@@ -21,19 +21,19 @@ const (
 	stops
 )
 
-// systemd is the part of [bus.Systemd] that tells which unit runs a member.
-type systemd interface {
-	Unit(ctx context.Context, name string) (bus.Unit, error)
+// units is the part of [systemd.Manager] that tells which unit runs a member.
+type units interface {
+	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Requirements(ctx context.Context, unit string) ([]string, error)
 }
 
 // system is where processes and units are looked up.
 type system struct {
 	proc    fs.FS
-	systemd systemd
+	systemd units
 }
 
-func thisSystem() *system { return &system{os.DirFS("/proc"), bus.Systemd{}} }
+func thisSystem() *system { return &system{os.DirFS("/proc"), systemd.Manager{}} }
 
 // effectOf returns what the restart of a unit does.
 func (s *system) effectOf(ctx context.Context, unit string) effect {
@@ -72,7 +72,7 @@ func (s *system) effectOn(ctx context.Context, unit, cgroup string) effect {
 // isStopped reports whether a unit is known not to run.
 func (s *system) isStopped(ctx context.Context, unit string) bool {
 	u, err := s.systemd.Unit(ctx, unit)
-	return err == nil && (u.Active == "inactive" || u.Active == "failed" || u.Sub == "auto-restart")
+	return err == nil && (u.HasStopped() || u.AwaitsRestart())
 }
 
 // cgroupsOf returns the cgroups in which one of these programs runs. Everybody may read the two files that tell. To find the

@@ -6,26 +6,25 @@ import (
 	"testing/fstest"
 	"testing/synctest"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
-// fakeSystemd runs all units but dead.service. Each service requires store.socket.
-type fakeSystemd struct{}
-
-func (fakeSystemd) Unit(_ context.Context, name string) (bus.Unit, error) {
-	if name == "dead.service" {
-		return bus.Unit{Active: "failed"}, nil
-	}
-	return bus.Unit{Active: "active"}, nil
-}
+// fakeSystemd says that each service requires store.socket.
+type fakeSystemd struct{ *systemdtest.Manager }
 
 func (fakeSystemd) Requirements(_ context.Context, unit string) ([]string, error) {
 	return []string{unit, "store.socket"}, nil
 }
 
-// running returns a system with one process.
+// running returns a system with one process. It runs all its units but dead.service and queued.service.
 func running(program, cgroup string) *system {
-	return &system{fstest.MapFS{"7/comm": {Data: []byte(program + "\n")}, "7/cgroup": {Data: []byte(cgroup + "\n")}}, fakeSystemd{}}
+	units := fakeSystemd{&systemdtest.Manager{}}
+	for _, name := range []string{"store.service", "store.socket", "nginx.service", "docker.service"} {
+		units.Add(name)
+	}
+	units.Add("dead.service").Fail()
+	units.Add("queued.service").Activity = systemdtest.RestartQueued
+	return &system{fstest.MapFS{"7/comm": {Data: []byte(program + "\n")}, "7/cgroup": {Data: []byte(cgroup + "\n")}}, units}
 }
 
 func TestWhoWaits(t *testing.T) {
@@ -71,6 +70,7 @@ func TestWhoWaits(t *testing.T) {
 		"unclaimed, one voter":       {Guard{fake: nothing}, one, "", false},
 		"unclaimed, none here":       {Guard{Setting: "none", fake: nothing}, degraded, "", false},
 		"unclaimed, a dead unit":     {Guard{Unit: "dead.service", fake: nothing}, degraded, "", false},
+		"unclaimed, a crashed unit":  {Guard{Unit: "queued.service", fake: nothing}, degraded, "", false},
 		"unclaimed, a live unit":     {Guard{Unit: "store.service", fake: service}, degraded, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {

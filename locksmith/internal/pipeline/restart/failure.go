@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -84,8 +84,8 @@ func (c *Config) supersedeFailure(slot *slots.Slot) error {
 }
 
 // saveFailure lets the agent recheck the unit. before is the unit before the restart, or zero if that is unknown.
-func (c *Config) saveFailure(ctx context.Context, slot *slots.Slot, before bus.Unit) error {
-	if before.Load == "" {
+func (c *Config) saveFailure(ctx context.Context, slot *slots.Slot, before systemd.Unit) error {
+	if before.Load == (systemd.Load{}) {
 		return nil
 	}
 	f := failure{

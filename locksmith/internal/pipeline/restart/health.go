@@ -130,11 +130,11 @@ func (w *unitWatch) look(ctx context.Context) error {
 		return fmt.Errorf("status of %s: %w", w.name, err)
 	}
 	w.invocation = cmp.Or(w.invocation, u.Invocation)
-	w.hasFinished = u.OneShot && u.Active == "inactive" && u.Result == "success"
+	w.hasFinished = u.OneShot && u.IsInactive() && u.Result.IsSuccess()
 	switch {
 	case w.hasFinished:
-	case u.Active != "active" && u.Active != "reloading":
-		return fmt.Errorf("%s did not stay active: it is %s", w.name, u)
+	case !u.IsActive():
+		return fmt.Errorf("%s did not stay active: it is %s", w.name, &u)
 	case w.invocation != u.Invocation:
 		return fmt.Errorf("%s did not stay active: systemd started it again", w.name)
 	}

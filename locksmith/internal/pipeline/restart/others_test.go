@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -53,7 +53,7 @@ func (o *outages) Restart(context.Context, string) error {
 	return nil
 }
 
-func (o *outages) Unit(context.Context, string) (bus.Unit, error) { return well, nil }
+func (o *outages) Unit(context.Context, string) (systemd.Unit, error) { return well, nil }
 
 func (f *fleet) group(prefix, name string) *slots.Group {
 	f.t.Helper()
@@ -145,7 +145,7 @@ func testFormerPrefix(t *testing.T, f *fleet) {
 // aliased is a service manager whose only unit has many names.
 type aliased struct{ fake }
 
-func (a *aliased) Unit(context.Context, string) (bus.Unit, error) {
+func (a *aliased) Unit(context.Context, string) (systemd.Unit, error) {
 	u := well
 	u.ID = unit
 	return u, nil

@@ -157,9 +157,9 @@ func (r *Recheck) load(ctx context.Context, a Agent, c *Config, now time.Time) e
 	switch u, err := a.Unit(ctx, f.Unit); {
 	case err != nil:
 		return fmt.Errorf("status of %s: %w", f.Unit, err)
-	case u.OneShot && u.Active != "active": // systemctl reset-failed makes it look as if it had succeeded
+	case u.OneShot && !u.IsActive(): // systemctl reset-failed makes it look as if it had succeeded
 		return errors.New("the unit is a oneshot that is not active")
-	case u.Active == "active" && u.Invocation == f.Invocation:
+	case u.IsActive() && u.Invocation == f.Invocation:
 		return errNotRestarted
 	}
 	return c.CheckLeadership(ctx)

@@ -27,9 +27,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -38,11 +38,11 @@ import (
 // release its slot. It is less than a unit's usual stop timeout.
 const storeTimeout = time.Minute
 
-// Systemd is what a restart needs from the service manager: a [bus.Systemd], or a
+// Systemd is what a restart needs from the service manager: a [systemd.Manager], or a
 // simulation.
 type Systemd interface {
 	Restart(ctx context.Context, unit string) error
-	Unit(ctx context.Context, unit string) (bus.Unit, error)
+	Unit(ctx context.Context, unit string) (systemd.Unit, error)
 }
 
 // Config describes one restart of one unit. Zone, Home, Member, Check and the fields after
@@ -165,7 +165,7 @@ func (c *Config) lastCheck(ctx context.Context, t *turn, systemd Systemd) error 
 		if err != nil {
 			return fmt.Errorf("status of %s: %w", c.Unit, err)
 		}
-		if !u.OneShot && (u.Active == "inactive" || u.Active == "deactivating") {
+		if !u.OneShot && (u.IsInactive() || u.IsDeactivating()) {
 			return c.leaveStopped(ctx)
 		}
 	}
@@ -199,7 +199,7 @@ func (c *Config) CheckUnit(ctx context.Context, systemd Systemd) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("status of %s: %w", c.Unit, err)
-	case st.Load != "loaded":
+	case !st.Load.IsLoaded():
 		return fmt.Errorf("%w %s: systemd reports %s", ErrNoUnit, c.Unit, st.Load)
 	case st.ID != "" && st.ID != c.Unit: // the limits and the quorum go by the name
 		return fmt.Errorf("%s is an alias of %s: try again", c.Unit, st.ID)
@@ -238,7 +238,7 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 }
 
 // restartUnit restarts the unit and watches it. Without an error it is healthy. before is its earlier state.
-func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (before bus.Unit, err error) {
+func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (before systemd.Unit, err error) {
 	c.Report(c.progressNote())
 	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
 	defer cancel()
@@ -270,14 +270,14 @@ func (c *Config) isSuperseded(ctx context.Context) bool {
 }
 
 // leaveToSuccessor keeps the slot without a failure, which would count for the circuit breaker and call an operator.
-func (c *Config) leaveToSuccessor(ctx context.Context, t *turn, before bus.Unit) error {
+func (c *Config) leaveToSuccessor(ctx context.Context, t *turn, before systemd.Unit) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
 	defer cancel()
 	_ = c.saveFailure(ctx, t.Slot(), before) // the agent needs it only if the successor never begins
 	return ErrSuperseded
 }
 
-func (c *Config) keep(ctx context.Context, t *turn, before bus.Unit, why error) error {
+func (c *Config) keep(ctx context.Context, t *turn, before systemd.Unit, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	err := t.Fail(ctx, why.Error(), time.Now())

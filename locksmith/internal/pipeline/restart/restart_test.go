@@ -11,11 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -26,13 +27,13 @@ const unit = "web.service"
 // fake is a service manager. Its fields may be changed between calls.
 type fake struct {
 	restart func(context.Context) error
-	after   []bus.Unit // what Unit returns after a restart; the last one repeats
+	after   []systemd.Unit // what Unit returns after a restart; the last one repeats
 	mu      sync.Mutex
 	looks   int // since the restart
 	began   int // restarts
 }
 
-var well = bus.Unit{Load: "loaded", Active: "active", Sub: "running", Result: "success", Invocation: "1"}
+var well = systemdtest.Service(systemdtest.Running, "1")
 
 func (f *fake) Restart(ctx context.Context, name string) error {
 	f.mu.Lock()
@@ -47,7 +48,7 @@ func (f *fake) Restart(ctx context.Context, name string) error {
 	return f.restart(ctx)
 }
 
-func (f *fake) Unit(context.Context, string) (bus.Unit, error) {
+func (f *fake) Unit(context.Context, string) (systemd.Unit, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.began == 0 || len(f.after) == 0 {
@@ -329,16 +330,16 @@ func testNotStable(t *testing.T, f *fleet) {
 	c := f.config("m")
 	again := well
 	again.Invocation = "2"
-	for words, after := range map[string][]bus.Unit{
+	for words, after := range map[string][]systemd.Unit{
 		"systemd started it again":               {well, well, again},
-		"failed, signal, status 11":              {well, {Load: "loaded", Active: "failed", Sub: "failed", Result: "signal", ExitStatus: 11}},
-		"activating (auto-restart), exit-code":   {{Load: "loaded", Active: "activating", Sub: "auto-restart", Result: "exit-code"}},
-		"did not stay active: it is inactive (d": {{Load: "loaded", Active: "inactive", Sub: "dead", Result: "success"}},
+		"failed, signal, status 11":              {well, {Load: systemdtest.Loaded, Activity: systemdtest.Failed, Result: systemdtest.Signal, ExitStatus: 11}},
+		"activating (auto-restart), exit-code":   {systemdtest.Service(systemdtest.AwaitingRestart, "")},
+		"did not stay active: it is inactive (d": {systemdtest.Service(systemdtest.Inactive, "")},
 	} {
 		isKept(t, Run(t.Context(), c, &fake{after: after}), words)
 		f.kept(c, words)
 	}
-	if err := Run(t.Context(), c, &fake{after: []bus.Unit{{Load: "loaded", Active: "inactive", Result: "success", OneShot: true}}}); err != nil {
+	if err := Run(t.Context(), c, &fake{after: []systemd.Unit{{Load: systemdtest.Loaded, Activity: systemdtest.Inactive, Result: systemdtest.Success, OneShot: true}}}); err != nil {
 		t.Errorf("Run returned %v for a oneshot unit that has finished", err)
 	}
 	f.free(c)
@@ -359,7 +360,7 @@ func testDiesDuringCheck(t *testing.T, f *fleet) {
 	c, systemd := f.config("a"), &fake{}
 	c.StableFor = 0
 	c.Health = func(context.Context) (string, error) {
-		systemd.after = []bus.Unit{{Load: "loaded", Active: "active", Invocation: "2"}}
+		systemd.after = append(systemd.after, systemdtest.Service(systemdtest.Running, "2"))
 		return "", nil
 	}
 	isKept(t, Run(t.Context(), c, systemd), "systemd started it again")
@@ -623,17 +624,11 @@ func testReleaseOthers(t *testing.T, f *fleet) {
 
 func testNotFound(t *testing.T, f *fleet) {
 	c := f.config("m")
-	err := Run(t.Context(), c, &absent{})
+	err := Run(t.Context(), c, &systemdtest.Manager{})
 	if err == nil || !strings.Contains(err.Error(), "systemd reports not-found") {
 		t.Errorf("Run of a missing unit returned %v", err)
 	}
 	f.free(c)
-}
-
-type absent struct{ fake }
-
-func (*absent) Unit(context.Context, string) (bus.Unit, error) {
-	return bus.Unit{Load: "not-found", Active: "inactive"}, nil
 }
 
 func testByHand(t *testing.T, f *fleet) {

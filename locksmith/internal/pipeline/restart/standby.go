@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/retry"
@@ -61,7 +61,7 @@ func (c *Config) releaseOwn(ctx context.Context) error {
 
 // hasMoved reports whether a restart has failed only because the leadership has moved away. before is the unit before the restart.
 // A unit that fails loses the leadership too, but then its candidate backs off.
-func (c *Config) hasMoved(ctx context.Context, systemd Systemd, before bus.Unit) bool {
+func (c *Config) hasMoved(ctx context.Context, systemd Systemd, before systemd.Unit) bool {
 	for {
 		status, err := c.Admission.Candidates.Status(ctx, c.Unit)
 		if err != nil || status.State == standby.BackingOff {
@@ -72,8 +72,8 @@ func (c *Config) hasMoved(ctx context.Context, systemd Systemd, before bus.Unit)
 		case err != nil:
 			return false
 		case status.State != standby.Leading:
-			return u.Active == "inactive" || u.Invocation == before.Invocation // it was stopped, or its start was skipped
-		case u.Active == "active", !retry.Sleep(ctx, healthInterval): // a candidate leads until its unit has stopped
+			return u.IsInactive() || u.Invocation == before.Invocation // it was stopped, or its start was skipped
+		case u.IsActive(), !retry.Sleep(ctx, healthInterval): // a candidate leads until its unit has stopped
 			return false
 		}
 	}

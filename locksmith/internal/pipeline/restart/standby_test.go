@@ -7,10 +7,11 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -78,7 +79,7 @@ type stopping struct {
 	notice func()
 }
 
-func (s stopping) Unit(ctx context.Context, name string) (bus.Unit, error) {
+func (s stopping) Unit(ctx context.Context, name string) (systemd.Unit, error) {
 	if s.began > 0 {
 		s.notice()
 	}
@@ -87,19 +88,19 @@ func (s stopping) Unit(ctx context.Context, name string) (bus.Unit, error) {
 
 func TestLeadershipMovesDuringTheRestart(t *testing.T) {
 	for name, test := range map[string]struct {
-		unit      bus.Unit
+		unit      systemd.Unit
 		state     standby.State
 		isFailure bool
 	}{
-		"the start is skipped":            {bus.Unit{Active: "inactive", Invocation: "1"}, standby.Ready, false},
-		"the unit was fenced before":      {bus.Unit{Active: "failed", Invocation: "1"}, standby.Connecting, false},
-		"the new release exits":           {bus.Unit{Active: "inactive", Invocation: "2"}, standby.BackingOff, true},
-		"it fails, and the back-off ends": {bus.Unit{Active: "failed", Invocation: "2"}, standby.Ready, true},
+		"the start is skipped":            {systemd.Unit{Activity: systemdtest.Inactive, Invocation: "1"}, standby.Ready, false},
+		"the unit was fenced before":      {systemd.Unit{Activity: systemdtest.Failed, Invocation: "1"}, standby.Connecting, false},
+		"the new release exits":           {systemd.Unit{Activity: systemdtest.Inactive, Invocation: "2"}, standby.BackingOff, true},
+		"it fails, and the back-off ends": {systemd.Unit{Activity: systemdtest.Failed, Invocation: "2"}, standby.Ready, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, c, become := newCandidate(t, standby.Leading)
-			test.unit.Load = "loaded"
-			systemd := &fake{after: []bus.Unit{test.unit}, restart: func(context.Context) error { return errors.New("it does not run") }}
+			test.unit.Load = systemdtest.Loaded
+			systemd := &fake{after: []systemd.Unit{test.unit}, restart: func(context.Context) error { return errors.New("it does not run") }}
 			err := Run(t.Context(), c, stopping{systemd, func() { become(test.state) }})
 			if test.isFailure {
 				isKept(t, err, "it does not run")

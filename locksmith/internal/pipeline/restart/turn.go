@@ -93,7 +93,7 @@ func (c *Config) examine(ctx context.Context, systemd Systemd, period time.Durat
 	switch {
 	case err != nil:
 		return health.MayServe
-	case u.Active == "failed", u.Sub == "auto-restart", u.Active == "inactive" && !u.OneShot:
+	case u.HasFailed(), u.AwaitsRestart(), u.IsInactive() && !u.OneShot:
 		return health.Down
 	case c.Health == nil:
 		return health.MayServe

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -63,7 +64,7 @@ func newMachine(t *testing.T, name string, store *clientv3.Client, prefix string
 		m.logind.Prepare(true)
 		m.goDown()
 	})
-	m.logind.Bus.StartSystemd(unit, m.goDown, m.updateUnits()...)
+	systemdtest.Serve(t, m.logind.Bus, unit, m.goDown, m.updateUnits()...)
 	return m
 }
 

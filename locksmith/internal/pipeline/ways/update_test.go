@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 )
 
 // updateUnits returns the update, which takes the machine down until the test ends it, and the unit that watches over it.
-func (m *machine) updateUnits() []bustest.Oneshot {
+func (m *machine) updateUnits() []systemdtest.Oneshot {
 	locksmithd := testenv.Program(m.t, "locksmithd")
 	update := func() error {
 		for m.goDown(); !m.has(updateEnd) && m.t.Context().Err() == nil; {
@@ -34,7 +34,7 @@ func (m *machine) updateUnits() []bustest.Oneshot {
 		m.write(updateLog, string(out))
 		return err
 	}
-	return []bustest.Oneshot{{Name: updateUnit, Run: update}, {Name: "locksmith-update@" + updateUnit, Run: watch}}
+	return []systemdtest.Oneshot{{Name: updateUnit, Run: update}, {Name: "locksmith-update@" + updateUnit, Run: watch}}
 }
 
 // finishUpdate ends an update that needs a reboot.

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 //go:embed needrestart.conf
@@ -112,18 +112,17 @@ func (w *worker) selectServices(ctx context.Context, names []string, condition f
 // interruptsJob reports whether the restart of a service would interrupt a running job or a member of the store.
 // systemd also restarts the units that require the service, and those that require them.
 func interruptsJob(ctx context.Context, name string) (bool, error) {
-	var systemd bus.Systemd
 	restarted := []string{name}
 	for i := 0; i < len(restarted); i++ {
 		unit := restarted[i]
-		state, err := systemd.Service(ctx, unit)
+		state, err := systemd.Manager{}.Unit(ctx, unit)
 		if err != nil {
 			return false, err
 		}
 		if state.IsDown() {
 			continue
 		}
-		if strings.HasSuffix(unit, ".service") && state.Sub != "exited" {
+		if strings.HasSuffix(unit, ".service") && !state.HasExited() {
 			if hasAnyPrefix(unit, "coordd", "etcd") {
 				return true, nil
 			}
@@ -131,11 +130,7 @@ func interruptsJob(ctx context.Context, name string) (bool, error) {
 				return found, err
 			}
 		}
-		definition, err := systemd.Definition(ctx, unit)
-		if err != nil {
-			return false, err
-		}
-		restarted = append(restarted, without(definition.Dependents, restarted)...)
+		restarted = append(restarted, without(state.Dependents(), restarted)...)
 	}
 	return false, nil
 }

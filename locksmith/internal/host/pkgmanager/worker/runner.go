@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 const (
@@ -144,6 +144,6 @@ func (r *runner) await(ctx context.Context, busyLock func() string) error {
 func isShuttingDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, busTimeout)
 	defer cancel()
-	state, _ := bus.Systemd{}.State(ctx) // an error says nothing: the update may be replacing systemd
-	return state == "stopping"
+	state, _ := systemd.Manager{}.SystemState(ctx) // an error says nothing
+	return state.IsStopping()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // The agent judges the daemons after its reboot and its hooks. A unit that is started by hand has neither, and judges them at once.
@@ -27,7 +28,7 @@ const (
 func localMachine() daemons.Machine {
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, no boot excuses a daemon
 	return daemons.Machine{
-		Systemd:    daemons.LocalSystemd{},
+		Systemd:    systemd.Manager{},
 		Candidates: handover.In(""),
 		BootID:     "boot " + strings.TrimSpace(string(bootID)),
 	}

@@ -1,37 +1,40 @@
-package bustest
+package systemdtest
 
 import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	sddbus "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
 )
 
 const systemdPath = dbus.ObjectPath("/org/freedesktop/systemd1")
 
-// StartSystemd serves a service manager that has just booted. It has one unit, which restarts at once and stays active, and
+// Serve puts a service manager on a bus. It has just booted, and has one unit, which restarts at once and stays active, and
 // the oneshot services. The end of the test waits for those that run.
-func (b *Bus) StartSystemd(unit string, onRestart func(), oneshots ...Oneshot) {
-	b.t.Helper()
+func Serve(t testing.TB, b *bustest.Bus, unit string, onRestart func(), oneshots ...Oneshot) {
+	t.Helper()
 	var now unix.Timespec
-	b.check(unix.ClockGettime(unix.CLOCK_MONOTONIC, &now))
-	s := &systemd{unit: unit, started: time.Duration(now.Nano()), onRestart: onRestart, oneshots: map[dbus.ObjectPath]*oneshot{}}
+	testenv.Must(t, unix.ClockGettime(unix.CLOCK_MONOTONIC, &now))
+	s := &server{unit: unit, started: time.Duration(now.Nano()), onRestart: onRestart, oneshots: map[dbus.ObjectPath]*oneshot{}}
 	for _, o := range oneshots {
 		s.oneshots[oneshotPath(o.Name)] = &oneshot{Oneshot: o}
 	}
-	b.t.Cleanup(s.end)
+	t.Cleanup(s.end)
 	conn := b.Serve("org.freedesktop.systemd1", systemdPath, "org.freedesktop.systemd1.Manager", s)
 	b.ServeProperties(conn, systemdPath, s)
 }
 
-// systemd has the methods of the service manager's interfaces.
-type systemd struct {
+// server has the methods of the service manager's interfaces.
+type server struct {
 	unit      string
 	started   time.Duration
 	onRestart func()
@@ -43,7 +46,7 @@ type systemd struct {
 	running  sync.WaitGroup
 }
 
-func (s *systemd) end() {
+func (s *server) end() {
 	s.mu.Lock()
 	s.hasEnded = true
 	s.mu.Unlock()
@@ -51,11 +54,14 @@ func (s *systemd) end() {
 }
 
 // ListUnitsByPatterns lists no units: the machine has no daemons that an update could break.
-func (*systemd) ListUnitsByPatterns(_, _ []string) ([]sddbus.UnitStatus, *dbus.Error) {
+func (*server) ListUnitsByPatterns(_, _ []string) ([]sddbus.UnitStatus, *dbus.Error) {
 	return nil, nil
 }
 
-func (s *systemd) StartUnit(name, _ string) (dbus.ObjectPath, *dbus.Error) {
+// ListUnitsFiltered lists no units, because none fails without the update failing too.
+func (*server) ListUnitsFiltered([]string) ([]sddbus.UnitStatus, *dbus.Error) { return nil, nil }
+
+func (s *server) StartUnit(name, _ string) (dbus.ObjectPath, *dbus.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.oneshots[oneshotPath(name)]
@@ -66,21 +72,21 @@ func (s *systemd) StartUnit(name, _ string) (dbus.ObjectPath, *dbus.Error) {
 	return systemdPath + "/job", nil
 }
 
-func (s *systemd) ResetFailedUnit(name string) *dbus.Error {
+func (s *server) ResetFailedUnit(name string) *dbus.Error {
 	if o := s.oneshots[oneshotPath(name)]; o != nil {
 		o.resetFailed()
 	}
 	return nil
 }
 
-func (s *systemd) RestartUnit(_, _ string) (dbus.ObjectPath, *dbus.Error) {
+func (s *server) RestartUnit(_, _ string) (dbus.ObjectPath, *dbus.Error) {
 	s.restarts.Add(1)
 	s.onRestart()
 	return systemdPath + "/job", nil
 }
 
 // Get returns the time of the boot. To anything else it answers as for a job that has finished.
-func (s *systemd) Get(_, name string) (dbus.Variant, *dbus.Error) {
+func (s *server) Get(_, name string) (dbus.Variant, *dbus.Error) {
 	if name != "UserspaceTimestampMonotonic" {
 		return dbus.Variant{}, dbus.NewError(bus.UnknownObject, []any{"Unknown object"})
 	}
@@ -88,7 +94,7 @@ func (s *systemd) Get(_, name string) (dbus.Variant, *dbus.Error) {
 }
 
 // GetAll returns the properties of a unit.
-func (s *systemd) GetAll(m dbus.Message, _ string) (map[string]any, *dbus.Error) {
+func (s *server) GetAll(m dbus.Message, _ string) (map[string]any, *dbus.Error) {
 	at, _ := m.Headers[dbus.FieldPath].Value().(dbus.ObjectPath)
 	if o := s.oneshots[at]; o != nil {
 		return o.properties(), nil

@@ -1,4 +1,4 @@
-package unitstate_test
+package systemd
 
 import (
 	"encoding/json"
@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 )
 
 // recordStates brings about each situation, and writes what systemd then says. It leaves its units behind.
@@ -22,7 +21,7 @@ func recordStates(t *testing.T) {
 	for _, s := range situations {
 		writeUnit(t, s.name, s.unit)
 		shell(t, s.script, s.name)
-		c, err := bus.Systemd{}.Component(t.Context(), s.name+".service")
+		c, err := Manager{}.Unit(t.Context(), s.name+".service")
 		testenv.Must(t, err)
 		lines = append(lines, fmt.Sprintf("%q: %s", s.name, withoutZeros(t, &c)))
 	}
@@ -43,9 +42,9 @@ func shell(t *testing.T, script, name string) string {
 	return string(out)
 }
 
-// withoutZeros returns a component as short JSON. It also leaves out the commands.
-func withoutZeros(t *testing.T, c *bus.Component) []byte {
-	text, err := json.Marshal(c)
+// withoutZeros returns a unit as short JSON. It also leaves out the commands.
+func withoutZeros(t *testing.T, c *Unit) []byte {
+	text, err := json.Marshal(recording{*c, c.Load.state, c.state, c.sub, c.Result.name})
 	testenv.Must(t, err)
 	var fields map[string]any
 	testenv.Must(t, json.Unmarshal(text, &fields))

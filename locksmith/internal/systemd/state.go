@@ -1,14 +1,7 @@
-// Package unitstate says what the state of a systemd unit means: whether the unit works, has ended by design, or has died.
-// How long a unit must work, and how often it may crash, is for the callers to decide.
-package unitstate
+package systemd
 
-import (
-	"strings"
-
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
-)
-
-// State is the meaning of a unit's properties at one moment.
+// State is the meaning of a unit's properties at one moment. How long a unit must work, and how often it may crash, is for
+// the callers to decide.
 type State string
 
 // The states.
@@ -24,41 +17,42 @@ const (
 	Failed   State = "failed"  // and systemd does not try again
 )
 
-// Of returns the state of a unit.
-func Of(c *bus.Component) State {
-	awaitsRestart := strings.HasPrefix(c.Sub, "auto-restart")
-
+// State returns the state of the unit.
+func (u *Unit) State() State {
 	switch {
-	case awaitsRestart && IsEndByDesign(c, c.Result):
+	case u.AwaitsRestart() && u.IsEndByDesign(u.Result):
 		return Pausing
-	case awaitsRestart:
+	case u.AwaitsRestart():
 		return Crashed
-	case c.Sub == "exited" && !c.HasJob:
+	case u.HasExited() && !u.HasJob:
 		return Exited
-	case c.IsActive():
+	case u.IsActive():
 		return Running
-	case c.Active == "deactivating":
+	case u.IsDeactivating():
 		return Stopping
-	case !c.IsDown():
+	case !u.IsDown():
 		return Starting
-	case c.Active == "failed":
+	case u.HasFailed():
 		return Failed
-	case isIdle(c):
+	case u.isIdle():
 		return Idle
 	default:
 		return Stopped
 	}
 }
 
+// IsDown reports whether systemd does not run the unit, and is not about to.
+func (u *Unit) IsDown() bool { return !u.HasJob && u.HasStopped() }
+
 // IsEndByDesign reports whether a run with this result has exited cleanly or has reached its RuntimeMaxSec=, as workers do.
-func IsEndByDesign(c *bus.Component, result string) bool {
-	return result == "success" || (result == "timeout" && c.HasTimeLimit())
+func (u *Unit) IsEndByDesign(result Result) bool {
+	return result.IsSuccess() || (result.IsTimeout() && u.HasTimeLimit())
 }
 
 // isIdle reports whether an inactive unit waits for demand. A unit that the boot should have started, and has not, does not wait:
 // one of its dependencies or conditions has failed.
-func isIdle(c *bus.Component) bool {
-	startsOnDemand := len(c.Triggers) > 0 || c.BusName != "" || c.StopsWhenUnneeded
-	wasSkipped := c.Starts == 0 && c.IsWanted() && !c.StopsWhenUnneeded
+func (u *Unit) isIdle() bool {
+	startsOnDemand := len(u.Triggers) > 0 || u.BusName != "" || u.StopsWhenUnneeded
+	wasSkipped := u.Starts == 0 && u.IsWanted() && !u.StopsWhenUnneeded
 	return startsOnDemand && !wasSkipped
 }

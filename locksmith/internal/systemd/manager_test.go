@@ -1,4 +1,4 @@
-package bus_test
+package systemd_test
 
 import (
 	"context"
@@ -17,6 +17,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 )
 
 // fake is a fake org.freedesktop.systemd1 with one unit.
@@ -27,6 +29,8 @@ type fake struct {
 	mu       sync.Mutex
 	result   string // state of the unit after the next restart; "": the job never ends, "canceled": the unit is not touched
 	restarts []string
+	// The next reads and restarts end as if systemd had left the bus: this many before their effect, and after it.
+	lostReads, lostRequests, lostReplies atomic.Int32
 }
 
 const (
@@ -52,7 +56,8 @@ func startSystemd1(t *testing.T) *fake {
 	s.unit, err = prop.Export(s.conn, unitPath, prop.Map{
 		service + ".Unit": {
 			"LoadState": readable("loaded"), "ActiveState": readable("failed"), "SubState": readable("failed"),
-			"InvocationID": readable([]byte{1, 2, 3}), "WantedBy": readable([]string{}), "RequiredBy": readable([]string{"a.service"}),
+			"InactiveExitTimestampMonotonic": readable(uint64(0)),
+			"InvocationID":                   readable([]byte{1, 2, 3}), "WantedBy": readable([]string{}), "RequiredBy": readable([]string{"a.service"}),
 		},
 		service + ".Service": {
 			"Type": readable("oneshot"), "Result": readable("exit-code"), "ExecMainStatus": readable(int32(7)),
@@ -61,7 +66,7 @@ func startSystemd1(t *testing.T) *fake {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.conn.Export(allProperties{s.unit}, unitPath, "org.freedesktop.DBus.Properties"); err != nil {
+	if err := s.conn.Export(allProperties{s.unit, s}, unitPath, "org.freedesktop.DBus.Properties"); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.conn.Export(template{}, path+"/unit/web_40_2eservice", "org.freedesktop.DBus.Properties"); err != nil {
@@ -75,9 +80,17 @@ func startSystemd1(t *testing.T) *fake {
 
 // allProperties answers GetAll without an interface like systemd does: with the
 // properties of all interfaces.
-type allProperties struct{ *prop.Properties }
+type allProperties struct {
+	*prop.Properties
+	of *fake
+}
+
+var errLeft = dbus.NewError(bus.NoReply, []any{"Message recipient disconnected from message bus without replying"})
 
 func (p allProperties) GetAll(string) (map[string]dbus.Variant, *dbus.Error) {
+	if p.of.lostReads.Add(-1) >= 0 {
+		return nil, errLeft
+	}
 	all, err := p.Properties.GetAll(service + ".Unit")
 	more, _ := p.Properties.GetAll(service + ".Service")
 	maps.Copy(all, more)
@@ -104,6 +117,9 @@ func (j *job) Get(_, name string) (dbus.Variant, *dbus.Error) {
 func (s *fake) RestartUnit(name, mode string) (dbus.ObjectPath, *dbus.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.lostRequests.Add(-1) >= 0 {
+		return "", errLeft
+	}
 	s.restarts = append(s.restarts, name+" "+mode)
 	j := &job{}
 	j.left.Store(1)
@@ -113,10 +129,14 @@ func (s *fake) RestartUnit(name, mode string) (dbus.ObjectPath, *dbus.Error) {
 	case "canceled":
 	default:
 		s.unit.SetMust(service+".Unit", "InvocationID", []byte{byte(len(s.restarts))})
+		s.unit.SetMust(service+".Unit", "InactiveExitTimestampMonotonic", uint64(len(s.restarts)))
 		s.unit.SetMust(service+".Unit", "ActiveState", s.result)
 	}
 	if err := s.conn.Export(j, jobPath, "org.freedesktop.DBus.Properties"); err != nil {
 		return "", dbus.MakeFailedError(err)
+	}
+	if s.lostReplies.Add(-1) >= 0 {
+		return "", errLeft
 	}
 	return jobPath, nil
 }
@@ -131,7 +151,7 @@ func TestRestart(t *testing.T) {
 	s := startSystemd1(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	var m bus.Systemd
+	var m systemd.Manager
 	if err := m.Restart(ctx, unit); err != nil {
 		t.Fatal(err)
 	}
@@ -160,16 +180,47 @@ func TestRestart(t *testing.T) {
 	}
 }
 
+func TestRestartHappensOnceThroughAReexec(t *testing.T) {
+	for name, lost := range map[string]func(*fake) *atomic.Int32{
+		"the read before it": func(s *fake) *atomic.Int32 { return &s.lostReads },
+		"the request":        func(s *fake) *atomic.Int32 { return &s.lostRequests },
+		"the reply":          func(s *fake) *atomic.Int32 { return &s.lostReplies },
+	} {
+		t.Run(name+" is lost", func(t *testing.T) {
+			s := startSystemd1(t)
+			lost(s).Store(2)
+			err := systemd.Manager{}.Restart(t.Context(), unit)
+
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if err != nil || len(s.restarts) != 1 {
+				t.Errorf("Restart returned %v after %d restarts, want one", err, len(s.restarts))
+			}
+		})
+	}
+}
+
+func TestNobodyWaitsForABusWithoutSystemd(t *testing.T) {
+	bustest.Start(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second) // less than a call waits for systemd
+	defer cancel()
+	if _, err := (systemd.Manager{}).Unit(ctx, unit); !bus.IsRefused(err, bus.NoService) || ctx.Err() != nil {
+		t.Errorf("Unit returned %v, and its context has the error %v", err, ctx.Err())
+	}
+}
+
 func TestUnit(t *testing.T) {
 	startSystemd1(t)
-	var m bus.Systemd
+	var m systemd.Manager
 	got, err := m.Unit(t.Context(), unit)
-	want := bus.Unit{Load: "loaded", Active: "failed", Sub: "failed", Result: "exit-code", ExitStatus: 7, OneShot: true, Invocation: "010203", WantedBy: []string{}, RequiredBy: []string{"a.service"}}
+	want := systemdtest.Service(systemdtest.Failed, "010203")
+	want.Type, want.OneShot, want.ExitStatus, want.WantedBy, want.RequiredBy = "oneshot", true, 7, []string{}, []string{"a.service"}
+	want.ActiveSince, want.StartedAt, want.EndedAt = time.UnixMicro(0), time.UnixMicro(0), time.UnixMicro(0)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Unit returned %+v, %v, want %+v", got, err, want)
 	}
 	if got.String() != "failed, exit-code, status 7" {
-		t.Errorf("the unit's text is %q", got)
+		t.Errorf("the unit's text is %q", &got)
 	}
 	if _, err := m.Unit(t.Context(), "web@.service"); err == nil || !strings.Contains(err.Error(), "lacks its instance") {
 		t.Errorf("Unit returned %v for a template", err)

@@ -1,0 +1,159 @@
+package systemd
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	sddbus "github.com/coreos/go-systemd/v22/dbus"
+
+	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
+)
+
+// Manager is the service manager of this machine. Its methods may be called concurrently.
+type Manager struct{}
+
+// SystemState returns the state of the whole system.
+func (Manager) SystemState(ctx context.Context) (state SystemState, err error) {
+	err = property(ctx, manager, "SystemState", &state.name)
+	return state, err
+}
+
+// SoftReboots returns the number of soft reboots since the boot. It is -1 if there is no
+// service manager, or one that does not count them: systemd before 256.
+func (Manager) SoftReboots(ctx context.Context) (int64, error) {
+	const unknownProperty = "org.freedesktop.DBus.Error.UnknownProperty"
+	var count uint32
+	err := property(ctx, manager, "SoftRebootsCount", &count)
+	if bus.IsRefused(err, unknownProperty, bus.UnknownMethod, bus.UnknownObject, bus.InvalidArgs, bus.NoService) {
+		return -1, nil
+	}
+	return int64(count), err
+}
+
+// Started returns when the service manager started, by the monotonic clock. In a container that is the
+// start of the container; the kernel would report the boot of the host.
+func (Manager) Started(ctx context.Context) (time.Duration, error) {
+	var micros uint64
+	err := property(ctx, manager, "UserspaceTimestampMonotonic", &micros)
+	return time.Duration(micros) * time.Microsecond, err
+}
+
+// FailedUnits returns the names of the units that have failed.
+func (Manager) FailedUnits(ctx context.Context) ([]string, error) {
+	return listUnits(ctx, "ListUnitsFiltered", []string{"failed"})
+}
+
+// StartedServices returns the names of the services that have processes, are starting, or have failed.
+func (Manager) StartedServices(ctx context.Context) ([]string, error) {
+	states := []string{"running", "reloading", "refreshing", "activating", "failed"}
+	return listUnits(ctx, "ListUnitsByPatterns", states, []string{"*.service"})
+}
+
+func listUnits(ctx context.Context, method string, args ...any) (names []string, err error) {
+	var units []sddbus.UnitStatus
+	err = ask(ctx, method, args, &units)
+	for _, u := range units {
+		names = append(names, u.Name)
+	}
+	return names, err
+}
+
+// Requirements returns the units whose restart may restart this one: itself, its sockets, and all that it requires, also
+// indirectly.
+func (m Manager) Requirements(ctx context.Context, unit string) ([]string, error) {
+	found := []string{unit}
+	for i := 0; i < len(found); i++ {
+		u, err := m.Unit(ctx, found[i])
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range slices.Concat(u.Requires, u.Requisite, u.BindsTo, u.PartOf, u.Triggers) {
+			if !slices.Contains(found, name) {
+				found = append(found, name)
+			}
+		}
+	}
+	return found, nil
+}
+
+// UnitFile is what the disk says about a unit or a template. A static unit is neither enabled nor disabled.
+type UnitFile struct{ Exists, IsEnabled, IsDisabled bool }
+
+// UnitFile does what systemctl is-enabled does. Unlike the properties of a unit, its answer needs no reload, and it loads
+// no unit. A file whose links systemd cannot follow does not exist.
+func (Manager) UnitFile(ctx context.Context, name string) (UnitFile, error) {
+	var state string
+	err := ask(ctx, "GetUnitFileState", []any{name}, &state)
+	if bus.IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound",
+		"System.Error.ENOLINK", "System.Error.ELOOP", "System.Error.EXDEV", "System.Error.EUNATCH") {
+		return UnitFile{}, nil
+	}
+	return UnitFile{Exists: err == nil, IsEnabled: state == "enabled", IsDisabled: state == "disabled"}, err
+}
+
+// IsEnabled reports whether a unit is enabled, also if only until the next boot.
+func (Manager) IsEnabled(ctx context.Context, unit string) (bool, error) {
+	all, err := unitProperties(ctx, unit)
+	if err != nil {
+		return false, err
+	}
+
+	var state string
+	err = all.Store(map[string]any{"UnitFileState": &state})
+	return state == "enabled" || state == "enabled-runtime", err
+}
+
+// Process is a process of a unit.
+type Process struct {
+	Cgroup  string
+	PID     uint32
+	Command string
+}
+
+// Processes lists the processes in the cgroup of a unit, also those that a stop has left, and its main process wherever that is.
+func (Manager) Processes(ctx context.Context, unit string) (all []Process, err error) {
+	err = ask(ctx, "GetUnitProcesses", []any{unit}, &all)
+	return all, unlessUnloaded(err)
+}
+
+// unlessUnloaded drops the error for a unit that systemd has not loaded. Such a unit has no process.
+func unlessUnloaded(err error) error {
+	if bus.IsRefused(err, systemd1+".NoSuchUnit", systemd1+".NoSuchProcess") {
+		return nil
+	}
+	return err
+}
+
+// The IDs of the messages in which systemd logs the end of a unit's run.
+const (
+	unitSucceeded = "7ad2d189f7e94e70a38c781354912448"
+	unitFailed    = "d9b373ed55a64feb8242e02dbe79a49c"
+)
+
+// LastResult returns the result of the last run of a service that has ended, or zero if that is unknown. It reads the journal,
+// because systemd forgets the result when it restarts a service.
+func (Manager) LastResult(ctx context.Context, unit string) Result {
+	output, err := command.Run(ctx, []string{
+		"journalctl", "--boot", "--quiet", "--lines=1", "--output=json", "--output-fields=MESSAGE_ID,UNIT_RESULT",
+		"_PID=1", "UNIT=" + unit, "MESSAGE_ID=" + unitSucceeded, "MESSAGE_ID=" + unitFailed,
+	}, command.Options{})
+	if err != nil {
+		return Result{}
+	}
+
+	var end struct {
+		MessageID string `json:"MESSAGE_ID"`
+		Result    string `json:"UNIT_RESULT"`
+	}
+	if err := json.Unmarshal([]byte(output.Stdout), &end); err != nil {
+		return Result{}
+	}
+
+	if end.MessageID == unitSucceeded {
+		return Result{"success"}
+	}
+	return Result{end.Result}
+}
