@@ -98,6 +98,7 @@ func New(c Config) *Agent {
 		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
 	}
 	a.updater = updater.New(s, j, &a.participant, &a.canary)
+	a.participant.OnUpdateRetry = a.updater.NoteRetry
 	a.canary.CheckUpdate = a.updater.CheckServices
 	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
 	a.presence.Join(a.foreignInQueue)

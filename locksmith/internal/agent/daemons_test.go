@@ -332,6 +332,36 @@ func TestPackageThatDisablesItsDaemonFailsTheUpdate(t *testing.T) {
 	})
 }
 
+// A timer's night has expired by the morning, so its retry is the next night.
+func TestOnlyARetryOfAnExpiredUpdateExcusesADisabledDaemon(t *testing.T) {
+	for name, c := range map[string]struct {
+		decide func(*world, *rollout.Rollout)
+		want   rollout.State
+	}{"retry": {(*world).retry, rollout.Done}, "cancel": {(*world).cancel, rollout.Failed}} {
+		t.Run(name, func(t *testing.T) {
+			withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
+				r := w.startPrepared()
+				daemon.Stop()
+				daemon.WantedBy = nil
+				w.endUpdate("")
+				w.failsInTime(r, "was disabled during an update")
+
+				w.now = r.Expires
+				w.later(time.Hour)
+				c.decide(w, r)
+				w.later(time.Hour)
+				w.restart()
+
+				next := w.startPrepared()
+				w.endUpdate("")
+				w.later(time.Minute)
+				w.later(2 * w.health.Deadline)
+				w.reported(next, c.want, map[rollout.State]string{rollout.Failed: "was disabled during an update"}[c.want])
+			})
+		})
+	}
+}
+
 // failsAfterItsSoak updates a canary, whose daemon then fails long after the soak.
 func (w *world) failsAfterItsSoak(daemon *systemdtest.Unit) (later *world) {
 	r, later := w.soaking()

@@ -144,8 +144,8 @@ func (u *Unit) standsForInstances(ctx context.Context, s *set) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	template, _ := u.Systemd.UnitFile(ctx, u.short()+"@.service") // the next look asks again
-	return template.Exists
+	hasTemplate, _ := u.Systemd.HasUnitFile(ctx, u.short()+"@.service") // the next look asks again
+	return hasTemplate
 }
 
 // lacksInstance reports whether the service stands for instances, of which a new leader would start none.

@@ -300,8 +300,6 @@ func (f *fakeSystemd) RunningJobs(context.Context) (units []string, _ error) {
 
 func (f *fakeSystemd) CgroupsOfChildren(uint32) []string { return nil }
 
-func (f *fakeSystemd) UnitFile(context.Context, string) (systemd.UnitFile, error) {
-	return systemd.UnitFile{}, nil
-}
+func (f *fakeSystemd) HasUnitFile(context.Context, string) (bool, error) { return false, nil }
 
 func (f *fakeSystemd) AllSessions(context.Context) ([]bus.Session, error) { return nil, nil }

@@ -24,7 +24,7 @@ type Systemd interface {
 	Trigger(ctx context.Context, unit string) (string, error)
 	IsEnabled(ctx context.Context, unit string) (bool, error)
 	Processes(ctx context.Context, unit string) ([]systemd.Process, error)
-	UnitFile(ctx context.Context, name string) (systemd.UnitFile, error)
+	HasUnitFile(ctx context.Context, name string) (bool, error)
 	AllSessions(context.Context) ([]bus.Session, error)
 	RunningJobs(context.Context) (units []string, err error)
 	SystemState(context.Context) (systemd.SystemState, error)

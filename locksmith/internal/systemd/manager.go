@@ -79,19 +79,13 @@ func (m Manager) Requirements(ctx context.Context, unit string) ([]string, error
 	return found, nil
 }
 
-// UnitFile is what the disk says about a unit or a template. A static unit is neither enabled nor disabled.
-type UnitFile struct{ Exists, IsEnabled, IsDisabled bool }
-
-// UnitFile does what systemctl is-enabled does. Unlike the properties of a unit, its answer needs no reload, and it loads
-// no unit. A file whose links systemd cannot follow does not exist.
-func (Manager) UnitFile(ctx context.Context, name string) (UnitFile, error) {
-	var state string
-	err := ask(ctx, "GetUnitFileState", []any{name}, &state)
-	if bus.IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound",
-		"System.Error.ENOLINK", "System.Error.ELOOP", "System.Error.EXDEV", "System.Error.EUNATCH") {
-		return UnitFile{}, nil
+// HasUnitFile reports whether a unit or a template is installed. It loads no unit.
+func (Manager) HasUnitFile(ctx context.Context, name string) (bool, error) {
+	err := ask(ctx, "GetUnitFileState", []any{name})
+	if bus.IsRefused(err, "org.freedesktop.DBus.Error.FileNotFound") {
+		return false, nil
 	}
-	return UnitFile{Exists: err == nil, IsEnabled: state == "enabled", IsDisabled: state == "disabled"}, err
+	return err == nil, err
 }
 
 // IsEnabled reports whether a unit is enabled, also if only until the next boot.

@@ -87,8 +87,8 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 		"Upholds": &u.Upholds, "UpheldBy": &u.UpheldBy, "OnFailureOf": &u.OnFailureOf, "OnSuccessOf": &u.OnSuccessOf,
 		"Before": &u.Before, "TriggeredBy": &u.Triggers, "Triggers": &u.Activates,
 
-		"DropInPaths": &u.DropIns, "Conditions": &conditions, "Documentation": &documentation, "Transient": &u.IsTransient,
-		"StopWhenUnneeded": &u.StopsWhenUnneeded, "RefuseManualStart": &u.RefusesStart, "RefuseManualStop": &u.RefusesStop,
+		"FragmentPath": &u.File, "DropInPaths": &u.DropIns, "Conditions": &conditions, "Documentation": &documentation,
+		"Transient": &u.IsTransient, "StopWhenUnneeded": &u.StopsWhenUnneeded, "RefuseManualStart": &u.RefusesStart, "RefuseManualStop": &u.RefusesStop,
 	})
 	if err != nil {
 		return Unit{}, err

@@ -54,6 +54,7 @@ type Unit struct {
 	Activates                []string // the units that this socket, timer, path or automount starts
 
 	// Its definition.
+	File                      string   // the path of its unit file, which may be a link
 	DropIns                   []string // paths
 	Needs                     []string // the paths of ConditionPathExists=
 	IsSpecial                 bool     // systemd itself defines the unit, as it does network-online.target

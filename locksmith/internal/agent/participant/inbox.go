@@ -129,6 +129,9 @@ func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assign
 		}
 		if assignments[i].Rollout.Unit == "" && t.Progress.Attempt < assignments[i].Target.Attempt {
 			p.OnRetry(now)
+			if t.Rollout.Update && t.Progress.State == rollout.Failed {
+				p.OnUpdateRetry()
+			}
 		}
 		t.update(&assignments[i], p.BootID, now)
 		t.Ended = cmp.Or(t.Ended, t.Rollout.Ended(now))

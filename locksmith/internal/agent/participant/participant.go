@@ -25,9 +25,10 @@ type Participant struct {
 	Journal *journal.Journal
 	Units   Units
 
-	OnChange func()              // a rollout of the group has changed
-	OnRetry  func(now time.Time) // an operator has retried the machine's reboot
-	Wake     chan struct{}       // gets a value when the next step has something to do; its capacity is 1
+	OnChange      func()              // a rollout of the group has changed
+	OnRetry       func(now time.Time) // an operator has retried the machine's reboot
+	OnUpdateRetry func()              // an operator has retried the machine's failed update, perhaps after the end of its rollout
+	Wake          chan struct{}       // gets a value when the next step has something to do; its capacity is 1
 
 	taskList
 	inbox    *rollout.Inbox // nil: the agent has not followed in this group

@@ -17,7 +17,6 @@ type PendingUpdate struct {
 	RecordID  string // names the versions to install; a retry of this machine or of a canary changes the ID
 	IsDue     bool   // no pause, earlier stage or stagger makes the machine wait
 	IsCanary  bool
-	IsRetry   bool // an operator has retried this machine
 
 	RecordDelay   time.Duration
 	DownloadDelay time.Duration
@@ -34,7 +33,6 @@ func (p *Participant) NextUpdate(now time.Time) PendingUpdate {
 		RecordID:      fmt.Sprintf("%s-%d-%d", t.Rollout.ID, t.Rollout.Retries, t.Progress.Attempt),
 		IsDue:         p.isDue(t, now),
 		IsCanary:      t.isCanary(),
-		IsRetry:       t.Progress.Attempt > 1,
 		RecordDelay:   t.RecordDelay(),
 		DownloadDelay: t.DownloadDelay(),
 	}

@@ -25,12 +25,19 @@ func (u *Updater) daemons() daemons.Machine {
 
 // record lists the daemons for the next update.
 func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
-	machine, next := u.daemons(), u.participant.NextUpdate(now)
-	machine.IsFirstAttempt = !next.IsRetry
-	if next.IsCanary {
+	machine := u.daemons()
+	if u.participant.NextUpdate(now).IsCanary {
 		machine.Vouched = u.journal.Packages(journal.Ran)
 	}
 	return machine.Record(ctx, u.journal.Daemons(), now)
+}
+
+// NoteRetry lets the next update go on without the daemons that the failed one has disabled.
+func (u *Updater) NoteRetry() {
+	if list := u.journal.Daemons(); len(list) > 0 {
+		list.NoteRetry()
+		u.saveDaemons(list)
+	}
 }
 
 // rememberDaemons saves which enabled daemons have been part of an update that is over. Each machine does so, because any may

@@ -1,7 +1,8 @@
 package daemons_test
 
 import (
-	"errors"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -53,6 +54,21 @@ func exitAtOnce(n *night) { n.app.AwaitRestart(systemdtest.Success) }
 func addTimer(n *night) {
 	n.timer = n.systemd.Add("app.timer").Enable()
 	n.app.Triggers = []string{"app.timer"}
+}
+
+// link does what systemctl enable does with the path of a unit file, and returns that path.
+func link(n *night) (file string) {
+	file, n.app.File = filepath.Join(n.TempDir(), n.app.ID), filepath.Join(n.TempDir(), n.app.ID)
+	must.Succeed(os.WriteFile(file, nil, 0o600))
+	must.Succeed(os.Symlink(file, n.app.File))
+	return file
+}
+
+// unlink does what systemctl disable --now then does.
+func unlink(n *night) {
+	all(stop, disable)(n)
+	must.Succeed(os.Remove(n.app.File))
+	n.app.Load, n.app.File = systemdtest.NotFound, ""
 }
 
 func disableSocket(n *night) { n.socket.WantedBy = nil }
@@ -261,6 +277,7 @@ func TestRetryWithADaemonThatTheAgentMayNotStart(t *testing.T) {
 
 			var list daemons.List
 			for _, at := range []time.Time{recordedAt, installedAt} {
+				list.NoteRetry()
 				list = must.Get(n.Record(t.Context(), list, at))
 				c.handover.take(n)
 				list = must.Get(n.NoteHandover(t.Context(), list, at))
@@ -309,13 +326,13 @@ func TestPackageOfARetryCannotExcuseItsDaemon(t *testing.T) {
 
 func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 	for name, update := range map[string]step{
-		"it runs":          disable,
-		"it is down":       all(stop, disable),
-		"without a reload": func(n *night) { n.app.LacksLinks = true },
+		"it runs":        disable,
+		"it is down":     all(stop, disable),
+		"it is unlinked": unlink,
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
-			n.IsFirstAttempt = true
+			link(n)
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))
 			update(n)
 			failing := func() []string { return must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)).Failing() }
@@ -328,7 +345,7 @@ func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 				t.Errorf("in the next rollout, %q fail", got)
 			}
 
-			n.IsFirstAttempt = false
+			list.NoteRetry()
 			list = must.Get(n.Record(t.Context(), list, installedAt))
 			if got, runs := failing(), n.app.IsActive(); (len(got) > 0) != runs {
 				t.Errorf("in a retry, %q fail; the daemon runs: %t", got, runs)
@@ -342,6 +359,7 @@ func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	disable(n)
 
+	list.NoteRetry()
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 	breakApp(n)
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
@@ -349,17 +367,39 @@ func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
 	}
 }
 
-// A daemon whose links went unrecorded could later be disabled unnoticed.
-func TestUnknownStateOfAUnitFileIsAnError(t *testing.T) {
-	n := newNight(t)
-	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+func TestDaemonThatARetryStartsLosesItsExcuse(t *testing.T) {
+	for name, c := range map[string]struct {
+		install step
+		counts  bool
+	}{
+		"it is left alone": {func(*night) {}, false},
+		"it runs":          {func(n *night) { n.app.Run(installedAt); n.app.StartedAt = installedAt }, true},
+		"it fails again":   {func(n *night) { n.app.StartedAt = installedAt }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			list := must.Get(n.Record(t.Context(), nil, recordedAt))
+			all(breakApp, disable)(n)
+			list.NoteRetry()
+			list = must.Get(n.Record(t.Context(), list, recordedAt))
 
-	n.systemd.FileErr = errors.New("systemd has left the bus")
-	if _, err := n.Record(t.Context(), nil, recordedAt); !errors.Is(err, n.systemd.FileErr) {
-		t.Errorf("Record returned %v, want systemd's error", err)
+			c.install(n)
+			list = must.Get(n.AddNew(t.Context(), list, installedAt))
+			if failing := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)).Failing(); (len(failing) > 0) != c.counts {
+				t.Errorf("%q fail, want app among them: %t", failing, c.counts)
+			}
+		})
 	}
-	if _, err := n.Judge(t.Context(), list, installedAt, judgedAt); !errors.Is(err, n.systemd.FileErr) {
-		t.Errorf("Judge returned %v, want systemd's error", err)
+}
+
+func TestDaemonWhoseLinkedFileIsRemovedHasLeft(t *testing.T) {
+	n := newNight(t)
+	file := link(n)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	unlink(n)
+	must.Succeed(os.Remove(file))
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !reflect.DeepEqual(got, daemons.Verdict{Left: []string{n.app.ID}}) {
+		t.Errorf("the verdict is %+v, want that app has left", got)
 	}
 }
 
@@ -367,6 +407,7 @@ func TestDaemonThatIsEnabledAgainLosesItsExcuse(t *testing.T) {
 	n := newNight(t)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	all(breakApp, disable)(n)
+	list.NoteRetry()
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 
 	n.app.Enable()

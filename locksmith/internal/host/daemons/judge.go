@@ -174,7 +174,7 @@ func (m Machine) runsElsewhere(ctx context.Context, name string) bool {
 // hasLeft reports whether a daemon is no longer meant to run on this machine.
 func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool, error) {
 	if c.Load.IsNotFound() || c.Load.IsMasked() {
-		return true, nil
+		return !d.isUnlinked(c), nil
 	}
 	if isGated(c) {
 		return false, nil

@@ -3,6 +3,7 @@ package daemons
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -34,7 +35,8 @@ type Daemon struct {
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 	IsJob        bool `json:"job,omitempty"`     // it has a timer
-	HadLinks     bool `json:"links,omitempty"`   // its own unit file was enabled
+	// File is its unit file, without links. It is empty if that is unknown.
+	File string `json:"file,omitempty"`
 
 	// HadFailed says that it had failed or was crashing, and counts all the same: see [Machine.Vouched].
 	HadFailed bool `json:"had_failed,omitempty"`
@@ -43,6 +45,10 @@ type Daemon struct {
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
 	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
+	// IsRetried says that an operator has retried the update that the daemon has not passed. The next Record acts on that.
+	IsRetried bool `json:"retried,omitempty"`
+	// ExcusedAt is when such a retry has set MayLeave.
+	ExcusedAt time.Time `json:"excused_at,omitzero"`
 	// IsStranded says that it has stopped with the handover of an elected service, which does not start it on the next leader.
 	// Start leaves it alone, because it may be meant to run only beside that service.
 	IsStranded bool `json:"stranded,omitempty"`
@@ -82,6 +88,14 @@ func (l List) HasFailed() bool {
 // Has reports whether a service is on the list.
 func (l List) Has(name string) bool { return l.index(name) >= 0 }
 
+// NoteRetry notes that an operator has asked to repeat the update, and so accepts what it has disabled. The repetition may
+// belong to a later rollout.
+func (l List) NoteRetry() {
+	for i := range l {
+		l[i].IsRetried = true
+	}
+}
+
 // Machine has the daemons of one boot.
 type Machine struct {
 	Systemd    Systemd
@@ -92,8 +106,6 @@ type Machine struct {
 	// Vouched names the daemons that ran in the last update of a canary. While such a daemon is enabled, it counts even if it has
 	// failed since. Otherwise the canary would vouch for a version that does not run on it.
 	Vouched []string
-	// IsFirstAttempt says that no operator has asked to repeat an update, so nobody has accepted what the last one has disabled.
-	IsFirstAttempt bool
 	// InstalledNothing says that the update has changed no package. A start would then only hide why a daemon had failed.
 	InstalledNothing bool
 }
@@ -110,8 +122,9 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""
 
-		if !m.IsFirstAttempt {
-			if err := m.acceptDisabling(ctx, &list[i]); err != nil {
+		if list[i].IsRetried {
+			list[i].IsRetried = false
+			if err := m.acceptDisabling(ctx, &list[i], now); err != nil {
 				return nil, err
 			}
 		}
@@ -122,7 +135,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		if i := list.index(d.Name); i >= 0 {
 			list[i].IsDrained = list[i].IsDrained || state != systemd.Failed
 			if d.isEnabled() { // an operator may have enabled it again
-				list[i].StartsAtBoot, list[i].MayLeave, list[i].HadLinks = true, false, list[i].HadLinks || d.HadLinks
+				list[i].StartsAtBoot, list[i].MayLeave, list[i].File = true, false, d.File
 			}
 			return
 		}
@@ -150,7 +163,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 
 // acceptDisabling is how a retry goes on with a daemon that is disabled by now. Until then, that may have been the work of a package.
 // One that still runs is not excused: the operator must say what is meant, by enabling it or by stopping it.
-func (m Machine) acceptDisabling(ctx context.Context, d *Daemon) error {
+func (m Machine) acceptDisabling(ctx context.Context, d *Daemon, now time.Time) error {
 	if isDisabled, err := m.isDisabled(ctx, d); err != nil || !isDisabled {
 		return err
 	}
@@ -159,7 +172,9 @@ func (m Machine) acceptDisabling(ctx context.Context, d *Daemon) error {
 	if err != nil {
 		return err
 	}
-	d.MayLeave = isDown(c.State())
+	if isDown(c.State()) {
+		d.MayLeave, d.ExcusedAt = true, now.UTC()
+	}
 	return nil
 }
 
@@ -187,8 +202,12 @@ func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List
 }
 
 // AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
+// A daemon that a retry has excused counts again if the installation has started it, because the other machines will run it too.
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
-	err := m.eachDaemon(ctx, now, func(d Daemon, _ *systemd.Unit) {
+	err := m.eachDaemon(ctx, now, func(d Daemon, c *systemd.Unit) {
+		if i := list.index(d.Name); i >= 0 && !list[i].ExcusedAt.IsZero() && c.StartedAt.After(list[i].ExcusedAt) {
+			list[i].MayLeave, list[i].ExcusedAt = false, time.Time{}
+		}
 		list = slices.DeleteFunc(list, func(old Daemon) bool { return old.Name == d.Name && old.WasStopped })
 		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
 			d.IsNew = true
@@ -234,14 +253,14 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 			return err
 		}
 
-		file, err := m.readFile(ctx, name)
-		if err != nil {
-			return err
+		var file string
+		if c.File != "" {
+			file, _ = filepath.EvalSymlinks(c.File) // it is empty if the file is gone already
 		}
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
-			HadLinks: file.IsEnabled,
+			File: file,
 		}, c)
 	}
 	return nil

@@ -11,7 +11,6 @@ type Systemd interface {
 	StartedServices(ctx context.Context) ([]string, error)
 	FailedUnits(ctx context.Context) ([]string, error)
 	Unit(ctx context.Context, name string) (systemd.Unit, error)
-	UnitFile(ctx context.Context, name string) (systemd.UnitFile, error)
 	Processes(ctx context.Context, unit string) ([]systemd.Process, error)
 	LastResult(ctx context.Context, unit string) systemd.Result
 	Start(ctx context.Context, unit string) error

@@ -2,7 +2,10 @@ package daemons
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,14 +22,6 @@ func (m Machine) read(ctx context.Context, name string) (*systemd.Unit, error) {
 		return nil, fmt.Errorf("state of %s: %w", name, err)
 	}
 	return &c, nil
-}
-
-func (m Machine) readFile(ctx context.Context, name string) (systemd.UnitFile, error) {
-	file, err := m.Systemd.UnitFile(ctx, name)
-	if err != nil {
-		return file, fmt.Errorf("is %s enabled: %w", name, err)
-	}
-	return file, nil
 }
 
 // IsJob reports whether the work of a service ends by itself, or runs under a lock.
@@ -120,33 +115,25 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 	}
 
 	c, err := m.read(ctx, d.Name)
-	if err != nil || !c.Load.IsLoaded() || isGated(c) {
+	if err != nil {
 		return false, err
 	}
-
-	// The relations of units are those of systemd's last reload, and a package need not reload. So the disk comes first.
-	if d.HadLinks {
-		if hasLostLinks, err := m.isDisabledOnDisk(ctx, c); err != nil || hasLostLinks {
-			return hasLostLinks, err
-		}
+	if !c.Load.IsLoaded() || isGated(c) {
+		return d.isUnlinked(c), nil
 	}
 
 	startsAtBoot, err := m.startsAtBoot(ctx, c)
 	return !startsAtBoot, err
 }
 
-// isDisabledOnDisk reports whether neither a service nor a socket or timer that starts it has the links of systemctl enable.
-func (m Machine) isDisabledOnDisk(ctx context.Context, service *systemd.Unit) (bool, error) {
-	if file, err := m.readFile(ctx, service.ID); err != nil || !file.IsDisabled {
-		return false, err
+// isUnlinked reports whether systemd no longer finds an enabled daemon whose unit file is still there. That is how systemctl
+// disable leaves a unit that was enabled by its path.
+func (d *Daemon) isUnlinked(c *systemd.Unit) bool {
+	if !c.Load.IsNotFound() || !d.isEnabled() || d.File == "" {
+		return false
 	}
-
-	for _, trigger := range service.Triggers {
-		if file, err := m.readFile(ctx, trigger); err != nil || file.IsEnabled {
-			return false, err
-		}
-	}
-	return true, nil
+	_, err := os.Stat(d.File)
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.

@@ -26,6 +26,7 @@ type Systemd interface {
 	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Start(ctx context.Context, unit string) error
 	Stop(ctx context.Context, unit string) error
+	Reload(ctx context.Context) error
 }
 
 // Unit is a service that updates the machine.

@@ -174,6 +174,15 @@ func TestResults(t *testing.T) {
 			s.begin()
 			s.ends("conditions", 1)
 		},
+		"systemd is reloaded before there is a result": func(s *simulated) {
+			s.begin()
+			s.ends("", 1)
+			s.Change(name, func(*systemdtest.Unit) {
+				if s.Reloads != 1 {
+					s.Errorf("systemd was reloaded %d times", s.Reloads)
+				}
+			})
+		},
 		"RemainAfterExit": func(s *simulated) {
 			s.remains = true
 			for runs := 1; runs <= 2; runs++ {

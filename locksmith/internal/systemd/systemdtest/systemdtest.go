@@ -15,9 +15,9 @@ import (
 // effect at once. While other goroutines call it, a test must make its changes in Change.
 type Manager struct {
 	Started []string // the units that were started or restarted, in order
-	ListErr error    // of the lists of units
-	ReadErr error    // of reading a unit
-	FileErr error    // of reading a unit file
+	Reloads int
+	ListErr error // of the lists of units
+	ReadErr error // of reading a unit
 
 	mu    sync.Mutex
 	units map[string]*Unit
@@ -29,7 +29,6 @@ type Unit struct {
 	Command    string         // of its process
 	LastResult systemd.Result // of the run before a restart
 	FailsStart bool
-	LacksLinks bool   // it is disabled on the disk, and systemd has not reloaded
 	OnStart    func() // may be nil
 }
 
@@ -108,17 +107,6 @@ func (m *Manager) Unit(ctx context.Context, name string) (systemd.Unit, error) {
 	return systemd.Unit{ID: name, Load: NotFound, Activity: Inactive}, nil
 }
 
-// UnitFile takes a unit for enabled if something wants it.
-func (m *Manager) UnitFile(_ context.Context, name string) (file systemd.UnitFile, err error) {
-	m.Change(name, func(u *Unit) {
-		if err = m.FileErr; err == nil && u != nil {
-			hasLinks := len(u.WantedBy) > 0 && !u.LacksLinks
-			file = systemd.UnitFile{Exists: true, IsEnabled: hasLinks, IsDisabled: !hasLinks}
-		}
-	})
-	return file, err
-}
-
 // StartedServices lists the services that have processes, are starting, or have failed.
 func (m *Manager) StartedServices(context.Context) ([]string, error) {
 	return m.list(func(u *Unit) bool {
@@ -177,6 +165,14 @@ func (m *Manager) QueueRestart(_ context.Context, name string) error {
 
 // Restart is QueueRestart.
 func (m *Manager) Restart(ctx context.Context, name string) error { return m.QueueRestart(ctx, name) }
+
+// Reload only counts its calls.
+func (m *Manager) Reload(context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.Reloads++
+	return nil
+}
 
 // Stop ends a unit cleanly.
 func (m *Manager) Stop(_ context.Context, name string) error {

@@ -62,6 +62,7 @@ func (w *worker) recordDaemons(ctx context.Context) (daemons.List, error) {
 	var earlier daemons.List
 	_, err := stateDir.ReadJSON(daemonsFile, &earlier)
 	w.warn("cannot read what the last update has done to services", err)
+	earlier.NoteRetry() // the agent has a list of its own; without an agent, each run is a retry
 
 	ctx, cancel := context.WithTimeout(ctx, busTimeout)
 	defer cancel()
