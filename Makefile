@@ -118,7 +118,7 @@ test-long: test-programs ## all tests in full, also on etcd, earlier releases an
 	@TEST_BIN='$(CURDIR)/bin' .ci/summarize .ci/each-module '$(chosen-packages)' '$(chosen-modules)' env $(TEST) -timeout 45m -tags long
 
 # The other tests of e2e/machines need programs that the trees lack, or show nothing new about a unit.
-UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|ServiceAndTimerRunOnce|ServiceWithParts|Gates|SecondDayOfUnitSettings|SecondDayOfLateStarts|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
+UNIT_TESTS := BackupUnit|EndsOfUnits|Guide|AllWaysMeet|Inhibitor|LogindRefuses|RestartLocks|RestartOutlastsReexecs|ServiceAndTimerRunOnce|ServiceWithParts|Gates|SecondDayOfUnitSettings|SecondDayOfLateStarts|AptUpgradeUnit|VariablesAsSystemdReadsThem|Warning
 
 test-systemd: test-systemd-bullseye test-systemd-trixie ## the tests of the units on systemd 247 and 257, of Debian 11 and 13 (needs mmdebstrap, systemd-nspawn and root)
 

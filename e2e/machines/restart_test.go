@@ -248,6 +248,23 @@ func (r *restarts) testBesideReboots() {
 	r.awaitFree()
 }
 
+// TestRestartOutlastsReexecs: the upgrade of a package can make systemd leave the bus at any moment of a restart.
+func TestRestartOutlastsReexecs(t *testing.T) {
+	r := newRestarts(t, 1)
+	m := r.Machines[0]
+	m.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_STABLE_FOR=10s\n")
+	execute(t, m, "systemctl", "start", "--no-block", lockRestart)
+	execute(t, m, "sh", "-c", "for i in $(seq 20); do systemctl daemon-reexec; sleep 0.2; done")
+
+	ctx := harness.WithTimeout(t, rolloutTime)
+	_, err := m.Exec(ctx, "sh", "-c", "while systemctl list-jobs | grep -qF "+lockRestart+"; do sleep 0.2; done")
+	testenv.Must(t, err)
+	if _, times := r.outages(); times[m.Name] != 1 || show(t, m, lockRestart, "Result") != "success" {
+		t.Fatalf("x was down %d times, want once:\n%s", times[m.Name], execute(t, m, "journalctl", "--unit="+lockRestart))
+	}
+	r.awaitFree()
+}
+
 // TestRestartRepairedByHand: in its sandbox, the agent runs the unit's check and releases the slot of lock-restart@.
 func TestRestartRepairedByHand(t *testing.T) {
 	r := newRestarts(t, 1)
