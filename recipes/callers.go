@@ -52,7 +52,7 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	i := slices.IndexFunc(g.sessions, func(s *sharedSession) bool { return s.callers < maxSessionCallers })
 	if i < 0 {
 		i = len(g.sessions)
-		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, g.sessionOptions())})
+		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, lockerSessionOptions(g.ttlSeconds))})
 	}
 	s := g.sessions[i]
 	s.callers++
@@ -85,10 +85,11 @@ func (g *callerGroup) close(ctx context.Context) {
 	}
 }
 
-func (g *callerGroup) sessionOptions() *SessionOptions {
+// lockerSessionOptions returns the options of the sessions that a Locker opens.
+func lockerSessionOptions(ttlSeconds int64) *SessionOptions {
 	return &SessionOptions{
-		TTLSeconds:  g.ttlSeconds,
-		GracePeriod: min(time.Duration(g.ttlSeconds)*time.Second/10, time.Second),
+		TTLSeconds:  ttlSeconds,
+		GracePeriod: min(time.Duration(ttlSeconds)*time.Second/10, time.Second),
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
 			if e.Kind == sessionKind && e.After > outageSilence { // a shorter wait shows only an early deadline
@@ -105,15 +106,20 @@ type sessionAcquirer func(context.Context, *Session) (*Hold, error)
 func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire sessionAcquirer) (*Hold, error) {
 	sessions, leave := g.joinSession()
 	hold, err := acquireThroughOutages(ctx, sessions, acquire)
-	if isDenied(err) {
-		err = fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, t.name+"/")
-	}
 	if err != nil {
 		leave()
-		return nil, err
+		return nil, explainDenial(err, t.name)
 	}
 	context.AfterFunc(hold.Context(), leave)
 	return hold, nil
+}
+
+// explainDenial adds to a denied permission how to get it. It returns other errors as they are.
+func explainDenial(err error, name string) error {
+	if !isDenied(err) {
+		return err
+	}
+	return fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, name+"/")
 }
 
 // acquireThroughOutages calls acquire, and again with a new session after each outage.

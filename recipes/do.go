@@ -28,9 +28,9 @@ func (h *Hold) call(ctx context.Context, f func(context.Context, *Hold) error) e
 	return f(withNested(held, h), h)
 }
 
-// HoldFromContext returns the hold of the function that got ctx from [WithLock], [WithSemaphore], [Lead], [RunOnce], Do or
-// WithHold, for calls such as Hold.Guard and Hold.ReleaseAsked. Of nested calls the innermost counts. For any other context
-// it returns nil. Do not unlock the hold: return from the function.
+// HoldFromContext returns the hold of the function that got ctx from [WithLock], [WithSemaphore], [Lead], [RunOnce], [Share],
+// Do or WithHold, for calls such as Hold.Guard and Hold.ReleaseAsked. Of nested calls the innermost counts. For any other
+// context it returns nil. Do not unlock the hold: return from the function.
 func HoldFromContext(ctx context.Context) *Hold {
 	holds := nestedIn(ctx)
 	if len(holds) == 0 {

@@ -16,7 +16,8 @@
 //	ran, err := recipes.RunOnce(ctx, client, "cleanup", today, work) // one run, although every host starts it
 //
 // A [Locker] gives them options, such as a try, a limit on the wait, or events for metrics. The directory examples has a
-// complete program for each. The rest of this page is for programs that need other recipes.
+// complete program for each. If one leader cannot do all the work, [Share] spreads shards over the live workers, as in
+// docs/first-steps/first-shards.md. The rest of this page is for programs that need other recipes.
 //
 // # Sessions and holds
 //
@@ -61,6 +62,11 @@
 //	…/ran            the time for which Mutex.RunOnce has run its job
 //	…/ran/begun      the time of a run that has begun; it counts as run once there is no …/ran/unfinished
 //	…/ran-history    the job's schedule and last runs, as JSON; only the keys above decide whether a run is skipped
+//
+// Share has only locks. Their values also have the number of shards:
+//
+//	<name>/<shard>  the lock of a shard, whose number is decimal
+//	<name>/workers  a lock that each worker holds as a reader
 //
 // Semaphores, elections and queues. The first live waiter in the queue is granted its request; the token has the create
 // revision of the holder's key:

@@ -53,6 +53,8 @@ var (
 	// ErrPartiesDiffer is the error of DoubleBarrier.Enter if the parties in the round wait for another number of
 	// parties.
 	ErrPartiesDiffer = errors.New("recipes: barrier has another number of parties")
+	// ErrShardsDiffer is the error of Share if other workers use the name with another number of shards.
+	ErrShardsDiffer = errors.New("recipes: the workers have another number of shards")
 	// ErrNoLatch is the error of a latch that is not set, or was deleted.
 	ErrNoLatch = errors.New("recipes: no latch")
 	// ErrCannotAsk is the error of Session.AskToRelease for a holder that is only in the queue of etcd's locks.

@@ -14,10 +14,11 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// Locker has the options of [WithLock], [WithSemaphore], [Lead] and [RunOnce]. Those functions are the methods of the
-// zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
+// Locker has the options of [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods of
+// the zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
 //
 // Calls with the same client and TTL share sessions and queue together inside the process, whatever their other options.
+// Only Share has a session of its own.
 type Locker struct {
 	// Try makes a call return ErrLocked instead of waiting for other holders. If the store does not answer within three
 	// seconds, the error is one for which IsOutage is true.

@@ -32,7 +32,8 @@ import (
 type entryValue struct {
 	Holder
 	Mirrored bool      `json:"mirrored,omitempty"`
-	Due      time.Time `json:"due,omitzero"` // of a JobStart
+	Due      time.Time `json:"due,omitzero"`     // of a JobStart
+	Shards   int       `json:"shards,omitempty"` // the count of a worker of Share
 }
 
 // parseEntryValue returns the zero entryValue for a value that this package has not written.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/proto/reserved"
@@ -178,6 +179,9 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	e := l.entryIn(dir, attempt, l.entryValue())
 	e.outlivesMirror = l.outlivesMirror
 	w := &waiter{entry: e, queue: lockQueue(l.path, dir), puts: l.session.putDelayed(e.key, e.value)}
+	if l.call != nil {
+		w.when = slices.Clip(l.call.when)
+	}
 	if l.hasReaders {
 		e.relatedKeys = []string{l.path + otherDir + attempt}
 	}
@@ -195,5 +199,8 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 func (l *lock) entryValue() string {
 	value := entryValue{Holder: l.holder(), Mirrored: l.outlivesMirror, Due: l.due}
 	value.BothLayouts = l.mirrorPath != "" && !l.outlivesMirror
+	if l.call != nil {
+		value.Shards = l.call.shards
+	}
 	return toJSON(value)
 }

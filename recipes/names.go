@@ -57,6 +57,10 @@ type callOptions struct {
 	identity string // replaces that of the session, unless it is ""
 	onWait   func() // is called when the store has said that the acquisition must wait
 	onLoss   func() // is called when a try goes on although the store has given several grants to others
+
+	// For the locks of Share.
+	shards int            // the count that the entry carries
+	when   []clientv3.Cmp // conditions for entering the queue; if they fail, the error is ErrKeyDeleted
 }
 
 // newObject returns an object. invalid is the error of its options.

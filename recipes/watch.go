@@ -83,10 +83,19 @@ func (s *Session) watchFor(ctx context.Context, key string, opts ...clientv3.OpO
 func (s *Session) follow(
 	ctx context.Context, key string, poll func(context.Context) (revision int64, done bool, err error),
 	apply func(ctx context.Context, changes []*clientv3.Event) (done bool, err error), opts ...clientv3.OpOption,
+) error {
+	return s.followWatch(ctx, s.watchFor(ctx, key, opts...), poll, apply)
+}
+
+// followWatch is follow for any watch. Each iteration over the watch begins it again.
+func (s *Session) followWatch(
+	ctx context.Context, watch iter.Seq[clientv3.WatchResponse],
+	poll func(context.Context) (revision int64, done bool, err error),
+	apply func(ctx context.Context, changes []*clientv3.Event) (done bool, err error),
 ) (err error) {
 	var polled int64
 	for done := false; err == nil; err = s.backoff(ctx, rewatchDelay) {
-		for resp := range s.watchFor(ctx, key, opts...) {
+		for resp := range watch {
 			if news := after(polled, resp.Events); resp.Created || len(news) > 0 && apply == nil {
 				polled, done, err = poll(ctx)
 			} else if len(news) > 0 {

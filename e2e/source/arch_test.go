@@ -108,6 +108,7 @@ var startsGoroutines = []string{
 	"recipes/list.go",
 	"recipes/listlocks.go",
 	"recipes/session.go",
+	"recipes/shareworker.go",
 }
 
 type goPackage struct {

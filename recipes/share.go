@@ -1,0 +1,202 @@
+package recipes
+
+// How Share works
+//
+// Shard 7 of the name "mail" is the ordinary lock "mail/7". A worker registers by holding the lock "mail/workers" as a
+// reader. It has one session for its registration and all its shards. Each worker follows the keys of these locks, and
+// computes from them the same plan, which names an owner for each shard: see shareplan.go. It waits for the locks that the
+// plan gives to it. It gives up any other shard once the planned owner waits for that lock, by ending the function's
+// context, waiting for the function, and then unlocking. So a function that does not return has a waiter, and shows as a
+// stuck lock.
+//
+// Why a shard has one owner
+//
+// The function runs only while the worker holds the shard's lock. The plan comes from watch events, which may be late, and
+// only decides which locks a worker asks for. A wrong plan costs time, and grants nothing.
+//
+// Why two counts never hold at once
+//
+// Each registration, and each key in the queue of a shard, carries its worker's count of shards. There are three rules:
+//
+//  1. A worker reads the registrations, and registers only if they have its count. The transaction compares that one of
+//     them still exists or, if there was none, that none has come. So all registrations have one count at every revision.
+//  2. The transaction that enters a shard's queue compares that the worker's registration still exists. So while a
+//     registration exists, no key with another count enters any queue.
+//  3. After it has registered, and before it enters a queue, a worker reads all queues linearizably. It ends if a key has
+//     another count. Such a key has outlasted its registration: its worker is stopping, or an operator broke that lock.
+//
+// Take two keys in queues that exist at the same time. The worker of the younger key was registered from before its read
+// until it created that key. If the older key came before the read, rule 3 has compared the counts. Otherwise it came while
+// that registration existed, and rule 2 applies.
+//
+// When a lease expires, its keys vanish while the functions may still run. Their contexts have ended before that, by the
+// session's local clock, as for every lock. Against a process that was paused, only tokens help, and only within one count.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"sync"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/fence"
+)
+
+// maxShards bounds the count of Share. One worker may hold all shards with its lease, and for each new key of a lease the
+// store checks the permissions for all others.
+const maxShards = 1024
+
+// Share makes the caller one of the workers that share the shards 0 to shards-1 of a name, until ctx ends. There are 1 to
+// 1,024 shards. The numbers of shards that the workers get differ by at most one. When workers come or go, only as many
+// shards move as that takes.
+//
+// Share calls f on a goroutine of its own for each shard that the caller gets. Shard 7 of "mail" is the lock "mail/7", and f
+// holds it as with [WithLock]. The context of f ends with ctx, when the lock is lost, and when another worker is to get the
+// shard. f must then return, and its result is ignored. The lock is released after f has returned, never before. Within one
+// call of Share, f never runs twice at a time for the same shard.
+//
+// Share continues through outages of the store and lost sessions. When ctx ends or the client is closed, it waits for each
+// f, releases all shards, and returns the error of ctx. It ends in the same way if f returns while its context is alive and
+// it has its lock, and then returns the result of f, even nil. So f should retry its own errors, or else one bad shard ends
+// each worker in turn. If f panics, Share ends too, and then panics with the same value.
+//
+// The error is ErrShardsDiffer, before any shard is taken, if other workers use the name with another number of shards.
+// Tokens do not fence across such numbers, so stop all workers before you change it.
+func Share(
+	ctx context.Context, client *clientv3.Client, name string, shards int,
+	f func(ctx context.Context, shard int, token fence.Token) error,
+) error {
+	return Locker{}.Share(ctx, client, name, shards, f)
+}
+
+// Share is the function [Share] with the options of l. Try and MaxWait must not be set. To Notify, each acquisition of a
+// shard is a call for that shard's lock.
+func (l Locker) Share(
+	ctx context.Context, client *clientv3.Client, name string, shards int,
+	f func(ctx context.Context, shard int, token fence.Token) error,
+) error {
+	if client == nil {
+		return errNoClient
+	}
+	if err := l.validateShare(name, shards); err != nil {
+		return err
+	}
+
+	ctx, stop := join(ctx, client.Ctx())
+	defer stop()
+	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop}
+
+	options := lockerSessionOptions(cmp.Or(l.TTLSeconds, DefaultTTLSeconds))
+	options.Identity = l.Identity
+	options.Warn = nil // it would cost a read for each shard
+	err := Run(ctx, client, options, func(inSession context.Context, s *Session) error {
+		call.revokeFormerLease(inSession, s)
+		err := newShareWorker(call, s).run(inSession)
+		if ctx.Err() == nil {
+			return err
+		}
+
+		if err := s.Shutdown(ctx); err != nil {
+			slog.Warn("recipes: the worker has ended, but others may wait until its lease expires", "error", err)
+		}
+		return nil
+	})
+
+	switch {
+	case call.panicked != nil:
+		panic(call.panicked)
+	case call.hasResult:
+		return call.result
+	case ctx.Err() != nil:
+		return ctx.Err()
+	}
+	return explainDenial(err, name)
+}
+
+// validateShare checks the arguments and options of Share.
+func (l Locker) validateShare(name string, shards int) error {
+	if shards < 1 || shards > maxShards {
+		return fmt.Errorf("recipes: %d shards are not within 1 to %d", shards, maxShards)
+	}
+	if longest := MaxNameBytes - len("/"+workersLock); name == "" || len(name) > longest {
+		return fmt.Errorf("%w: %d bytes, and Share takes 1 to %d", ErrInvalidName, len(name), longest)
+	}
+	if l.Try || l.MaxWait != 0 {
+		return errors.New("recipes: Share runs until its context ends, so it takes neither Try nor MaxWait")
+	}
+	if err := validateOptions(DefaultLockPrefix, l.Reason, ""); err != nil {
+		return err
+	}
+	return l.validate()
+}
+
+// shareCall is what lasts from one session of a call of Share to the next.
+type shareCall struct {
+	Locker
+	name   string
+	shards int
+	work   func(context.Context, int, fence.Token) error
+	stop   context.CancelFunc // ends the call
+
+	session *Session // the latest; owned by the caller's goroutine
+
+	mu        sync.Mutex // guards the rest while goroutines of shards run
+	hasResult bool
+	result    error
+	panicked  any
+}
+
+// finish ends the call. The first result is the one that Share returns.
+func (c *shareCall) finish(result error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.hasResult {
+		c.hasResult, c.result = true, result
+	}
+	c.stop()
+}
+
+// supervise runs the task of a shard, and ends the call if the task panics or exits its goroutine, as testing.T.Fatal does.
+func (c *shareCall) supervise(task func()) {
+	returned := false
+	defer func() {
+		if value := recover(); value != nil {
+			c.notePanic(value)
+		}
+		if !returned {
+			c.finish(fmt.Errorf("recipes: the work on a shard of %q has exited its goroutine", c.name))
+		}
+	}()
+
+	task()
+	returned = true
+}
+
+// notePanic keeps the first panic for the caller's goroutine. The stack will not show its cause there, so it is logged here.
+func (c *shareCall) notePanic(value any) {
+	slog.Error("recipes: the work on a shard has panicked", "name", c.name, "panic", value, "stack", string(debug.Stack()))
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.panicked == nil {
+		c.panicked = value
+	}
+}
+
+// revokeFormerLease revokes the lease of the session before s, if an outage has prevented that. After an outage each lease
+// has its whole TTL again, and the worker would wait that long for its own shards. All their functions have returned.
+func (c *shareCall) revokeFormerLease(ctx context.Context, s *Session) {
+	former := c.session
+	c.session = s
+	if former == nil || former.Close() == nil {
+		return
+	}
+
+	if former.epoch.number == s.epoch.number { // a restored store may have given the ID to another client
+		_ = s.revoke(ctx, former.lease) // if the store refuses, the lease expires
+	}
+}

@@ -1,0 +1,195 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// workersLock is the lock below the name of a Share that each worker holds as a reader.
+const workersLock = "workers"
+
+// shareView is a worker's copy of the registrations and of the queues of the shards. It may be behind the store.
+type shareView struct {
+	name    string
+	prefix  string // of the keys of all locks below the name
+	shards  int
+	changed chan struct{} // has a value if the view has changed since the last receive
+
+	mu      sync.Mutex     // guards the rest
+	workers []shareEntry   // oldest first
+	queues  [][]shareEntry // by shard; each has its holder first
+}
+
+func newShareView(name string, shards int) *shareView {
+	return &shareView{
+		name: name, prefix: DefaultLockPrefix + "/" + escape(name+"/"), shards: shards, changed: make(chan struct{}, 1),
+	}
+}
+
+// load replaces the view by a linearizable read, and returns its revision. The error is ErrShardsDiffer if a registration or
+// a key in a queue has another count.
+func (v *shareView) load(ctx context.Context, read reader) (revision int64, err error) {
+	resp, err := read(ctx, clientv3.OpGet(v.prefix, clientv3.WithPrefix()))
+	if err != nil {
+		return 0, fmt.Errorf("recipes: read the shards of %q: %w", v.name, err)
+	}
+	kvs := resp.Responses[0].GetResponseRange().GetKvs()
+	slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
+
+	for _, kv := range kvs {
+		if err := v.checkCount(kv); err != nil {
+			return 0, err
+		}
+	}
+
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.workers, v.queues = nil, make([][]shareEntry, v.shards)
+	for _, kv := range kvs {
+		v.add(kv)
+	}
+	return resp.Header.Revision, nil
+}
+
+// checkCount returns ErrShardsDiffer if the key belongs to a worker of this name with another count.
+func (v *shareView) checkCount(kv *mvccpb.KeyValue) error {
+	lock, ok := v.lockOf(kv)
+	if !ok || strings.Contains(lock, "/") { // a longer name may be shared too, with a count of its own
+		return nil
+	}
+
+	value := parseEntryValue(string(kv.Value))
+	if value.Shards == 0 || value.Shards == v.shards {
+		return nil
+	}
+	return fmt.Errorf("%w: %s shares %q in %d shards, not %d; stop all workers before you change the number",
+		ErrShardsDiffer, value.Identity, v.name, value.Shards, v.shards)
+}
+
+// follow keeps the view up to date until ctx ends or the registration is lost, and signals each change.
+func (v *shareView) follow(ctx context.Context, registration *Hold) error {
+	signal := func() {
+		select {
+		case v.changed <- struct{}{}:
+		default:
+		}
+	}
+	poll := func(ctx context.Context) (revision int64, done bool, err error) {
+		revision, err = v.load(ctx, registration.entry.read)
+		if err == nil {
+			signal()
+		}
+		return revision, false, err
+	}
+	apply := func(_ context.Context, events []*clientv3.Event) (done bool, err error) {
+		v.apply(events)
+		signal()
+		return false, nil
+	}
+
+	// The watch lasts as long as the worker. With watchFor, the session would check its stream twice as often all that time.
+	s := registration.entry.session
+	return s.followWatch(ctx, s.watch(ctx, v.prefix, clientv3.WithPrefix()), poll, apply)
+}
+
+// apply applies the events that follow the last load, in their order.
+func (v *shareView) apply(events []*clientv3.Event) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, event := range events {
+		if event.IsCreate() {
+			v.add(event.Kv)
+		}
+		if event.Type == mvccpb.Event_DELETE {
+			v.remove(event.Kv)
+		}
+	}
+}
+
+// add adds a key that is the newest so far. v.mu is held.
+func (v *shareView) add(kv *mvccpb.KeyValue) {
+	list := v.listOf(kv)
+	if list == nil {
+		return
+	}
+	if list == &v.workers && parseEntryValue(string(kv.Value)).Shards != v.shards { // it would never take its share
+		return
+	}
+	*list = append(*list, shareEntry{key: string(kv.Key), revision: kv.CreateRevision, lease: clientv3.LeaseID(kv.Lease)})
+}
+
+// remove removes a key. v.mu is held.
+func (v *shareView) remove(kv *mvccpb.KeyValue) {
+	if list := v.listOf(kv); list != nil {
+		*list = slices.DeleteFunc(*list, func(e shareEntry) bool { return e.key == string(kv.Key) })
+	}
+}
+
+// listOf returns the list to which a key belongs, or nil. v.mu is held.
+func (v *shareView) listOf(kv *mvccpb.KeyValue) *[]shareEntry {
+	lock, ok := v.lockOf(kv)
+	if !ok {
+		return nil
+	}
+	if lock == workersLock {
+		return &v.workers
+	}
+
+	shard, err := strconv.Atoi(lock)
+	if err != nil || shard < 0 || shard >= v.shards || strconv.Itoa(shard) != lock { // "07" is another lock than "7"
+		return nil
+	}
+	return &v.queues[shard]
+}
+
+// lockOf returns the name of the lock that a key holds or waits for, without the name of the Share and its slash.
+func (v *shareView) lockOf(kv *mvccpb.KeyValue) (lock string, ok bool) {
+	path, _, _, ok := splitKey(string(kv.Key))
+	if !ok {
+		return "", false
+	}
+	return strings.CutPrefix(lockName(path), v.name+"/")
+}
+
+// registered returns the registrations, oldest first.
+func (v *shareView) registered() []shareEntry {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Clone(v.workers)
+}
+
+// shardOrder says what a worker is to do about a shard.
+type shardOrder int
+
+const (
+	leaveShard shardOrder = iota // give it up, or stop waiting for it
+	keepShard                    // go on if it still works on it, because the planned owner does not wait for it yet
+	takeShard                    // wait for it, and work on it
+)
+
+// orders returns what the plan asks of a worker, by shard. It also returns the workers that the plan is for.
+func (v *shareView) orders(worker clientv3.LeaseID) (orders []shardOrder, workers []shareEntry) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	orders = make([]shardOrder, v.shards)
+	for shard, owner := range planShards(v.workers, v.queues) {
+		queue := v.queues[shard]
+		isOwners := func(e shareEntry) bool { return e.lease == owner }
+		switch {
+		case owner == worker:
+			orders[shard] = takeShard
+		case len(queue) > 0 && queue[0].lease == worker && !slices.ContainsFunc(queue, isOwners):
+			orders[shard] = keepShard
+		}
+	}
+	return orders, slices.Clone(v.workers)
+}

@@ -1,0 +1,211 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+// settleTime is how long a worker lets further workers come and go after it has seen one do so. Workers that start
+// together then take only their own shares. Further changes do not prolong the time, so they cannot keep a shard unowned.
+const settleTime = 600 * time.Millisecond
+
+// shareWorker is a call of Share during one session.
+type shareWorker struct {
+	call         *shareCall
+	session      *Session
+	view         *shareView
+	registration *Hold // unchanged once tasks have started
+
+	tasks   sync.WaitGroup
+	stops   []context.CancelFunc // by shard: ends its task, nil if the worker is not to have it; owned by followPlan
+	working []chan struct{}      // by shard: has a value while the function runs
+	noSpace sync.Once            // logs that the store is full
+}
+
+func newShareWorker(call *shareCall, s *Session) *shareWorker {
+	w := &shareWorker{
+		call: call, session: s, view: newShareView(call.name, call.shards),
+		stops: make([]context.CancelFunc, call.shards), working: make([]chan struct{}, call.shards),
+	}
+	for shard := range w.working {
+		w.working[shard] = make(chan struct{}, 1)
+	}
+	return w
+}
+
+// run registers, and works on shards until ctx ends or the registration is lost. It returns why, after all functions have
+// returned.
+func (w *shareWorker) run(ctx context.Context) (err error) {
+	if w.registration, err = w.register(ctx); err != nil {
+		return err
+	}
+
+	registered, stop := join(ctx, w.registration.Context())
+	defer stop()
+	running, end := context.WithCancelCause(registered)
+	defer end(nil)
+	w.tasks.Go(func() { end(w.view.follow(running, w.registration)) })
+	w.followPlan(running)
+
+	// The registration ends first, so that the others wait for the shards whose functions are slow to return.
+	cleanup, cancel := cleanupContext(ctx)
+	defer cancel()
+	_ = w.registration.Unlock(cleanup) // the end of the session removes it too
+	w.tasks.Wait()
+	return context.Cause(running)
+}
+
+// register takes the lock of the workers, if all that hold it have the same count: rule 1 in share.go.
+func (w *shareWorker) register(ctx context.Context) (*Hold, error) {
+	for {
+		revision, err := w.view.load(ctx, w.session.read)
+		if err != nil {
+			return nil, err
+		}
+
+		registrations := w.view.prefix + workersLock + readersDir
+		sameCount := clientv3.Compare(clientv3.CreateRevision(registrations).WithPrefix(), "<", revision+1)
+		if workers := w.view.registered(); len(workers) > 0 {
+			sameCount = createdAt(workers[0].key, workers[0].revision)
+		}
+
+		hold, err := w.newLock(workersLock, sameCount, func() {}).acquire(ctx, fence.Shared, false)
+		if errors.Is(err, ErrKeyDeleted) { // the workers have changed since the read
+			continue
+		}
+		if !w.lacksSpace(err) || !retry.Sleep(ctx, restartDelay) {
+			return hold, err
+		}
+	}
+}
+
+// newLock returns a lock below the name. Its key carries the count, and is created only if the condition holds.
+func (w *shareWorker) newLock(name string, when clientv3.Cmp, onWait func()) *Mutex {
+	mutex := NewMutex(w.session, w.call.name+"/"+name, &MutexOptions{Reason: w.call.Reason})
+	mutex.call = &callOptions{onWait: onWait, shards: w.call.shards, when: []clientv3.Cmp{when}}
+	return mutex
+}
+
+// lacksSpace reports whether a full store has refused a lock. It logs the first such error.
+func (w *shareWorker) lacksSpace(err error) bool {
+	if !coordv1.LacksSpace(err) {
+		return false
+	}
+	w.noSpace.Do(func() { slog.Warn("recipes: the worker takes no shards until the store has space", "error", err) })
+	return true
+}
+
+// followPlan starts and stops the tasks of the shards after each change of the view, until ctx ends. The first change
+// comes after the read of rule 3 in share.go.
+func (w *shareWorker) followPlan(ctx context.Context) {
+	var workers []shareEntry // of the last plan
+	for {
+		select {
+		case <-w.view.changed:
+		case <-ctx.Done():
+			return
+		}
+
+		orders, now := w.view.orders(w.session.lease)
+		if !slices.Equal(now, workers) {
+			if !retry.Sleep(ctx, settleTime) {
+				return
+			}
+			orders, workers = w.view.orders(w.session.lease)
+		}
+
+		for shard, order := range orders {
+			w.obey(ctx, shard, order)
+		}
+	}
+}
+
+// obey starts or stops the task of a shard. A task that starts while the last one is stopping waits for the lock behind it.
+func (w *shareWorker) obey(ctx context.Context, shard int, order shardOrder) {
+	switch stop := w.stops[shard]; {
+	case order == takeShard && stop == nil:
+		wanted, stop := context.WithCancel(ctx)
+		w.stops[shard] = stop
+		w.tasks.Go(func() { w.call.supervise(func() { w.own(ctx, wanted, shard) }) })
+	case order == leaveShard && stop != nil:
+		stop()
+		w.stops[shard] = nil
+	}
+}
+
+// own is the task of a shard. It holds the shard, and again after each loss, until wanted ends. ctx is that of the worker.
+func (w *shareWorker) own(ctx, wanted context.Context, shard int) {
+	name := strconv.Itoa(shard)
+
+	for {
+		events := &caller{Locker: w.call.Locker, target: target{lockKind, w.call.name + "/" + name}, began: time.Now()}
+		mutex := w.newLock(name, w.registration.Guard(), events.notifyWaiting) // rule 2 in share.go
+		hold, err := mutex.Lock(wanted)
+		if err != nil {
+			events.notifyFailure(wanted, err)
+		}
+
+		switch {
+		case err == nil:
+			w.work(ctx, wanted, shard, hold, events)
+		case errors.Is(err, ErrLost):
+			_ = w.registration.Verify(wanted) // if that is what was lost, the worker ends without waiting for the event
+		case wanted.Err() == nil && !w.lacksSpace(err):
+			w.call.finish(explainDenial(err, w.call.name))
+		}
+
+		if !retry.Sleep(wanted, restartDelay) {
+			return
+		}
+	}
+}
+
+// work calls the function with a hold, and releases it. It ends the call of Share if the function's result counts.
+func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, events *caller) {
+	var result error
+	awaitLastEvent, wasStopped := func() {}, true
+	defer func() { // also if the function or Notify panics
+		cleanup, cancel := cleanupContext(ctx)
+		defer cancel()
+
+		// The function may have met its successor before the worker has heard of the loss. The release finds that out.
+		lost, _ := hold.finishWithin(cleanup) // without an answer, the release continues in the background
+		awaitLastEvent()
+		if !wasStopped && lost == nil {
+			w.call.finish(result)
+		}
+	}()
+	awaitLastEvent = events.notifyHolding(hold)
+
+	result = hold.call(wanted, carryToken(func(held context.Context, _ *Hold) error {
+		err := w.callFunction(held, shard, hold)
+		wasStopped = held.Err() != nil
+		return err
+	}))
+}
+
+// callFunction calls the function of Share, unless the hold ends first. That of an earlier hold, which was lost, may still run.
+func (w *shareWorker) callFunction(held context.Context, shard int, hold *Hold) error {
+	select {
+	case w.working[shard] <- struct{}{}:
+		defer func() { <-w.working[shard] }()
+	case <-held.Done():
+		return held.Err()
+	}
+
+	if err := errors.Join(held.Err(), hold.Valid()); err != nil {
+		return err
+	}
+	return w.call.work(held, shard, hold.Token())
+}
