@@ -13,6 +13,9 @@
 // TestCrowds gives each program many callers with deadlines, and credentials for the keys of recipes only. Once the
 // callers have left and the cluster has healed, the store must get no further write, and have no holder or waiter.
 //
+// TestShare lets workers of Share come and go, some with another number of shards, while replies are lost too. No two
+// numbers may be in use at once. Once the faults have ended, each shard must have an owner, and the shares must be even.
+//
 // A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
 // or the member at which the round robin begins. So the command that a failure prints runs its seed many times.
 // -steps 1000 prints more of the run.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -15,7 +17,7 @@ import (
 // hold is a hold that a program was given: of a lock, of slots of a semaphore, of a leadership or of a queue's item.
 type hold struct {
 	*recipes.Hold
-	owner  *session
+	lease  clientv3.LeaseID // NoLease if its key was gone before the program had the hold
 	key    keyID
 	slots  []string // what it holds, by names that are the same in all layouts
 	shared bool
@@ -29,8 +31,9 @@ type marks struct{ exclusive, all int64 }
 func (wk *worker) granted(given *recipes.Hold) *hold {
 	guard := given.Guard()
 	h := &hold{
-		Hold: given, owner: wk.session, key: keyID{given.Key(), guard.GetCompare().GetCreateRevision()},
+		Hold: given, key: keyID{given.Key(), guard.GetCompare().GetCreateRevision()},
 		shared: given.Token().Fields().Mode == fence.Shared, stands: wk.store.passes(guard),
+		lease: clientv3.LeaseID(wk.store.Now[given.Key()].GetLease()),
 	}
 	for token := range given.Tokens() {
 		h.slots = append(h.slots, path.Base(token.Fields().Resource)+"/"+token.Fields().Slot)

@@ -146,6 +146,7 @@ func (m *member) isAloneFor(d time.Duration) bool {
 // newClient returns a client of the given members. They know it by its name.
 func (w *world) newClient(name string, members ...*member) *clientv3.Client {
 	config := clientv3.Config{Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
+		grpc.WithChainUnaryInterceptor(w.loseReplies),
 		grpc.WithContextDialer(w.dial), grpc.WithUserAgent(name), grpc.WithStaticConnWindowSize(windowBytes),
 	}}
 	for _, m := range members {

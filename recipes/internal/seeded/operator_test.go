@@ -28,7 +28,7 @@ func (w *world) operate(ctx context.Context, d random) {
 			key := pick(d, waiters...)
 			w.breakPlace(keyID{key, w.store.Now[key].CreateRevision})
 		case choice == 2 && len(w.holds) > 0:
-			lease := pick(d, w.holds...).owner.Lease()
+			lease := pick(d, w.holds...).lease
 			_ = w.tryOnce(func(ctx context.Context) error { // the checkers see whether it was applied
 				_, err := w.operator.Revoke(ctx, lease)
 				return err

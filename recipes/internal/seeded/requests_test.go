@@ -8,7 +8,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -35,6 +37,19 @@ func (m *member) serveCall(ctx context.Context, request any, info *grpc.UnarySer
 		return nil, rpctypes.ErrGRPCStopped
 	}
 	return response, err
+}
+
+// loseReplies loses the replies to some calls that a member has executed, while w.losesReplies is set.
+func (w *world) loseReplies(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	err := invoke(ctx, method, request, reply, conn, opts...)
+	w.inside(func() {
+		if err == nil && w.losesReplies && w.network.oneIn(10) {
+			err = status.Error(codes.Unavailable, "the reply is lost")
+		}
+	})
+	return err
 }
 
 // travel waits until a message has passed between the client and the member.

@@ -19,6 +19,7 @@ type plan struct {
 	illness  fault
 	workload workload
 	crowd    bool // the programs have callers of a Locker instead of a workload, and the least credentials
+	shards   int  // above 0: the programs are workers of Share instead of having a workload
 	freezes  bool // now and then, the messages of a program wait for seconds. Its sessions may expire, so it needs manyIll
 	programs int
 	workers  int           // of a session, at most
@@ -40,9 +41,12 @@ func (p plan) test(t *testing.T) {
 	function, _, _ := strings.Cut(t.Name(), "/")
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
-		if p.crowd {
+		switch {
+		case p.crowd:
 			w.runCrowds()
-		} else {
+		case p.shards > 0:
+			w.runShare()
+		default:
 			w.run()
 		}
 		w.close()

@@ -40,6 +40,8 @@ type world struct {
 	finished int              // calls that have succeeded
 	writes   int              // transactions that were to write, including denied ones
 
+	losesReplies bool // see loseReplies
+
 	trace     []string
 	violation string // the first one; it ends the run
 }
