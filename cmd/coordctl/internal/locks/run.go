@@ -44,6 +44,7 @@ So do etcdctl lock and etcd's library, if the user may write the keys below NAME
   COORDD_LOCK           the name
   COORDD_LOCK_KEY       the holder's key in the store
   COORDD_LOCK_REVISION  the revision of the grant
+  COORDD_SLOT           with -n: the number of the slot, from 0. No other holder has the same one
   COORDD_DUE            with --schedule: the due time, such as 2027-01-05T02:00:00+01:00
 
 The command gets the standard input and the terminal, as under flock. On a terminal it shares coordctl's process group,
@@ -204,6 +205,9 @@ func (o *runOptions) runChild(r request, c *child) error {
 	err := o.withHold(r, func(r request, hold *recipes.Hold) error {
 		c.Env = append(os.Environ(), tokenVariables(hold)...)
 		c.Env = append(c.Env, "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(), fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
+		if slot := hold.Token().Fields().Slot; slot != "" {
+			c.Env = append(c.Env, "COORDD_SLOT="+slot)
+		}
 		if o.oncePer > 0 || o.isScheduled() {
 			return o.runJob(r.Request, c, hold)
 		}
