@@ -94,8 +94,19 @@ func TestScripts(t *testing.T) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
 			s := readScripts(t, file)[0]
+			if strings.Contains(s.code, "e2e/databases/go.mod") {
+				downloadDrivers(t)
+			}
 			run(t, s.code, s)
 		})
+	}
+}
+
+// downloadDrivers puts the drivers of databases into the module cache, because a script has no network.
+func downloadDrivers(t *testing.T) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), "go", "-C", "../databases", "mod", "download").CombinedOutput(); err != nil {
+		t.Fatalf("go mod download: %v\n%s", err, out)
 	}
 }
 

@@ -1,0 +1,68 @@
+# shellcheck shell=bash
+# The reader's PostgreSQL. It refuses to run as root.
+postgres=(/usr/lib/postgresql/*/bin)
+export PATH=${postgres[-1]}:$PATH PGHOST=/run/database PGUSER=reader
+install -d -o nobody $PGHOST
+as_nobody() { (cd $PGHOST && setpriv --reuid nobody --regid nogroup --clear-groups "$@"); }
+as_nobody initdb -D data -U reader -A trust --no-sync >initdb.log
+as_nobody postgres -D data -k $PGHOST -c listen_addresses= -c fsync=off >postgres.log 2>&1 &
+await pg_isready
+
+unset -f coordd # the page starts it in the background
+example first-shards 'coordd 2>coordd.log'
+example first-shards 'createdb shop'
+text first-shards 'package main' >main.go
+
+# The clone stands in for the published module, and the module of e2e/databases has the version of the driver.
+export GOFLAGS="$GOFLAGS -mod=mod '-ldflags=-s -w'" GOPROXY=off GONOSUMDB='*'
+go() {
+	[ "$1" != get ] || return 0
+	command go "$@"
+	[ "$1" = mod ] || return 0
+	sed '1,/^module/s/^module .*/module outbox/' "$CLONE/e2e/databases/go.mod" >go.mod
+	sort -u "$CLONE/go.sum" "$CLONE/e2e/databases/go.sum" >go.sum
+	command go mod edit -replace "github.com/coordd/coordd=$CLONE"
+}
+example first-shards 'go mod init'
+
+# sends_all: waits until each shard has sent further rows.
+sends_all() {
+	local before
+	before=$(psql -Atc 'SELECT coalesce(max(n), 0) FROM sent')
+	await "psql -Atc 'SELECT count(DISTINCT shard) FROM sent WHERE n > $before' | grep -x 10"
+}
+# holding WORKERS: waits until so many workers are registered, all shards are held, and nobody waits.
+holding() { await "coordctl locks >locks && ! grep waiting locks && grep -c holding locks | grep -x $((10 + $1))"; }
+
+await 'coordctl endpoint health'
+example first-shards 'start() {'
+holding 5
+sleep 2 # for a worker that has come late
+holding 5
+example first-shards 'coordctl locks'
+example first-shards 'shares() {'
+sends_all
+
+example first-shards 'for name in ada bob cyd dan eve; do kill'
+holding 5
+sends_all
+
+example first-shards 'kill -KILL'
+holding 3
+example first-shards 'sleep 12; shares'
+sends_all
+example first-shards 'kill -CONT'
+await 'shares | has bob'
+
+example first-shards 'kill %coordd; wait'
+await "psql -Atc 'SELECT count(*) > 200 FROM outbox' | has t"
+example first-shards 'coordd 2>>coordd.log'
+sends_all
+await "shares | awk '{ print \$1 }' | sort | xargs | has '2 2 3 3'"
+example first-shards 'shares | awk'
+
+example first-shards 'touch stop'
+sleep 1
+await "psql -Atc 'SELECT count(*) FROM outbox' | grep -x 0"
+example first-shards 'psql <<'
+example first-shards 'for name in bob'
