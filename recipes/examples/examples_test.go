@@ -46,6 +46,19 @@ func TestPrograms(t *testing.T) {
 	}
 }
 
+// The workers of docs/first-steps/first-shards.md need only the names below "mail".
+func TestShareWithTheLeastCredentials(t *testing.T) {
+	client, err := recipes.Connect(t.Context(), startStore(t).newCredentials(t, "mail/"))
+	testenv.Must(t, err)
+	defer client.Close()
+
+	work := func(context.Context, int, fence.Token) error { return nil }
+	testenv.Must(t, recipes.Share(t.Context(), client, "mail", 4, work))
+	if err := recipes.Share(t.Context(), client, "post", 4, work); err == nil || !strings.Contains(err.Error(), `--lock-prefix "post/"`) {
+		t.Errorf("for a name that is not permitted, the error is %v", err)
+	}
+}
+
 // store is a running member with a secret.
 type store struct{ endpoint, secretFile string }
 
@@ -64,7 +77,7 @@ func (s store) newCredentials(t *testing.T, lockPrefix string) string {
 	t.Helper()
 	folder := filepath.Join(t.TempDir(), "credentials")
 	start(t, testenv.Program(t, "coordctl"), "--endpoints", s.endpoint, "--secret-file", s.secretFile, "--command-timeout=1m", "--dial-timeout=1m",
-		"credentials", "new", lockPrefix, "--lock-prefix", lockPrefix, "--dir", folder).wait(t)
+		"credentials", "new", strings.TrimSuffix(lockPrefix, "/"), "--lock-prefix", lockPrefix, "--dir", folder).wait(t)
 	return folder
 }
 

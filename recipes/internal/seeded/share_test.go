@@ -24,7 +24,7 @@ func TestShare(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+testenv.Rounds(2, max(*seeds/9, 1)); seed++ {
 		p := plan{
 			seed: seed, product: products[seed%2], illness: []fault{oneIll, manyIll, oneLagging}[seed/2%3],
-			shards: 3 + int(seed%7), programs: 4, pause: 3 * time.Second, workTime: 20 * time.Second,
+			shards: 3 + int(seed%7), programs: []int{2, 4, 2, 3, 2}[seed%5], pause: 3 * time.Second, workTime: 20 * time.Second,
 		}
 		p.freezes = p.illness == manyIll
 		t.Run(fmt.Sprintf("%s/%s/%d", p.product, p.illness, seed), p.test)
@@ -70,12 +70,13 @@ func (w *world) runShare() {
 // runWorker calls Share again and again. Until the faults end, the calls are short, and some have another count.
 func (s *sharing) runWorker(faulty context.Context, p *program) {
 	d := p.dice(p.name)
-	for p.sleep(faulty, d.upTo(pick(d, time.Millisecond, p.pause))) {
+	untilOthersStart := func() time.Duration { return p.pause - time.Since(p.began)%p.pause } // then registrations race
+	for p.sleep(faulty, pick(d, d.upTo(time.Millisecond), untilOthersStart(), untilOthersStart())) {
 		shards := p.shards
-		if d.oneIn(4) {
+		if d.oneIn(p.programs) {
 			shards++
 		}
-		ctx, cancel := context.WithTimeout(faulty, d.upTo(pick(d, time.Second, 5*time.Second, p.workTime)))
+		ctx, cancel := context.WithTimeout(faulty, d.upTo(pick(d, p.pause, p.pause, p.pause, p.workTime)))
 		s.share(ctx, p, shards)
 		cancel()
 	}
