@@ -135,7 +135,7 @@ func (w *shareWorker) followPlan(ctx context.Context) {
 func (w *shareWorker) obey(ctx context.Context, shard int, order shardOrder) {
 	switch stop := w.stops[shard]; {
 	case order == takeShard && stop == nil:
-		wanted, stop := context.WithCancel(ctx)
+		wanted, stop := context.WithCancel(ctx) //nolint:gosec // a later order calls stop, or else ctx ends
 		w.stops[shard] = stop
 		w.tasks.Go(func() { w.call.supervise(func() { w.own(ctx, wanted, shard) }) })
 	case order == leaveShard && stop != nil:
