@@ -133,8 +133,14 @@ func (t *Table) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	if e.state == due {
 		return 0, ErrNotFound
 	}
+
+	// Concurrent renewals may come in another order than their times, and the later one may be promised already.
+	deadline := now.Add(e.ttl())
+	if e.state == waiting && !e.prolonged && deadline.Before(e.deadline.at) {
+		deadline = e.deadline.at
+	}
 	e.prolonged = false
-	t.wait(e, now.Add(e.ttl()))
+	t.wait(e, deadline)
 	return e.TTLSeconds, nil
 }
 

@@ -36,6 +36,18 @@ func wantDue(t *testing.T, tab *lease.Table, seconds, limit int, want ...lease.I
 	}
 }
 
+func TestOvertakenRenewalKeepsTheLaterDeadline(t *testing.T) {
+	tab := table(t, map[lease.ID]int64{1: 10})
+	tab.Promote(epoch, 1)
+	for _, seconds := range []int{5, 3} {
+		if _, err := tab.Renew(1, after(seconds)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantDue(t, tab, 14, 1)
+	wantDue(t, tab, 15, 1, 1)
+}
+
 func TestKeysHaveOneLease(t *testing.T) {
 	tab := table(t, map[lease.ID]int64{1: 10, 2: 10})
 	if err := tab.Grant(lease.Lease{ID: 1, TTLSeconds: 5}); !errors.Is(err, lease.ErrExists) {
