@@ -78,13 +78,16 @@ func (s *lockSampler) run(ctx context.Context) {
 func (s *lockSampler) sample(ctx context.Context) (lockSample, error) {
 	var sample lockSample
 	now, tenures := s.Now(), make(map[uint64]time.Time, len(s.tenures))
-	err := s.scanLocks(ctx, func(places []recipes.Place) {
+	err := s.scanLocks(ctx, func(places []recipes.Place, isShard bool) {
 		holders := countHolders(places)
 		sample.holders += float64(holders)
 		sample.waiters += float64(len(places) - holders)
 
 		// Without a holder, as behind another program's key, the first waiter shows whether the queue moves.
 		id := s.holdersID(places[:max(holders, 1)])
+		if isShard && holders < len(places) { // it is held for days by design, so its time begins anew when others wait
+			id++
+		}
 		since, known := s.tenures[id]
 		if !known {
 			since = now

@@ -3,6 +3,7 @@ package coordapi
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // lockMetrics scrapes the metrics of locks.
@@ -89,6 +91,34 @@ func TestSemaphoreIsBlockedOnlyWhileAllHoldersStay(t *testing.T) {
 		time.Sleep(lockSampleInterval)
 		if after := r.lockMetrics(t); before != (lockSample{2, 2, lockSampleInterval.Seconds()}) || after != (lockSample{2, 1, 0}) {
 			t.Errorf("the metrics are %+v before one of the holders leaves, and %+v after that", before, after)
+		}
+	})
+}
+
+func TestShardIsBlockedOnlySinceItsNextOwnerWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newBubbleHarness(t, nil)
+		ctx, stop := context.WithCancel(t.Context())
+		var workers sync.WaitGroup
+		defer workers.Wait()
+		defer stop()
+		join := func() {
+			workers.Go(func() {
+				_ = recipes.Share(ctx, r.Client, "mail", 2, func(context.Context, int, fence.Token) error {
+					<-ctx.Done() // it ignores the end of its own context
+					return nil
+				})
+			})
+		}
+
+		join()
+		time.Sleep(7 * lockSampleInterval / 2)
+		join()
+		for _, want := range []time.Duration{0, lockSampleInterval} {
+			time.Sleep(lockSampleInterval)
+			if got := r.lockMetrics(t); got.waiters != 1 || got.blockedSeconds != want.Seconds() {
+				t.Fatalf("the metrics are %+v, want a waiter that is blocked for %v", got, want)
+			}
 		}
 	})
 }

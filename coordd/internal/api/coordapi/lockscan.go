@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,15 +37,18 @@ var errScanTooLarge = errors.New("coordapi: the locks and semaphores have too ma
 // names of the keys. Who holds any other lock is for package recipes to say, which takes many times as long.
 type lockScan struct {
 	store *kvcore.Store
-	visit func([]recipes.Place)
+	visit lockVisitor
 
 	seen      map[string]bool // the names of the locks so far
 	notSimple []string
 }
 
+// lockVisitor gets the places of a lock or a semaphore. isShard is set for a shard of recipes.Share that is not simple.
+type lockVisitor func(places []recipes.Place, isShard bool)
+
 // scanLocks calls visit with the places of each semaphore and lock that has some, except for the locks of jobs. The places
 // of a simple lock have only a key, a revision and a state. Different locks may be read at different revisions.
-func (s *service) scanLocks(ctx context.Context, visit func([]recipes.Place)) error {
+func (s *service) scanLocks(ctx context.Context, visit lockVisitor) error {
 	scan := lockScan{store: s.Store, visit: visit, seen: map[string]bool{}}
 	if err := scan.ownLayout(ctx); err != nil {
 		return fmt.Errorf("read the keys of locks: %w", err)
@@ -88,10 +92,10 @@ func (s *lockScan) ownLayout(ctx context.Context) error {
 			s.seen[strings.Clone(name)] = true
 
 			// The keys of a lock are adjacent. After the last key of a page, more may follow.
-			path := kv.Key[:len(kv.Key)-len(below)]
+			ofLock := kv.Key[:len(kv.Key)-len(below)]
 			hasMore := page.More
 			if i+1 < len(page.Kvs) {
-				hasMore = bytes.HasPrefix(page.Kvs[i+1].Key, path)
+				hasMore = bytes.HasPrefix(page.Kvs[i+1].Key, ofLock)
 			}
 			if hasMore || !isQueueEntry(below) {
 				s.notSimple = append(s.notSimple, name)
@@ -161,12 +165,12 @@ func isEtcdLockKey(key string, id lease.ID) bool {
 
 // etcdQueue counts the keys below <name>/, and reads the first one.
 func (s *lockScan) etcdQueue(ctx context.Context, name string) (*pb.RangeResponse, error) {
-	path := name + "/"
-	return s.store.Range(ctx, &pb.RangeRequest{Key: []byte(path), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(path)), Limit: 1})
+	prefix := name + "/"
+	return s.store.Range(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), Limit: 1})
 }
 
 func (s *lockScan) visitHolder(kv *mvccpb.KeyValue) {
-	s.visit([]recipes.Place{{Key: string(kv.Key), Revision: kv.CreateRevision, State: recipes.Holding}})
+	s.visit([]recipes.Place{{Key: string(kv.Key), Revision: kv.CreateRevision, State: recipes.Holding}}, false)
 }
 
 // list visits some names of a kind as package recipes lists them. No names means all.
@@ -189,7 +193,14 @@ func (s *lockScan) list(ctx context.Context, client *clientv3.Client, kind recip
 				return err
 			}
 		}
-		s.visit(l.Places)
+		s.visit(l.Places, kind == lockKind && s.isShard(l.Name))
 	}
 	return nil
+}
+
+// isShard reports whether a lock has the name <name>/<number>, beside the lock <name>/workers of recipes.Share.
+func (s *lockScan) isShard(name string) bool {
+	parent, number := path.Split(name)
+	_, err := strconv.Atoi(number)
+	return err == nil && s.seen[parent+"workers"]
 }
