@@ -57,12 +57,14 @@ const maxShards = 1024
 // Share calls f on a goroutine of its own for each shard that the caller gets. Shard 7 of "mail" is the lock "mail/7", and f
 // holds it as with [WithLock]. The context of f ends with ctx, when the lock is lost, and when another worker is to get the
 // shard. f must then return, and its result is ignored. The lock is released after f has returned, never before. Within one
-// call of Share, f never runs twice at a time for the same shard.
+// call of Share, f never runs twice at a time for the same shard. If f has not returned one TTL after its lock was lost,
+// Share logs an error and leaves all shards to the other workers until f returns.
 //
-// Share continues through outages of the store and lost sessions. When ctx ends or the client is closed, it waits for each
-// f, releases all shards, and returns the error of ctx. It ends in the same way if f returns while its context is alive and
-// it has its lock, and then returns the result of f, even nil. So f should retry its own errors, or else one bad shard ends
-// each worker in turn. If f panics, Share ends too, and then panics with the same value.
+// Share continues through outages of the store and lost sessions. When ctx ends, it waits for each f, releases all
+// shards, and returns the error of ctx. Closing the client ends it too, but the shards then stay locked for one TTL. Share
+// also ends if f returns while its context is alive and it has its lock, and then returns the result of f, even nil. So f
+// should retry its own errors, or else one bad shard ends each worker in turn. If f panics, Share ends too, and then panics
+// with the same value.
 //
 // The error is ErrShardsDiffer, before any shard is taken, if other workers use the name with another number of shards.
 // Tokens do not fence across such numbers, so stop all workers before you change it.

@@ -1,8 +1,10 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strconv"
@@ -22,10 +24,13 @@ const settleTime = 600 * time.Millisecond
 
 // shareWorker is a call of Share during one session.
 type shareWorker struct {
-	call         *shareCall
-	session      *Session
-	view         *shareView
-	registration *Hold // unchanged once tasks have started
+	call    *shareCall
+	session *Session
+	view    *shareView
+
+	// These are unchanged once tasks have started.
+	registration *Hold
+	end          context.CancelCauseFunc // ends the worker, but not the call of Share
 
 	tasks   sync.WaitGroup
 	stops   []context.CancelFunc // by shard: ends its task, nil if the worker is not to have it; owned by followPlan
@@ -55,6 +60,7 @@ func (w *shareWorker) run(ctx context.Context) (err error) {
 	defer stop()
 	running, end := context.WithCancelCause(registered)
 	defer end(nil)
+	w.end = end
 	w.tasks.Go(func() { end(w.view.follow(running, w.registration)) })
 	w.followPlan(running)
 
@@ -207,5 +213,22 @@ func (w *shareWorker) callFunction(held context.Context, shard int, hold *Hold) 
 	if err := errors.Join(held.Err(), hold.Valid()); err != nil {
 		return err
 	}
+
+	working, returned := context.WithCancel(context.Background())
+	defer returned()
+	defer context.AfterFunc(hold.Context(), func() { w.leaveIfStuck(working, shard) })()
 	return w.call.work(held, shard, hold.Token())
+}
+
+// leaveIfStuck ends the worker if a function that has lost its lock is still working a TTL later. The plan may give that
+// shard to this worker again, where it would look owned and get no work. The worker joins again when the function returns.
+func (w *shareWorker) leaveIfStuck(working context.Context, shard int) {
+	ttl := time.Duration(cmp.Or(w.call.TTLSeconds, DefaultTTLSeconds)) * time.Second
+	if !retry.Sleep(working, ttl) {
+		return
+	}
+
+	slog.Error("recipes: the work on a lost shard ignores the end of its context, so this worker takes no shards until it returns",
+		"name", w.call.name, "shard", shard)
+	w.end(fmt.Errorf("%w: the work on shard %d does not return", ErrLost, shard))
 }

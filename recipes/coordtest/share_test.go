@@ -376,7 +376,7 @@ func TestLostShardDoesNotRunTwiceInOneWorker(t *testing.T) {
 	inTeam(t, 2, func(m *team) {
 		m.start("slow", func(ctx context.Context, _ int, _ fence.Token) error {
 			<-ctx.Done()
-			time.Sleep(time.Minute)
+			time.Sleep(recipes.DefaultTTLSeconds * time.Second) // after the break, but before the worker counts as stuck
 			return nil
 		})
 		time.Sleep(rebalance)
@@ -397,6 +397,39 @@ func TestLostShardDoesNotRunTwiceInOneWorker(t *testing.T) {
 		if started := m.takeStarts(); len(started) != 1 {
 			m.Errorf("the shards %v have started again, want one", started)
 		}
+	})
+}
+
+// The plan gives a free shard to the worker that lacks one, which is the worker whose function still hangs on it.
+func TestOthersTakeTheBrokenShardOfAStuckWorker(t *testing.T) {
+	inTeam(t, 2, func(m *team) {
+		ctx, unstick := context.WithCancel(m.Context())
+		defer unstick()
+		m.start("healthy", untilStopped)
+		time.Sleep(rebalance)
+
+		// The team does not record this worker, because its function overlaps with that of the next owner.
+		var stuck sync.WaitGroup
+		m.Cleanup(stuck.Wait)
+		client := m.server.NewClient(m)
+		stuck.Go(func() {
+			_ = recipes.Locker{Identity: "stuck"}.Share(m.Context(), client.Client, "mail", 2, func(held context.Context, _ int, _ fence.Token) error {
+				<-ctx.Done()
+				<-held.Done()
+				return nil
+			})
+		})
+		time.Sleep(rebalance)
+		lock := fmt.Sprint("mail/", 1-m.shares()["healthy"][0])
+		m.checkPlaces(lock, "stuck holding")
+
+		m.breakHolder(lock)
+		time.Sleep(recipes.DefaultTTLSeconds*time.Second + rebalance)
+		m.checkEven(1)
+
+		unstick()
+		time.Sleep(2 * rebalance)
+		m.checkPlaces("mail/workers", "healthy holding, stuck holding")
 	})
 }
 
