@@ -129,7 +129,8 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 // isUnlinked reports whether systemd no longer finds an enabled daemon whose unit file is still there. That is how systemctl
 // disable leaves a unit that was enabled by its path.
 func (d *Daemon) isUnlinked(c *systemd.Unit) bool {
-	if !c.Load.IsNotFound() || !d.isEnabled() || d.File == "" {
+	isOfNix := strings.HasPrefix(d.File, "/nix/store/") // NixOS keeps the files of removed units, and cannot disable a unit
+	if !c.Load.IsNotFound() || !d.isEnabled() || d.File == "" || isOfNix {
 		return false
 	}
 	_, err := os.Stat(d.File)

@@ -51,12 +51,7 @@ func (u Unit) run(ctx context.Context, log io.Writer) error {
 		u.awaitRest(ctx, log)
 	}
 	startErr := u.call(ctx, u.Systemd.Start)
-	after := u.awaitRest(ctx, log)
-	if after.Invocation != before.Invocation {
-		u.reload(ctx, log)
-	}
-
-	switch {
+	switch after := u.awaitRest(ctx, log); {
 	case after.Invocation == before.Invocation && startErr != nil:
 		return fmt.Errorf("systemd did not start %s: %w", u.Name, startErr)
 	case after.Invocation == before.Invocation:
@@ -64,17 +59,14 @@ func (u Unit) run(ctx context.Context, log io.Writer) error {
 	case !after.Result.IsSuccess():
 		return fmt.Errorf("%s has ended with the result %s and the status %d", u.Name, after.Result, after.ExitStatus)
 	}
-	return nil
-}
 
-// reload makes systemd see what the packages have done to units. One that has disabled its service need not have asked for
-// that, and the service would look enabled until the next boot.
-func (u Unit) reload(ctx context.Context, log io.Writer) {
+	// A package that has disabled its service need not have reloaded systemd. The service would look enabled until the next boot.
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := u.Systemd.Reload(ctx); err != nil {
-		fmt.Fprintln(log, "cannot reload systemd, so a service that the update has disabled may go unnoticed:", err)
+		return fmt.Errorf("%s has succeeded, but systemctl daemon-reload fails after it: %w", u.Name, err)
 	}
+	return nil
 }
 
 func (u Unit) call(ctx context.Context, method func(context.Context, string) error) error {

@@ -87,12 +87,15 @@ func saveDaemons(list daemons.List) error {
 	return stateDir.Write(daemonsFile, string(text))
 }
 
-// awaitDaemons starts the daemons that are down, and returns those that fail. It retries during a daemon-reexec.
+// awaitDaemons starts the daemons that are down, and returns those that fail.
 func (w *worker) awaitDaemons(ctx context.Context, list daemons.List) (failing []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, judgeTimeout+busTimeout)
 	defer cancel()
-	machine := localMachine()
+	if err := (systemd.Manager{}).Reload(ctx); err != nil { // a package may have disabled a daemon without it
+		return nil, fmt.Errorf("reload systemd: %w", err)
+	}
 
+	machine := localMachine()
 	for began := time.Now(); ; time.Sleep(judgePoll) {
 		started, err := machine.Start(ctx, list)
 		w.logList("Started again", started)
