@@ -55,7 +55,7 @@ func (h *Holder) release(template string) {
 	if err = errors.Join(err, h.Systemd.Reload(ctx)); err != nil {
 		h.Report(fmt.Sprintf("%s cannot start until you run 'systemctl daemon-reload': %v", h.Unit.Name, err))
 	}
-	if isEnabled, _ := h.Systemd.IsEnabled(ctx, h.Unit.Name); isEnabled { // without an answer, there is no warning
+	if s, _ := h.read(ctx); s.IsEnabled { // without an answer, there is no warning
 		h.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any other machine. To prevent that: systemctl disable %[1]s", h.Unit.Name))
 	}
 }
@@ -63,11 +63,7 @@ func (h *Holder) release(template string) {
 // isDisabled reports whether the next boot will neither start the holder nor gate its unit.
 func (h *Holder) isDisabled(ctx context.Context, template string) bool {
 	self, err := h.readOf(ctx, template+"@"+h.Unit.Name)
-	if err != nil || len(self.WantedBy) > 0 || len(self.RequiredBy) > 0 {
-		return false
-	}
-	isEnabled, err := h.Systemd.IsEnabled(ctx, self.ID) // the unit that wants it may not be loaded
-	return err == nil && !isEnabled
+	return err == nil && !self.IsWanted() && !self.IsEnabled // the unit that wants it may not be loaded
 }
 
 // inSession runs f with a new client and a session. The unit must have no process, before and after.

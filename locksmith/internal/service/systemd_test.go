@@ -167,6 +167,7 @@ func (f *fakeSystemd) Unit(_ context.Context, name string) (s systemd.Unit, _ er
 		default:
 			s.Activity = systemdtest.Inactive
 		}
+		s.IsEnabled = !f.isDisabled
 	})
 	return s, nil
 }
@@ -275,11 +276,6 @@ func (f *fakeSystemd) queueStart(byHand bool) {
 func (f *fakeSystemd) SystemState(context.Context) (state systemd.SystemState, _ error) {
 	f.call(func() { state = f.state })
 	return state, nil
-}
-
-func (f *fakeSystemd) IsEnabled(context.Context, string) (is bool, _ error) {
-	f.call(func() { is = !f.isDisabled })
-	return is, nil
 }
 
 func (f *fakeSystemd) Reload(context.Context) error { return nil }

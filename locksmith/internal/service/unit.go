@@ -22,7 +22,6 @@ type Systemd interface {
 	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Timer(ctx context.Context, name string) (systemd.Timer, error)
 	Trigger(ctx context.Context, unit string) (string, error)
-	IsEnabled(ctx context.Context, unit string) (bool, error)
 	Processes(ctx context.Context, unit string) ([]systemd.Process, error)
 	HasUnitFile(ctx context.Context, name string) (bool, error)
 	AllSessions(context.Context) ([]bus.Session, error)

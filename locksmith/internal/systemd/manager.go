@@ -88,18 +88,6 @@ func (Manager) HasUnitFile(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
-// IsEnabled reports whether a unit is enabled, also if only until the next boot.
-func (Manager) IsEnabled(ctx context.Context, unit string) (bool, error) {
-	all, err := unitProperties(ctx, unit)
-	if err != nil {
-		return false, err
-	}
-
-	var state string
-	err = all.Store(map[string]any{"UnitFileState": &state})
-	return state == "enabled" || state == "enabled-runtime", err
-}
-
 // Process is a process of a unit.
 type Process struct {
 	Cgroup  string

@@ -29,6 +29,7 @@ type fake struct {
 	mu       sync.Mutex
 	result   string // state of the unit after the next restart; "": the job never ends, "canceled": the unit is not touched
 	restarts []string
+	stops    atomic.Int32
 	// The next reads and restarts end as if systemd had left the bus: this many before their effect, and after it.
 	lostReads, lostRequests, lostReplies atomic.Int32
 }
@@ -141,6 +142,17 @@ func (s *fake) RestartUnit(name, mode string) (dbus.ObjectPath, *dbus.Error) {
 	return jobPath, nil
 }
 
+// StopUnit starts the unit if the request is lost.
+func (s *fake) StopUnit(_, _ string) (dbus.ObjectPath, *dbus.Error) {
+	if s.lostRequests.Add(-1) >= 0 {
+		s.unit.SetMust(service+".Unit", "InactiveExitTimestampMonotonic", uint64(1))
+		s.unit.SetMust(service+".Unit", "ActiveState", "active")
+		return "", errLeft
+	}
+	s.stops.Add(1)
+	return jobPath, nil
+}
+
 func (s *fake) next(result string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,6 +209,15 @@ func TestRestartHappensOnceThroughAReexec(t *testing.T) {
 				t.Errorf("Restart returned %v after %d restarts, want one", err, len(s.restarts))
 			}
 		})
+	}
+}
+
+// The start that systemd makes after its return is no trace of the stop.
+func TestLostStopOfAUnitThatAwaitsItsStartIsRepeated(t *testing.T) {
+	s := startSystemd1(t)
+	s.lostRequests.Store(1)
+	if err := (systemd.Manager{}).Stop(t.Context(), unit); err != nil || s.stops.Load() != 1 {
+		t.Errorf("Stop returned %v after %d stops, want one", err, s.stops.Load())
 	}
 }
 

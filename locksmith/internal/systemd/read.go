@@ -67,6 +67,7 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 
 	var invocation []byte
 	var activated, activeSinceMicros, startedMicros, endedMicros uint64
+	var fileState string
 	var documentation []string
 	var conditions []struct {
 		Type              string
@@ -87,8 +88,9 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 		"Upholds": &u.Upholds, "UpheldBy": &u.UpheldBy, "OnFailureOf": &u.OnFailureOf, "OnSuccessOf": &u.OnSuccessOf,
 		"Before": &u.Before, "TriggeredBy": &u.Triggers, "Triggers": &u.Activates,
 
-		"FragmentPath": &u.File, "DropInPaths": &u.DropIns, "Conditions": &conditions, "Documentation": &documentation,
-		"Transient": &u.IsTransient, "StopWhenUnneeded": &u.StopsWhenUnneeded, "RefuseManualStart": &u.RefusesStart, "RefuseManualStop": &u.RefusesStop,
+		"FragmentPath": &u.File, "UnitFileState": &fileState, "DropInPaths": &u.DropIns, "Conditions": &conditions,
+		"Documentation": &documentation, "Transient": &u.IsTransient, "StopWhenUnneeded": &u.StopsWhenUnneeded,
+		"RefuseManualStart": &u.RefusesStart, "RefuseManualStop": &u.RefusesStop,
 	})
 	if err != nil {
 		return Unit{}, err
@@ -100,6 +102,7 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 	u.ActiveSince = time.UnixMicro(int64(activeSinceMicros))
 	u.LastRun = durationOf(max(u.Deactivated, activated) - activated)
 	u.StartedAt, u.EndedAt = time.UnixMicro(int64(startedMicros)), time.UnixMicro(int64(endedMicros))
+	u.IsEnabled = fileState == "enabled" || fileState == "enabled-runtime"
 	u.IsSpecial = slices.Contains(documentation, "man:systemd.special(7)")
 	for _, c := range conditions {
 		if c.Type == "ConditionPathExists" && !c.Triggers && !c.Negates {

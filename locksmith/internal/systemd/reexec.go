@@ -70,27 +70,40 @@ func properties(ctx context.Context, path dbus.ObjectPath) (all bus.Properties, 
 // is empty if it is known to be over.
 //
 // If systemd leaves the bus without a reply, it may have queued the job. A second start could then run a service twice, and
-// a second stop could end its next run. So queue asks again only if the unit has got no job, and has neither started nor ended.
+// a second stop could end its next run. So queue asks again only if the unit shows no trace of the job.
 func (m Manager) queue(ctx context.Context, method, name, mode string) (before Unit, queued dbus.ObjectPath, err error) {
 	if before, err = m.Unit(ctx, name); err != nil {
 		return before, "", err
+	}
+	hasTrace := mayHaveStarted
+	if method == "StopUnit" {
+		hasTrace = hasEndedSince
 	}
 
 	isRepeat := false
 	err = untilAnswered(ctx, func() error {
 		if isRepeat {
-			switch now, err := m.Unit(ctx, name); {
-			case err != nil:
+			now, err := m.Unit(ctx, name)
+			if err != nil || hasTrace(&before, &now) {
+				if now.HasJob {
+					queued = now.job.Path
+				}
 				return err
-			case now.HasJob && now.job != before.job:
-				queued = now.job.Path
-				return nil
-			case now.Starts != before.Starts, now.HasStopped() && !before.HasStopped():
-				return nil
 			}
 		}
 		isRepeat = true
 		return manager.Call(ctx, method, []any{name, mode}, &queued)
 	})
 	return before, queued, err
+}
+
+// hasEndedSince reports whether the run that a unit had before is over.
+func hasEndedSince(before, now *Unit) bool {
+	hadRun := !before.HasStopped() && !before.AwaitsRestart()
+	return hadRun && (now.HasStopped() || now.Starts != before.Starts)
+}
+
+// mayHaveStarted reports whether a unit has started or got a job, or has ended the run that a start would have joined.
+func mayHaveStarted(before, now *Unit) bool {
+	return now.Starts != before.Starts || (now.HasJob && now.job != before.job) || hasEndedSince(before, now)
 }

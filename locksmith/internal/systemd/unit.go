@@ -57,6 +57,7 @@ type Unit struct {
 	File                      string   // the path of its unit file, which may be a link
 	DropIns                   []string // paths
 	Needs                     []string // the paths of ConditionPathExists=
+	IsEnabled                 bool     // also if only until the next boot
 	IsSpecial                 bool     // systemd itself defines the unit, as it does network-online.target
 	IsTransient               bool     // made at run time, as by systemd-run
 	StopsWhenUnneeded         bool     // StopWhenUnneeded=
