@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/recipes/human"
@@ -50,12 +51,14 @@ func judgeRollouts(f *facts, found *findings) (State, string) {
 // addFindings adds the findings of locksmith that belong to an area.
 func addFindings(fleet *overview.Overview, area Area, found *findings) {
 	for _, finding := range fleet.Findings {
-		p := Problem{
-			Code: Code(finding.Code), Subject: finding.Subject, Group: finding.Group, root: finding.Root,
-			Summary: summaryOf(finding), Cause: cmp.Or(finding.Why, "its agent gives no reason"),
-		}
-		if kindOf(p.Code).Area != area {
+		kind := fleetKindOf(Code(finding.Code))
+		if kind.Area != area {
 			continue
+		}
+
+		p := Problem{
+			Code: kind.Code, Subject: finding.Subject, Group: finding.Group, root: finding.Root,
+			Summary: kind.summary(finding), Cause: cmp.Or(finding.Why, "its agent gives no reason"),
 		}
 		for _, advice := range finding.Advice {
 			p.Commands = append(p.Commands, commented(advice.Command, advice.When))
@@ -76,43 +79,11 @@ func (f *findings) shareRoot(member, root string) {
 	}
 }
 
-func summaryOf(f overview.Finding) string {
-	machine := "Machine " + f.Subject + " of group " + f.Group
-	rollout := "Rollout " + f.Subject + " of group " + f.Group
-	switch Code(f.Code) {
-	case MachineFailed:
-		return machine + " has failed."
-	case MachineUnhealthy:
-		return machine + " is not healthy."
-	case MachineStuck:
-		return machine + " is stuck."
-	case MachineMissing:
-		return machine + " is missing."
-	case MachineSilent:
-		return machine + " does not respond."
-	case SettingsInvalid:
-		return machine + " does not reboot, because its settings are invalid."
-	case TriggerFails:
-		return machine + " cannot find out whether it needs a reboot."
-	case RebootOverdue:
-		return machine + " has needed a reboot for more than " + human.Duration(overview.OverdueAfter) + "."
-	case RebootsPaused:
-		if f.Group == "" {
-			return "No machine of any group reboots."
-		}
-		return "No machine of group " + f.Group + " reboots."
-	case RecordDamaged:
-		return "The key " + f.Subject + " cannot be read."
-	case MemberShared:
-		return "Several machines claim one member of the store."
-	case AgentsOutdated:
-		return "Some agents of group " + f.Group + " do not count unhealthy machines as down."
-	case RolloutFailed:
-		return rollout + " cannot finish, because a machine has failed."
-	case RolloutStuck:
-		return rollout + " cannot finish without you."
-	case RolloutPaused:
-		return rollout + " is held back by a pause."
+// summary returns the headline with the names of a finding.
+func (k fleetKind) summary(f overview.Finding) string {
+	group := "any group"
+	if f.Group != "" {
+		group = "group " + f.Group
 	}
-	panic("health: no summary for the code " + f.Code)
+	return strings.NewReplacer("{subject}", f.Subject, "{group}", group).Replace(k.headline)
 }

@@ -357,6 +357,25 @@ func TestOneCauseIsOneProblem(t *testing.T) {
 	}
 }
 
+func TestHeadlinesOfFindings(t *testing.T) {
+	for _, c := range []struct {
+		code                 Code
+		subject, group, want string
+	}{
+		{MachineFailed, "a", "web", "Machine a of group web has failed."},
+		{MachineFailed, "{group}", "web", "Machine {group} of group web has failed."},
+		{RebootsPaused, "", "web", "No machine of group web reboots."},
+		{RebootsPaused, "", "", "No machine of any group reboots."},
+		{"without_a_row", "a", "web", "Machine a of group web is stuck."},
+	} {
+		f := healthy()
+		f.fleet.value.Findings = []overview.Finding{{Code: string(c.code), Subject: c.subject, Group: c.group}}
+		if got := judge(f).Problems; len(got) != 1 || got[0].Summary != c.want {
+			t.Errorf("%s: the problems are %+v, want one with the summary %q", c.code, got, c.want)
+		}
+	}
+}
+
 func TestLostHostIsOneProblem(t *testing.T) {
 	for member, want := range map[string]int{"n3": 1, "n2": 2, "": 2} {
 		f := healthy()

@@ -3,6 +3,9 @@ package health
 import (
 	"slices"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/recipes/human"
 )
 
 // Code names a kind of problem for programs. Codes never change their meaning; later releases may add some.
@@ -110,7 +113,11 @@ func kindOf(code Code) Kind {
 
 // Kinds returns all kinds of problem, by area. Within an area, causes come before their effects.
 func Kinds() []Kind {
-	return slices.Concat(memberKinds(), protectionKinds(), spaceKinds(), recipeKinds(), fleetKinds())
+	all := slices.Concat(memberKinds(), protectionKinds(), spaceKinds(), recipeKinds())
+	for _, k := range fleetKinds() {
+		all = append(all, k.Kind)
+	}
+	return all
 }
 
 func memberKinds() []Kind {
@@ -283,56 +290,86 @@ func recipeKinds() []Kind {
 	}
 }
 
-func fleetKinds() []Kind {
-	return []Kind{
-		{
+// fleetKind is a kind of problem that locksmith finds. The other areas write their headlines from the facts that they judge.
+type fleetKind struct {
+	headline string // {subject} stands for a machine, a rollout or a key; {group} for "group NAME" or "any group"
+	Kind
+}
+
+// fleetKindOf returns the row of a code. One without a row counts as a stuck machine, as in package overview.
+func fleetKindOf(code Code) fleetKind {
+	for _, k := range fleetKinds() {
+		if k.Code == code {
+			return k
+		}
+	}
+	return fleetKindOf(MachineStuck)
+}
+
+func fleetKinds() []fleetKind {
+	return []fleetKind{
+		{"Machine {subject} of {group} has failed.", Kind{
 			MachineFailed, Machines, Critical, "A machine has failed in its drain, update, reboot, restart or health checks.",
 			"Find out why, and repair the machine. If you free its slot, the next machine goes down, perhaps into the same fault.", []string{"RebootFailed"},
-		}, {
+		}},
+		{"Machine {subject} of {group} is not healthy.", Kind{
 			MachineUnhealthy, Machines, Warning, "The health checks of a machine without a slot fail. It counts as down only with the policy --count-missing.",
 			"Find out why, and repair the machine.",
 			[]string{"RebootMachineUnhealthy"},
-		}, {
+		}},
+		{"Some agents of {group} do not count unhealthy machines as down.", Kind{
 			AgentsOutdated, Machines, Warning, "A group has the policy --count-missing, and agents of an earlier release, which go down beside unhealthy machines.",
 			"Upgrade locksmith on these machines. Until then, their own failures show only in a group with a soak time.", nil,
-		}, {
+		}},
+		{"Machine {subject} of {group} is stuck.", Kind{
 			MachineStuck, Machines, Warning, "A machine has been in one step, or blocked, for more than 15 minutes, or no window will open for it.",
 			"Find out what it waits for, and end that. If you free its slot, the next machine goes down, perhaps into the same fault.",
 			[]string{"RebootSlotHeldForLong", "RebootBlockedByService"},
-		}, {
+		}},
+		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",
 			"Repair the machine, or take it off the list.", []string{"RebootMachineMissing", "RebootAgentCutOff"},
-		}, {
+		}},
+		{"Machine {subject} of {group} does not respond.", Kind{
 			MachineSilent, Machines, Warning, "The agent of a machine does not respond, and no other agent has confirmed yet that it is missing.",
 			"Start its agent, or take the machine off the list.", []string{"RebootAgentCutOff"},
-		}, {
+		}},
+		{"Machine {subject} of {group} does not reboot, because its settings are invalid.", Kind{
 			SettingsInvalid, Machines, Warning, "A machine needs a reboot, and its agent begins none because its settings are invalid.",
 			"Correct the settings. The agent reads them again by itself.", nil,
-		}, {
+		}},
+		{"Machine {subject} of {group} cannot find out whether it needs a reboot.", Kind{
 			TriggerFails, Machines, Warning, "A machine cannot find out whether it needs a reboot.",
 			"Repair the trigger in its settings.", []string{"RebootTriggerFails"},
-		}, {
+		}},
+		{"Machine {subject} of {group} has needed a reboot for more than " + human.Duration(overview.OverdueAfter) + ".", Kind{
 			RebootOverdue, Machines, Warning, "A machine has needed a reboot for two weeks.",
 			"Find out what it waits for, and end that.", []string{"RebootOverdue"},
-		}, {
+		}},
+		{"No machine of {group} reboots.", Kind{
 			RebootsPaused, Machines, Warning, "An operator, the circuit breaker or a limit of 0 stops the reboots of a group, or of all groups.",
 			"Let reboots go on when the reason is gone.", []string{"RebootsPaused"},
-		}, {
+		}},
+		{"The key {subject} cannot be read.", Kind{
 			RecordDamaged, Machines, Warning, "A key of locksmith cannot be read. If it is a slot or a policy, no machine gets a slot.",
 			"Upgrade this program if a newer release has written the key. Otherwise remove the key.", nil,
-		}, {
+		}},
+		{"Several machines claim one member of the store.", Kind{
 			MemberShared, Machines, Warning, "Several machines name one member of the store as their own.",
 			"Correct machine.store_member on the machines that do not run this member.", nil,
-		}, {
+		}},
+		{"Rollout {subject} of {group} cannot finish, because a machine has failed.", Kind{
 			RolloutFailed, Rollouts, Critical, "A machine of a rollout has failed.",
 			"Repair the machine and try again, or go on without it.",
 			[]string{"RebootFailed", "RebootRolloutFailed"},
-		}, {
+		}},
+		{"Rollout {subject} of {group} cannot finish without you.", Kind{
 			RolloutStuck, Rollouts, Warning, "A machine of a rollout cannot go on without a person.",
 			"End what it waits for, or go on without it.", nil,
-		}, {
+		}},
+		{"Rollout {subject} of {group} is held back by a pause.", Kind{
 			RolloutPaused, Rollouts, Warning, "A pause holds a rollout back.",
 			"Let it go on when the reason is gone, or cancel it.", nil,
-		},
+		}},
 	}
 }
