@@ -1,6 +1,6 @@
 //go:build !race
 
-// Package source tests the rules of the source tree that no linter knows, such as which files may start goroutines.
+// Package source tests the rules of the source tree that no linter knows, such as that kvcore reads no clock.
 // The layers are in .golangci.yml. These tests only read files, so the race detector would only slow them down.
 package source
 
