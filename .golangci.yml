@@ -3,7 +3,7 @@ version: "2"
 
 run:
   relative-path-mode: cfg
-  build-tags: [long, release]
+  build-tags: [long, mutants, release]
   allow-parallel-runners: true
 
 issues:

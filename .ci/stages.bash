@@ -4,7 +4,7 @@
 
 # Stages begin in this order, so the long ones come first.
 default_stages=(lint long race machines quick compatibility manual cluster libraries)
-other_stages=(simulation ansible second-day systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
+other_stages=(simulation ansible second-day mutants systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
 
 # The directories whose long tests a stage runs. The stage long has all others, and so each new package.
 declare -A directories=(
@@ -41,6 +41,7 @@ declare -A needs=(
   [ansible]="$booting ansible-core ansible-lint gpg gpg-agent needrestart openssh-client openssh-server prometheus python3-apt"
   [second-day]="$booting $guests make:released conda:seaweedfs awscli gpg gpg-agent rclone unattended-upgrades"
   [simulation]=''
+  [mutants]='make:peers'
   [systemd]="$booting debian-archive-keyring mmdebstrap nginx"
   [store]="$programs make:released curl iproute2 jq openssl strace"
   [faults]="$programs make:disks e2fsprogs iproute2 mount strace"
@@ -107,6 +108,10 @@ run_stage() {
     race-rest) tested_packages race | grep -vE "$race_pattern" | test_packages race ;;
     simulation) # Each tree gets seeds of its own. The same tree gets the same ones, so a failure repeats.
       nice -n 19 make sim SEEDS=100 SEED=$((16#$(git rev-parse 'HEAD^{tree}' | cut -c1-8)))
+      ;;
+    mutants) # The first command takes seconds, and names each mutant that no longer fits the code.
+      go test -timeout 5m -tags mutants -run TestEveryMutantFits ./e2e/mutants &&
+        make --assume-old=peers mutants
       ;;
     systemd) make --keep-going --assume-old=build test-systemd ;;
     earlier-releases)

@@ -5,8 +5,10 @@
 //	go run ./e2e/mutants -list
 //	go run ./e2e/mutants -run '^locks/D8'
 //
-// There is one mutant for each kind of defect, some from etcd's history. Add one only for a new kind. If you change a line
-// that a mutant replaces, go test ./e2e/mutants fails: update the mutant.
+// There is one mutant for each kind of defect, some from etcd's history. Add one only for a new kind. If a line that a
+// mutant replaces has changed, the stage mutants of .ci/run fails: update the mutant. This finds such mutants in seconds:
+//
+//	go test -tags mutants -run TestEveryMutantFits ./e2e/mutants
 package main
 
 import (
